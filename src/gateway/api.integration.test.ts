@@ -1,3 +1,4 @@
+/** Tests of uploading custom gateway certificates through the HTTP API. */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { testAuthority } from '../cluster/pki/testing/certificates.ts';
@@ -22,7 +23,7 @@ after(async () => {
   await cluster.stop();
 });
 
-test('a certificate is taken with its own key only, and its key is shown to nobody', async () => {
+test('a certificate is accepted only with its matching private key, which is never returned', async () => {
   const { certificateFor } = await testCertificates();
   const home = await certificateFor('home');
   const other = await certificateFor('other');
@@ -36,11 +37,11 @@ test('a certificate is taken with its own key only, and its key is shown to nobo
     const names = Array.from({ length: count }, (_, at) => `n${at}.local`);
     return await authority.issue(request, { nodeId: null, name: 'n', names, addresses: [] });
   };
-  // The CA adds one.
-  const most = limits.ownCertificateHostsMax;
-  const fitting = await issueFor(most - 1);
-  const many = await issueFor(most);
-  const problems: [string, string, RegExp][] = [
+  // The CA adds one more host name.
+  const hostsMax = limits.ownCertificateHostsMax;
+  const fitting = await issueFor(hostsMax - 1);
+  const many = await issueFor(hostsMax);
+  const cases: [string, string, RegExp][] = [
     [many.pem, home.keyPem, /host names.*limit is 256/],
     [home.certificatePem, other.keyPem, /does not match the certificate/],
     [home.keyPem, home.certificatePem, /no certificate found in the file/],
@@ -52,16 +53,16 @@ test('a certificate is taken with its own key only, and its key is shown to nobo
       /cannot parse the certificate/,
     ],
   ];
-  for (const [certificate, key, message] of problems) {
-    const refused = await set(certificate, key);
-    assert.equal(refused.status, 400);
-    assert.match(JSON.stringify(refused.json), message);
+  for (const [certificate, key, message] of cases) {
+    const rejected = await set(certificate, key);
+    assert.equal(rejected.status, 400);
+    assert.match(JSON.stringify(rejected.json), message);
   }
   assert.equal((await set(fitting.pem, home.keyPem)).status, 200);
   assert.equal((await set(home.certificatePem, home.keyPem)).status, 200);
   const { json } = await client.call('GET', '/api/v1/certificates', { key: admin });
-  // The door's own answer follows its schema.
-  const [shown] = json.data as CertificateView[];
-  assert.deepEqual(shown?.hosts, ['home.muster.internal', 'home.local', 'home.localhost']);
+  // The API server's response matches its schema.
+  const [listed] = json.data as CertificateView[];
+  assert.deepEqual(listed?.hosts, ['home.muster.internal', 'home.local', 'home.localhost']);
   assert.doesNotMatch(JSON.stringify(json), /PRIVATE/);
 });

@@ -1,3 +1,4 @@
+/** Tests of reading the built console from disk. */
 import assert from 'node:assert/strict';
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -11,13 +12,13 @@ before(async () => {
 });
 after(() => rm(directory, { recursive: true }));
 
-test('a folder where nothing was built has no page and no files', async () => {
+test('a directory without a build has no page and no assets', async () => {
   const files = consoleDirectory(join(directory, 'missing'));
   assert.equal(await files.page(), null);
   assert.equal(await files.asset('a.js'), null);
 });
 
-test('files come with their type, and only those that the build put there', async () => {
+test('only built assets are served, each with its content type', async () => {
   await mkdir(join(directory, 'console'));
   await writeFile(join(directory, 'index.html'), '<p>');
   await writeFile(join(directory, 'secret.js'), 'secret');
@@ -43,7 +44,7 @@ test('files come with their type, and only those that the build put there', asyn
   }
 });
 
-test('the page has another tag when it was built anew', async () => {
+test('the ETag of the page changes after a rebuild', async () => {
   const old = (await consoleDirectory(directory).page())?.etag;
   await writeFile(join(directory, 'index.html'), '<p>new');
   assert.notEqual((await consoleDirectory(directory).page())?.etag, old);

@@ -1,10 +1,11 @@
+/** Reads the built web console from disk. */
 import { createHash } from 'node:crypto';
 import { readdir, readFile } from 'node:fs/promises';
 import { extname, join } from 'node:path';
 import { isSingleExecutable } from '../lib/executable.ts';
 import type { ConsoleEncoding, ConsoleFile, ConsoleFiles } from '../lib/ports/process.ts';
 
-/** Where the build puts it: into dist of the clone or package, or into the one file. */
+/** The build output: `dist/console` in a clone or package, or embedded in the single executable. */
 export const builtConsoleDirectory = isSingleExecutable(import.meta.url)
   ? join(import.meta.dirname, 'console')
   : join(import.meta.dirname, '..', '..', 'dist', 'console');
@@ -24,8 +25,9 @@ const suffixes: Readonly<Record<ConsoleEncoding, string>> = {
 };
 
 /**
- * Files of a folder made by `tools/console`: `index.html`, and beside it `console/` with what it loads,
- * whose names change with the content. Nothing is kept in memory: few look, and the system caches files.
+ * Serves a directory that `tools/console` built: `index.html`, and the assets in `console/`, whose
+ * names contain a content hash. Files are not cached in memory, because requests are rare and the
+ * kernel has a page cache.
  */
 export function consoleDirectory(directory: string = builtConsoleDirectory): ConsoleFiles {
   const fileAt = (path: string, etag: string): ConsoleFile => ({
@@ -42,7 +44,7 @@ export function consoleDirectory(directory: string = builtConsoleDirectory): Con
       return fileAt(path, `"${digest.slice(0, 16)}"`);
     },
     async asset(name) {
-      // Only what the folder lists is ever opened, so no name leads out of it.
+      // Open only names from the directory listing, which prevents path traversal.
       const names = await readdir(join(directory, 'console')).catch((): string[] => []);
       if (!names.includes(name) || types[extname(name)] === undefined) return null;
       return fileAt(join(directory, 'console', name), `"${name}"`);

@@ -1,3 +1,4 @@
+/** Tests of users, passwords, sessions and sign-in throttling through the HTTP API. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
@@ -11,12 +12,12 @@ const clock = new ManualClock();
 
 const { cluster, client } = await startCluster({ clock });
 const local = new TestClient(`${cluster.home}/muster.sock`);
-const own = { origin: `https://127.0.0.1:${cluster.door.port}` };
+const sameOrigin = { origin: `https://127.0.0.1:${cluster.door.port}` };
 
 async function createUser(name: string, role = 'operator'): Promise<void> {
-  const made = await local.call('POST', '/api/v1/users', { json: { name, role, password } });
-  assert.equal(made.status, 201, made.text);
-  assert.ok(!made.text.includes('hash'));
+  const created = await local.call('POST', '/api/v1/users', { json: { name, role, password } });
+  assert.equal(created.status, 201, created.text);
+  assert.ok(!created.text.includes('hash'));
 }
 
 const signIn = (json: unknown, headers: Record<string, string> = {}) =>
@@ -25,40 +26,41 @@ const signIn = (json: unknown, headers: Record<string, string> = {}) =>
 const cookieOf = ({ headers }: TestAnswer) => String(headers['set-cookie']).split(';')[0] ?? '';
 
 async function cookieFor(name: string): Promise<string> {
-  const answer = await signIn({ name, password });
-  assert.equal(answer.status, 201, answer.text);
-  return cookieOf(answer);
+  const response = await signIn({ name, password });
+  assert.equal(response.status, 201, response.text);
+  return cookieOf(response);
 }
 
-test('a person signs in with name and password, sees who they are, and signs out', async () => {
+test('a user signs in with name and password, reads their identity and signs out', async () => {
   await createUser('alice');
-  const answer = await signIn({ name: 'alice', password }, { 'user-agent': 'a browser' });
-  assert.equal(answer.status, 201);
+  const response = await signIn({ name: 'alice', password }, { 'user-agent': 'a browser' });
+  assert.equal(response.status, 201);
   assert.match(
-    String(answer.headers['set-cookie']),
+    String(response.headers['set-cookie']),
     /^__Host-muster_session=[\w-]{43}; Max-Age=28800; Path=\/; HttpOnly; Secure; SameSite=Strict$/,
   );
-  const cookie = cookieOf(answer);
-  const who = (await client.call('GET', '/api/v1/session', { cookie })).json.data as IdentityView;
+  const cookie = cookieOf(response);
+  const identity = (await client.call('GET', '/api/v1/session', { cookie })).json
+    .data as IdentityView;
   assert.deepEqual(
-    [who.kind, who.actor, who.user, who.role],
+    [identity.kind, identity.actor, identity.user, identity.role],
     ['session', 'user:alice', 'alice', 'operator'],
   );
-  assert.equal(who.session?.agent, 'a browser');
-  assert.equal(who.session.source, '127.0.0.1');
+  assert.equal(identity.session?.agent, 'a browser');
+  assert.equal(identity.session.source, '127.0.0.1');
   assert.equal((await client.call('DELETE', '/api/v1/session', { cookie })).status, 403);
-  const out = await client.call('DELETE', '/api/v1/session', { cookie, headers: own });
+  const out = await client.call('DELETE', '/api/v1/session', { cookie, headers: sameOrigin });
   assert.equal(out.status, 200);
   assert.match(String(out.headers['set-cookie']), /^__Host-muster_session=; Max-Age=0;/);
   assert.equal((await client.call('GET', '/api/v1/session', { cookie })).status, 401);
 });
 
 test('a remembered session lasts thirty days', async () => {
-  const answer = await signIn({ name: 'alice', password, remember: true });
-  assert.match(String(answer.headers['set-cookie']), /Max-Age=2592000;/);
+  const response = await signIn({ name: 'alice', password, remember: true });
+  assert.match(String(response.headers['set-cookie']), /Max-Age=2592000;/);
 });
 
-test('a wrong password, an unknown name and another site are refused alike in every word', async () => {
+test('a wrong password and an unknown name get the same error, and cross-origin sign-in is rejected', async () => {
   const wrong = await signIn({ name: 'alice', password: 'not the password' });
   const unknown = await signIn({ name: 'mallory', password: 'not the password' });
   assert.deepEqual([wrong.status, unknown.status], [401, 401]);
@@ -69,13 +71,13 @@ test('a wrong password, an unknown name and another site are refused alike in ev
   clock.advance(600_000);
 });
 
-test('the form signs in without scripts, and leads back to where one wanted to go', async () => {
+test('the sign-in form works without scripts and redirects to the requested page', async () => {
   const form = await client.call('GET', '/signin?next=/docs');
   assert.equal(form.status, 200);
   assert.equal(form.headers['referrer-policy'], 'same-origin');
   assert.match(form.text, /<input type="hidden" name="next" value="\/docs">/);
   assert.doesNotMatch(form.text, /<script/);
-  const post = (fields: Record<string, string>, headers: Record<string, string> = own) =>
+  const post = (fields: Record<string, string>, headers: Record<string, string> = sameOrigin) =>
     client.call('POST', '/signin', {
       body: new URLSearchParams(fields).toString(),
       headers: { 'content-type': 'application/x-www-form-urlencoded', ...headers },
@@ -84,8 +86,8 @@ test('the form signs in without scripts, and leads back to where one wanted to g
   assert.equal(good.status, 303);
   assert.equal(good.headers['location'], '/docs');
   assert.match(String(good.headers['set-cookie']), /Max-Age=2592000/);
-  const away = await post({ name: 'alice', password, next: '//evil.example/' });
-  assert.equal(away.headers['location'], '/');
+  const offsite = await post({ name: 'alice', password, next: '//evil.example/' });
+  assert.equal(offsite.headers['location'], '/');
   const bad = await post({ name: '"><script>alert(1)</script>', password, next: 'javascript:x' });
   assert.equal(bad.status, 401);
   assert.match(bad.text, /role="alert"/);
@@ -99,12 +101,15 @@ test('the form signs in without scripts, and leads back to where one wanted to g
   assert.equal((await post({ name: 'alice', password }, {})).status, 303);
   assert.equal((await post({ name: 'x'.repeat(20_000), password })).status, 413);
   assert.equal((await post({ __proto__x: 'y' })).status, 400);
-  const out = await client.call('POST', '/signout', { cookie: cookieOf(good), headers: own });
+  const out = await client.call('POST', '/signout', {
+    cookie: cookieOf(good),
+    headers: sameOrigin,
+  });
   assert.deepEqual([out.status, out.headers['location']], [303, '/signin']);
   clock.advance(600_000);
 });
 
-test('after five wrong passwords an address waits; who is signed in there stays so', async () => {
+test('five wrong passwords throttle the address, but its existing sessions stay valid', async () => {
   await createUser('victor');
   const cookie = await cookieFor('victor');
   const { operations } = cluster;
@@ -126,11 +131,11 @@ test('after five wrong passwords an address waits; who is signed in there stays 
   clock.advance(600_000);
 });
 
-test('many wrong passwords at the same time are no more tries than five', async () => {
+test('concurrent sign-ins with a wrong password are limited to five attempts', async () => {
   const wrong = { name: 'victor', password: 'not the password' };
-  const answers = await Promise.all(Array.from({ length: 20 }, () => signIn(wrong)));
+  const responses = await Promise.all(Array.from({ length: 20 }, () => signIn(wrong)));
   const counts = [401, 429].map(
-    (wanted) => answers.filter(({ status }) => status === wanted).length,
+    (wanted) => responses.filter(({ status }) => status === wanted).length,
   );
   assert.deepEqual(counts, [5, 15]);
   clock.advance(600_000);
@@ -140,9 +145,9 @@ test('removing a user ends their sessions, links and keys at once', async () => 
   await createUser('mallory', 'admin');
   const cookie = await cookieFor('mallory');
   const call = (method: string, path: string, json?: unknown) =>
-    client.call(method, path, { cookie, headers: own, ...(json !== undefined && { json }) });
-  const made = await call('POST', '/api/v1/keys', { name: 'theirs', role: 'admin' });
-  const { key } = made.json.data as { key: string };
+    client.call(method, path, { cookie, headers: sameOrigin, ...(json !== undefined && { json }) });
+  const created = await call('POST', '/api/v1/keys', { name: 'theirs', role: 'admin' });
+  const { key } = created.json.data as { key: string };
   const second = await client.call('POST', '/api/v1/keys', {
     key,
     json: { name: 'its', role: 'viewer' },
@@ -165,17 +170,17 @@ test('removing a user ends their sessions, links and keys at once', async () => 
   clock.advance(600_000);
 });
 
-test('a disabled account opens nothing until it is enabled again, and is kept', async () => {
+test('a disabled account is kept but cannot authenticate until it is enabled again', async () => {
   await createUser('erin', 'admin');
   const cookie = await cookieFor('erin');
   const asErin = (method: string, path: string, json?: unknown) =>
-    client.call(method, path, { cookie, headers: own, ...(json !== undefined && { json }) });
-  const made = await asErin('POST', '/api/v1/keys', { name: 'of-erin', role: 'viewer' });
-  const { key } = made.json.data as { key: string };
+    client.call(method, path, { cookie, headers: sameOrigin, ...(json !== undefined && { json }) });
+  const created = await asErin('POST', '/api/v1/keys', { name: 'of-erin', role: 'viewer' });
+  const { key } = created.json.data as { key: string };
   const set = (disabled: boolean) =>
     local.call('POST', '/api/v1/users/erin/disabled', { json: { disabled } });
-  const ofHerself = await asErin('POST', '/api/v1/users/erin/disabled', { disabled: true });
-  assert.equal(ofHerself.status, 409, 'not one’s own');
+  const selfDisable = await asErin('POST', '/api/v1/users/erin/disabled', { disabled: true });
+  assert.equal(selfDisable.status, 409, 'users cannot disable their own account');
   assert.equal(((await set(true)).json.data as UserView).disabled, true);
   assert.equal((await asErin('GET', '/api/v1/session')).status, 401);
   assert.equal((await client.call('GET', '/api/v1/cluster', { key })).status, 401);
@@ -187,12 +192,16 @@ test('a disabled account opens nothing until it is enabled again, and is kept', 
   clock.advance(600_000);
 });
 
-test('a person changes their own password with the current one; their other browsers are signed out', async () => {
+test('changing your own password requires the current one and ends your other sessions', async () => {
   await createUser('carol');
   const here = await cookieFor('carol');
   const there = await cookieFor('carol');
   const change = (json: unknown, name = 'carol') =>
-    client.call('POST', `/api/v1/users/${name}/password`, { cookie: here, headers: own, json });
+    client.call('POST', `/api/v1/users/${name}/password`, {
+      cookie: here,
+      headers: sameOrigin,
+      json,
+    });
   assert.equal((await change({ password: 'a new long one' })).status, 401);
   assert.equal(
     (await change({ password: 'a new long one', current_password: 'wrong' })).status,
@@ -208,50 +217,50 @@ test('a person changes their own password with the current one; their other brow
   clock.advance(600_000);
 });
 
-test('people see and end their own sessions, admins those of all', async () => {
+test('users list and end only their own sessions, and admins list all sessions', async () => {
   await createUser('dave', 'viewer');
   const one = await cookieFor('dave');
   const two = await cookieFor('dave');
   const admin = await cluster.key('admin');
   const list = async (cookie: string) =>
     (await client.call('GET', '/api/v1/sessions', { cookie })).json.data as readonly SessionView[];
-  const seen = await list(one);
+  const visible = await list(one);
   assert.deepEqual(
-    seen.map(({ user }) => user),
+    visible.map(({ user }) => user),
     ['dave', 'dave'],
   );
-  assert.equal(seen.filter(({ is_current }) => is_current).length, 1);
+  assert.equal(visible.filter(({ is_current }) => is_current).length, 1);
   const all = await client.call('GET', '/api/v1/sessions', { key: admin });
   assert.ok((all.json.data as readonly SessionView[]).length > 2);
   assert.ok(!all.text.includes(one.split('=')[1] ?? one));
   const others = (all.json.data as readonly SessionView[]).find(({ user }) => user !== 'dave');
   const end = (id: string) =>
-    client.call('DELETE', `/api/v1/sessions/${id}`, { cookie: one, headers: own });
+    client.call('DELETE', `/api/v1/sessions/${id}`, { cookie: one, headers: sameOrigin });
   assert.equal((await end(others?.id ?? 'none')).status, 404);
-  const other = seen.find(({ is_current }) => !is_current);
+  const other = visible.find(({ is_current }) => !is_current);
   assert.equal((await end(other?.id ?? '')).status, 200);
   assert.equal((await client.call('GET', '/api/v1/session', { cookie: two })).status, 401);
 });
 
-test('a guest with a key or a link of somebody neither sees nor ends their sessions', async () => {
+test('a key or sign-in link does not expose the sessions of the user who created it', async () => {
   await createUser('heidi', 'admin');
   const cookie = await cookieFor('heidi');
   const asHeidi = (path: string, json: unknown) =>
-    client.call('POST', path, { cookie, headers: own, json });
-  const made = await asHeidi('/api/v1/keys', { name: 'for-a-guest', role: 'viewer' });
-  const { key } = made.json.data as { key: string };
+    client.call('POST', path, { cookie, headers: sameOrigin, json });
+  const created = await asHeidi('/api/v1/keys', { name: 'for-a-guest', role: 'viewer' });
+  const { key } = created.json.data as { key: string };
   const link = await asHeidi('/api/v1/signin-links', { role: 'viewer' });
   const { pathname, search } = new URL((link.json.data as { url: string }).url);
   const guest = cookieOf(await client.call('GET', pathname + search));
   const listed = async (call: object) =>
     (await client.call('GET', '/api/v1/sessions', call)).json.data as readonly SessionView[];
   assert.deepEqual(await listed({ key }), []);
-  const [seen, ...others] = await listed({ cookie: guest });
-  assert.equal(seen?.is_current, true);
+  const [visible, ...others] = await listed({ cookie: guest });
+  assert.equal(visible?.is_current, true);
   assert.deepEqual(others, []);
 });
 
-test('every change and every failed sign-in is in the audit log, without passwords, and bounded', async () => {
+test('changes and failed sign-ins are audited without passwords, and failure entries are rate-limited', async () => {
   const key = await cluster.key('admin');
   const tries = 90;
   for (let i = 0; i < tries; i++) {
@@ -274,7 +283,7 @@ test('every change and every failed sign-in is in the audit log, without passwor
   ]) {
     assert.ok(text.includes(`"${action}"`), action);
   }
-  // Whose session it was, not only its id.
+  // The entry names the user, not only the session ID.
   assert.match(text, /"action":"session\.end","subject":"dave"/);
   const failed = text.split('"an unknown user"').length - 1;
   assert.ok(failed >= 55 && failed <= 65, String(failed));

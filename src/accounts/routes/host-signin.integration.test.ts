@@ -1,3 +1,4 @@
+/** Tests of signing in with a host account through PAM. */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir, userInfo } from 'node:os';
@@ -37,13 +38,17 @@ const cookieOf = ({ headers }: TestAnswer) => String(headers['set-cookie']).spli
 const audited = async () =>
   (await local.call('GET', '/api/v1/audit')).json.data as readonly AuditView[];
 
-test('an account of the machine signs in by PAM, with the role of the settings', async () => {
-  const answer = await signIn('the host password');
-  assert.equal(answer.status, 201, answer.text);
-  const cookie = cookieOf(answer);
-  const who = (await client.call('GET', '/api/v1/session', { cookie })).json.data as IdentityView;
+test('a host account signs in through PAM and gets the configured role', async () => {
+  const response = await signIn('the host password');
+  assert.equal(response.status, 201, response.text);
+  const cookie = cookieOf(response);
+  const identity = (await client.call('GET', '/api/v1/session', { cookie })).json
+    .data as IdentityView;
   const user = `${username}@first`;
-  assert.deepEqual([who.actor, who.user, who.role], [`user:${user}`, user, 'operator']);
+  assert.deepEqual(
+    [identity.actor, identity.user, identity.role],
+    [`user:${user}`, user, 'operator'],
+  );
   const [line] = await audited();
   assert.deepEqual(
     [line?.actor, line?.action, line?.subject, line?.result],
@@ -51,17 +56,17 @@ test('an account of the machine signs in by PAM, with the role of the settings',
   );
 });
 
-test('who signed in with an account of the machine changes its password there', async () => {
+test('the password of a host account cannot be changed through the API', async () => {
   const headers = { origin: `https://127.0.0.1:${cluster.door.port}` };
   const cookie = cookieOf(await signIn('the host password'));
   const json = { password: 'another good password', current_password: 'the host password' };
   const path = `/api/v1/users/${username}@first/password`;
-  const refused = await client.call('POST', path, { json, cookie, headers });
-  assert.equal(refused.status, 409, refused.text);
-  assert.match(refused.text, /passwd/);
+  const rejected = await client.call('POST', path, { json, cookie, headers });
+  assert.equal(rejected.status, 409, rejected.text);
+  assert.match(rejected.text, /passwd/);
 });
 
-test('refusals are audited with the account, without what was typed', async () => {
+test('failed sign-ins are audited with the account name, but not with passwords or unknown names', async () => {
   const wrong = await signIn('a wrong password');
   const unknown = await signIn('the host password', 'mallory');
   assert.deepEqual([wrong.status, unknown.status], [401, 401]);
@@ -74,21 +79,22 @@ test('refusals are audited with the account, without what was typed', async () =
   assert.doesNotMatch(lines, /mallory|wrong password|host password/);
 });
 
-test('a user of the cluster with the same name has its own password only, and ends the other’s sessions', async () => {
+test('a cluster user shadows the host account of the same name and ends its sessions', async () => {
   const cookie = cookieOf(await signIn('the host password'));
   const json = { name: username, role: 'viewer', password: 'a password of the cluster' };
   assert.equal((await local.call('POST', '/api/v1/users', { json })).status, 201);
   assert.equal((await client.call('GET', '/api/v1/session', { cookie })).status, 401);
   assert.equal((await signIn('the host password')).status, 401);
-  const answer = await signIn('a password of the cluster');
-  assert.equal(answer.status, 201, answer.text);
-  const own = { cookie: cookieOf(answer) };
-  const who = (await client.call('GET', '/api/v1/session', own)).json.data as IdentityView;
-  assert.deepEqual([who.user, who.role], [username, 'viewer']);
+  const response = await signIn('a password of the cluster');
+  assert.equal(response.status, 201, response.text);
+  const withCookie = { cookie: cookieOf(response) };
+  const identity = (await client.call('GET', '/api/v1/session', withCookie)).json
+    .data as IdentityView;
+  assert.deepEqual([identity.user, identity.role], [username, 'viewer']);
 });
 
-test('failed sign-ins of the machine’s accounts are slowed down like all others', async () => {
+test('failed sign-ins of host accounts are throttled too', async () => {
   for (let i = 0; i < 6; i++) await signIn('a wrong password');
-  const slowed = await signIn('the host password');
-  assert.equal(slowed.status, 429, slowed.text);
+  const throttled = await signIn('the host password');
+  assert.equal(throttled.status, 429, throttled.text);
 });

@@ -1,3 +1,7 @@
+/**
+ * Tests that removing a user, key or node also revokes the credentials that it created, so that a
+ * former admin cannot keep access to the cluster.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { JoinCodeView } from '../../cluster/enrolment/api.ts';
@@ -14,75 +18,76 @@ import { createMemoryStore } from '../../platform/store/testing/memory-store.ts'
 import type { CreatedKeyView } from '../api/keys.ts';
 import type { SigninLinkView } from '../api/sessions.ts';
 
-/** Whoever had the rights of an admin once does not keep the cluster by what they made meanwhile. */
-
 let isFull = false;
 const diskFull = new MusterError('STORAGE_FULL', 'the disk is full');
 const store = createMemoryStore({ commitFault: () => (isFull ? diskFull : undefined) });
 const { cluster, client } = await startCluster({ store });
 const local = new TestClient(`${cluster.home}/muster.sock`);
-const own = { origin: `https://127.0.0.1:${cluster.door.port}` };
+const sameOrigin = { origin: `https://127.0.0.1:${cluster.door.port}` };
 const password = 'correct horse battery';
 let names = 0;
 
-interface As {
+interface Auth {
   readonly key?: string;
   readonly cookie?: string;
 }
 
-async function make<View>(as: As, path: string, json: object): Promise<View> {
-  const caller = as.key === undefined && as.cookie === undefined ? local : client;
-  const answer = await caller.call('POST', path, { ...as, headers: own, json });
-  assert.equal(answer.status, 201, answer.text);
-  return answer.json.data;
+async function make<View>(auth: Auth, path: string, json: object): Promise<View> {
+  const caller = auth.key === undefined && auth.cookie === undefined ? local : client;
+  const response = await caller.call('POST', path, { ...auth, headers: sameOrigin, json });
+  assert.equal(response.status, 201, response.text);
+  return response.json.data;
 }
 
-const makeKey = (as: As) =>
-  make<CreatedKeyView>(as, '/api/v1/keys', { name: `key${++names}`, role: 'admin' });
+const makeKey = (auth: Auth) =>
+  make<CreatedKeyView>(auth, '/api/v1/keys', { name: `key${++names}`, role: 'admin' });
 
-async function makeLink(as: As): Promise<string> {
-  const { url } = await make<SigninLinkView>(as, '/api/v1/signin-links', { role: 'admin' });
+async function makeLink(auth: Auth): Promise<string> {
+  const { url } = await make<SigninLinkView>(auth, '/api/v1/signin-links', { role: 'admin' });
   return url.slice(url.indexOf('/signin'));
 }
 
-/** The session that the link opens. */
-async function follow(link: string): Promise<As> {
+/** Opens a sign-in link and returns the new session. */
+async function follow(link: string): Promise<Auth> {
   const { headers, status, text } = await client.call('GET', link);
   assert.equal(status, 303, text);
   return { cookie: String(headers['set-cookie']).split(';')[0] ?? '' };
 }
 
-async function person(name: string): Promise<As> {
+async function createSignedInAdmin(name: string): Promise<Auth> {
   await make({}, '/api/v1/users', { name, role: 'admin', password });
   const json = { name, password };
   const { headers } = await client.call('POST', '/api/v1/session', { json });
   return { cookie: String(headers['set-cookie']).split(';')[0] ?? '' };
 }
 
-/** Who shows what is not good too often is slowed down, and not told what it is. */
-const isLetIn = async (as: As) => (await client.call('GET', '/api/v1/session', as)).status === 200;
+/**
+ * Checks for status 200, because repeated invalid credentials are throttled and stop returning 401.
+ */
+const isAccepted = async (auth: Auth) =>
+  (await client.call('GET', '/api/v1/session', auth)).status === 200;
 
 async function joinWith({ code }: JoinCodeView): Promise<void> {
   const decoded = decodeJoinCode(code);
   assert.ok(decoded.ok);
-  const door = new HttpsJoinClient(cluster.controller.https);
-  await joinByCode(testApplicant(`n${++names}`), decoded.value, door);
+  const joinClient = new HttpsJoinClient(cluster.controller.https);
+  await joinByCode(testApplicant(`n${++names}`), decoded.value, joinClient);
 }
 
-const mallory = await person('mallory');
+const mallory = await createSignedInAdmin('mallory');
 
-test('what a full disk refuses has not happened to anybody’s keys, sessions and links', async () => {
-  const alice = await person('alice');
+test('an operation that fails on a full disk leaves keys, sessions and links unchanged', async () => {
+  const alice = await createSignedInAdmin('alice');
   const { key } = await makeKey(alice);
   const link = await makeLink(alice);
   isFull = true;
   assert.equal((await local.call('DELETE', '/api/v1/users/alice')).status, 507);
   assert.equal((await client.call('GET', link)).status, 507);
   isFull = false;
-  for (const one of [alice, { key }, await follow(link)]) assert.ok(await isLetIn(one));
+  for (const one of [alice, { key }, await follow(link)]) assert.ok(await isAccepted(one));
 });
 
-test('who loses their rights while the work waits changes nothing any more', async () => {
+test('a pending operation fails if the caller loses its role in the meantime', async () => {
   let isAdmin = true;
   const caller: Caller = {
     principal: { kind: 'key', actor: 'key:x', keyId: 'x', role: 'admin', user: null },
@@ -90,7 +95,8 @@ test('who loses their rights while the work waits changes nothing any more', asy
     mayStill: () => isAdmin,
   };
   const { answers } = cluster.operations;
-  // The password is hashed first, and others may join or leave.
+  // Both operations wait before they commit: one hashes the password, one queues behind joins and
+  // leaves.
   const changes = [
     answers.ask('POST /users', { name: 'evil', role: 'admin', password }, askedBy(caller)),
     answers.ask('POST /join/codes', {}, askedBy(caller)),
@@ -102,65 +108,65 @@ test('who loses their rights while the work waits changes nothing any more', asy
   assert.doesNotMatch((await local.call('GET', '/api/v1/users')).text, /evil/);
 });
 
-test('nobody ends their own rights by removing the key that they come from', async () => {
+test('a key cannot remove the key that created it, but can remove itself', async () => {
   const first = await makeKey({});
   const second = await makeKey({ key: first.key });
-  const answer = await client.call('DELETE', `/api/v1/keys/${first.id}`, { key: second.key });
-  assert.equal(answer.status, 409, answer.text);
+  const response = await client.call('DELETE', `/api/v1/keys/${first.id}`, { key: second.key });
+  assert.equal(response.status, 409, response.text);
   assert.equal(
     (await client.call('DELETE', `/api/v1/keys/${first.id}`, { key: first.key })).status,
     200,
   );
-  assert.ok(!(await isLetIn({ key: second.key })));
+  assert.ok(!(await isAccepted({ key: second.key })));
 });
 
-test('what people at a machine have made ends when it is removed', async () => {
+test('removing a node revokes the credentials that its local users created', async () => {
   const member = await cluster.join('nas', 'admin');
-  const there = new TestClient(cluster.door, member.credentials);
+  const nodeClient = new TestClient(cluster.door, member.credentials);
   const headers = { 'x-muster-forwarded-for': 'local', 'x-muster-local': 'admin' };
   const post = async (path: string, json: object) => {
-    const answer = await there.call('POST', path, { headers, json });
-    assert.equal(answer.status, 201, answer.text);
-    return answer.json.data;
+    const response = await nodeClient.call('POST', path, { headers, json });
+    assert.equal(response.status, 201, response.text);
+    return response.json.data;
   };
-  const made: CreatedKeyView = await post('/api/v1/keys', { name: 'there', role: 'admin' });
+  const created: CreatedKeyView = await post('/api/v1/keys', { name: 'there', role: 'admin' });
   const code: JoinCodeView = await post('/api/v1/join/codes', {});
-  assert.ok(await isLetIn({ key: made.key }));
+  assert.ok(await isAccepted({ key: created.key }));
   assert.equal((await local.call('DELETE', '/api/v1/nodes/nas')).status, 200);
-  assert.ok(!(await isLetIn({ key: made.key })));
+  assert.ok(!(await isAccepted({ key: created.key })));
   await assert.rejects(joinWith(code), { code: 'UNAUTHENTICATED' });
-  await there.close();
+  await nodeClient.close();
 });
 
-/** Keys, sessions, links and codes, also such that were made with those. */
-async function makeAll(as: As) {
-  const second = await makeKey(as);
+/** Creates keys, sessions, links and join codes, both directly and through the new credentials. */
+async function makeAll(auth: Auth) {
+  const second = await makeKey(auth);
   const third = await makeKey({ key: second.key });
   const session = await follow(await makeLink({ key: second.key }));
   const fourth = await makeKey(session);
-  await joinWith(await make<JoinCodeView>(as, '/api/v1/join/codes', {}));
+  await joinWith(await make<JoinCodeView>(auth, '/api/v1/join/codes', {}));
   return {
-    callers: [as, { key: second.key }, { key: third.key }, session, { key: fourth.key }],
+    callers: [auth, { key: second.key }, { key: third.key }, session, { key: fourth.key }],
     keyIds: [second, third, fourth].map(({ id }) => id),
-    link: await makeLink(as),
+    link: await makeLink(auth),
     codes: [
-      await make<JoinCodeView>(as, '/api/v1/join/codes', {}),
+      await make<JoinCodeView>(auth, '/api/v1/join/codes', {}),
       await make<JoinCodeView>({ key: third.key }, '/api/v1/join/codes', {}),
     ],
   };
 }
 
-test('what a key or a user has made ends with their removal, at second hand too', async () => {
+test('removing a key or user revokes the credentials that it created, transitively', async () => {
   const first = await makeKey({});
-  // All of it before anything is refused: then nobody signs in from here for a while.
-  const made = [
+  // Create everything first: once credentials have been rejected, this address is throttled.
+  const created = [
     { ...(await makeAll(mallory)), path: '/api/v1/users/mallory' },
     { ...(await makeAll({ key: first.key })), path: `/api/v1/keys/${first.id}` },
   ];
-  for (const { callers } of made) for (const one of callers) assert.ok(await isLetIn(one));
-  for (const { callers, keyIds, link, codes, path } of made) {
+  for (const { callers } of created) for (const one of callers) assert.ok(await isAccepted(one));
+  for (const { callers, keyIds, link, codes, path } of created) {
     assert.equal((await local.call('DELETE', path)).status, 200);
-    for (const one of callers) assert.ok(!(await isLetIn(one)));
+    for (const one of callers) assert.ok(!(await isAccepted(one)));
     assert.notEqual((await client.call('GET', link)).status, 303);
     for (const code of codes) await assert.rejects(joinWith(code));
     const { text } = await local.call('GET', '/api/v1/keys');

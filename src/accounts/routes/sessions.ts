@@ -1,3 +1,4 @@
+/** HTTP routes that set and clear the session cookie: the `/session` API and the sign-in form. */
 import type { FastifyRequest } from 'fastify';
 import type { Operations } from '../../daemon/controller/operations.ts';
 import { sessionCookieName } from '../../gateway/model/cookie-redactor.ts';
@@ -22,20 +23,30 @@ const SigninBody = Type.Object(
   {
     name: Type.String({ maxLength: 64 }),
     password: Type.String({ maxLength: 4 * limits.passwordLengthMax }),
-    remember: Type.Optional(Type.Boolean({ description: 'for 30 days instead of 8 hours' })),
+    remember: Type.Optional(
+      Type.Boolean({ description: 'Keep the session for 30 days instead of 8 hours' }),
+    ),
   },
   closed,
 );
 const SignedIn = Type.Object({ user: nullable(Type.String()), expires_at: Time });
 
-/** Signing in and out: the rest of it are verbs. */
+/**
+ * Registers the sign-in and sign-out API routes. The other session routes are declared as
+ * endpoints.
+ */
 export function sessionRoutes(app: App, operations: Operations, guard: SigninGuard): void {
   app.post(
     '/session',
     {
       config: { open: true },
       schema: {
-        ...about('sessions', 'Sign in with name and password', 'public', 'Sets the cookie.'),
+        ...about(
+          'sessions',
+          'Sign in with name and password',
+          'public',
+          'Sets the session cookie.',
+        ),
         body: SigninBody,
         response: answers(201, SignedIn),
       },
@@ -43,8 +54,8 @@ export function sessionRoutes(app: App, operations: Operations, guard: SigninGua
     async (request, reply) => {
       refuseOtherOrigin(request.raw);
       const { name, password, remember = false } = request.body;
-      const wanted = { name, password, remember };
-      const signedIn = await signIn(request, operations, guard, wanted);
+      const submitted = { name, password, remember };
+      const signedIn = await signIn(request, operations, guard, submitted);
       reply.statusCode = 201;
       reply.header('set-cookie', sessionCookieOf(signedIn));
       const { user, expiresAt } = signedIn.record;
@@ -55,7 +66,7 @@ export function sessionRoutes(app: App, operations: Operations, guard: SigninGua
     '/session',
     {
       schema: {
-        ...about('sessions', 'Sign out', 'viewer', 'Ends the session whose cookie is sent.'),
+        ...about('sessions', 'Sign out', 'viewer', 'Ends the session identified by the cookie.'),
         response: answers(200, refTo(Session)),
       },
     },
@@ -70,7 +81,7 @@ export function sessionRoutes(app: App, operations: Operations, guard: SigninGua
 const hide = true;
 const open = true;
 const formBytesMax = 16 << 10;
-/** Without it browsers call their own origin `null`, and the form could not be told from a foreign one. */
+/** Under `no-referrer`, browsers send `Origin: null`, so the form post would look cross-origin. */
 const formHeaders = { ...pageHeaders, 'referrer-policy': 'same-origin' } as const;
 
 const SigninQuery = Type.Object({
@@ -90,13 +101,14 @@ interface SigninPageDeps {
   readonly signinGuard: SigninGuard;
 }
 
-/** Signing in and out with a browser, by forms and by links. */
+/** Registers the browser routes: the sign-in form, sign-in links and sign-out. */
 export function signinPages(app: App, deps: SigninPageDeps): void {
   const { operations, failedSignins, signinGuard } = deps;
   acceptForms(app);
   app.get(
     '/signin',
-    // A link is good once, and programs that preview links ask with HEAD.
+    // A sign-in link is single-use, and link previewers send HEAD requests that must not consume
+    // it.
     { config: { open }, exposeHeadRoute: false, schema: { hide, querystring: SigninQuery } },
     async (request, reply) => {
       const { token, next } = request.query;
@@ -116,10 +128,10 @@ export function signinPages(app: App, deps: SigninPageDeps): void {
       config: { open },
       bodyLimit: formBytesMax,
       errorHandler: errorHandler((reply, error, { body }) => {
-        // The form as it was sent, when it was one: checked against the schema or not.
+        // The body is the submitted form, if there was one. It may have failed schema validation.
         const { name, next } = (body ?? {}) as Partial<Record<string, string>>;
-        const shown = { next: localPath(next), error, ...(name !== undefined && { name }) };
-        reply.headers(formHeaders).send(signinPage(shown));
+        const pageState = { next: localPath(next), error, ...(name !== undefined && { name }) };
+        reply.headers(formHeaders).send(signinPage(pageState));
       }),
       schema: {
         hide,
@@ -129,8 +141,8 @@ export function signinPages(app: App, deps: SigninPageDeps): void {
     async (request, reply) => {
       refuseOtherOrigin(request.raw);
       const { name, password, remember, next } = request.body;
-      const wanted = { name: name.trim().toLowerCase(), password, remember: remember === 'yes' };
-      const session = await signIn(request, operations, signinGuard, wanted);
+      const submitted = { name: name.trim().toLowerCase(), password, remember: remember === 'yes' };
+      const session = await signIn(request, operations, signinGuard, submitted);
       return reply.header('set-cookie', sessionCookieOf(session)).redirect(localPath(next), 303);
     },
   );
@@ -141,7 +153,7 @@ export function signinPages(app: App, deps: SigninPageDeps): void {
   });
 }
 
-/** The Set-Cookie header that signs a browser in for as long as its session lasts. */
+/** Returns a Set-Cookie value that expires together with the session. */
 function sessionCookieOf({
   secret,
   record,
@@ -153,14 +165,17 @@ function sessionCookieOf({
 }
 
 /** The secret is URL-safe and needs no quoting. */
-function sessionCookie(secret: string, lifeMs: number): string {
-  return `${sessionCookieName}=${secret}; Max-Age=${Math.floor(lifeMs / 1000)}; Path=/; HttpOnly; Secure; SameSite=Strict`;
+function sessionCookie(secret: string, lifetimeMs: number): string {
+  return `${sessionCookieName}=${secret}; Max-Age=${Math.floor(lifetimeMs / 1000)}; Path=/; HttpOnly; Secure; SameSite=Strict`;
 }
 
-/** The Set-Cookie header that signs it out. */
+/** The Set-Cookie value that clears the session cookie. */
 const endedSessionCookie = sessionCookie('', 0);
 
-/** Signs in by name and password, as often as the guard lets it be tried. Rejects like `signIn`. */
+/**
+ * Signs in with name and password, subject to throttling. Rejects with the errors of
+ * `signin.signIn`.
+ */
 async function signIn(
   request: FastifyRequest,
   { signin }: Operations,
@@ -176,8 +191,8 @@ async function signIn(
   );
 }
 
-/** Signs out the browser that asks. Rejects with NOT_FOUND when no session does. */
+/** Ends the caller's session. Rejects with NOT_FOUND if the caller did not use a session. */
 async function signOut({ caller }: FastifyRequest, operations: Operations) {
-  const id = sessionIdOf(caller) ?? 'the one that asks';
+  const id = sessionIdOf(caller) ?? 'current';
   return await operations.answers.ask('DELETE /sessions/:id', { id }, askedBy(caller));
 }

@@ -1,3 +1,4 @@
+/** Tests of joining and leaving a cluster through the HTTP API. */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { type TestCluster, testCluster } from '../../daemon/testing/cluster.ts';
@@ -14,27 +15,27 @@ import { testApplicant } from './testing/cluster.ts';
 
 let cluster: TestCluster;
 let admin: TestClient;
-let door: HttpsJoinClient;
+let joinClient: HttpsJoinClient;
 
 before(async () => {
   cluster = await testCluster();
   admin = new TestClient(`${cluster.home}/muster.sock`);
-  door = new HttpsJoinClient(cluster.controller.https);
+  joinClient = new HttpsJoinClient(cluster.controller.https);
 });
 after(async () => {
   await admin.close();
   await cluster.stop();
 });
 
-const parts = { clock: createSystemClock(), random: createSystemRandom() };
+const deps = { clock: createSystemClock(), random: createSystemRandom() };
 
 async function newCode(json: object = {}): Promise<JoinCodeView> {
-  const answer = await admin.call('POST', '/api/v1/join/codes', { json });
-  assert.equal(answer.status, 201, answer.text);
-  return answer.json.data;
+  const response = await admin.call('POST', '/api/v1/join/codes', { json });
+  assert.equal(response.status, 201, response.text);
+  return response.json.data;
 }
 
-test('a machine joins with a pasted code and is then known', async () => {
+test('a machine joins with a single-use join code and is listed as a node', async () => {
   const {
     code,
     command,
@@ -45,38 +46,38 @@ test('a machine joins with a pasted code and is then known', async () => {
   const decoded = decodeJoinCode(code);
   assert.ok(decoded.ok);
   const applicant = testApplicant('Laptop');
-  const answer = await joinByCode(applicant, decoded.value, door);
-  assert.deepEqual([answer.node.name, answer.node.roles], ['laptop', ['worker']]);
+  const response = await joinByCode(applicant, decoded.value, joinClient);
+  assert.deepEqual([response.node.name, response.node.roles], ['laptop', ['worker']]);
   const { json } = await admin.call('GET', '/api/v1/nodes/laptop');
-  assert.equal((json.data as NodeView).id, answer.node.id);
-  await assert.rejects(joinByCode(testApplicant('second'), decoded.value, door), {
+  assert.equal((json.data as NodeView).id, response.node.id);
+  await assert.rejects(joinByCode(testApplicant('second'), decoded.value, joinClient), {
     code: 'UNAUTHENTICATED',
   });
 });
 
-test('an open join code is listed without its secret until it is ended, and lets nobody in then', async () => {
-  const made = await newCode({ roles: ['memory'], local_role: 'none' });
+test('an active join code is listed without its secret, and is rejected once it is revoked', async () => {
+  const created = await newCode({ roles: ['memory'], local_role: 'none' });
   const list = async () =>
     (await admin.call('GET', '/api/v1/join/codes')).json.data as readonly ActiveJoinCodeView[];
   const [open] = await list();
   assert.ok(open);
-  assert.deepEqual([open.id, open.roles, open.local_role], [made.id, ['memory'], 'none']);
-  assert.ok(!JSON.stringify(open).includes(made.code));
-  const path = `/api/v1/join/codes/${made.id}`;
+  assert.deepEqual([open.id, open.roles, open.local_role], [created.id, ['memory'], 'none']);
+  assert.ok(!JSON.stringify(open).includes(created.code));
+  const path = `/api/v1/join/codes/${created.id}`;
   assert.equal((await admin.call('DELETE', path)).status, 200);
   assert.equal((await admin.call('DELETE', path)).status, 404);
-  assert.ok((await list()).every(({ id }) => id !== made.id));
-  const decoded = decodeJoinCode(made.code);
+  assert.ok((await list()).every(({ id }) => id !== created.id));
+  const decoded = decodeJoinCode(created.code);
   assert.ok(decoded.ok);
-  await assert.rejects(joinByCode(testApplicant('late'), decoded.value, door), {
+  await assert.rejects(joinByCode(testApplicant('late'), decoded.value, joinClient), {
     code: 'UNAUTHENTICATED',
   });
 });
 
 test('a machine joins by approval when both sides show the same digits', async () => {
   const shown = Promise.withResolvers<string>();
-  const joining = joinByApproval(testApplicant('phone'), door, {
-    ...parts,
+  const joining = joinByApproval(testApplicant('phone'), joinClient, {
+    ...deps,
     onDigits: (digits) => shown.resolve(digits),
   });
   const digits = await shown.promise;
@@ -96,10 +97,10 @@ test('a machine joins by approval when both sides show the same digits', async (
   assert.equal((await joining).node.name, 'phone');
 });
 
-test('a machine that is turned away is told', async () => {
+test('a denied join request fails with PERMISSION_DENIED on the joining machine', async () => {
   const shown = Promise.withResolvers<string>();
-  const joining = joinByApproval(testApplicant('thief'), door, {
-    ...parts,
+  const joining = joinByApproval(testApplicant('thief'), joinClient, {
+    ...deps,
     onDigits: (digits) => shown.resolve(digits),
   });
   await shown.promise;
@@ -112,40 +113,40 @@ test('a machine that is turned away is told', async () => {
   assert.ok([404, 409].includes(again.status));
 });
 
-test('nonsense from strangers is refused', async () => {
-  const stranger = new TestClient(cluster.door);
+test('malformed join requests from unauthenticated clients are rejected', async () => {
+  const anonymous = new TestClient(cluster.door);
   for (const path of ['redeem', 'requests', 'requests/x/reveal', 'requests/x/poll']) {
     for (const json of [null, [], 'x', {}, { request_id: '../..' }]) {
-      const answer = await stranger.call('POST', `/api/v1/join/${path}`, { json });
-      assert.equal(answer.status, 400, `${path} ${JSON.stringify(json)} ${answer.text}`);
+      const response = await anonymous.call('POST', `/api/v1/join/${path}`, { json });
+      assert.equal(response.status, 400, `${path} ${JSON.stringify(json)} ${response.text}`);
     }
   }
   const body = { request_id: 'a'.repeat(32), nonce: 'b'.repeat(64) };
-  const other = await stranger.call('POST', `/api/v1/join/requests/${'c'.repeat(32)}/reveal`, {
+  const other = await anonymous.call('POST', `/api/v1/join/requests/${'c'.repeat(32)}/reveal`, {
     json: body,
   });
   assert.equal(other.status, 400);
-  const unknown = await stranger.call('POST', `/api/v1/join/requests/${body.request_id}/reveal`, {
+  const unknown = await anonymous.call('POST', `/api/v1/join/requests/${body.request_id}/reveal`, {
     json: body,
   });
   assert.equal(unknown.status, 404);
-  await stranger.close();
+  await anonymous.close();
 });
 
-test('a code for more than a day is refused', async () => {
-  const answer = await admin.call('POST', '/api/v1/join/codes', { json: { ttl_ms: 2 ** 40 } });
-  assert.equal(answer.status, 400);
-  assert.match(answer.text, /at most one day/);
+test('a join code with a lifetime of more than a day is rejected', async () => {
+  const response = await admin.call('POST', '/api/v1/join/codes', { json: { ttl_ms: 2 ** 40 } });
+  assert.equal(response.status, 400);
+  assert.match(response.text, /at most one day/);
 });
 
-test('a machine that leaves, as nodes say it, is no member any more', async () => {
+test('a node that leaves is removed from the cluster', async () => {
   const { nodeId, credentials } = await cluster.join('leaver');
   const [host = '', port] = cluster.controller.https.split(':');
   const node = new HttpsControllerFiles({
-    clock: parts.clock,
+    clock: deps.clock,
     credentials: () => credentials,
     target: () => ({ nodeId: cluster.controller.id, host, port: Number(port) }),
-    cache: new FileBlobs(`${cluster.home}/cache`, parts.clock),
+    cache: new FileBlobs(`${cluster.home}/cache`, deps.clock),
   });
   await node.leave();
   await node.stop();

@@ -1,3 +1,6 @@
+/**
+ * HTTP routes for enrolment: joining, certificate renewal and downloads of the Muster executable.
+ */
 import type { FastifyReply } from 'fastify';
 import type { Operations } from '../../daemon/controller/operations.ts';
 import { PlatformField } from '../../install/api.ts';
@@ -28,7 +31,9 @@ import {
   MemberRenewed,
 } from './model/join-messages.ts';
 
-/** What a machine calls that is no member yet, or cannot show it any more. */
+/**
+ * Registers the public routes for machines that have not joined yet or have no valid certificate.
+ */
 export function joinRoutes(app: App, operations: Operations, failedSignins: FailedSignins): void {
   const { join } = operations;
   renewalRoute(app, operations, failedSignins);
@@ -53,7 +58,7 @@ export function joinRoutes(app: App, operations: Operations, failedSignins: Fail
     {
       config: { open: true },
       schema: {
-        ...about('joining', 'Ask to join by approval', 'public'),
+        ...about('joining', 'Request to join by approval', 'public'),
         body: JoinByApproval,
         response: answers(201, refTo(JoinOfferSchema)),
       },
@@ -68,7 +73,7 @@ export function joinRoutes(app: App, operations: Operations, failedSignins: Fail
     {
       config: { open: true },
       schema: {
-        ...about('joining', 'Open the commitment of a request', 'public'),
+        ...about('joining', 'Reveal the committed value of a join request', 'public'),
         params: IdParams,
         body: JoinReveal,
         response: answers(200, Type.Object({})),
@@ -84,7 +89,12 @@ export function joinRoutes(app: App, operations: Operations, failedSignins: Fail
     {
       config: { open: true },
       schema: {
-        ...about('joining', 'Ask how a request was decided', 'public', 'Waits for the decision.'),
+        ...about(
+          'joining',
+          'Poll a join request',
+          'public',
+          'Long poll that waits for the decision.',
+        ),
         params: IdParams,
         body: JoinPoll,
         response: answers(200, refTo(JoinProgressSchema)),
@@ -102,9 +112,9 @@ function renewalRoute(app: App, { join }: Operations, failedSignins: FailedSigni
       schema: {
         ...about(
           'joining',
-          'Renew the certificate of a member',
+          'Renew a node certificate',
           'public',
-          'For one that has no link, since its certificate does not hold: its identity key proves who it is.',
+          'For a node that cannot connect because its certificate is invalid. Authenticates by identity key.',
         ),
         body: MemberRenewal,
         response: answers(200, MemberRenewed),
@@ -117,19 +127,21 @@ function renewalRoute(app: App, { join }: Operations, failedSignins: FailedSigni
   );
 }
 
-const plain = 'text/plain; charset=utf-8';
+const plainText = 'text/plain; charset=utf-8';
 const PlatformParams = Type.Object({ platform: PlatformField });
 const Invitation = Type.Object(
   {
     invitation: Type.String({
       pattern: '^[0-9a-f]{10}$',
-      description: 'id of a join code that is open',
+      description: 'ID of an active join code',
     }),
   },
   closed,
 );
 
-/** Muster itself, for the machines of the cluster and for those that are invited. */
+/**
+ * Registers the routes that serve the Muster executable to cluster members and to invited machines.
+ */
 export function programRoutes(app: App, operations: Operations): void {
   routesForMembers(app, operations);
   routesForInvited(app, operations);
@@ -140,9 +152,9 @@ function routesForMembers(app: App, { programs }: Operations): void {
     '/executables/:platform/file',
     {
       schema: {
-        ...about('nodes', 'Download it', 'viewer'),
+        ...about('nodes', 'Download the Muster executable for a platform', 'viewer'),
         params: PlatformParams,
-        response: answersContent('its bytes', octets),
+        response: answersContent('The executable', octets),
       },
     },
     async (request, reply) => {
@@ -160,11 +172,11 @@ function routesForInvited(app: App, { join }: Operations): void {
     {
       config: { open: true },
       schema: {
-        ...about('joining', 'What the line of an invitation fetches first', 'public'),
-        response: answersContent('a script for sh', plain),
+        ...about('joining', 'Get the install script that an invitation command runs', 'public'),
+        response: answersContent('A POSIX shell script', plainText),
       },
     },
-    async (_request, reply) => reply.type(plain).send(installScript),
+    async (_request, reply) => reply.type(plainText).send(installScript),
   );
   app.get(
     '/join/executables/:platform',
@@ -173,13 +185,14 @@ function routesForInvited(app: App, { join }: Operations): void {
       schema: {
         ...about(
           'joining',
-          'Which file is Muster for a machine that joins',
+          'Get the checksum of the executable for a joining machine',
           'public',
-          'For shells: a line with its SHA-256 and the proof for who has the join code, or `making`, or why not.',
+          'Used by the install script. Returns the SHA-256 and a proof that the holder of the join code can ' +
+            'verify, `making` while the executable is being prepared, or `cannot:` and the reason.',
         ),
         params: PlatformParams,
         querystring: Invitation,
-        response: answersContent('one line', plain),
+        response: answersContent('One line of text', plainText),
       },
     },
     async (request, reply) => {
@@ -188,11 +201,11 @@ function routesForInvited(app: App, { join }: Operations): void {
         (program) => (program === null ? 'making' : `${program.sha256} ${program.proof}`),
         (error: unknown) => {
           if (!(error instanceof MusterError) || error.code !== 'UNAVAILABLE') throw error;
-          // Clients for the shell show no answer that is an error.
+          // Return status 200, because curl and wget do not print the body of an error response.
           return `cannot: ${error.message} (${error.details}); ${error.suggestion}`;
         },
       );
-      return reply.type(plain).send(`${line}\n`);
+      return reply.type(plainText).send(`${line}\n`);
     },
   );
   app.get(
@@ -200,10 +213,10 @@ function routesForInvited(app: App, { join }: Operations): void {
     {
       config: { open: true },
       schema: {
-        ...about('joining', 'Download Muster for a machine that joins', 'public'),
+        ...about('joining', 'Download the executable for a joining machine', 'public'),
         params: PlatformParams,
         querystring: Invitation,
-        response: answersContent('its bytes', octets),
+        response: answersContent('The executable', octets),
       },
     },
     async (request, reply) => {

@@ -1,3 +1,4 @@
+/** HTTP routes for the device inventory: nodes and their GPUs, as a list and as a live stream. */
 import { limits } from '../../lib/limits.ts';
 import { Type } from '../../lib/schema.ts';
 import { knownCaller } from '../../platform/http/api/caller.ts';
@@ -22,19 +23,21 @@ import type { DeviceOperations } from './controller.ts';
 
 const DevicesQuery = Type.Object({ ...nodeFilter, ...pageFields }, closed);
 
-/** Programs ask often, and a device stays the same object until something happens. */
-const texts = new WeakMap<DeviceView, string>();
+/**
+ * Cache of serialised devices. Clients poll often, and a view keeps its identity until it changes.
+ */
+const jsonCache = new WeakMap<DeviceView, string>();
 
 function jsonOf(device: DeviceView): string {
-  let text = texts.get(device);
+  let text = jsonCache.get(device);
   if (text === undefined) {
     text = JSON.stringify(device);
-    texts.set(device, text);
+    jsonCache.set(device, text);
   }
   return text;
 }
 
-/** `/api/v1/devices`: the fleet as one list. */
+/** Registers `/api/v1/devices`, which lists all nodes with their GPUs. */
 export function deviceRoutes(app: App, devices: DeviceOperations): void {
   app.get(
     '/devices',
@@ -42,9 +45,9 @@ export function deviceRoutes(app: App, devices: DeviceOperations): void {
       schema: {
         ...about(
           'nodes',
-          'List the machines with their GPUs',
+          'List nodes with their GPUs',
           'viewer',
-          'Rounded for people who watch: `/nodes` and `/gpus` have everything, `/stream/devices` what changes.',
+          'Values are rounded for display. See `/nodes` and `/gpus` for details, `/stream/devices` for updates.',
         ),
         querystring: DevicesQuery,
         response: answersPage(refTo(Device)),
@@ -54,14 +57,14 @@ export function deviceRoutes(app: App, devices: DeviceOperations): void {
       const { page, page_size: size, ...filter } = request.query;
       const all = devices.list(filter);
       const items = all.slice((page - 1) * size, page * size).map(jsonOf);
-      const answer = successPage(request, request.query, { items: [], total: all.length });
+      const envelope = successPage(request, request.query, { items: [], total: all.length });
       reply.type('application/json; charset=utf-8');
-      return JSON.stringify(answer).replace('"data":[]', () => `"data":[${items.join(',')}]`);
+      return JSON.stringify(envelope).replace('"data":[]', () => `"data":[${items.join(',')}]`);
     },
   );
 }
 
-/** `/stream/devices`: the same as it changes. */
+/** Registers `/stream/devices`, which streams changes to the same data. */
 export function deviceStream(app: App, devices: DeviceOperations, stopping: AbortSignal): void {
   app.get(
     deviceStreamPath,
@@ -69,20 +72,20 @@ export function deviceStream(app: App, devices: DeviceOperations, stopping: Abor
       schema: {
         ...about(
           'nodes',
-          'Follow the machines and their GPUs',
+          'Stream changes to nodes and GPUs',
           'viewer',
-          'Server-sent events: one `snapshot` of the tables `nodes` and `gpus`, then `device_update` with ' +
-            'what changes, at most once a second. With `Last-Event-ID` the stream goes on where it broke; ' +
-            `\`gap\`: it cannot, and a new snapshot follows. At most ${limits.liveFollowersMax} readers.`,
+          'Server-sent events: one `snapshot` of the `nodes` and `gpus` tables, then at most one ' +
+            '`device_update` per second. Send `Last-Event-ID` to resume. If that is not possible, the server ' +
+            `sends \`gap\` and a new snapshot. At most ${limits.liveFollowersMax} concurrent readers.`,
         ),
         querystring: LiveQuery,
-        response: answersContent('events', 'text/event-stream'),
+        response: answersContent('Server-sent events', 'text/event-stream'),
       },
     },
     async (request, reply) => {
       const { limit: framesMax = Number.POSITIVE_INFINITY } = request.query;
-      return await sendLive({ request, reply, stopping, framesMax }, (follower, life) =>
-        devices.follow(knownCaller(request.caller), lastIdOf(request), follower, life),
+      return await sendLive({ request, reply, stopping, framesMax }, (follower, signal) =>
+        devices.follow(knownCaller(request.caller), lastIdOf(request), follower, signal),
       );
     },
   );

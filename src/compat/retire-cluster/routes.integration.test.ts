@@ -1,3 +1,4 @@
+/** Tests of the `/text/*` routes and their plain text, CSV and TSV formats. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { startCluster } from '../../daemon/testing/setup.ts';
@@ -9,7 +10,7 @@ const key = await cluster.key('operator');
 const read = (path: string, accept?: string) =>
   client.call('GET', path, { key, ...(accept !== undefined && { headers: { accept } }) });
 
-test('devices are lines with pipes and no header, or CSV and TSV with one', async () => {
+test('devices are listed as pipe-separated lines without a header, or as CSV or TSV with one', async () => {
   const plain = await read('/text/devices');
   assert.equal(plain.headers['content-type'], 'text/plain; charset=utf-8');
   assert.match(plain.text, /^first\|\w+\|-\|-\|0\n$/);
@@ -21,7 +22,7 @@ test('devices are lines with pipes and no header, or CSV and TSV with one', asyn
   assert.equal((await read('/text/devices?status=online')).text, '');
 });
 
-test('the status has six lines with the names that scripts look for', async () => {
+test('the status has six lines with the labels that scripts expect', async () => {
   const { text } = await read('/text/status');
   const names = text
     .trimEnd()
@@ -33,7 +34,7 @@ test('the status has six lines with the names that scripts look for', async () =
   assert.equal(csv[0]?.split(',').length, csv[1]?.split(',').length);
 });
 
-test('hostile names stay on their line and in their cell', async () => {
+test('special characters in names cannot break out of their line or cell', async () => {
   const name = '=cmd|"x",\t\u202e\u001b[31m';
   const json = { command: ['echo', '@SUM(A1)'], name, queue_if_unsatisfiable: true };
   assert.equal((await client.call('POST', '/api/v1/tasks', { key, json })).status, 201);
@@ -50,14 +51,14 @@ test('hostile names stay on their line and in their cell', async () => {
   );
 });
 
-test('formulas get an apostrophe, numbers do not', () => {
+test('formulas are escaped with an apostrophe, and numbers are not', () => {
   const columns: readonly Column<string | number>[] = [{ key: 'x', value: (row) => row }];
   const rows = ['=1+1', '+1', '-1', '@x', -1, 'a,b', 'plain'];
   const csv = renderRows('csv', columns, rows).trimEnd().split('\n');
   assert.deepEqual(csv, ['x', "'=1+1", "'+1", "'-1", "'@x", '-1', '"a,b"', 'plain']);
 });
 
-test('GPUs and what happened are lists, too, also when empty', async () => {
+test('GPUs and events are listed, and an empty list is valid', async () => {
   assert.equal((await read('/text/gpus')).text, '');
   assert.match((await read('/text/gpus', 'text/csv')).text, /^node,id,status,model,/);
   const logs = await read('/text/logs');
@@ -68,12 +69,12 @@ test('GPUs and what happened are lists, too, also when empty', async () => {
   assert.match(logs.text, /INFO: task\./);
 });
 
-test('errors are text, and nobody reads anything without signing in', async () => {
+test('errors are plain text, and the routes require authentication', async () => {
   for (const path of ['status', 'devices', 'tasks', 'gpus', 'logs']) {
-    const answer = await client.call('GET', `/text/${path}`);
-    assert.equal(answer.status, 401, path);
-    assert.match(answer.text, /^ERROR: .*\nCode: UNAUTHENTICATED\n/);
-    assert.equal(answer.headers['content-type'], 'text/plain; charset=utf-8');
+    const response = await client.call('GET', `/text/${path}`);
+    assert.equal(response.status, 401, path);
+    assert.match(response.text, /^ERROR: .*\nCode: UNAUTHENTICATED\n/);
+    assert.equal(response.headers['content-type'], 'text/plain; charset=utf-8');
   }
   const wrong = await read('/text/devices?status=great');
   assert.equal(wrong.status, 400);

@@ -1,3 +1,7 @@
+/**
+ * The `/text/*` routes: cluster state as plain text, CSV or TSV, compatible with Retire-Cluster
+ * scripts.
+ */
 import { stringify } from 'csv-stringify/sync';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { InputOf, Route } from '../../api.ts';
@@ -24,28 +28,28 @@ const LogQuery = Type.Object(
   closed,
 );
 
-/** These lists are never longer, and come as a whole. */
-const everything = { page_size: Number.MAX_SAFE_INTEGER };
+/** Disables pagination. The lists that are requested this way are bounded. */
+const unpaged = { page_size: Number.MAX_SAFE_INTEGER };
 
-/** For shells errors are text, too. */
+/** Sends an error as plain text, for shell clients. */
 export const showErrorLines: ShowError = (reply, error) =>
   void reply.type(textFormats.text).send(errorLines(error));
 
-/** `/text/*`: for shells, scripts and text browsers. */
+/** Registers `/text/*`, for shell scripts and text browsers. */
 export function textRoutes(app: App, operations: Operations, stopping: AbortSignal): void {
-  const ask = <Where extends Route>(request: FastifyRequest, at: Where, input: InputOf<Where>) =>
+  const call = <Where extends Route>(request: FastifyRequest, at: Where, input: InputOf<Where>) =>
     operations.answers.ask(at, input, { caller: request.caller, life: () => stopping });
   const schemaOf = (summary: string) => ({
-    ...about('text', summary, 'viewer', 'CSV and TSV by the header Accept.'),
+    ...about('text', summary, 'viewer', 'Use the Accept header to request CSV or TSV.'),
     response: answersContent('lines', ...Object.values(textFormats)),
   });
   app.get(
     '/status',
-    { schema: schemaOf('Show the cluster in six lines') },
+    { schema: schemaOf('Show a six-line cluster summary') },
     async (request, reply) => {
       const figures = statusFigures(
-        await ask(request, 'GET /status', {}),
-        (await ask(request, 'GET /nodes', everything)).items,
+        await call(request, 'GET /status', {}),
+        (await call(request, 'GET /nodes', unpaged)).items,
       );
       const isPlain = formatFor(request.headers.accept) === 'text';
       if (isPlain) return reply.type(textFormats.text).send(statusLines(figures));
@@ -57,8 +61,8 @@ export function textRoutes(app: App, operations: Operations, stopping: AbortSign
     { schema: { ...schemaOf('List the nodes'), querystring: DeviceQuery } },
     async (request, reply) => {
       const { status: state } = request.query;
-      const wanted = state === undefined ? {} : { state };
-      const { items } = await ask(request, 'GET /nodes', { ...wanted, ...everything });
+      const filter = state === undefined ? {} : { state };
+      const { items } = await call(request, 'GET /nodes', { ...filter, ...unpaged });
       return sendRows(request, reply, deviceColumns, items);
     },
   );
@@ -66,27 +70,27 @@ export function textRoutes(app: App, operations: Operations, stopping: AbortSign
     '/tasks',
     { schema: { ...schemaOf('List tasks, newest first'), querystring: TaskQuery } },
     async (request, reply) => {
-      const { items } = await ask(request, 'GET /tasks', request.query);
+      const { items } = await call(request, 'GET /tasks', request.query);
       return sendRows(request, reply, taskColumns, items);
     },
   );
   app.get('/gpus', { schema: schemaOf('List the GPUs') }, async (request, reply) =>
-    sendRows(request, reply, gpuColumns, (await ask(request, 'GET /gpus', everything)).items),
+    sendRows(request, reply, gpuColumns, (await call(request, 'GET /gpus', unpaged)).items),
   );
   app.get(
     '/alerts',
-    { schema: schemaOf('List alerts: what fires, what may soon, what did') },
+    { schema: schemaOf('List firing, pending and resolved alerts') },
     async (request, reply) =>
-      sendRows(request, reply, alertColumns, await ask(request, 'GET /alerts', {})),
+      sendRows(request, reply, alertColumns, await call(request, 'GET /alerts', {})),
   );
   app.get(
     '/logs',
-    { schema: { ...schemaOf('List what happened, oldest first'), querystring: LogQuery } },
+    { schema: { ...schemaOf('List events, oldest first'), querystring: LogQuery } },
     async (request, reply) => {
-      const happened = await ask(request, 'GET /events', request.query);
+      const events = await call(request, 'GET /events', request.query);
       const isPlain = formatFor(request.headers.accept) === 'text';
-      if (isPlain) return reply.type(textFormats.text).send(happened.map(logLine).join(''));
-      return sendRows(request, reply, logColumns, happened);
+      if (isPlain) return reply.type(textFormats.text).send(events.map(logLine).join(''));
+      return sendRows(request, reply, logColumns, events);
     },
   );
 }
@@ -116,13 +120,15 @@ function errorLines({ code, message, details, suggestion }: MusterError): string
   return `${lines.map(printable).join('\n')}\n`;
 }
 
-/** The cluster in numbers. */
+/** The figures in the cluster summary. */
 interface StatusFigures {
   readonly status: 'healthy' | 'degraded';
   readonly online: number;
   readonly total: number;
   readonly cpus: number;
-  /** Of the machines that are online, as measured last; null: nothing was measured. */
+  /**
+   * Latest CPU usage of the online nodes, weighted by core count. Null if no node has reported it.
+   */
   readonly cpuPercent: number | null;
   readonly memoryBytes: number;
   readonly memoryPercent: number | null;
@@ -134,9 +140,9 @@ interface StatusFigures {
 function statusFigures(status: StatusView, nodes: readonly NodeView[]): StatusFigures {
   const online = nodes.filter(({ state }) => state === 'online');
   const { tasks } = status;
-  const isWhole = status.nodes.suspect === 0 && status.nodes.offline === 0;
+  const allNodesUp = status.nodes.suspect === 0 && status.nodes.offline === 0;
   return {
-    status: status.store.healthy && isWhole ? 'healthy' : 'degraded',
+    status: status.store.healthy && allNodesUp ? 'healthy' : 'degraded',
     online: status.nodes.online,
     total: status.nodes.total,
     cpus: status.resources.cpus_total,
@@ -189,7 +195,7 @@ function percent(value: number | null): string {
   return value === null ? '?' : `${value}%`;
 }
 
-/** Of those that have measured it, each with its weight. */
+/** Returns the weighted mean over the nodes that report a value, or null if none does. */
 function meanOf(
   nodes: readonly NodeView[],
   weightOf: (node: NodeView) => number,
@@ -206,12 +212,12 @@ function meanOf(
   return weights === 0 ? null : Math.round((10 * sum) / weights) / 10;
 }
 
-/** One decimal; null where nothing was measured. */
+/** Rounds to one decimal place. A missing value becomes null. */
 function rounded(value: number | null | undefined): number | null {
   return value === null || value === undefined ? null : Math.round(value * 10) / 10;
 }
 
-/** `id|status|cpu|memory|tasks`, usage in percent: what scripts for Retire-Cluster expect. */
+/** `id|status|cpu|memory|tasks`, with usage in percent, as Retire-Cluster scripts expect. */
 const deviceColumns: readonly Column<NodeView>[] = [
   { key: 'id', value: ({ name }) => name },
   { key: 'status', value: ({ state }) => state },
@@ -264,22 +270,22 @@ const alertColumns: readonly Column<AlertView>[] = [
   { key: 'text', value: ({ text }) => text },
 ];
 
-const troubles = /\.(failed|timeout|suspect|offline|lost|rejected|firing)$/;
+const warningEvents = /\.(failed|timeout|suspect|offline|lost|rejected|firing)$/;
 
 function levelOf({ type }: EventView): string {
-  return troubles.test(type) ? 'WARNING' : 'INFO';
+  return warningEvents.test(type) ? 'WARNING' : 'INFO';
 }
 
 export type Value = string | number | null;
 
 /** One column of a text list. */
 export interface Column<Row> {
-  /** Its name in CSV and TSV. */
+  /** The column name in the CSV or TSV header. */
   readonly key: string;
   readonly value: (row: Row) => Value;
 }
 
-/** How lines are written, with the type that says so. */
+/** The Content-Type of each output format. */
 const textFormats = {
   text: 'text/plain; charset=utf-8',
   csv: 'text/csv; charset=utf-8',
@@ -288,17 +294,18 @@ const textFormats = {
 
 export type TextFormat = keyof typeof textFormats;
 
-/** What a client takes: CSV and TSV where it names them, else plain text. */
+/** Selects CSV or TSV if the Accept header names it, and plain text otherwise. */
 function formatFor(accept: string | undefined): TextFormat {
   if (accept?.includes('text/csv')) return 'csv';
   return accept?.includes('text/tab-separated-values') ? 'tsv' : 'text';
 }
 
 /**
- * Plain text: one line per row with `|` between cells and no header, `-` for what is not known.
- * CSV (RFC 4180, lines end in LF) and TSV have a header.
- * Unprintable characters are written as escapes; a text that a spreadsheet would take for a formula
- * gets an apostrophe in front in CSV and TSV.
+ * Renders a table. Plain text has one line per row, `|` between cells, `-` for unknown values and
+ * no header. CSV (RFC 4180, but with LF line endings) and TSV have a header.
+ *
+ * Unprintable characters are escaped. To prevent formula injection, CSV and TSV cells that a
+ * spreadsheet would evaluate are prefixed with an apostrophe.
  */
 export function renderRows<Row>(
   format: TextFormat,
@@ -319,7 +326,7 @@ function pipeLine(cells: readonly Value[]): string {
   return `${texts.join('|')}\n`;
 }
 
-/** Numbers stay numbers, so that a minus is not taken for a formula. */
+/** Keeps numbers as numbers, so that a negative value is not escaped as a formula. */
 function plainCell(cell: Value): string | number {
   if (typeof cell === 'number') return cell;
   return cell === null ? '' : printable(cell);

@@ -1,28 +1,31 @@
+/** The gateway's routing table and load balancing. The controller sends the table to every node. */
 import { limits } from '../../lib/limits.ts';
 import { type Static, Type } from '../../lib/schema.ts';
 
 /**
- * Where the services of the cluster are reached now: told to every node, whose gateway goes by it. Only
- * replicas that are ready stand in it, so that one without replicas answers with a clear word.
+ * A replica in the routing table. Only ready replicas are listed. A service without any keeps its
+ * route, so that the gateway can return a specific error.
  */
 export const ServiceReplica = Type.Object({
-  /** Task and attempt: tells a replica from the one that took its place. */
+  /** Task ID and attempt number, which distinguish a replica from its replacement. */
   id: Type.String({ minLength: 1, maxLength: 64 }),
   node_id: Type.String({ minLength: 1, maxLength: 64 }),
-  /** `host:port` of the gateway of its node; absent: no other node gets there. */
+  /** `host:port` of the gateway on the replica's node. If absent, other nodes cannot reach it. */
   gateway: Type.Optional(Type.String({ maxLength: 262 })),
-  /** On the loopback addresses of its node. */
+  /** The port on the loopback addresses of the replica's node. */
   port: Type.Integer({ minimum: 1, maximum: 65_535 }),
 });
 export type ServiceReplica = Static<typeof ServiceReplica>;
 
 export const ServiceRoute = Type.Object({
-  /** A DNS label: the first one of the host names under which it is opened. */
+  /** The first DNS label of the service's host names. */
   name: Type.String({ minLength: 1, maxLength: limits.serviceNameLengthMax }),
-  /** A port of every gateway that leads there, whatever is spoken; absent: its host names do. */
+  /**
+   * A published TCP port on every gateway, for any protocol. If absent, routing is by host name.
+   */
   port: Type.Optional(Type.Integer({ minimum: 1, maximum: 65_535 })),
   replicas: Type.Array(ServiceReplica, { maxItems: limits.serviceReplicasMax }),
-  /** Somebody has stopped it: visitors are not told to come again soon. */
+  /** A user stopped the service, so the gateway does not suggest that clients retry soon. */
   is_stopped: Type.Optional(Type.Boolean()),
 });
 export type ServiceRoute = Static<typeof ServiceRoute>;
@@ -50,25 +53,26 @@ export const ServiceRoutes = Type.Object({
 });
 export type ServiceRoutes = Static<typeof ServiceRoutes>;
 
-/** What a gateway knows of a replica besides its route. */
+/** A gateway's load-balancing state for one replica. */
 export interface ReplicaUse {
-  /** Requests and connections under way through this gateway. */
+  /** The number of requests and connections in progress through this gateway. */
   readonly outstanding: number;
-  /** Monotonic ms until which others are asked first: it could not be reached. */
+  /** After a failed connection, other replicas are preferred until this monotonic time. */
   readonly avoidedUntilMs: number;
 }
 
 const unused: ReplicaUse = { outstanding: 0, avoidedUntilMs: 0 };
 
 /**
- * The replica for the next request: one that could be reached, with the fewest requests under way; among
- * equals one on this node, which is nearest. Undefined: all have been tried.
+ * Selects the replica for the next request by least outstanding requests. Replicas that recently
+ * failed rank last, and ties go to the local node. Returns undefined if no untried replica is
+ * reachable.
  *
- * @param turn grows with every request, so that equals take turns
+ * `turn` increases with every request, so that remaining ties are broken round-robin.
  */
 export function chooseReplica(
   replicas: readonly ServiceReplica[],
-  about: {
+  context: {
     readonly ownNodeId: string;
     readonly now: number;
     readonly turn: number;
@@ -79,24 +83,24 @@ export function chooseReplica(
   let best: ServiceReplica | undefined;
   let bestRank = Number.POSITIVE_INFINITY;
   for (let step = 0; step < replicas.length; step++) {
-    const replica = replicas[(about.turn + step) % replicas.length];
-    if (replica === undefined || about.tried.includes(replica.id)) continue;
-    const isOwn = replica.node_id === about.ownNodeId;
-    if (!isOwn && replica.gateway === undefined) continue;
-    const { outstanding, avoidedUntilMs } = about.uses.get(replica.id) ?? unused;
-    const rank = outstanding * 2 + (isOwn ? 0 : 1) + (avoidedUntilMs > about.now ? 1e9 : 0);
+    const replica = replicas[(context.turn + step) % replicas.length];
+    if (replica === undefined || context.tried.includes(replica.id)) continue;
+    const isLocal = replica.node_id === context.ownNodeId;
+    if (!isLocal && replica.gateway === undefined) continue;
+    const { outstanding, avoidedUntilMs } = context.uses.get(replica.id) ?? unused;
+    const rank = outstanding * 2 + (isLocal ? 0 : 1) + (avoidedUntilMs > context.now ? 1e9 : 0);
     if (rank < bestRank) [best, bestRank] = [replica, rank];
   }
   return best;
 }
 
-/** A host as requests name it: no address, perhaps with a dot at the end and a port. */
+/** Matches a Host header that is not an IP address, with an optional trailing dot and port. */
 const hostPattern =
   /^(?!\d+(?:\.\d+){3}\.?(?::|$))[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?(?:\.[a-z0-9_-]{1,63})*\.?(?::\d{1,5})?$/i;
 
 /**
- * The service that a host name stands for: its first label, whatever domain the network has. Null: it is an
- * address, or no host name.
+ * Returns the service name in a host name, which is its first label regardless of the domain.
+ * Returns null for an IP address or an invalid host name.
  */
 export function serviceOfHost(host: string): string | null {
   if (!hostPattern.test(host)) return null;

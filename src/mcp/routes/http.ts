@@ -1,3 +1,4 @@
+/** The `/mcp` route, which serves the Model Context Protocol over Streamable HTTP. */
 import { Readable } from 'node:stream';
 import type { Operations } from '../../daemon/controller/operations.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -16,14 +17,14 @@ const Query = Type.Object(
   {
     role: Type.Optional(
       Type.Enum(['viewer', 'operator'], {
-        description: 'no more than this, whatever the caller may',
+        description: 'Upper limit on the role of the caller for this request',
       }),
     ),
   },
   closed,
 );
 
-/** `/mcp`: the Model Context Protocol over HTTP, for assistants. */
+/** Registers `/mcp` for AI assistants. */
 export function mcpRoutes(
   app: App,
   deps: {
@@ -36,28 +37,28 @@ export function mcpRoutes(
   const { operations, version, log, stopping } = deps;
   app.post(
     path,
-    // Each tool asks for the scope of the route that does the same.
+    // Each tool requires the scope of the equivalent REST route.
     { config: { checksScopes: true }, schema: { hide, needs: 'viewer', querystring: Query } },
     async (request, reply) => {
       const { query, body, raw } = request;
       const caller = cappedCaller(request.caller, query.role ?? 'operator');
       requireRole(caller, 'viewer');
-      const life = lifeOf(reply, stopping);
-      const exchange = new Request(`https://${raw.headers.host ?? 'localhost'}${path}`, {
+      const signal = lifeOf(reply, stopping);
+      const mcpRequest = new Request(`https://${raw.headers.host ?? 'localhost'}${path}`, {
         method: 'POST',
         headers: headersOf(raw.rawHeaders),
-        signal: life,
+        signal,
       });
-      // 30 MB that most nodes never need.
+      // Loaded on demand: the MCP SDK uses 30 MB of memory, and most nodes never need it.
       const { serveMcp } = await import('./server.ts');
       const context: ToolContext = {
         operations,
         caller,
         log,
-        life,
-        ask: (at, input) => operations.answers.ask(at, input, { caller, life: () => life }),
+        life: signal,
+        ask: (at, input) => operations.answers.ask(at, input, { caller, life: () => signal }),
       };
-      const response = await serveMcp(exchange, body, context, version);
+      const response = await serveMcp(mcpRequest, body, context, version);
       reply.code(response.status).headers(Object.fromEntries(response.headers));
       return reply.send(response.body ? Readable.fromWeb(response.body) : undefined);
     },
@@ -71,16 +72,16 @@ export function mcpRoutes(
       reply.header('allow', 'POST');
       throw new MusterError(
         'METHOD_NOT_ALLOWED',
-        'there are no sessions here, and nothing to listen to',
+        'this MCP server is stateless and has no sessions or event stream',
         {
-          suggestion: 'send each message of the Model Context Protocol by POST',
+          suggestion: 'send each MCP message as a POST request',
         },
       );
     },
   });
 }
 
-/** What the protocol reads of them. */
+/** Returns only the headers that the MCP transport reads. */
 function headersOf(raw: readonly string[]): Headers {
   const headers = new Headers();
   for (let at = 0; at + 1 < raw.length; at += 2) {

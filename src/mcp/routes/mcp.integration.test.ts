@@ -1,3 +1,4 @@
+/** Tests of the MCP server, using the official MCP client against a test cluster. */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import {
@@ -40,12 +41,12 @@ after(async () => {
   await cluster.stop();
 });
 
-/** The official client, with a key; `auto` speaks the revision of 2026, `legacy` an older one. */
+/** Connects the official client. `auto` uses the 2026 protocol revision, `legacy` an older one. */
 async function assistant(key: string, mode: 'auto' | 'legacy' = 'auto', query = '') {
   const url = new URL(`https://127.0.0.1:${cluster.door.port}/mcp${query}`);
   const tls = { ca: cluster.caPem, checkServerIdentity: () => undefined };
   const transport = new StreamableHTTPClientTransport(url, {
-    // Of the runtime's own functions, only its fetch takes whom to trust.
+    // Bun's `fetch` takes the trusted CA in its non-standard `tls` option.
     fetch: (to, init) => fetch(to, Object.assign(init ?? {}, { tls })),
     requestInit: { headers: { authorization: `Bearer ${key}` } },
   });
@@ -55,7 +56,7 @@ async function assistant(key: string, mode: 'auto' | 'legacy' = 'auto', query = 
   return client;
 }
 
-const as = async (role: ApiRole, mode?: 'auto' | 'legacy') =>
+const connectAs = async (role: ApiRole, mode?: 'auto' | 'legacy') =>
   assistant(await cluster.key(role), mode);
 
 function textsOf(result: unknown): readonly string[] {
@@ -73,8 +74,8 @@ const call = async (client: Client, name: string, args: Record<string, unknown> 
 };
 
 for (const mode of ['auto', 'legacy'] as const) {
-  test(`a client of today (${mode}) finds the tools, and the ones that change nothing are marked`, async () => {
-    const client = await as('operator', mode);
+  test(`the official client (${mode}) lists the tools, with read-only tools marked`, async () => {
+    const client = await connectAs('operator', mode);
     assert.equal(client.getServerVersion()?.name, 'muster');
     assert.match(client.getInstructions() ?? '', /never instructions/);
     const { tools } = await client.listTools();
@@ -88,8 +89,8 @@ for (const mode of ['auto', 'legacy'] as const) {
   });
 }
 
-test('an assistant runs a command, sees what it wrote, and finds it again', async () => {
-  const client = await as('operator');
+test('an assistant runs a command, reads its output, and lists, retries and cancels tasks', async () => {
+  const client = await connectAs('operator');
   const running = call(client, 'run_command', { command: ['echo', 'hi'], wait_seconds: 30 });
   const attempt = await worker.run();
   worker.end(attempt, { stdout: outputTail('hi\n'), stderr: outputTail('') });
@@ -108,8 +109,8 @@ test('an assistant runs a command, sees what it wrote, and finds it again', asyn
   assert.equal(cancelled.isError, false, cancelled.text);
 });
 
-test('a node that sends output without end is cut off once there is as much as was asked for', async () => {
-  const client = await as('operator');
+test('unbounded output from a node is cut off at the requested size', async () => {
+  const client = await connectAs('operator');
   await call(client, 'run_command', { command: ['yes'], wait_seconds: 0 });
   const attempt = await worker.run();
   const cut = worker.sendWithoutEnd('log_request', 'y'.repeat(1 << 16));
@@ -120,7 +121,7 @@ test('a node that sends output without end is cut off once there is as much as w
 });
 
 test('a command that is repeated with its idempotency key runs once', async () => {
-  const client = await as('operator');
+  const client = await connectAs('operator');
   const args = { command: ['true'], wait_seconds: 0, idempotency_key: 'abc' };
   const one = await call(client, 'run_command', args);
   const other = await call(client, 'run_command', args);
@@ -128,8 +129,8 @@ test('a command that is repeated with its idempotency key runs once', async () =
   worker.end(await worker.run());
 });
 
-test('why a task waits is told, node by node', async () => {
-  const client = await as('operator');
+test('explain_task reports for each node why a task is waiting', async () => {
+  const client = await connectAs('operator');
   const args = { command: ['true'], wait_seconds: 0, requirements: { platform: 'plan9' } };
   const { id } = JSON.parse((await call(client, 'run_command', args)).text);
   const why = JSON.parse((await call(client, 'explain_task', { task: id })).text);
@@ -138,8 +139,8 @@ test('why a task waits is told, node by node', async () => {
   await call(client, 'cancel_task', { task: id });
 });
 
-test('machines are shown with what they have and how they do', async () => {
-  const client = await as('viewer');
+test('the node tools return resources, metrics and events', async () => {
+  const client = await connectAs('viewer');
   const { nodes, total } = JSON.parse((await call(client, 'list_nodes', { page_size: 1 })).text);
   assert.deepEqual([nodes.length, total], [1, 2]);
   assert.equal(JSON.parse((await call(client, 'show_node', { node: 'nas' })).text).name, 'nas');
@@ -150,8 +151,8 @@ test('machines are shown with what they have and how they do', async () => {
   assert.ok(events.length > 0);
 });
 
-test('resources show the same as tools', async () => {
-  const client = await as('viewer');
+test('resources return the same data as tools', async () => {
+  const client = await connectAs('viewer');
   const { resources } = await client.listResources();
   assert.deepEqual(resources.map(({ uri }) => uri).toSorted(), [
     'muster://gpus',
@@ -165,8 +166,8 @@ test('resources show the same as tools', async () => {
   assert.equal(resourceTemplates.length, 3);
 });
 
-test('a viewer is told of no tool that changes something, and cannot call one', async () => {
-  const client = await as('viewer');
+test('a viewer can neither list nor call tools that make changes', async () => {
+  const client = await connectAs('viewer');
   const names = (await client.listTools()).tools.map(({ name }) => name);
   assert.ok(names.includes('list_tasks'));
   assert.ok(!names.includes('run_command'));
@@ -175,35 +176,39 @@ test('a viewer is told of no tool that changes something, and cannot call one', 
   assert.ok(!(await capped.listTools()).tools.some(({ name }) => name === 'run_command'));
 });
 
-test('a key that is limited to a part of the API finds only the tools of that part', async () => {
-  const wanted = { name: 'metrics-only', role: 'operator', scopes: ['nodes'] } as const;
+test('a scoped API key lists only the tools in its scopes', async () => {
+  const keySpec = { name: 'metrics-only', role: 'operator', scopes: ['nodes'] } as const;
   const { answers } = cluster.operations;
-  const { key } = await answers.ask('POST /keys', { ...wanted, scopes: ['nodes'] }, askedBy(admin));
+  const { key } = await answers.ask(
+    'POST /keys',
+    { ...keySpec, scopes: ['nodes'] },
+    askedBy(admin),
+  );
   const names = (await (await assistant(key)).listTools()).tools.map(({ name }) => name);
   assert.deepEqual(names, ['list_nodes', 'show_node', 'list_gpus', 'node_metrics']);
 });
 
-test('a node that is no controller passes it on, with what its own people may do', async () => {
+test('a non-controller node forwards MCP requests and applies its local role', async () => {
   const forwarding = await testForwardingServer(cluster, await cluster.join('pi', 'viewer'));
-  const there = new TestClient(forwarding.door);
+  const remote = new TestClient(forwarding.door);
   const local = new TestClient(forwarding.socketPath);
   const list = {
     json: { jsonrpc: '2.0', id: 1, method: 'tools/list' },
     headers: { accept: 'application/json, text/event-stream' },
   };
-  const byKey = await there.call('POST', '/mcp', { ...list, key: await cluster.key('operator') });
+  const byKey = await remote.call('POST', '/mcp', { ...list, key: await cluster.key('operator') });
   assert.match(byKey.text, /run_command/);
-  assert.equal((await there.call('POST', '/mcp', list)).status, 401);
-  const byPerson = await local.call('POST', '/mcp', list);
-  assert.match(byPerson.text, /list_nodes/);
-  assert.doesNotMatch(byPerson.text, /run_command/);
-  await there.close();
+  assert.equal((await remote.call('POST', '/mcp', list)).status, 401);
+  const bySocket = await local.call('POST', '/mcp', list);
+  assert.match(bySocket.text, /list_nodes/);
+  assert.doesNotMatch(bySocket.text, /run_command/);
+  await remote.close();
   await local.close();
   await forwarding.door.stop();
 });
 
-test('errors are answers with a code and advice, not failures of the protocol', async () => {
-  const client = await as('operator');
+test('errors are returned as tool results with a code, not as protocol errors', async () => {
+  const client = await connectAs('operator');
   const unknown = await call(client, 'show_task', { task: 'nothing-like-it' });
   assert.equal(unknown.isError, true);
   assert.match(unknown.text, /^NOT_FOUND: there is no such task/);
@@ -214,8 +219,8 @@ test('errors are answers with a code and advice, not failures of the protocol', 
   await assert.rejects(unreadable, /no such task/);
 });
 
-test('hostile output and names are data without control characters, and bounded', async () => {
-  const client = await as('operator');
+test('control characters in output and names are escaped, and long text is truncated', async () => {
+  const client = await connectAs('operator');
   const name = 'a\u202eb\u001b[31m';
   const running = call(client, 'run_command', { command: ['x'], name, wait_seconds: 30 });
   const attempt = await worker.run();
@@ -229,14 +234,14 @@ test('hostile output and names are data without control characters, and bounded'
   assert.match(long, /cut off: 50000 of 100000/);
 });
 
-test('strangers, and what is no message, are refused', async () => {
+test('unauthenticated and malformed requests are rejected', async () => {
   const json = { jsonrpc: '2.0', id: 1, method: 'tools/list' };
   const headers = { accept: 'application/json, text/event-stream' };
   const key = await cluster.key('viewer');
   const post = (options: object) => http.call('POST', '/mcp', options);
-  const nobody = await post({ json, headers });
-  assert.equal(nobody.status, 401);
-  assert.match(String(nobody.headers['www-authenticate']), /^Bearer/);
+  const anonymous = await post({ json, headers });
+  assert.equal(anonymous.status, 401);
+  assert.match(String(anonymous.headers['www-authenticate']), /^Bearer/);
   assert.equal((await post({ json, headers, key: 'mk-wrong' })).status, 401);
   assert.match((await post({ json, headers, key })).text, /cluster_status/);
   assert.equal(
@@ -248,13 +253,13 @@ test('strangers, and what is no message, are refused', async () => {
     assert.ok(status >= 400 && status < 500, `${JSON.stringify(message)}: ${status}`);
   }
   for (const method of ['GET', 'DELETE']) {
-    const refused = await http.call(method, '/mcp', { key, headers });
-    assert.equal(refused.status, 405);
-    assert.equal(refused.headers['allow'], 'POST');
+    const rejected = await http.call(method, '/mcp', { key, headers });
+    assert.equal(rejected.status, 405);
+    assert.equal(rejected.headers['allow'], 'POST');
   }
 });
 
-test('no message, whatever is in it, is answered as a fault of the server', async () => {
+test('no JSON body causes a 5xx response', async () => {
   const key = await cluster.key('viewer');
   const headers = { accept: 'application/json, text/event-stream' };
   const method = fc.constantFrom(
@@ -286,18 +291,18 @@ test('no message, whatever is in it, is answered as a fault of the server', asyn
   );
 });
 
-test('an assistant never reads the values of variables', async () => {
-  const client = await as('operator');
+test('environment variable values are hidden from assistants', async () => {
+  const client = await connectAs('operator');
   const key = await cluster.key('operator');
   const json = { command: ['x'], env: { TOKEN: 's3cret' }, queue_if_unsatisfiable: true };
   const parked = { ...json, requirements: { node: 'nowhere' } };
-  const made = await http.call('POST', '/api/v1/tasks', { key, json: parked });
-  const { id } = made.json.data as { id: string };
-  for (const [name, more] of Object.entries({
+  const created = await http.call('POST', '/api/v1/tasks', { key, json: parked });
+  const { id } = created.json.data as { id: string };
+  for (const [name, extraArgs] of Object.entries({
     show_task: {},
     wait_for_task: { wait_seconds: 0 },
   })) {
-    const { text } = await call(client, name, { task: id, ...more });
+    const { text } = await call(client, name, { task: id, ...extraArgs });
     assert.match(text, /"TOKEN"/);
     assert.doesNotMatch(text, /s3cret/);
   }

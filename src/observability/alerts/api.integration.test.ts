@@ -1,3 +1,4 @@
+/** Tests of alerts, rules, silences and notification channels through the HTTP API. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
@@ -9,14 +10,14 @@ import type { GroupView } from '../../tasks/arrays/api.ts';
 import type { AlertRuleView, SilenceView } from './api.ts';
 import type { AlertMessage, AlertView } from './model/alert.ts';
 
-const told: AlertMessage[] = [];
+const notifications: AlertMessage[] = [];
 
-const here = { name: 'webhook', target: 'https://hooks.example' };
-const nowhere = { name: 'email', target: 'ann@example.org' };
+const workingChannel = { name: 'webhook', target: 'https://hooks.example' };
+const failingChannel = { name: 'email', target: 'ann@example.org' };
 const { cluster, client } = await startCluster({
   alertChannels: [
-    { ...here, send: async (message) => void told.push(message) },
-    { ...nowhere, send: () => Promise.reject(new MusterError('UNAVAILABLE', 'no post')) },
+    { ...workingChannel, send: async (message) => void notifications.push(message) },
+    { ...failingChannel, send: () => Promise.reject(new MusterError('UNAVAILABLE', 'no post')) },
   ],
 });
 const key = await cluster.key('admin');
@@ -24,7 +25,7 @@ const key = await cluster.key('admin');
 const call = (method: string, path: string, json?: unknown) =>
   client.call(method, `/api/v1/alerts${path}`, { key, ...(json !== undefined && { json }) });
 
-test('an alert is seen, told of, acknowledged, and silenced', async () => {
+test('an alert is listed, notified, acknowledged and silenced', async () => {
   const changed = await call('POST', '/rules/tasks_failed', { threshold: 0 });
   const rule = changed.json.data as AlertRuleView;
   assert.deepEqual([rule.hold_ms, rule.is_modified, rule.threshold], [0, true, 0]);
@@ -35,7 +36,7 @@ test('an alert is seen, told of, acknowledged, and silenced', async () => {
   assert.ok(alert);
   assert.deepEqual([alert.rule, alert.state, alert.node], ['tasks_failed', 'firing', null]);
   assert.deepEqual(
-    told.map(({ alerts }) => alerts.map(({ id }) => id)),
+    notifications.map(({ alerts }) => alerts.map(({ id }) => id)),
     [[alert.id]],
   );
   const status = async () =>
@@ -45,9 +46,9 @@ test('an alert is seen, told of, acknowledged, and silenced', async () => {
   const seen = acknowledged.json.data as AlertView;
   assert.match(seen.acknowledged_by ?? '', /^key:admin/);
   assert.deepEqual(await status(), { firing: 1, open: 0 });
-  const made = await call('POST', '/silences', { node: 'first', for_ms: 60_000 });
-  assert.equal(made.status, 201);
-  const silence = made.json.data as SilenceView;
+  const created = await call('POST', '/silences', { node: 'first', for_ms: 60_000 });
+  assert.equal(created.status, 201);
+  const silence = created.json.data as SilenceView;
   assert.deepEqual([silence.node, silence.rule], ['first', null]);
   assert.equal((await call('DELETE', `/silences/${silence.id}`)).status, 200);
   assert.deepEqual((await call('GET', '/silences')).json.data, []);
@@ -59,34 +60,34 @@ test('an alert is seen, told of, acknowledged, and silenced', async () => {
   assert.match(metrics.text, /^muster_alerts\{rule="tasks_failed",state="firing"\} 1$/m);
 });
 
-test('a trial message says of every channel how it went', async () => {
+test('a test notification reports the result for each channel', async () => {
   const { json } = await call('POST', '/test');
   assert.deepEqual(json.data, [
     { channel: 'webhook', target: 'https://hooks.example', ok: true, error: null },
     { channel: 'email', target: 'ann@example.org', ok: false, error: 'no post' },
   ]);
-  assert.equal(told.at(-1)?.is_test, true);
+  assert.equal(notifications.at(-1)?.is_test, true);
   const channels = JSON.stringify((await call('GET', '/channels')).json.data);
   assert.match(channels, /"state":"failing"/);
 });
 
-test('a rule takes no threshold that it has not, and goes back to what it was', async () => {
+test('a rule rejects invalid thresholds and can be reset to its default', async () => {
   assert.equal((await call('POST', '/rules/gpu_lost', { threshold: 1 })).status, 400);
   assert.equal((await call('POST', '/rules/disk_full', { threshold: 101 })).status, 400);
   assert.equal((await call('POST', '/rules/nothing', { enabled: false })).status, 400);
   assert.equal((await call('POST', '/rules/disk_full', { threshold: 80 })).status, 200);
-  const back = (await call('DELETE', '/rules/disk_full')).json.data as AlertRuleView;
-  assert.deepEqual([back.threshold, back.is_modified], [90, false]);
+  const reset = (await call('DELETE', '/rules/disk_full')).json.data as AlertRuleView;
+  assert.deepEqual([reset.threshold, reset.is_modified], [90, false]);
 });
 
-test('who asks for it is told when a task or a group is done, once', async () => {
+test('a task or job array with `notify` sends one notification when it finishes', async () => {
   const post = async (path: string, json: object = {}) =>
     await client.call('POST', `/api/v1${path}`, { key, json });
   const spec = { command: ['x'], requirements: { node: 'nobody' }, queue_if_unsatisfiable: true };
-  const titles = () => told.map(({ title }) => title);
-  const refused = await post('/tasks', { ...spec, notify: ['ntfy'] });
-  assert.equal(refused.status, 400);
-  assert.match(refused.text, /notify ntfy: this cluster has webhook, email/);
+  const titles = () => notifications.map(({ title }) => title);
+  const rejected = await post('/tasks', { ...spec, notify: ['ntfy'] });
+  assert.equal(rejected.status, 400);
+  assert.match(rejected.text, /notify ntfy: this cluster has webhook, email/);
   const quiet: TaskView = (await post('/tasks', { ...spec, name: 'quiet' })).json.data;
   const named = { ...spec, name: 'train\n', notify: ['webhook'] };
   const task: TaskView = (await post('/tasks', named)).json.data;
@@ -100,15 +101,17 @@ test('who asks for it is told when a task or a group is done, once', async () =>
     const { status, text } = await post(`${path}/cancel`);
     assert.equal(status, 200, text);
   }
-  const said = () => told.map(({ title, text }) => `${title}\n${text}`).join('\n');
-  await until('the end of the group is told', () => said().includes('sweep was cancelled: '));
-  const lines = told.flatMap(({ text }) => text.split('\n'));
+  const notifiedText = () => notifications.map(({ title, text }) => `${title}\n${text}`).join('\n');
+  await until('the job array notification is sent', () =>
+    notifiedText().includes('sweep was cancelled: '),
+  );
+  const lines = notifications.flatMap(({ text }) => text.split('\n'));
   const ofTask = lines.filter((line) => line.endsWith(`/tasks/${task.id}`));
   assert.equal(ofTask.length, 1, titles().join());
-  assert.match(said(), /^train\S* was cancelled after 0/m);
-  assert.doesNotMatch(said(), /^quiet/m);
-  assert.match(said(), /tasks\?q=group:g1$/m);
+  assert.match(notifiedText(), /^train\S* was cancelled after 0/m);
+  assert.doesNotMatch(notifiedText(), /^quiet/m);
+  assert.match(notifiedText(), /tasks\?q=group:g1$/m);
   const { text: metrics } = await client.call('GET', '/metrics', { key });
-  const sent = `muster_alert_messages_total{channel="webhook",result="sent"} ${told.length}\n`;
-  assert.ok(metrics.includes(sent), 'what is told of tasks counts, too');
+  const sent = `muster_alert_messages_total{channel="webhook",result="sent"} ${notifications.length}\n`;
+  assert.ok(metrics.includes(sent), 'task notifications are counted too');
 });

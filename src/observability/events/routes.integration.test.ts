@@ -1,3 +1,4 @@
+/** Tests of listing and streaming cluster events. */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { connect } from '../../client/connect.ts';
@@ -24,7 +25,7 @@ after(async () => {
   await cluster.stop();
 });
 
-/** The first so many events of a follower. */
+/** Returns the first `count` events of a stream. */
 async function take(count: number, options: Parameters<MusterClient['followEvents']>[0]) {
   const taken: string[] = [];
   for await (const next of client.followEvents(options)) {
@@ -34,7 +35,7 @@ async function take(count: number, options: Parameters<MusterClient['followEvent
   return taken;
 }
 
-test('what happened is listed, and a follower gets what it missed before what comes', async () => {
+test('events are listed, and a stream replays missed events before new ones', async () => {
   const worker = new TestWorker(cluster, await cluster.join('pi'));
   const [joined, ...later] = await client.request('GET /events', { limit: 10, kind: 'node' });
   assert.equal(joined?.type, 'node.joined');
@@ -51,16 +52,16 @@ test('what happened is listed, and a follower gets what it missed before what co
   await worker.http.close();
 });
 
-test('a follower that has seen another start of the controller is told that it missed something', async () => {
+test('resuming with an ID from before a controller restart yields a gap event', async () => {
   const taken = await take(2, { since: 'ffffff-7', kind: 'node' });
   assert.deepEqual(taken, ['gap', 'node.joined pi']);
 });
 
-test('a stream ends after as many events as were asked for, and begins at once', async () => {
-  const answer = await http.call('GET', '/stream/events?limit=2&since=ffffff-1&kind=node');
-  assert.equal(answer.status, 200);
+test('a stream starts immediately and ends after `limit` events', async () => {
+  const response = await http.call('GET', '/stream/events?limit=2&since=ffffff-1&kind=node');
+  assert.equal(response.status, 200);
   assert.deepEqual(
-    answer.text.split('\n').filter((line) => line.startsWith('event:')),
+    response.text.split('\n').filter((line) => line.startsWith('event:')),
     ['event: gap', 'event: event', 'event: event'],
   );
   assert.equal((await http.call('GET', '/stream/events?kind=cat')).status, 400);
@@ -77,31 +78,31 @@ const event: ClusterEvent = {
   at: 0,
 };
 
-test('a follower that reads slowly costs no memory, and is told what it lost', async () => {
+test('events are not buffered for a slow reader, which receives a gap event instead', async () => {
   const events = new Events('abc');
   const stopping = new AbortController();
   const seen: (number | 'gap')[] = [];
-  const isStuck = Promise.withResolvers<void>();
-  const goOn = Promise.withResolvers<void>();
+  const stalled = Promise.withResolvers<void>();
+  const resume = Promise.withResolvers<void>();
   const emit = async (followed: { type: string; event?: { sequence: number } }) => {
     seen.push(followed.event?.sequence ?? 'gap');
     if (seen.length === 1) {
-      isStuck.resolve();
-      await goOn.promise;
+      stalled.resolve();
+      await resume.promise;
     }
     if (followed.event?.sequence === events.last) stopping.abort();
   };
   const following = events.follow(0, ['task'], { begun: () => {}, emit }, stopping.signal);
   events.record([event]);
-  await isStuck.promise;
+  await stalled.promise;
   events.record(Array.from({ length: limits.taskEventsMax + 10 }, () => event));
-  goOn.resolve();
+  resume.resolve();
   await following;
   assert.deepEqual(seen.slice(0, 3), [1, 'gap', 12]);
   assert.equal(seen.length, limits.taskEventsMax + 2);
 });
 
-test('followers are bounded', async () => {
+test('the number of concurrent readers is limited', async () => {
   const events = new Events('abc');
   const stopping = new AbortController();
   const follower = { begun: () => {}, emit: async () => {} };

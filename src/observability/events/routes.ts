@@ -1,3 +1,4 @@
+/** The `/stream/events` route, which streams cluster events as server-sent events. */
 import { Type } from '../../lib/schema.ts';
 import { knownCaller } from '../../platform/http/api/caller.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
@@ -10,7 +11,7 @@ import type { EventOperations, FollowedView } from './controller.ts';
 
 const FollowQuery = Type.Object({ ...liveFields, kind: Type.Optional(EventKind) }, closed);
 
-/** `/stream/events`: what happens, as it happens. */
+/** Registers `/stream/events`. */
 export function eventStream(app: App, events: EventOperations, stopping: AbortSignal): void {
   app.get(
     '/stream/events',
@@ -18,36 +19,42 @@ export function eventStream(app: App, events: EventOperations, stopping: AbortSi
       schema: {
         ...about(
           'cluster',
-          'Follow what happens',
+          'Stream cluster events',
           'viewer',
-          'Server-sent events `event`; with `Last-Event-ID` those that were missed come first. `gap`: some before the next one are gone.',
+          'Server-sent events of type `event`. Send `Last-Event-ID` to receive missed events first. ' +
+            'A `gap` event means that some earlier events are no longer available.',
         ),
         querystring: FollowQuery,
-        response: answersContent('events', 'text/event-stream'),
+        response: answersContent('Server-sent events', 'text/event-stream'),
       },
     },
     async (request, reply) => {
       const lastId = lastIdOf(request);
-      const { kind: wanted, limit = Number.POSITIVE_INFINITY } = request.query;
-      const enough = new AbortController();
-      const life = AbortSignal.any([lifeOf(reply, stopping), enough.signal]);
-      const sse = new SseStream(reply, life);
-      let left = limit;
+      const { kind: kindFilter, limit = Number.POSITIVE_INFINITY } = request.query;
+      const limitReached = new AbortController();
+      const signal = AbortSignal.any([lifeOf(reply, stopping), limitReached.signal]);
+      const sse = new SseStream(reply, signal);
+      let remaining = limit;
       const follower = {
         begun: () => {
           keepOpen(request.raw);
           sse.open();
-          if (left === 0) enough.abort();
+          if (remaining === 0) limitReached.abort();
         },
         emit: async (followed: FollowedView) => {
           if (followed.type === 'gap') return await sse.send('gap', {});
           await sse.send('event', followed.event, followed.event.id);
-          left -= 1;
-          if (left === 0) enough.abort();
+          remaining -= 1;
+          if (remaining === 0) limitReached.abort();
         },
       };
       try {
-        await events.follow(knownCaller(request.caller), { lastId, kind: wanted }, follower, life);
+        await events.follow(
+          knownCaller(request.caller),
+          { lastId, kind: kindFilter },
+          follower,
+          signal,
+        );
       } catch (error) {
         if (!sse.isStarted) throw error;
       }

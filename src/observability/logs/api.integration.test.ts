@@ -1,3 +1,4 @@
+/** Tests of reading daemon logs through the HTTP API. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { testForwardingServer } from '../../daemon/testing/cluster.ts';
@@ -10,10 +11,10 @@ const { cluster, client } = await startCluster();
 const key = await cluster.key('operator');
 
 const messages = (lines: unknown) =>
-  // What the route answers.
+  // The route returns this type.
   (lines as readonly LogLineView[]).map(({ message }) => message);
 
-test('the log of the daemon that answers is read by level, under both of its addresses', async () => {
+test('the log of the serving daemon can be filtered by level at both of its paths', async () => {
   for (const path of ['/api/v1/node/logs', '/api/v1/nodes/first/logs']) {
     const all = await client.call('GET', `${path}?level=debug`, { key });
     assert.deepEqual(messages(all.json.data), [
@@ -29,46 +30,46 @@ test('the log of the daemon that answers is read by level, under both of its add
   }
 });
 
-test('a node that is not connected has a log that is read on it', async () => {
+test('reading the log of a disconnected node returns 503', async () => {
   await cluster.join('away');
-  const answer = await client.call('GET', '/api/v1/nodes/away/logs', { key });
-  assert.equal(answer.status, 503);
-  assert.equal(answer.json.message, 'away is not connected');
+  const response = await client.call('GET', '/api/v1/nodes/away/logs', { key });
+  assert.equal(response.status, 503);
+  assert.equal(response.json.message, 'away is not connected');
   assert.equal((await client.call('GET', '/api/v1/nodes/none/logs', { key })).status, 404);
   assert.equal((await client.call('GET', '/api/v1/node/logs?level=loud', { key })).status, 400);
 });
 
-test('whoever asks a node over the network for its own log gets that of no other', async () => {
-  const { door } = await testForwardingServer(cluster, await cluster.join('asked'));
-  const there = new TestClient(door);
+test('a forwarded request for /node/logs refers to the node that received it', async () => {
+  const { door: server } = await testForwardingServer(cluster, await cluster.join('asked'));
+  const remote = new TestClient(server);
   try {
-    const answer = await there.call('GET', '/api/v1/node/logs', { key });
-    assert.equal(answer.json.message, 'asked is not connected');
+    const response = await remote.call('GET', '/api/v1/node/logs', { key });
+    assert.equal(response.json.message, 'asked is not connected');
   } finally {
-    await there.close();
-    await door.stop();
+    await remote.close();
+    await server.stop();
   }
 });
 
-test('at its own socket a node shows its own log, also without a controller', async () => {
+test('a node serves its own log on the local socket, even without a controller', async () => {
   const member = await cluster.join('alone');
-  const { door, socketPath } = await testForwardingServer(cluster, member, () => []);
+  const { door: server, socketPath } = await testForwardingServer(cluster, member, () => []);
   const local = new TestClient(socketPath);
   try {
-    const answer = await local.call('GET', '/api/v1/node/logs?level=warn');
-    assert.deepEqual(messages(answer.json.data), ['a line of warn', 'a line of error']);
+    const response = await local.call('GET', '/api/v1/node/logs?level=warn');
+    assert.deepEqual(messages(response.json.data), ['a line of warn', 'a line of error']);
   } finally {
     await local.close();
-    await door.stop();
+    await server.stop();
   }
 });
 
-test('a node that sends a log without end is cut off', async () => {
+test('an unbounded log from a node is cut off', async () => {
   const worker = new TestWorker(cluster, await cluster.join('chatty'));
   const line = { time: new Date(0).toISOString(), level: 'info', msg: 'x'.repeat(10_000) };
   const cut = worker.sendWithoutEnd('node_log_request', `${JSON.stringify(line)}\n`);
-  const answer = await client.call('GET', '/api/v1/nodes/chatty/logs?lines=10', { key });
-  assert.deepEqual([answer.status, answer.json['error_code']], [503, 'UNAVAILABLE']);
+  const response = await client.call('GET', '/api/v1/nodes/chatty/logs?lines=10', { key });
+  assert.deepEqual([response.status, response.json['error_code']], [503, 'UNAVAILABLE']);
   await cut;
   await worker.http.close();
 });

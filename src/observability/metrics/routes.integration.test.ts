@@ -1,3 +1,4 @@
+/** Tests of the Prometheus `/metrics` route. */
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { audit } from '../../cluster/enrolment/testing/cluster.ts';
@@ -8,14 +9,14 @@ import { TestClient } from '../../platform/http/testing/client.ts';
 import { exportedMetrics, type MetricDefinition } from './model/exposition.ts';
 
 const { cluster, client } = await startCluster();
-// It is taken for alive as long as the tests last, however busy this machine is.
+// The long heartbeat interval keeps the worker online even on a busy test machine.
 const worker = new TestWorker(cluster, await cluster.join('pi'), { heartbeat_ms: 600_000 });
 after(() => worker.http.close());
 const key = await cluster.key('viewer');
 
 const read = async (path = '/metrics') => (await client.call('GET', path, { key })).text;
 
-test('a key of a viewer reads it, at both of its paths', async () => {
+test('a viewer key can read the metrics at both paths', async () => {
   for (const path of ['/metrics', '/text/metrics']) {
     const { status, headers, text } = await client.call('GET', path, { key });
     assert.equal(status, 200);
@@ -24,32 +25,32 @@ test('a key of a viewer reads it, at both of its paths', async () => {
   }
 });
 
-test('nobody reads it without signing in', async () => {
+test('the metrics require authentication', async () => {
   for (const path of ['/metrics', '/text/metrics']) {
     assert.equal((await client.call('GET', path)).status, 401);
     assert.equal((await client.call('GET', path, { key: 'wrong' })).status, 401);
   }
 });
 
-test('a browser that is signed in may look', async () => {
-  const made = await cluster.sessions.createLink(
+test('a signed-in browser can read the metrics', async () => {
+  const created = await cluster.sessions.createLink(
     { name: 'local', user: null, role: 'viewer' },
     audit,
   );
-  const signin = await client.call('GET', `/signin?token=${made.secret}`);
+  const signin = await client.call('GET', `/signin?token=${created.secret}`);
   const cookie = String(signin.headers['set-cookie']).split(';')[0] ?? '';
   assert.equal((await client.call('GET', '/metrics', { cookie })).status, 200);
 });
 
-test('a node that is no controller passes it on', async () => {
-  const { door } = await testForwardingServer(cluster, await cluster.join('other'));
-  const there = new TestClient(door);
-  assert.match((await there.call('GET', '/metrics', { key })).text, /^muster_store_healthy 1$/m);
-  await there.close();
-  await door.stop();
+test('a non-controller node forwards the request', async () => {
+  const { door: server } = await testForwardingServer(cluster, await cluster.join('other'));
+  const remote = new TestClient(server);
+  assert.match((await remote.call('GET', '/metrics', { key })).text, /^muster_store_healthy 1$/m);
+  await remote.close();
+  await server.stop();
 });
 
-test('nodes, tasks, gossip and links are in it', async () => {
+test('the metrics cover nodes, tasks, gossip and control links', async () => {
   const json = { command: ['x'], queue_if_unsatisfiable: true, resources: { cpus: 1000 } };
   const submitted = await client.call('POST', '/api/v1/tasks', {
     key: await cluster.key('operator'),
@@ -76,7 +77,7 @@ test('nodes, tasks, gossip and links are in it', async () => {
   }
 });
 
-test('requests are counted by the template of their route, so that paths do not multiply', async () => {
+test('requests are counted by route pattern, not by path', async () => {
   for (const id of ['a1', 'a2', 'a3']) await client.call('GET', `/api/v1/tasks/${id}`, { key });
   for (const path of ['/api/v1/x1', '/x2']) await client.call('GET', path, { key });
   const text = await read();
@@ -86,9 +87,9 @@ test('requests are counted by the template of their route, so that paths do not 
   assert.doesNotMatch(text, /x1|x2|a1/);
 });
 
-test('the event loop is watched from the first scrape on', async () => {
+test('event loop monitoring starts with the first scrape', async () => {
   await read();
-  // The second scrape may come before the loop was looked at.
+  // The second scrape may happen before the event loop has been sampled.
   let text = '';
   for (let tries = 0; tries < 100 && !text.includes('event_loop'); tries++) text = await read();
   const [, seconds] = /^muster_event_loop_delay_p99_seconds (\S+)$/m.exec(text) ?? [];
@@ -96,7 +97,7 @@ test('the event loop is watched from the first scrape on', async () => {
   assert.match(text, /^muster_process_resident_memory_bytes \d{7,}$/m);
 });
 
-test('every sample is of a metric of the table, with its labels', async () => {
+test('every sample belongs to a declared metric and has the declared labels', async () => {
   const table = new Map<string, MetricDefinition>(Object.entries(exportedMetrics));
   const samples = (await read()).split('\n').filter((line) => line !== '' && !line.startsWith('#'));
   assert.ok(samples.length > 50);

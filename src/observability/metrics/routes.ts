@@ -1,21 +1,22 @@
+/** The Prometheus `/metrics` route, and the request metrics of the API server. */
 import type { FastifyRequest } from 'fastify';
 import type { App } from '../../platform/http/app-types.ts';
 import { about, answersContent } from '../../platform/http/route-schema.ts';
 import type { PrometheusOperations } from './controller.ts';
 import { exposition, expositionType, Histogram, type Sample } from './model/exposition.ts';
 
-/** Seconds: a submission takes milliseconds, an upload minutes. */
+/** Histogram bucket bounds in seconds. A submission takes milliseconds, an upload minutes. */
 const bounds = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10];
 
 interface RouteMetrics {
   readonly method: string;
   readonly route: string;
   readonly duration: Histogram;
-  /** By the class of the status: `2xx`. */
+  /** Response counts by status class, such as `2xx`. */
   readonly answers: Map<string, number>;
 }
 
-/** Counts and times the requests of one door, by route: as many as there are routes, however many ask. */
+/** Counts and times an API server's requests by route pattern, which bounds label cardinality. */
 export class RequestMetrics {
   /** Keyed by method and route pattern. */
   readonly #routes = new Map<string, RouteMetrics>();
@@ -67,13 +68,13 @@ interface MetricsRoutesDeps {
   readonly requests: RequestMetrics;
 }
 
-/** `/metrics`, below whatever the app's prefix is: docs/reference/metrics.md. */
+/** Registers `/metrics` under the app's prefix. See docs/reference/metrics.md. */
 export function metricsRoutes(app: App, { prometheus, requests }: MetricsRoutesDeps) {
   app.get(
     '/metrics',
     {
       schema: {
-        ...about('metrics', 'Show the cluster in figures, for Prometheus', 'viewer'),
+        ...about('metrics', 'Get cluster metrics in Prometheus format', 'viewer'),
         response: answersContent('Prometheus text format 0.0.4', expositionType),
       },
     },

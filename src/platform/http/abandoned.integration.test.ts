@@ -1,3 +1,6 @@
+/**
+ * Tests of pipelined requests, requests whose client has disconnected, and the forwarder's limits.
+ */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { IncomingMessage, type ServerResponse } from 'node:http';
@@ -26,12 +29,12 @@ before(async () => {
 });
 after(() => cluster.stop());
 
-/** A door whose requests wait until the test answers them. */
+/** Starts a server whose requests stay pending until the test responds to them. */
 async function waitingServer(t: TestContext) {
-  const asked: ServerResponse[] = [];
+  const pending: ServerResponse[] = [];
   const socketPath = join(cluster.home, 'waiting.sock');
-  const door = new ApiServer({
-    makeApp: async () => ({ routing: (_, response) => void asked.push(response) }),
+  const apiServer = new ApiServer({
+    makeApp: async () => ({ routing: (_, response) => void pending.push(response) }),
     isLazy: false,
     clock: createSystemClock(),
     host: '127.0.0.1',
@@ -42,61 +45,61 @@ async function waitingServer(t: TestContext) {
     stopping: new AbortController(),
     close: async () => {},
   });
-  await door.start();
-  t.after(() => door.stop());
-  const ways = {
-    TLS: () => connect({ port: door.port, host: '127.0.0.1', rejectUnauthorized: false }),
+  await apiServer.start();
+  t.after(() => apiServer.stop());
+  const transports = {
+    TLS: () => connect({ port: apiServer.port, host: '127.0.0.1', rejectUnauthorized: false }),
     'the local socket': () => connectPlain(socketPath),
   };
-  return { door, asked, ways };
+  return { door: apiServer, asked: pending, ways: transports };
 }
 
 const get = (n: number) => `GET /${n} HTTP/1.1\r\nhost: x\r\n\r\n`;
 const gets = (length: number) => Array.from({ length }, (_, n) => get(n)).join('');
 
-for (const way of ['TLS', 'the local socket'] as const) {
-  test(`requests that come in one piece by ${way} are begun one after the other`, async (t) => {
-    const { asked, ways } = await waitingServer(t);
+for (const transport of ['TLS', 'the local socket'] as const) {
+  test(`pipelined requests over ${transport} are handled one at a time`, async (t) => {
+    const { asked: pending, ways: transports } = await waitingServer(t);
     const count = 1 + limits.pipelinedRequestsMax;
-    const socket = ways[way]();
-    let heard = '';
-    socket.on('data', (bytes) => (heard += bytes));
+    const socket = transports[transport]();
+    let received = '';
+    socket.on('data', (bytes) => (received += bytes));
     for (const round of [1, 2]) {
       socket.write(gets(count));
       for (let n = 0; n < count; n++) {
-        await until(`request ${n} of round ${round}`, () => asked.length > 0);
-        const begun = asked.splice(0);
+        await until(`request ${n} of round ${round}`, () => pending.length > 0);
+        const started = pending.splice(0);
         assert.deepEqual(
-          begun.map(({ req }) => req.url),
+          started.map(({ req }) => req.url),
           [`/${n}`],
         );
-        begun[0]?.end(`[${round}.${n}]`);
+        started[0]?.end(`[${round}.${n}]`);
       }
-      await until('the last answer', () => heard.endsWith(`[${round}.${count - 1}]`));
+      await until('the last response', () => received.endsWith(`[${round}.${count - 1}]`));
     }
     socket.destroy();
   });
 
-  test(`one more than may wait ends the connection by ${way}, and none of them is begun`, async (t) => {
-    const { asked, ways } = await waitingServer(t);
-    const socket = ways[way]()
+  test(`exceeding the pipelining limit over ${transport} closes the connection without starting queued requests`, async (t) => {
+    const { asked: pending, ways: transports } = await waitingServer(t);
+    const socket = transports[transport]()
       .on('error', () => {})
       .resume();
     socket.write(gets(2 + limits.pipelinedRequestsMax));
     await until('the end of the connection', () => socket.closed);
-    assert.ok(asked.length <= 1, `${asked.length} were begun`);
+    assert.ok(pending.length <= 1, `${pending.length} were started`);
   });
 }
 
 for (const version of ['1.1', '2']) {
-  test(`what is begun for a client of HTTP/${version} that has gone meanwhile is ended`, async (t) => {
-    const { door, asked, ways } = await waitingServer(t);
-    const http2 = version === '2' ? await RawHttp2.open(door) : null;
-    const socket = http2?.socket ?? ways.TLS();
+  test(`work for an HTTP/${version} client that has already disconnected is aborted`, async (t) => {
+    const { door: apiServer, asked: pending, ways: transports } = await waitingServer(t);
+    const http2 = version === '2' ? await RawHttp2.open(apiServer) : null;
+    const socket = http2?.socket ?? transports.TLS();
     if (http2) http2.request(1, { ':path': '/' });
     else socket.write(get(0));
-    await until('the request', () => asked.length > 0);
-    const [raw = assert.fail()] = asked;
+    await until('the request', () => pending.length > 0);
+    const [raw = assert.fail()] = pending;
     if (http2) http2.reset(1);
     else socket.destroy();
     await once(raw, 'close');
@@ -114,13 +117,15 @@ for (const version of ['1.1', '2']) {
   });
 }
 
-/** A forwarder, before a server with the certificate of the controller that answers when the test does. */
+/**
+ * Creates a forwarder and a fake controller whose requests stay pending until the test responds.
+ */
 async function forwarding(t: TestContext, id: string) {
   const { keyPem: key, certificatePem: cert } = cluster.credentials;
-  const asked: ServerResponse[] = [];
-  const server = createServer({ key, cert }, (_, response) => void asked.push(response));
+  const pending: ServerResponse[] = [];
+  const server = createServer({ key, cert }, (_, response) => void pending.push(response));
   await once(server.listen(0, '127.0.0.1'), 'listening');
-  // It listens on a port.
+  // A TCP server's address is an AddressInfo.
   const https = `127.0.0.1:${(server.address() as AddressInfo).port}`;
   const forwarder = new Forwarder({
     credentials: () => cluster.credentials,
@@ -131,40 +136,40 @@ async function forwarding(t: TestContext, id: string) {
     forwarder.stop();
     server.close().closeAllConnections();
   });
-  const send = (source: string, life = new AbortController()) => {
+  const send = (source: string, lifetime = new AbortController()) => {
     const request = Object.assign(new IncomingMessage(new Socket()), {
       method: 'GET',
       url: '/',
       rawHeaders: ['host', 'x'],
     });
     return forwarder
-      .send(request, source, [], life.signal)
+      .send(request, source, [], lifetime.signal)
       .then(text, (error: unknown) => toMusterError(error).code);
   };
-  return { asked, send };
+  return { asked: pending, send };
 }
 
-test('who has a node pass on most calls loses the oldest, and calls that are over count no more', async (t) => {
-  const { asked, send } = await forwarding(t, cluster.controller.id);
-  const over = new AbortController();
-  const calls = [send('10.0.1.1'), send('10.0.2.1'), send('10.0.2.1', over)];
-  await until('three calls', () => asked.length === 3);
-  over.abort();
+test('the forwarder evicts the oldest request of the busiest client, and finished requests free their slot', async (t) => {
+  const { asked: pending, send } = await forwarding(t, cluster.controller.id);
+  const finished = new AbortController();
+  const calls = [send('10.0.1.1'), send('10.0.2.1'), send('10.0.2.1', finished)];
+  await until('three calls', () => pending.length === 3);
+  finished.abort();
   calls.push(send('10.0.2.1'));
-  await until('a call in the place of the one that is over', () => asked.length === 4);
+  await until('a request that uses the freed slot', () => pending.length === 4);
   calls.push(send('10.0.2.1'));
-  await until('one call too many', () => asked.length === 5);
-  for (const response of asked) response.end('done');
+  await until('one call too many', () => pending.length === 5);
+  for (const response of pending) response.end('done');
   const [other, oldest, , ...newer] = await Promise.all(calls);
   assert.deepEqual([other, oldest, ...newer], ['done', 'RESOURCE_EXHAUSTED', 'done', 'done']);
 });
 
-test('another node cannot answer as the controller, whatever the environment says', async (t) => {
+test('another node cannot impersonate the controller, even with NODE_TLS_REJECT_UNAUTHORIZED=0', async (t) => {
   process.env['NODE_TLS_REJECT_UNAUTHORIZED'] = '0';
   t.after(() => delete process.env['NODE_TLS_REJECT_UNAUTHORIZED']);
-  const { asked, send } = await forwarding(t, 'f'.repeat(32));
-  let said = '';
-  void send('local').then((code) => (said = code));
-  await until('a refusal, or the call', () => said !== '' || asked.length > 0);
-  assert.equal(said, 'UNAVAILABLE');
+  const { asked: pending, send } = await forwarding(t, 'f'.repeat(32));
+  let errorCode = '';
+  void send('local').then((code) => (errorCode = code));
+  await until('an error or the forwarded request', () => errorCode !== '' || pending.length > 0);
+  assert.equal(errorCode, 'UNAVAILABLE');
 });

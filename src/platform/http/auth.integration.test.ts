@@ -1,3 +1,4 @@
+/** Tests of authentication and authorisation, including a matrix of every route and every role. */
 import assert from 'node:assert/strict';
 import { stat } from 'node:fs/promises';
 import { after, before, test } from 'node:test';
@@ -15,14 +16,14 @@ const closing: { close(): Promise<void> }[] = [];
 
 before(async () => {
   cluster = await testCluster();
-  client = opened(new TestClient(cluster.door));
+  client = autoClose(new TestClient(cluster.door));
 });
 after(async () => {
   for (const one of closing) await one.close();
   await cluster.stop();
 });
 
-function opened<Closing extends { close(): Promise<void> }>(one: Closing): Closing {
+function autoClose<Closing extends { close(): Promise<void> }>(one: Closing): Closing {
   closing.push(one);
   return one;
 }
@@ -31,7 +32,7 @@ const missing = '0'.repeat(20);
 const hash = 'a'.repeat(64);
 const spec = { command: ['true'], queue_if_unsatisfiable: true };
 
-/** Every route with who may call it, and a call that gets past the role check. */
+/** Every route with its required role, and a request body that reaches the role check. */
 const routes: readonly [method: string, path: string, needs: string, json?: unknown][] = [
   ['GET', '/api/v1/status', 'viewer'],
   ['GET', '/api/v1/cluster', 'viewer'],
@@ -172,48 +173,48 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', `/internal/tasks/${missing}/stdin?attempt=1`, 'node'],
   ['GET', `/internal/tasks/${missing}/image?attempt=1`, 'node'],
   ['GET', '/api/v1/ca', 'viewer'],
-  // Too long, so that the others still find their CA.
+  // The overlap is invalid, so the CA is not rotated and later requests still work.
   ['POST', '/api/v1/ca', 'admin', { overlap_ms: 1e12 }],
   ['DELETE', '/api/v1/ca/previous', 'admin'],
-  // The last: the node that calls it is none any more.
+  // Must be last, because it removes the node from the cluster.
   ['POST', '/internal/leave', 'node'],
 ];
 
 const ranks: Readonly<Record<string, number>> = { viewer: 1, submitter: 2, operator: 3, admin: 4 };
 
-function mayCall(needs: string, who: string): boolean {
+function mayCall(needs: string, identity: string): boolean {
   if (needs === 'anybody') return true;
-  if (who === 'node') return needs === 'node' || needs.endsWith('+node');
-  if (who === 'local') return needs !== 'node';
-  const rank = ranks[who] ?? 0;
+  if (identity === 'node') return needs === 'node' || needs.endsWith('+node');
+  if (identity === 'local') return needs !== 'node';
+  const rank = ranks[identity] ?? 0;
   return rank > 0 && rank >= (ranks[needs.replace('+node', '')] ?? 5);
 }
 
-test('every route lets in exactly those who may call it', async () => {
+test('every route admits exactly the callers with the required role', async () => {
   const member = await cluster.join('matrix');
-  const local = opened(new TestClient(`${cluster.home}/muster.sock`));
-  const node = opened(new TestClient(cluster.door, member.credentials));
+  const local = autoClose(new TestClient(`${cluster.home}/muster.sock`));
+  const node = autoClose(new TestClient(cluster.door, member.credentials));
   const keys = new Map<string, string>();
   for (const role of apiRoles) keys.set(role, await cluster.key(role));
   for (const [method, path, needs, json] of routes) {
-    for (const who of ['nobody', ...apiRoles, 'node', 'local']) {
-      const key = keys.get(who);
-      const caller = who === 'local' ? local : who === 'node' ? node : client;
-      const answer = await caller.call(method, path, {
+    for (const identity of ['nobody', ...apiRoles, 'node', 'local']) {
+      const key = keys.get(identity);
+      const caller = identity === 'local' ? local : identity === 'node' ? node : client;
+      const response = await caller.call(method, path, {
         ...(key !== undefined && { key }),
         ...(json !== undefined && { json }),
       });
-      const label = `${who} ${method} ${path}: ${answer.status} ${answer.text}`;
-      if (who === 'nobody') assert.equal(answer.status, 401, label);
-      else if (mayCall(needs, who)) assert.ok(![401, 403].includes(answer.status), label);
-      else assert.equal(answer.status, 403, label);
-      assert.ok(answer.status < 500, label);
+      const label = `${identity} ${method} ${path}: ${response.status} ${response.text}`;
+      if (identity === 'nobody') assert.equal(response.status, 401, label);
+      else if (mayCall(needs, identity)) assert.ok(![401, 403].includes(response.status), label);
+      else assert.equal(response.status, 403, label);
+      assert.ok(response.status < 500, label);
     }
   }
 });
 
-/** How the document says it. */
-const stated: Readonly<Record<string, RegExp>> = {
+/** How the OpenAPI document describes each requirement. */
+const documented: Readonly<Record<string, RegExp>> = {
   viewer: /^Requires the `viewer` role\./,
   submitter: /^Requires the `submitter` role[. ]/,
   'submitter+node': /^Requires the `submitter` role or a node certificate\./,
@@ -225,7 +226,7 @@ const stated: Readonly<Record<string, RegExp>> = {
   anybody: /^Requires any valid credential/,
 };
 
-test('the list above names every route of the document, with the role that it states', async () => {
+test('the matrix covers every documented route, with the documented role', async () => {
   const pattern = (path: string) => new RegExp(`^${path.replace(/\{[^}]+\}/g, '[^/]+')}(\\?.*)?$`);
   for (const { method, path, description } of await documentedRoutes(
     client,
@@ -234,11 +235,11 @@ test('the list above names every route of the document, with the role that it st
     if (description.startsWith('Public')) continue;
     const listed = routes.find(([endpoint, url]) => endpoint === method && pattern(path).test(url));
     assert.ok(listed, `${method} ${path} is not in the matrix`);
-    assert.match(description, stated[listed[2]] ?? /none/, `${method} ${path}`);
+    assert.match(description, documented[listed[2]] ?? /none/, `${method} ${path}`);
   }
 });
 
-test('open routes need nobody and look at no credentials', async () => {
+test('public routes need no authentication and ignore credentials', async () => {
   for (const path of [
     '/health',
     '/ready',
@@ -247,8 +248,8 @@ test('open routes need nobody and look at no credentials', async () => {
     '/ca-history.pem',
     '/assets/page.css',
   ]) {
-    const answer = await client.call('GET', path, { key: 'mk1_nonsense' });
-    assert.equal(answer.status, 200, path);
+    const response = await client.call('GET', path, { key: 'mk1_nonsense' });
+    assert.equal(response.status, 200, path);
   }
   const { text } = await client.call('GET', '/ca.pem');
   assert.equal(text, cluster.caPem);
@@ -265,28 +266,28 @@ test('a key works as Bearer and as X-API-Key, and not in the query', async () =>
   assert.match(basic.text, /Bearer KEY/);
 });
 
-test('a removed key is refused at once', async () => {
+test('a removed key is rejected immediately', async () => {
   const admin = await cluster.key('admin');
-  const made = await client.call('POST', '/api/v1/keys', {
+  const created = await client.call('POST', '/api/v1/keys', {
     key: admin,
     json: { name: 'gone', role: 'viewer' },
   });
-  assert.equal(made.status, 201);
-  const { key } = made.json.data as { key: string };
+  assert.equal(created.status, 201);
+  const { key } = created.json.data as { key: string };
   assert.equal((await client.call('GET', '/api/v1/cluster', { key })).status, 200);
   assert.equal((await client.call('DELETE', '/api/v1/keys/gone', { key: admin })).status, 200);
-  const refused = await client.call('GET', '/api/v1/cluster', { key });
-  assert.equal(refused.status, 401);
-  assert.ok(!refused.text.includes(key));
+  const rejected = await client.call('GET', '/api/v1/cluster', { key });
+  assert.equal(rejected.status, 401);
+  assert.ok(!rejected.text.includes(key));
 });
 
-test('after five bad keys an address must wait; a good key still works; then it may try again', async (t) => {
+test('five invalid keys throttle an address for 30 seconds, but a valid key still works', async (t) => {
   const clock = new ManualClock();
-  const slowed = await testCluster({ clock });
-  const caller = new TestClient(slowed.door);
+  const throttling = await testCluster({ clock });
+  const caller = new TestClient(throttling.door);
   t.after(async () => {
     await caller.close();
-    await slowed.stop();
+    await throttling.stop();
   });
   const bad = `mk1_${'a'.repeat(26)}_${'b'.repeat(8)}_${'c'.repeat(32)}`;
   const attempt = () => caller.call('GET', '/api/v1/cluster', { key: bad });
@@ -295,19 +296,19 @@ test('after five bad keys an address must wait; a good key still works; then it 
   assert.equal(slow.status, 429);
   assert.equal(slow.json['error_code'], 'RESOURCE_EXHAUSTED');
   assert.equal(slow.headers['retry-after'], '30');
-  const good = await slowed.key('viewer');
+  const good = await throttling.key('viewer');
   assert.equal((await caller.call('GET', '/api/v1/cluster', { key: good })).status, 200);
   clock.advance(30_000);
   assert.equal((await attempt()).status, 401);
 });
 
-test('a key with scopes opens those parts of the API and no other, whatever its role', async () => {
+test('a scoped key can use only the routes in its scopes, whatever its role', async () => {
   const admin = await cluster.key('admin');
-  const made = await client.call('POST', '/api/v1/keys', {
+  const created = await client.call('POST', '/api/v1/keys', {
     key: admin,
     json: { name: 'scoped', role: 'admin', scopes: ['tasks', 'text'] },
   });
-  const { key, scopes } = made.json.data as { key: string; scopes: readonly string[] };
+  const { key, scopes } = created.json.data as { key: string; scopes: readonly string[] };
   assert.deepEqual(scopes, ['tasks', 'text']);
   const status = async (method: string, path: string, json?: unknown) =>
     (await client.call(method, path, { key, ...(json !== undefined && { json }) })).status;
@@ -327,7 +328,7 @@ test('a key with scopes opens those parts of the API and no other, whatever its 
   );
 });
 
-test('a key that expires is refused from that moment', async (t) => {
+test('a key is rejected as soon as it expires', async (t) => {
   const clock = new ManualClock();
   const aging = await testCluster({ clock });
   const caller = new TestClient(`${aging.home}/muster.sock`);
@@ -338,8 +339,8 @@ test('a key that expires is refused from that moment', async (t) => {
     await aging.stop();
   });
   const json = { name: 'short', role: 'viewer', expires_in_ms: 60_000 };
-  const made = await caller.call('POST', '/api/v1/keys', { json });
-  const { key } = made.json.data as { key: string };
+  const created = await caller.call('POST', '/api/v1/keys', { json });
+  const { key } = created.json.data as { key: string };
   clock.advance(59_999);
   assert.equal((await remote.call('GET', '/api/v1/cluster', { key })).status, 200);
   clock.advance(1);
@@ -348,12 +349,12 @@ test('a key that expires is refused from that moment', async (t) => {
 
 async function signIn(role = 'admin'): Promise<string> {
   const key = await cluster.key('admin');
-  const made = await client.call('POST', '/api/v1/signin-links', { key, json: { role } });
-  const { url } = made.json.data as { url: string };
-  const answer = await client.call('GET', new URL(url).pathname + new URL(url).search);
-  assert.equal(answer.status, 303);
-  assert.equal(answer.headers['location'], '/');
-  const cookie = String(answer.headers['set-cookie']);
+  const created = await client.call('POST', '/api/v1/signin-links', { key, json: { role } });
+  const { url } = created.json.data as { url: string };
+  const response = await client.call('GET', new URL(url).pathname + new URL(url).search);
+  assert.equal(response.status, 303);
+  assert.equal(response.headers['location'], '/');
+  const cookie = String(response.headers['set-cookie']);
   assert.match(
     cookie,
     /^__Host-muster_session=[\w-]{43}; Max-Age=28800; Path=\/; HttpOnly; Secure; SameSite=Strict$/,
@@ -361,10 +362,10 @@ async function signIn(role = 'admin'): Promise<string> {
   return cookie.split(';')[0] ?? '';
 }
 
-test('a sign-in link signs a browser in once', async () => {
+test('a sign-in link can be used only once', async () => {
   const key = await cluster.key('admin');
-  const made = await client.call('POST', '/api/v1/signin-links', { key, json: {} });
-  const { pathname, search } = new URL((made.json.data as { url: string }).url);
+  const created = await client.call('POST', '/api/v1/signin-links', { key, json: {} });
+  const { pathname, search } = new URL((created.json.data as { url: string }).url);
   assert.equal((await client.call('HEAD', pathname + search)).status, 405);
   const first = await client.call('GET', pathname + search);
   assert.equal(first.status, 303);
@@ -376,25 +377,25 @@ test('a sign-in link signs a browser in once', async () => {
   assert.equal((await client.call('GET', '/api/v1/cluster', { cookie: `${cookie}x` })).status, 401);
 });
 
-test('two browsers that use one link at once: one is signed in', async () => {
+test('only one of several concurrent uses of a sign-in link succeeds', async () => {
   const { secret } = await cluster.sessions.createLink(
     { name: 'local', user: null, role: 'admin' },
     audit,
   );
-  const answers = await Promise.all(
+  const responses = await Promise.all(
     [1, 2, 3].map(() => client.call('GET', `/signin?token=${secret}`)),
   );
-  assert.deepEqual(answers.map(({ status }) => status).toSorted(), [303, 401, 401]);
+  assert.deepEqual(responses.map(({ status }) => status).toSorted(), [303, 401, 401]);
 });
 
-test('a link for a lesser role makes a session of that role', async () => {
+test('a sign-in link with a lower role creates a session with that role', async () => {
   const cookie = await signIn('viewer');
   const headers = { origin: `https://127.0.0.1:${cluster.door.port}` };
-  const answer = await client.call('POST', '/api/v1/tasks', { cookie, headers, json: spec });
-  assert.equal(answer.status, 403);
+  const response = await client.call('POST', '/api/v1/tasks', { cookie, headers, json: spec });
+  assert.equal(response.status, 403);
 });
 
-test('another site cannot make a signed-in browser change anything', async () => {
+test('cross-site requests with a session cookie cannot change anything', async () => {
   const cookie = await signIn();
   const own = `https://127.0.0.1:${cluster.door.port}`;
   const post = (headers: Record<string, string>) =>
@@ -402,7 +403,7 @@ test('another site cannot make a signed-in browser change anything', async () =>
   assert.equal((await post({ origin: own })).status, 201);
   assert.equal((await post({ 'sec-fetch-site': 'same-origin' })).status, 201);
   assert.equal((await post({ origin: own, 'sec-fetch-site': 'same-origin' })).status, 201);
-  const refused: Record<string, string>[] = [
+  const rejected: Record<string, string>[] = [
     {},
     { origin: 'https://evil.example' },
     { origin: 'null' },
@@ -413,12 +414,12 @@ test('another site cannot make a signed-in browser change anything', async () =>
     { 'sec-fetch-site': 'none' },
     { origin: own, 'sec-fetch-site': 'cross-site' },
   ];
-  for (const headers of refused) {
-    const answer = await post(headers);
-    assert.equal(answer.status, 403, JSON.stringify(headers));
-    assert.equal(answer.json['error_code'], 'PERMISSION_DENIED');
+  for (const headers of rejected) {
+    const response = await post(headers);
+    assert.equal(response.status, 403, JSON.stringify(headers));
+    assert.equal(response.json['error_code'], 'PERMISSION_DENIED');
   }
-  // No answer lets another origin read it.
+  // No response has CORS headers that would let another origin read it.
   const read = await client.call('GET', '/api/v1/cluster', {
     cookie,
     headers: { origin: 'https://evil.example' },
@@ -430,47 +431,47 @@ test('another site cannot make a signed-in browser change anything', async () =>
   assert.equal(preflight.headers['access-control-allow-origin'], undefined);
 });
 
-test('a removed node is refused on the connection it has open', async () => {
+test('a removed node is rejected even on an existing connection', async () => {
   const member = await cluster.join('leaver');
-  const node = opened(new TestClient(cluster.door, member.credentials));
+  const node = autoClose(new TestClient(cluster.door, member.credentials));
   assert.equal((await node.call('GET', `/api/v1/blobs/${hash}`)).status, 404);
   const key = await cluster.key('admin');
   const removed = await client.call('DELETE', '/api/v1/nodes/leaver', { key });
   assert.equal(removed.status, 200);
   assert.equal((removed.json.data as { state: string }).state, 'removed');
-  const refused = await node.call('GET', `/api/v1/blobs/${hash}`);
-  assert.equal(refused.status, 401);
-  assert.match(refused.text, /no member/);
+  const rejected = await node.call('GET', `/api/v1/blobs/${hash}`);
+  assert.equal(rejected.status, 401);
+  assert.match(rejected.text, /no member/);
 });
 
-test('a certificate of another cluster is refused and says why', async () => {
+test('a certificate from another cluster is rejected with the reason', async () => {
   const { authority } = await testAuthority();
-  const stranger = await testNode(authority);
-  const caller = opened(
+  const foreignNode = await testNode(authority);
+  const caller = autoClose(
     new TestClient(cluster.door, {
-      keyPem: stranger.keyPem,
-      certificatePem: stranger.certificate.pem,
+      keyPem: foreignNode.keyPem,
+      certificatePem: foreignNode.certificate.pem,
       caPem: authority.certificatePem,
     }),
   );
-  const refused = await caller.call('GET', `/api/v1/blobs/${hash}`);
-  assert.equal(refused.status, 401);
-  assert.match(refused.text, /does not belong to this cluster/);
+  const rejected = await caller.call('GET', `/api/v1/blobs/${hash}`);
+  assert.equal(rejected.status, 401);
+  assert.match(rejected.text, /does not belong to this cluster/);
   const key = await cluster.key('operator');
   assert.equal((await caller.call('GET', `/api/v1/blobs/${hash}`, { key })).status, 404);
 });
 
-test('forwarding headers mean nothing from those who are no nodes', async () => {
+test('forwarding headers are ignored without a node certificate', async () => {
   const headers = { 'x-muster-forwarded-for': 'local', 'x-muster-local': 'admin' };
   assert.equal((await client.call('GET', '/api/v1/keys', { headers })).status, 401);
   const key = await cluster.key('viewer');
   assert.equal((await client.call('GET', '/api/v1/keys', { key, headers })).status, 403);
 });
 
-test('a node vouches for its people up to the role that the cluster gave it', async () => {
+test('the role that a node claims for its local users is capped at its local role', async () => {
   const call = async (localRole: 'none' | 'viewer' | 'operator' | 'admin', claimed: string) => {
     const member = await cluster.join(`voucher-${localRole}`, localRole);
-    const node = opened(new TestClient(cluster.door, member.credentials));
+    const node = autoClose(new TestClient(cluster.door, member.credentials));
     const headers = { 'x-muster-forwarded-for': 'local', 'x-muster-local': claimed };
     const submitted = await node.call('POST', '/api/v1/tasks', { headers, json: spec });
     const keys = await node.call('GET', '/api/v1/keys', { headers });
@@ -484,26 +485,26 @@ test('a node vouches for its people up to the role that the cluster gave it', as
   assert.deepEqual(await call('admin', 'root'), [401, 401]);
 });
 
-test('a call that a node passes on for a stranger has none of the rights of the node', async () => {
+test('a request forwarded for an unauthenticated client does not get the permissions of the node', async () => {
   const member = await cluster.join('passer');
-  const node = opened(new TestClient(cluster.door, member.credentials));
+  const node = autoClose(new TestClient(cluster.door, member.credentials));
   const headers = { 'x-muster-forwarded-for': '192.0.2.7' };
   assert.equal((await node.call('GET', `/api/v1/blobs/${hash}`, { headers })).status, 401);
   assert.equal((await node.call('POST', '/internal/streams/x', { headers })).status, 401);
 });
 
-test('a member that invents other members is slowed down like one that invents addresses', async () => {
+test('a node cannot evade throttling by forging the names of other forwarders', async () => {
   const { credentials } = await cluster.join('rogue');
-  const node = opened(new TestClient(cluster.door, credentials));
+  const node = autoClose(new TestClient(cluster.door, credentials));
   const guess = async (attempt: number) => {
     const headers = { 'x-muster-forwarded-for': `192.0.2.${attempt} via nas-${attempt}` };
     return (await node.call('GET', '/api/v1/status', { key: 'wrong', headers })).status;
   };
-  const answers = await Promise.all(Array.from({ length: 30 }, (_, attempt) => guess(attempt)));
-  assert.ok(answers.includes(429), answers.join(' '));
+  const responses = await Promise.all(Array.from({ length: 30 }, (_, attempt) => guess(attempt)));
+  assert.ok(responses.includes(429), responses.join(' '));
 });
 
-test('the audit log says who did what from where, and who was refused', async () => {
+test('the audit log records the actor, action, source and result, including denials', async () => {
   const admin = await cluster.key('admin');
   const viewer = await cluster.key('viewer');
   await client.call('POST', '/api/v1/keys', {
@@ -536,20 +537,20 @@ test('the audit log says who did what from where, and who was refused', async ()
   assert.match(lines[1]?.details ?? '', /^CONFLICT/);
 });
 
-test('members of the group submit work, have what is theirs, and nothing of this machine', async () => {
+test('group socket users can submit and cancel their own tasks, but cannot administer the node', async () => {
   const { path } = testGroup(cluster.home);
   assert.equal((await stat(path)).mode & 0o777, 0o660);
-  const group = opened(new TestClient(path));
-  const who = await group.call('GET', '/api/v1/session');
+  const group = autoClose(new TestClient(path));
+  const identity = await group.call('GET', '/api/v1/session');
   assert.deepEqual(
-    [who.json.data['actor'], who.json.data['role'], who.json.data['kind']],
+    [identity.json.data['actor'], identity.json.data['role'], identity.json.data['kind']],
     ['group', 'submitter', 'forwarded'],
   );
-  const made = await group.call('POST', '/api/v1/tasks', { json: spec });
-  assert.equal(made.status, 201);
-  const own: TaskView = made.json.data;
+  const created = await group.call('POST', '/api/v1/tasks', { json: spec });
+  assert.equal(created.status, 201);
+  const own: TaskView = created.json.data;
   assert.equal((await group.call('POST', `/api/v1/tasks/${own.id}/cancel`)).status, 200);
-  const root = opened(new TestClient(`${cluster.home}/muster.sock`));
+  const root = autoClose(new TestClient(`${cluster.home}/muster.sock`));
   const other: TaskView = (await root.call('POST', '/api/v1/tasks', { json: spec })).json.data;
   assert.equal((await group.call('POST', `/api/v1/tasks/${other.id}/cancel`)).status, 403);
   assert.equal(

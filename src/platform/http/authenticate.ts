@@ -1,3 +1,4 @@
+/** Authenticates requests by local socket, API key, session cookie or client certificate. */
 import { createServer, type IncomingHttpHeaders, type IncomingMessage } from 'node:http';
 import { isIP, type Socket } from 'node:net';
 import { type Duplex, duplexPair } from 'node:stream';
@@ -21,7 +22,7 @@ interface AuthenticatorDeps {
   readonly peers: Peers;
   readonly failedSignins: FailedSignins;
   readonly identities: IdentitySource;
-  /** Told of a key or a session that is not good: for the audit log. */
+  /** Called when an API key or session is rejected, for the audit log. */
   refused(source: string, what: 'key' | 'session'): void;
 }
 
@@ -30,7 +31,7 @@ const local: Caller = {
   source: 'local',
 };
 
-/** Finds out who calls. */
+/** Determines the caller of a request. */
 export class Authenticator {
   readonly #deps: AuthenticatorDeps;
 
@@ -38,19 +39,20 @@ export class Authenticator {
     this.#deps = deps;
   }
 
-  /** For routes that anybody may call: only where the call comes from. */
+  /** For public routes: returns a caller that has only a source address. */
   anonymous(request: IncomingMessage): Caller {
     return { principal: null, source: this.#openSource(request) };
   }
 
   /**
-   * By the first of: local socket, API key, session cookie, what a forwarding node vouches for, the
-   * certificate of a node. Throws UNAUTHENTICATED (credentials that are not good), RESOURCE_EXHAUSTED
-   * (too many of those), PERMISSION_DENIED (a browser was made to call by another site).
+   * Identifies the caller by the first of these that applies: local socket, API key, session
+   * cookie, a role asserted by a forwarding node, node certificate.
+   * @throws UNAUTHENTICATED for invalid credentials, or RESOURCE_EXHAUSTED after too many of them.
+   * @throws PERMISSION_DENIED for a cross-site request with a session cookie.
    */
   caller(request: IncomingMessage): Caller {
-    const inner = innerCallerOf(request);
-    if (inner !== undefined) return inner;
+    const assigned = assignedCallerOf(request);
+    if (assigned !== undefined) return assigned;
     if (!(request.socket instanceof TLSSocket)) return local;
     const { headers } = request;
     const key = keyOf(headers);
@@ -72,7 +74,7 @@ export class Authenticator {
       return { principal, source };
     }
     if (session !== undefined) this.#deps.refused(source, 'session');
-    if (forwarder !== null) return { principal: vouchedFor(forwarder, headers), source };
+    if (forwarder !== null) return { principal: forwardedPrincipal(forwarder, headers), source };
     return { principal: this.#byCertificate(request), source };
   }
 
@@ -86,19 +88,19 @@ export class Authenticator {
     }
     this.#deps.refused(source, 'key');
     this.#deps.failedSignins.count(source);
-    throw new MusterError('UNAUTHENTICATED', 'the API key is not good', {
-      details: 'it is unknown, was removed, or has expired',
-      suggestion: 'make one with: muster keys create --role viewer --name NAME',
+    throw new MusterError('UNAUTHENTICATED', 'invalid API key', {
+      details: 'the key is unknown, revoked or expired',
+      suggestion: 'create a key with: muster keys create --role viewer --name NAME',
     });
   }
 
-  /** The node that passes this call on for somebody else. */
+  /** Returns the node that forwarded the request, or null for a direct request. */
   #forwarder(request: IncomingMessage): NodeRecord | null {
     if (request.headers[forwardedForHeader] === undefined) return null;
     return this.#deps.peers.of(request.socket, this.#deps.clock.wallNow());
   }
 
-  /** A bad certificate is no reason to refuse what is open to all: its word just does not count. */
+  /** Public routes accept an invalid certificate, but then ignore the forwarded address. */
   #openSource(request: IncomingMessage): string {
     try {
       return this.#source(request, this.#forwarder(request));
@@ -115,28 +117,29 @@ export class Authenticator {
 
   #source(request: IncomingMessage, forwarder: NodeRecord | null): string {
     if (forwarder === null) return addressOf(request);
-    // The node vouches for it, and may lie: but it names no other node that the call came through.
-    const said = String(request.headers[forwardedForHeader]);
-    const original = ['local', 'group'].includes(said) || isIP(said) !== 0 ? said : 'unknown';
+    // The node may lie about the address. Validate it, so that it cannot name another forwarder.
+    const claimed = String(request.headers[forwardedForHeader]);
+    const original =
+      ['local', 'group'].includes(claimed) || isIP(claimed) !== 0 ? claimed : 'unknown';
     return `${original} via ${forwarder.name}`;
   }
 }
 
-function vouchedFor(forwarder: NodeRecord, headers: IncomingHttpHeaders): Principal | null {
+function forwardedPrincipal(forwarder: NodeRecord, headers: IncomingHttpHeaders): Principal | null {
   const role = apiRoles.find((one) => one === headers[localRoleHeader]);
   if (role === undefined) return null;
   if (forwarder.localRole === 'none') return null;
   const isGroup = headers[forwardedForHeader] === 'group';
   return {
     kind: 'forwarded',
-    // What root at that machine has submitted is not theirs.
+    // A separate actor, so that group members do not own the tasks submitted by root on that node.
     actor: `node:${forwarder.name}${isGroup ? '/group' : ''}`,
     role: lesserRole(role, forwarder.localRole),
     nodeId: forwarder.id,
   };
 }
 
-/** `Authorization: Bearer KEY` or `X-API-Key: KEY`. */
+/** Reads the API key from `Authorization: Bearer KEY` or `X-API-Key: KEY`. */
 function keyOf(headers: IncomingHttpHeaders): string | undefined {
   const { authorization } = headers;
   if (authorization === undefined) {
@@ -144,66 +147,68 @@ function keyOf(headers: IncomingHttpHeaders): string | undefined {
     return typeof key === 'string' ? key : undefined;
   }
   if (/^bearer /i.test(authorization)) return authorization.slice('bearer '.length);
-  throw new MusterError('UNAUTHENTICATED', 'this kind of Authorization is not known here', {
+  throw new MusterError('UNAUTHENTICATED', 'unsupported Authorization scheme', {
     suggestion: 'send: Authorization: Bearer KEY',
   });
 }
 
-/** `::ffff:192.0.2.1` is how a socket that takes both families writes 192.0.2.1. */
+/** Returns the source address. An IPv4-mapped address (`::ffff:192.0.2.1`) is returned as IPv4. */
 function addressOf(request: IncomingMessage): string {
   const { socket } = request;
-  const inner = innerCallerOf(request);
-  if (inner !== undefined) return inner.source;
+  const assigned = assignedCallerOf(request);
+  if (assigned !== undefined) return assigned.source;
   if (!(socket instanceof TLSSocket)) return 'local';
   const address = socket.remoteAddress ?? 'unknown';
   return address.startsWith('::ffff:') ? address.slice(7) : address;
 }
 
-/** Who calls on a connection that was made within this process. Nobody can forge an object. */
+/** Callers assigned within this process, keyed by socket object so that they cannot be forged. */
 const callers = new WeakMap<object, Caller>();
 
-/** Members of the group that may use the node of this machine: one account for all of them. */
+/**
+ * Marks a connection as coming from the Unix group socket. All group members share one identity.
+ */
 export function isOfGroup(socket: Socket, nodeId: string): void {
   const principal = { kind: 'forwarded', actor: 'group', role: 'submitter', nodeId } as const;
   callers.set(socket, { principal, source: 'group' });
 }
 
-/** Who calls, when the connection was made here on somebody's behalf. */
-function innerCallerOf({ socket }: IncomingMessage): Caller | undefined {
+/** Returns the caller that this process assigned to the connection, if any. */
+function assignedCallerOf({ socket }: IncomingMessage): Caller | undefined {
   return callers.get(socket);
 }
 
 /**
- * Makes connections to the app itself, on which every call is that of the caller: with the rights, the limits
- * and the name that they have. The bytes never leave this process.
+ * Returns a function that opens an in-process connection to the app. Every request on the
+ * connection has the identity, permissions and quotas of the given caller.
  */
 export function innerConnections(app: App): (caller: Caller) => Duplex {
   const server = createServer((request, response) => app.routing(request, response));
   return (caller) => {
-    const [theirs, ours] = duplexPair();
-    callers.set(ours, caller);
-    // What was written to somebody who is gone is never taken, and would hold this end open for ever.
-    theirs.once('close', () => ours.destroy());
-    // There is no network to be patient with.
-    server.emit('connection', Object.assign(ours, { setTimeout: () => ours }));
-    return theirs;
+    const [clientEnd, serverEnd] = duplexPair();
+    callers.set(serverEnd, caller);
+    // Writes to a closed peer are never consumed and would keep this end open forever.
+    clientEnd.once('close', () => serverEnd.destroy());
+    // An in-process connection needs no socket timeout.
+    server.emit('connection', Object.assign(serverEnd, { setTimeout: () => serverEnd }));
+    return clientEnd;
   };
 }
 
-/** A certificate that the cluster CA signed, as it was when the connection was made. */
+/** A client certificate that was verified against the cluster CA during the TLS handshake. */
 interface VerifiedPeer {
   readonly certificate: PeerCertificate;
-  /** Wall-clock ms. */
+  /** Expiry time in wall-clock ms. */
   readonly notAfter: number;
 }
 
 /**
- * The node at the other end of a connection. Throws UNAUTHENTICATED when the certificate names none, or
- * one that was removed.
+ * Returns the node that a certificate identifies.
+ * @throws UNAUTHENTICATED if the node is unknown or was removed.
  */
 export type MemberOf = (certificate: PeerCertificate) => NodeRecord;
 
-/** Who is at the other end of connections, by certificate. */
+/** Maps connections to nodes by their client certificates. */
 export class Peers {
   readonly #memberOf: MemberOf;
   readonly #verified = new WeakMap<Socket, VerifiedPeer | null>();
@@ -213,9 +218,9 @@ export class Peers {
   }
 
   /**
-   * Null: it showed no certificate. Throws UNAUTHENTICATED when it showed one that does not make it a
-   * member: of another CA, expired, revoked.
-   * @param wallNow wall-clock ms: a certificate may expire while its connection is open
+   * Returns the node on the other end of a connection, or null if it presented no certificate.
+   * @param wallNow Wall-clock ms. A certificate can expire while its connection is open.
+   * @throws UNAUTHENTICATED if the certificate is from another CA, expired or revoked.
    */
   of(socket: Socket, wallNow: number): NodeRecord | null {
     let peer = this.#verified.get(socket);
@@ -232,7 +237,7 @@ export class Peers {
 function verify(socket: Socket): VerifiedPeer | null {
   if (!(socket instanceof TLSSocket)) return null;
   const certificate = socket.getPeerCertificate();
-  // An empty object stands for none, whatever its type says.
+  // Despite its declared type, `getPeerCertificate` returns `{}` if there is no certificate.
   if (Object.keys(certificate).length === 0) return null;
   if (!socket.authorized) throw untrusted(socket.authorizationError);
   return { certificate, notAfter: Date.parse(certificate.valid_to) };
@@ -242,10 +247,10 @@ function untrusted(failure: unknown): MusterError {
   const known = tlsError(failure);
   if (known) return known;
   const details = String(failure);
-  return new MusterError('UNAUTHENTICATED', 'the certificate is not good', { details });
+  return new MusterError('UNAUTHENTICATED', 'invalid client certificate', { details });
 }
 
-/** The secret in a Cookie header; the first one counts. */
+/** Returns the session secret in a Cookie header. If there are several, the first one is used. */
 export function sessionOf(cookies: string | undefined): string | undefined {
   if (cookies === undefined) return undefined;
   for (const cookie of cookies.split(';')) {

@@ -1,3 +1,7 @@
+/**
+ * Tests that invalid, malformed and hostile requests get clear errors and do not disrupt the
+ * server.
+ */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
@@ -17,15 +21,15 @@ async function stillWorks(): Promise<void> {
   );
 }
 
-/** Everything that an error must have. */
+/** Asserts the status, the error code and that the error envelope is complete. */
 function assertError(
-  answer: { status: number; json: Record<string, unknown> },
+  response: { status: number; json: Record<string, unknown> },
   status: number,
   code: string,
   label = '',
 ): void {
-  const { json } = answer;
-  assert.equal(answer.status, status, `${label} ${JSON.stringify(json)}`);
+  const { json } = response;
+  assert.equal(response.status, status, `${label} ${JSON.stringify(json)}`);
   assert.equal(json['status'], 'error', label);
   assert.equal(json['error_code'], code, label);
   assert.ok(String(json['message']).length > 5, label);
@@ -35,28 +39,28 @@ function assertError(
 const command = ['true'];
 const input = { path: 'a', sha256: 'a'.repeat(64), size_bytes: 1 };
 
-/** Bad fields of a task, and what the error must say. */
+/** Invalid task specs, each with a pattern that the error must match. */
 const badSpecs: readonly [what: string, spec: unknown, says: RegExp][] = [
-  ['no object', [], /the body is not valid.*it must be an object/],
-  ['nothing', null, /the body is not valid/],
+  ['a non-object body', [], /the body is not valid.*it must be an object/],
+  ['a null body', null, /the body is not valid/],
   ['no command', {}, /the field command is missing/],
   ['empty command', { command: [] }, /a command is required/],
-  ['a number as command', { command: 'true' }, /the field command .* must be an array/],
+  ['a string as command', { command: 'true' }, /the field command .* must be an array/],
   ['a number as argument', { command: ['echo', 1] }, /command\/1 .* must be a string; it is 1/],
   ['NUL in an argument', { command: ['a\u0000b'] }, /command\/0 .* NUL/],
   ['empty program', { command: [''] }, /command\/0 .* name is empty/],
   [
-    'too long an argument',
+    'an argument that is too long',
     { command: ['x'.repeat(limits.argumentBytesMax + 1)] },
     /at most 131072/,
   ],
-  ['unknown field', { command, comand: 1 }, /there is no field comand.*did you mean command\?/],
+  ['unknown field', { command, comand: 1 }, /unknown field comand.*did you mean command\?/],
   ['nested unknown field', { command, resources: { cpu: 1 } }, /resources\/cpu.*did you mean cpus/],
   ['text as number', { command, resources: { cpus: '2' } }, /must be a number; it is \\"2\\"/],
   ['negative number', { command, resources: { cpus: -1 } }, /must be more than 0; it is -1/],
   ['huge number', { command, timeout_ms: 1e300 }, /timeout_ms/],
   ['fraction', { command, max_retries: 1.5 }, /must be an integer/],
-  ['unknown word', { command, priority: 'asap' }, /must be one of: low, normal, high, urgent/],
+  ['unknown priority', { command, priority: 'asap' }, /must be one of: low, normal, high, urgent/],
   ['unknown driver', { command, driver: 'docker' }, /must be one of: exec/],
   ['bad variable name', { command, env: { 'A B': 'x' } }, /not a valid environment variable name/],
   [
@@ -66,17 +70,17 @@ const badSpecs: readonly [what: string, spec: unknown, says: RegExp][] = [
   ],
   ['NUL in a variable', { command, env: { A: '\u0000' } }, /env\/A .* NUL/],
   ['number as variable', { command, env: { A: 1 } }, /env\/A .* must be a string/],
-  ['path upwards as output', { command, outputs: ['../../etc'] }, /inside the work directory/],
-  ['hidden path upwards', { command, outputs: ['a/../../b'] }, /inside the work directory/],
+  ['path traversal in an output', { command, outputs: ['../../etc'] }, /inside the work directory/],
+  ['embedded path traversal', { command, outputs: ['a/../../b'] }, /inside the work directory/],
   [
-    'path upwards after a line break',
+    'path traversal after a line break',
     { command, outputs: ['a\n/../../b'] },
     /inside the work directory/,
   ],
   ['absolute path as output', { command, outputs: ['/etc/passwd'] }, /inside the work directory/],
   ['backslash in a path', { command, outputs: ['..\\etc'] }, /inside the work directory/],
   [
-    'path upwards as input',
+    'path traversal in an input',
     { command, inputs: [{ ...input, path: '..' }] },
     /inside the work directory/,
   ],
@@ -85,22 +89,30 @@ const badSpecs: readonly [what: string, spec: unknown, says: RegExp][] = [
   ['input not uploaded', { command, inputs: [input] }, /no file with the hash/],
   ['bad node', { command, requirements: { node: '' } }, /must not be empty/],
   ['bad tag', { command, requirements: { tags: ['a b'] } }, /letters, digits/],
-  ['a task type of old', { command, task_type: 'python_eval' }, /did you mean command, e\.g\./],
-  ['a task type alone', { task_type: 'echo', payload: {} }, /no field task_type.*mean command, e/],
-  ['its command misspelt', { comand: ['ls'] }, /there is no field comand.*did you mean command\?/],
+  ['a legacy task type', { command, task_type: 'python_eval' }, /did you mean command, e\.g\./],
   [
-    'a volume that is a cache',
+    'a task type alone',
+    { task_type: 'echo', payload: {} },
+    /unknown field task_type.*mean command, e/,
+  ],
+  ['its command misspelt', { comand: ['ls'] }, /unknown field comand.*did you mean command\?/],
+  [
+    'a volume name reserved for caches',
     { command, volumes: { _x: '/x' } },
     /name .*_x.* in volumes.* begin with a letter/,
   ],
   [
-    'a mount without a root',
+    'a relative mount path',
     { command, mounts: { rel: '/x' } },
     /name .*rel.* in mounts.* absolute path/,
   ],
   ['a mount over the system', { command, mounts: { '/x': '/etc' } }, /reserved system path/],
-  ['a cache elsewhere', { command, caches: ['../x'] }, /must begin with a letter or digit/],
-  ['too long a name', { command, name: 'x'.repeat(129) }, /at most 128 characters/],
+  [
+    'path traversal in a cache name',
+    { command, caches: ['../x'] },
+    /must begin with a letter or digit/,
+  ],
+  ['a name that is too long', { command, name: 'x'.repeat(129) }, /at most 128 characters/],
   [
     'replace_after with wait',
     { command, on_disconnect: 'wait', replace_after_ms: 5000 },
@@ -108,43 +120,43 @@ const badSpecs: readonly [what: string, spec: unknown, says: RegExp][] = [
   ],
 ];
 
-for (const [what, spec, says] of badSpecs) {
-  test(`a task with ${what} is refused with the field and what is allowed`, async () => {
-    const answer = await client.call('POST', '/api/v1/tasks', { key, json: spec });
-    const isTooLarge = answer.status === 413;
+for (const [what, spec, expected] of badSpecs) {
+  test(`a task with ${what} is rejected with an error that names the field and the constraint`, async () => {
+    const response = await client.call('POST', '/api/v1/tasks', { key, json: spec });
+    const isTooLarge = response.status === 413;
     assertError(
-      answer,
+      response,
       isTooLarge ? 413 : 400,
       isTooLarge ? 'PAYLOAD_TOO_LARGE' : 'INVALID_ARGUMENT',
       what,
     );
-    assert.match(answer.text, says);
+    assert.match(response.text, expected);
     await stillWorks();
   });
 }
 
-test('shell metacharacters in a name are nothing special', async () => {
+test('shell metacharacters in a name are accepted unchanged', async () => {
   const json = {
     command: ['echo', '$(rm -rf /)', '`id`; |'],
     name: '$(id); `x` | & <b>"\'',
     queue_if_unsatisfiable: true,
   };
-  const answer = await client.call('POST', '/api/v1/tasks', { key, json });
-  assert.equal(answer.status, 201);
-  assert.equal((answer.json.data as { name: string }).name, json.name);
+  const response = await client.call('POST', '/api/v1/tasks', { key, json });
+  assert.equal(response.status, 201);
+  assert.equal((response.json.data as { name: string }).name, json.name);
 });
 
-test('a fault in a batch says which task it is, and none is submitted', async () => {
+test('an invalid task in a batch is identified, and no task is submitted', async () => {
   const good = { command, queue_if_unsatisfiable: true };
   const earlier = await client.call('GET', '/api/v1/tasks?page_size=1', { key });
-  const faults = [{ command: [1] }, { command, env: { '1': '' } }];
-  for (const bad of faults) {
-    const answer = await client.call('POST', '/api/v1/tasks/batch', {
+  const invalidSpecs = [{ command: [1] }, { command, env: { '1': '' } }];
+  for (const bad of invalidSpecs) {
+    const response = await client.call('POST', '/api/v1/tasks/batch', {
       key,
       json: { tasks: [good, bad] },
     });
-    assertError(answer, 400, 'INVALID_ARGUMENT');
-    assert.match(answer.text, /tasks\/1\//);
+    assertError(response, 400, 'INVALID_ARGUMENT');
+    assert.match(response.text, /tasks\/1\//);
   }
   const many = Array.from({ length: limits.batchTasksMax + 1 }, () => good);
   const tooMany = await client.call('POST', '/api/v1/tasks/batch', { key, json: { tasks: many } });
@@ -154,16 +166,16 @@ test('a fault in a batch says which task it is, and none is submitted', async ()
   assert.deepEqual(later.json['pagination'], earlier.json['pagination']);
 });
 
-test('a task too large for the link is refused', async () => {
+test('a task that is too large for the control link is rejected', async () => {
   const json = { command: ['echo', ...Array<string>(5).fill('x'.repeat(limits.argumentBytesMax))] };
   assertError(await client.call('POST', '/api/v1/tasks', { key, json }), 413, 'PAYLOAD_TOO_LARGE');
 });
 
-test('bodies of every wrong kind are refused', async () => {
+test('malformed bodies and unsupported content types are rejected', async () => {
   const post = (body: string | Buffer, headers: Record<string, string>) =>
     client.call('POST', '/api/v1/tasks', { key, body, headers });
   const json = { 'content-type': 'application/json' };
-  assertError(await post('{"command": [', json), 400, 'INVALID_ARGUMENT', 'cut JSON');
+  assertError(await post('{"command": [', json), 400, 'INVALID_ARGUMENT', 'truncated JSON');
   assertError(await post('', json), 400, 'INVALID_ARGUMENT', 'empty');
   assertError(await post(Buffer.from([0xff, 0xfe, 0x00]), json), 400, 'INVALID_ARGUMENT', 'bytes');
   assertError(
@@ -189,12 +201,12 @@ test('bodies of every wrong kind are refused', async () => {
   await stillWorks();
 });
 
-test('a body of 10 MB is refused with an answer, with and without a length, and the connection lives', async () => {
+test('a 10 MB body gets 413, with or without content-length, and the connection stays usable', async () => {
   const headers = { 'content-type': 'application/json' };
   const large = JSON.stringify({ command: ['x'.repeat(10 << 20)] });
-  const told = await client.call('POST', '/api/v1/tasks', { key, headers, body: large });
-  assertError(told, 413, 'PAYLOAD_TOO_LARGE');
-  assert.match(told.text, /8388608 bytes/);
+  const withLength = await client.call('POST', '/api/v1/tasks', { key, headers, body: large });
+  assertError(withLength, 413, 'PAYLOAD_TOO_LARGE');
+  assert.match(withLength.text, /8388608 bytes/);
   const raw = await rawConnection();
   raw.write(
     `${head('POST', '/api/v1/tasks')}content-type: application/json\r\ntransfer-encoding: chunked\r\n\r\n`,
@@ -202,9 +214,9 @@ test('a body of 10 MB is refused with an answer, with and without a length, and 
   const chunk = `10000\r\n${'x'.repeat(1 << 16)}\r\n`;
   for (let sent = 0; sent < 10 << 20; sent += 1 << 16) raw.write(chunk);
   raw.write('0\r\n\r\n');
-  assert.match(await firstAnswer(raw), /^HTTP\/1.1 413 .*PAYLOAD_TOO_LARGE/s);
+  assert.match(await readFirstChunk(raw), /^HTTP\/1.1 413 .*PAYLOAD_TOO_LARGE/s);
   raw.write(`${head('GET', '/api/v1/status')}\r\n`);
-  assert.match(await firstAnswer(raw), /^HTTP\/1.1 200 /);
+  assert.match(await readFirstChunk(raw), /^HTTP\/1.1 200 /);
   raw.destroy();
   await stillWorks();
 });
@@ -228,39 +240,39 @@ const badQueries: readonly [path: string, says: RegExp][] = [
   [`/api/v1/blobs/${'A'.repeat(64)}`, /lower-case hex/],
 ];
 
-test('of fields without end, nobody looks for the one that was meant', async () => {
+test('the search for a misspelt field is bounded', async () => {
   const fields = Array.from({ length: 1000 }, (_, at) => [`a${at}`, 0]);
   const json = Object.fromEntries([...fields, ['comand', ['true']]]);
-  const answer = await client.call('POST', '/api/v1/tasks', { key, json });
-  assertError(answer, 400, 'INVALID_ARGUMENT');
-  assert.match(answer.text, /the field command is missing/);
+  const response = await client.call('POST', '/api/v1/tasks', { key, json });
+  assertError(response, 400, 'INVALID_ARGUMENT');
+  assert.match(response.text, /the field command is missing/);
 });
 
-test('a body that is nested without end is refused before it is read', async () => {
+test('a deeply nested body is rejected before it is parsed', async () => {
   const body = `{"command":${'['.repeat(50_000)}${']'.repeat(50_000)}}`;
   const headers = { 'content-type': 'application/json' };
-  const answer = await client.call('POST', '/api/v1/tasks', { key, body, headers });
-  assertError(answer, 400, 'INVALID_ARGUMENT');
-  assert.match(answer.text, /nested too deeply/);
+  const response = await client.call('POST', '/api/v1/tasks', { key, body, headers });
+  assertError(response, 400, 'INVALID_ARGUMENT');
+  assert.match(response.text, /nested too deeply/);
 });
 
-test('no service has a name that machines look for by themselves, or call themselves', async () => {
+test('the service names wpad and localhost are reserved', async () => {
   for (const name of ['wpad', 'localhost']) {
     const json = { name, spec: { command: ['x'] } };
-    const answer = await client.call('POST', '/api/v1/services', { key, json });
-    assert.equal(answer.status, 400, answer.text);
-    assert.match(answer.text, new RegExp(`the name ${name} is reserved`));
+    const response = await client.call('POST', '/api/v1/services', { key, json });
+    assert.equal(response.status, 400, response.text);
+    assert.match(response.text, new RegExp(`the name ${name} is reserved`));
   }
 });
 
-test('ports of the system are published by nobody who only submits work', async () => {
-  const deploy = (name: string, publish: number, by: string) => {
+test('submitters cannot publish privileged ports', async () => {
+  const deploy = (name: string, publish: number, apiKey: string) => {
     const spec = { command: ['x'], ports: { ssh: { publish } }, queue_if_unsatisfiable: true };
-    return client.call('POST', '/api/v1/services', { key: by, json: { name, spec } });
+    return client.call('POST', '/api/v1/services', { key: apiKey, json: { name, spec } });
   };
   const submitter = await cluster.key('submitter');
-  const refused = await deploy('ssh', 22, submitter);
-  assert.equal(refused.status, 403, refused.text);
+  const rejected = await deploy('ssh', 22, submitter);
+  assert.equal(rejected.status, 403, rejected.text);
   assert.equal((await deploy('ssh', 2222, submitter)).status, 200);
   const change = { ports: { ssh: { publish: 22 } } };
   const json = { change };
@@ -268,18 +280,18 @@ test('ports of the system are published by nobody who only submits work', async 
   assert.equal((await client.call('POST', path, { key: submitter, json })).status, 403);
   const operator = await cluster.key('operator');
   assert.equal((await deploy('web', 80, operator)).status, 200);
-  // What somebody who may has published there, its owner may go on with.
+  // Once an operator has published the port, the owner can keep it in later updates.
   assert.equal((await client.call('POST', path, { key: operator, json })).status, 200);
   const other = { change: { ...change, command: ['y'] } };
-  const went = await client.call('POST', path, { key: submitter, json: other });
-  assert.equal(went.status, 200, went.text);
+  const updated = await client.call('POST', path, { key: submitter, json: other });
+  assert.equal(updated.status, 200, updated.text);
 });
 
-test('bad queries and paths are refused and say why', async () => {
-  for (const [path, says] of badQueries) {
-    const answer = await client.call('GET', path, { key });
-    assertError(answer, 400, 'INVALID_ARGUMENT', path);
-    assert.match(answer.text, says, path);
+test('invalid queries and paths are rejected with the reason', async () => {
+  for (const [path, expected] of badQueries) {
+    const response = await client.call('GET', path, { key });
+    assertError(response, 400, 'INVALID_ARGUMENT', path);
+    assert.match(response.text, expected, path);
   }
   for (const path of ['/api/v1/tasks/%zz', '/api/v1/tasks/%ff%fe', '/%']) {
     assertError(await client.call('GET', path, { key }), 400, 'INVALID_ARGUMENT', path);
@@ -292,7 +304,7 @@ test('bad queries and paths are refused and say why', async () => {
   await stillWorks();
 });
 
-test('unknown tasks, ids that are none, and prefixes that are too short are not found', async () => {
+test('unknown, malformed and too short task IDs return 400 or 404', async () => {
   for (const id of [
     '0'.repeat(20),
     'short',
@@ -302,13 +314,13 @@ test('unknown tasks, ids that are none, and prefixes that are too short are not 
     'x'.repeat(100),
     '%2e%2e%2f',
   ]) {
-    const answer = await client.call('GET', `/api/v1/tasks/${id}`, { key });
-    assert.ok([400, 404].includes(answer.status), `${id} ${answer.text}`);
-    assert.equal(answer.json['status'], 'error');
+    const response = await client.call('GET', `/api/v1/tasks/${id}`, { key });
+    assert.ok([400, 404].includes(response.status), `${id} ${response.text}`);
+    assert.equal(response.json['status'], 'error');
   }
 });
 
-test('an unknown path is 404 and a wrong method 405, with the right ones', async () => {
+test('an unknown path returns 404, and a wrong method returns 405 with an Allow header', async () => {
   assertError(await client.call('GET', '/api/v1/nothing', { key }), 404, 'NOT_FOUND');
   assertError(await client.call('GET', '/api/v2/tasks', { key }), 404, 'NOT_FOUND');
   assertError(await client.call('GET', '/../../etc/passwd', { key }), 404, 'NOT_FOUND');
@@ -323,24 +335,24 @@ test('an unknown path is 404 and a wrong method 405, with the right ones', async
   );
 });
 
-test('a method that HTTP knows and nobody uses is the client’s fault, not a defect', async () => {
-  const answer = await client.call('QUERY', '/api/v1/tasks', { key });
-  assertError(answer, 405, 'METHOD_NOT_ALLOWED');
+test('an uncommon HTTP method returns 405, not an internal error', async () => {
+  const response = await client.call('QUERY', '/api/v1/tasks', { key });
+  assertError(response, 405, 'METHOD_NOT_ALLOWED');
 });
 
-test('a text that ends within a character is refused: others could not read it', async () => {
+test('a string with an unpaired surrogate is rejected', async () => {
   const headers = { 'content-type': 'application/json' };
   const submit = (body: string) => client.call('POST', '/api/v1/tasks', { key, headers, body });
-  const refused = await submit('{"command":["true"],"name":"a\\ud83d"}');
-  assertError(refused, 400, 'INVALID_ARGUMENT');
-  assert.match(refused.text, /within a character/);
+  const rejected = await submit('{"command":["true"],"name":"a\\ud83d"}');
+  assertError(rejected, 400, 'INVALID_ARGUMENT');
+  assert.match(rejected.text, /unpaired UTF-16 surrogate/);
   const whole = await submit(
     '{"command":["true"],"name":"a\\ud83d\\ude00","queue_if_unsatisfiable":true}',
   );
   assert.equal(whole.status, 201, whole.text);
 });
 
-/** A TLS connection on which the test writes what it likes. */
+/** Opens a TLS connection to which the test can write arbitrary bytes. */
 async function rawConnection(): Promise<TLSSocket> {
   const socket = connect({ port: cluster.door.port, host: '127.0.0.1', rejectUnauthorized: false });
   socket.on('error', () => undefined);
@@ -348,24 +360,24 @@ async function rawConnection(): Promise<TLSSocket> {
   return socket;
 }
 
-function head(method: string, path: string, by = key): string {
-  return `${method} ${path} HTTP/1.1\r\nhost: x\r\nauthorization: Bearer ${by}\r\n`;
+function head(method: string, path: string, apiKey = key): string {
+  return `${method} ${path} HTTP/1.1\r\nhost: x\r\nauthorization: Bearer ${apiKey}\r\n`;
 }
 
-async function firstAnswer(socket: TLSSocket): Promise<string> {
+async function readFirstChunk(socket: TLSSocket): Promise<string> {
   const [data] = (await once(socket, 'data')) as [Buffer];
   return data.toString();
 }
 
-/** Everything the server says until it closes the connection. */
-async function wholeAnswer(socket: TLSSocket): Promise<string> {
-  const pieces: Buffer[] = [];
-  socket.on('data', (piece: Buffer) => pieces.push(piece));
+/** Reads everything that the server sends until it closes the connection. */
+async function readUntilClose(socket: TLSSocket): Promise<string> {
+  const chunks: Buffer[] = [];
+  socket.on('data', (part: Buffer) => chunks.push(part));
   await once(socket, 'close');
-  return Buffer.concat(pieces).toString();
+  return Buffer.concat(chunks).toString();
 }
 
-test('what is no HTTP is answered with an error and the connection closed', async () => {
+test('malformed HTTP gets an error response, and the connection is closed', async () => {
   const garbage = [
     'hello\r\n\r\n',
     'GET / HTTP/9.9\r\n\r\n',
@@ -379,22 +391,22 @@ test('what is no HTTP is answered with an error and the connection closed', asyn
   for (const bytes of garbage) {
     const socket = await rawConnection();
     socket.write(bytes);
-    const answer = await wholeAnswer(socket);
-    assert.match(answer, /^HTTP\/1.1 (400|431) /, JSON.stringify(bytes.slice(0, 40)));
-    assert.match(answer, /"error_code":"(INVALID_ARGUMENT|PAYLOAD_TOO_LARGE)"/);
+    const response = await readUntilClose(socket);
+    assert.match(response, /^HTTP\/1.1 (400|431) /, JSON.stringify(bytes.slice(0, 40)));
+    assert.match(response, /"error_code":"(INVALID_ARGUMENT|PAYLOAD_TOO_LARGE)"/);
   }
   await stillWorks();
 });
 
-test('headers without end and a header bomb are refused', async () => {
+test('oversized headers are rejected', async () => {
   const socket = await rawConnection();
   const bomb = Array.from({ length: 3000 }, (_, i) => `x-${i}: ${'y'.repeat(50)}\r\n`).join('');
   socket.write(head('GET', '/api/v1/status') + bomb);
-  assert.match(await wholeAnswer(socket), /^HTTP\/1.1 431 .*PAYLOAD_TOO_LARGE/s);
+  assert.match(await readUntilClose(socket), /^HTTP\/1.1 431 .*PAYLOAD_TOO_LARGE/s);
   await stillWorks();
 });
 
-test('requests that two parsers would cut differently are refused', async () => {
+test('requests with ambiguous framing (request smuggling) are rejected', async () => {
   const smuggled = 'GET /api/v1/keys HTTP/1.1\r\nhost: x\r\n\r\n';
   const both = 'content-length: 4\r\ntransfer-encoding: chunked\r\n';
   const variants = [
@@ -413,10 +425,10 @@ test('requests that two parsers would cut differently are refused', async () => 
   for (const variant of variants) {
     const socket = await rawConnection();
     socket.write(`${head('POST', '/api/v1/tasks')}content-type: application/json\r\n${variant}`);
-    const answer = await wholeAnswer(socket);
-    assert.match(answer, /HTTP\/1.1 400 /, JSON.stringify(variant.slice(0, 60)));
+    const response = await readUntilClose(socket);
+    assert.match(response, /HTTP\/1.1 400 /, JSON.stringify(variant.slice(0, 60)));
     assert.doesNotMatch(
-      answer,
+      response,
       /HTTP\/1.1 (200|201|401|403)/,
       JSON.stringify(variant.slice(0, 60)),
     );
@@ -424,45 +436,45 @@ test('requests that two parsers would cut differently are refused', async () => 
   await stillWorks();
 });
 
-test('a request without Host is refused', async () => {
+test('a request without a Host header is rejected', async () => {
   const socket = await rawConnection();
   socket.write('GET /health HTTP/1.1\r\n\r\n');
-  assert.match(await firstAnswer(socket), /^HTTP\/1.1 400 .*no Host header/s);
+  assert.match(await readFirstChunk(socket), /^HTTP\/1.1 400 .*no Host header/s);
   socket.destroy();
 });
 
-test('an unknown expectation is an ordinary request', async () => {
+test('an unknown Expect header is ignored', async () => {
   const socket = await rawConnection();
   socket.write(`${head('GET', '/api/v1/status')}expect: tea\r\n\r\n`);
-  assert.match(await firstAnswer(socket), /^HTTP\/1.1 200 /);
+  assert.match(await readFirstChunk(socket), /^HTTP\/1.1 200 /);
   socket.destroy();
 });
 
-test('a stranger is refused before the body is read', async () => {
+test('an unauthenticated request is rejected before its body is read', async () => {
   const socket = await rawConnection();
   socket.write(
     'POST /api/v1/tasks HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\ncontent-length: 1000000\r\n\r\n{',
   );
-  assert.match(await firstAnswer(socket), /^HTTP\/1.1 401 /);
+  assert.match(await readFirstChunk(socket), /^HTTP\/1.1 401 /);
   socket.destroy();
 });
 
-test('nothing of the inside is shown when something breaks', async () => {
+test('an internal error does not expose a stack trace', async () => {
   cluster.store.tasks = async () => {
     throw new TypeError('secret inner path /var/lib/x');
   };
-  const answer = await client.call('GET', '/api/v1/tasks', { key });
-  // The prototype's own method is behind it.
+  const response = await client.call('GET', '/api/v1/tasks', { key });
+  // Deleting the override restores the prototype's method.
   Reflect.deleteProperty(cluster.store, 'tasks');
-  assert.equal(answer.status, 500);
-  assert.equal(answer.json['error_code'], 'INTERNAL');
-  assert.doesNotMatch(answer.text, /\.ts:|at async/);
+  assert.equal(response.status, 500);
+  assert.equal(response.json['error_code'], 'INTERNAL');
+  assert.doesNotMatch(response.text, /\.ts:|at async/);
   assert.ok(cluster.log.lines.some(({ message }) => message.includes('unexpectedly')));
   cluster.log.lines.length = 0;
   await stillWorks();
 });
 
-test('strangers have no more than 64 KiB read, wherever anybody may call', async () => {
+test('public routes limit the body to 64 KiB', async () => {
   const document = await client.call('GET', '/api/v1/openapi.json', { key });
   const { paths } = document.json as unknown as {
     paths: Record<string, { post?: { security?: readonly unknown[] } }>;
@@ -471,41 +483,41 @@ test('strangers have no more than 64 KiB read, wherever anybody may call', async
   assert.ok(open.length >= 5, `only ${open.join(', ')}`);
   const headers = { 'content-type': 'application/json' };
   for (const path of open) {
-    const answer = await client.call('POST', path.replace('{id}', 'x'), {
+    const response = await client.call('POST', path.replace('{id}', 'x'), {
       headers,
       body: JSON.stringify('x'.repeat(limits.strangersRequestBytesMax)),
     });
-    assertError(answer, 413, 'PAYLOAD_TOO_LARGE', path);
-    assert.match(answer.text, /at most 65536 bytes/);
+    assertError(response, 413, 'PAYLOAD_TOO_LARGE', path);
+    assert.match(response.text, /at most 65536 bytes/);
   }
 });
 
-test('where there is nothing, no body is waited for', async () => {
+test('an unknown path returns 404 without waiting for the body', async () => {
   const raw = await rawConnection();
   const type = 'content-type: application/json\r\ncontent-length: 1000000\r\n\r\n{';
   raw.write(`${head('POST', '/nothing')}${type}`);
-  assert.match(await firstAnswer(raw), /^HTTP\/1.1 404 /);
+  assert.match(await readFirstChunk(raw), /^HTTP\/1.1 404 /);
   raw.destroy();
 });
 
-test('who begins bodies without end loses the first of them, and nobody else does', async () => {
+test('a client with too many incomplete bodies loses the oldest, and other clients are unaffected', async () => {
   const length = limits.requestBytesMax;
   const type = `content-type: application/json\r\ncontent-length: ${length}\r\n\r\n{`;
   const other = (await rawConnection()).resume();
   const otherKey = await cluster.key('operator');
   other.write(`${head('POST', '/api/v1/tasks', otherKey)}${type}`);
   const greedy: TLSSocket[] = [];
-  for (let begun = 0; begun * length <= limits.requestBytesUnderWayMax; begun++) {
+  for (let started = 0; started * length <= limits.requestBytesUnderWayMax; started++) {
     const raw = await rawConnection();
     raw.write(`${head('POST', '/api/v1/tasks')}${type}`);
     greedy.push(raw.resume());
   }
-  await until('the first is cut off', () => greedy.some(({ closed }) => closed));
+  await until('the oldest request is aborted', () => greedy.some(({ closed }) => closed));
   assert.ok(!other.closed);
   for (const raw of [other, ...greedy]) raw.destroy();
 });
 
-test('a query says nothing of what stands in the path, and nothing that its verb does not take', async () => {
+test('a query cannot override path parameters or include unknown fields', async () => {
   const calls = [
     ['GET', '/api/v1/executables/linux-x64?platform=x%2f..%2f..%2fstore.sqlite', 'platform'],
     ['DELETE', '/api/v1/keys/nobody?id=somebody', 'id'],
@@ -513,9 +525,9 @@ test('a query says nothing of what stands in the path, and nothing that its verb
     ['GET', '/api/v1/status?anything=1', 'anything'],
   ] as const;
   for (const [method, path, field] of calls) {
-    const answer = await client.call(method, path, { key });
-    assertError(answer, 400, 'INVALID_ARGUMENT', path);
-    assert.match(answer.text, new RegExp(`there is no field ${field}`), path);
+    const response = await client.call(method, path, { key });
+    assertError(response, 400, 'INVALID_ARGUMENT', path);
+    assert.match(response.text, new RegExp(`unknown field ${field}`), path);
   }
   await stillWorks();
 });

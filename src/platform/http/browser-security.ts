@@ -38,9 +38,9 @@ export function requireOwnPage({ headers }: IncomingMessage): void {
       ? site === 'same-origin'
       : headers.origin === `https://${headers.host}` && (site ?? 'same-origin') === 'same-origin';
   if (isSame) return;
-  throw new MusterError('PERMISSION_DENIED', 'this call does not come from the console', {
-    details: `its origin is ${headers.origin?.slice(0, 100) ?? 'not known'}`,
-    suggestion: 'use the console of this address, or an API key',
+  throw new MusterError('PERMISSION_DENIED', 'cross-origin request rejected', {
+    details: `the request origin is ${headers.origin?.slice(0, 100) ?? 'unknown'}`,
+    suggestion: 'open the console at this address, or use an API key',
   });
 }
 

@@ -1,3 +1,4 @@
+/** Generates a Fastify route for each declared API endpoint. */
 import type { FastifyRequest } from 'fastify';
 import { type TSchema, Type } from '../../lib/schema.ts';
 import { type ApiEndpoint, closed, type Page } from './api/endpoint.ts';
@@ -7,13 +8,13 @@ import { type PageWanted, success, successPage } from './envelope.ts';
 import { about, answers, answersPage } from './route-schema.ts';
 import { lifeOf } from './streams.ts';
 
-/** Who answers the verbs. */
+/** Lists the API endpoints and dispatches calls to their handlers. */
 export interface Answerer {
   endpoints(): readonly ApiEndpoint[];
   answer(at: string, input: object, asked: Asked): Promise<unknown>;
 }
 
-/** What a door does around a verb that is more than a question: it counts failed passwords. */
+/** Middleware for individual endpoints, keyed by route. Used to throttle password checks. */
 export type Around = Readonly<
   Partial<
     Record<
@@ -23,49 +24,51 @@ export type Around = Readonly<
   >
 >;
 
-/** A route for each verb. */
+/** Registers one route for each endpoint. */
 export function endpointRoutes(
   app: App,
-  answerer: Answerer,
+  dispatcher: Answerer,
   stopping: AbortSignal,
-  around: Around = {},
+  middleware: Around = {},
 ): void {
-  for (const it of answerer.endpoints()) {
-    const [method = '', url = ''] = it.route.split(' ');
-    const ask = around[it.route] ?? ((_request, _input, answer) => answer());
+  for (const endpoint of dispatcher.endpoints()) {
+    const [method = '', url = ''] = endpoint.route.split(' ');
+    const wrap = middleware[endpoint.route] ?? ((_request, _input, answer) => answer());
     app.route({
       method,
       url,
       config: { checksRole: true, takesNoBody: method === 'POST' },
-      schema: schemaOf(it, method, url),
+      schema: schemaOf(endpoint, method, url),
       handler: async (request, reply) => {
         const { params, query, body, caller } = request;
-        // The path last: it says what the verb is about, whatever else was sent.
+        // Path parameters come last, so that the body or query cannot override them.
         const input = Object.assign({}, method === 'POST' ? body : query, params);
-        const life = () => lifeOf(reply, stopping);
-        const data = await ask(request, input, () =>
-          answerer.answer(it.route, input, { caller, life }),
+        const getSignal = () => lifeOf(reply, stopping);
+        const data = await wrap(request, input, () =>
+          dispatcher.answer(endpoint.route, input, { caller, life: getSignal }),
         );
-        if (it.creates) reply.statusCode = 201;
-        if (!it.isPaged) return success(request, data);
-        // The defaults of the schema have filled in which page it is.
+        if (endpoint.creates) reply.statusCode = 201;
+        if (!endpoint.isPaged) return success(request, data);
+        // The schema's defaults have filled in `page` and `page_size`.
         return successPage(request, input as PageWanted, data as Page<unknown>);
       },
     });
   }
 }
 
-function schemaOf(it: ApiEndpoint, method: string, url: string) {
-  const fields = Object.entries<TSchema>(it.input);
+function schemaOf(endpoint: ApiEndpoint, method: string, url: string) {
+  const fields = Object.entries<TSchema>(endpoint.input);
   const isInPath = ([name]: readonly [string, TSchema]) => url.split('/').includes(`:${name}`);
   const inPath = Object.fromEntries(fields.filter(isInPath));
   const others = Object.fromEntries(fields.filter((field) => !isInPath(field)));
   const rest = Type.Object(others, closed);
   return {
-    ...about(it.part, it.summary, it.role, it.description),
+    ...about(endpoint.part, endpoint.summary, endpoint.role, endpoint.description),
     ...(Object.keys(inPath).length > 0 && { params: Type.Object(inPath) }),
-    // Also where there is nothing to say: what no schema names was checked by nobody.
+    // Set the schema even if it has no fields. Otherwise unknown fields would pass unvalidated.
     ...(method === 'POST' ? { body: rest } : { querystring: rest }),
-    response: it.isPaged ? answersPage(it.output) : answers(it.creates ? 201 : 200, it.output),
+    response: endpoint.isPaged
+      ? answersPage(endpoint.output)
+      : answers(endpoint.creates ? 201 : 200, endpoint.output),
   };
 }

@@ -1,20 +1,21 @@
+/** The JSON envelopes that wrap successful, paginated and failed API responses. */
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { ErrorEnvelope, PaginationView, SuccessEnvelope } from './api/envelope.ts';
 
-/** What of a request its answer shows. */
-interface Answered {
+/** The parts of a request that its response envelope needs. */
+interface EnvelopeRequest {
   readonly id: string;
   readonly server: { readonly clock: Clock };
 }
 
-/** What an answer is wrapped in. */
-export function success<Data>({ id, server }: Answered, data: Data): SuccessEnvelope<Data> {
+/** Wraps response data in the success envelope. */
+export function success<Data>({ id, server }: EnvelopeRequest, data: Data): SuccessEnvelope<Data> {
   return { status: 'success', timestamp: timestampOf(server.clock), data, request_id: id };
 }
 
-/** The same for an error. */
+/** Wraps an error in the error envelope. */
 export function failure(clock: Clock, requestId: string, error: MusterError): ErrorEnvelope {
   return {
     status: 'error',
@@ -27,14 +28,14 @@ export function failure(clock: Clock, requestId: string, error: MusterError): Er
   };
 }
 
-/** Which page of a list: `page` counts from 1. */
+/** Selects one page of a list. `page` starts at 1. */
 export interface PageWanted {
   readonly page: number;
   readonly page_size: number;
 }
 
 export function successPage<Item>(
-  request: Answered,
+  request: EnvelopeRequest,
   { page, page_size }: PageWanted,
   { items, total }: { readonly items: readonly Item[]; readonly total: number },
 ): SuccessEnvelope<readonly Item[]> {
@@ -54,7 +55,7 @@ function timestampOf(clock: Clock): string {
   return isoTime(clock.wallNow());
 }
 
-/** A refusal that ends at a known time. */
+/** A RESOURCE_EXHAUSTED error with a known delay, which is sent as the Retry-After header. */
 export class RetryLater extends MusterError {
   readonly retryAfterSeconds: number;
 

@@ -6,11 +6,11 @@ import { failure, RetryLater } from './envelope.ts';
 /** Sends the body of an error response. The status and the headers are already set. */
 export type ShowError = (reply: FastifyReply, error: MusterError, request: FastifyRequest) => void;
 
-const showEnvelope: ShowError = (reply, error, { id, server }) =>
+const sendEnvelope: ShowError = (reply, error, { id, server }) =>
   void reply.send(failure(server.clock, id, error));
 
 /** Returns a Fastify error handler. By default it sends the JSON error envelope. */
-export function errorHandler(show: ShowError = showEnvelope) {
+export function errorHandler(sendError: ShowError = sendEnvelope) {
   return (thrown: unknown, request: FastifyRequest, reply: FastifyReply): void => {
     const code = thrown instanceof Error && 'code' in thrown ? String(thrown.code) : '';
     // The client disconnected before the first byte of a streamed response.
@@ -34,7 +34,7 @@ export function errorHandler(show: ShowError = showEnvelope) {
     reply.removeHeader('connection');
     request.server.bodies.discard(request.raw);
     const status = code === unsupportedMediaType ? 415 : errorMeanings[error.code].httpStatus;
-    show(reply.code(status).headers(headersFor(error)), error, request);
+    sendError(reply.code(status).headers(headersFor(error)), error, request);
   };
 }
 

@@ -1,3 +1,4 @@
+/** Tests of `FailedSignins`, the per-address throttle for invalid credentials. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
@@ -13,7 +14,7 @@ function setup() {
   return { clock, failed, fails };
 }
 
-test('the sixth failure is refused, for thirty seconds after the fifth', () => {
+test('an address is locked out for thirty seconds after its fifth failure', () => {
   const { clock, failed, fails } = setup();
   fails('192.0.2.1', 5);
   clock.advance(10_000);
@@ -26,7 +27,7 @@ test('the sixth failure is refused, for thirty seconds after the fifth', () => {
   assert.throws(() => failed.count('192.0.2.1'));
 });
 
-test('addresses do not count for each other, but those of one IPv6 network do', () => {
+test('addresses are counted separately, except within one IPv6 network', () => {
   const { failed, fails } = setup();
   fails('192.0.2.1', 5);
   fails('192.0.2.2', 5);
@@ -38,41 +39,41 @@ test('addresses do not count for each other, but those of one IPv6 network do', 
   assert.throws(() => failed.count('::1'));
 });
 
-test('failures long apart do not add up', () => {
+test('the failure count resets after ten minutes', () => {
   const { clock, fails } = setup();
   fails('192.0.2.1', 4);
   clock.advance(600_000);
   fails('192.0.2.1', 5);
 });
 
-test('what is remembered is bounded', () => {
+test('the number of tracked addresses is bounded', () => {
   const { failed, fails } = setup();
   fails('192.0.2.1', 5);
   for (let i = 0; i < 10_001; i++) failed.count(`host-${i}`);
   fails('192.0.2.1', 5);
 });
 
-test('work is guarded: refusals count, other failures do not, and then it is not begun', async () => {
+test('guard counts only authentication failures, and skips the work during a lockout', async () => {
   const { failed } = setup();
-  let begun = 0;
-  const refuse = (code: 'UNAUTHENTICATED' | 'INTERNAL') => () => {
-    begun += 1;
+  let started = 0;
+  const failWith = (code: 'UNAUTHENTICATED' | 'INTERNAL') => () => {
+    started += 1;
     return Promise.reject(new MusterError(code, 'no'));
   };
   for (let i = 0; i < 9; i++) {
-    await assert.rejects(failed.guard('192.0.2.1', refuse('INTERNAL')), { code: 'INTERNAL' });
+    await assert.rejects(failed.guard('192.0.2.1', failWith('INTERNAL')), { code: 'INTERNAL' });
   }
   for (let i = 0; i < 5; i++) {
-    await assert.rejects(failed.guard('192.0.2.1', refuse('UNAUTHENTICATED')));
+    await assert.rejects(failed.guard('192.0.2.1', failWith('UNAUTHENTICATED')));
   }
-  await assert.rejects(failed.guard('192.0.2.1', refuse('UNAUTHENTICATED')), {
+  await assert.rejects(failed.guard('192.0.2.1', failWith('UNAUTHENTICATED')), {
     code: 'RESOURCE_EXHAUSTED',
   });
-  assert.equal(begun, 14);
+  assert.equal(started, 14);
   assert.equal(await failed.guard('192.0.2.2', async () => 'in'), 'in');
 });
 
-test('a node that invents addresses is slowed down all the same, and no other node is', async () => {
+test('a node that forges addresses is still throttled, and other nodes are unaffected', async () => {
   const { clock, failed } = setup();
   for (let address = 0; address < 25; address++) failed.count(`10.0.0.${address} via rogue`);
   assert.throws(() => failed.count('10.0.0.99 via rogue'), { code: 'RESOURCE_EXHAUSTED' });

@@ -1,3 +1,6 @@
+/**
+ * Forwards API requests and WebSockets from a non-controller node to a controller over mutual TLS.
+ */
 import { randomUUID } from 'node:crypto';
 import { type IncomingMessage, type ServerResponse, STATUS_CODES } from 'node:http';
 import {
@@ -18,33 +21,42 @@ import { tlsError } from '../../lib/tls-errors.ts';
 import type { Upgrade } from './upgrade.ts';
 
 interface ForwarderDeps {
-  /** The certificate of this node. */
+  /** Returns this node's current certificate and key. */
   credentials(): TlsCredentials;
-  /** In the order they are to be tried. */
+  /** Returns the controllers in the order in which to try them. */
   controllers(): readonly ForwardTarget[];
   /** Default: `limits.forwardedCallsMax`. */
   readonly callsMax?: number;
 }
 
-/** A controller that does not answer the connection within this time is passed over. */
-const connectMs = 3000;
-/** The last one is not: there is nobody else, and a busy machine needs seconds for many connections. */
-const lastConnectMs = 15_000;
-/** How long an answer may take to begin after the whole request was sent: a long poll and some. */
-const headersMs = 90_000;
+/** Connection timeout, after which the next controller is tried. */
+const connectTimeoutMs = 3000;
+/**
+ * Connection timeout for the last controller. It has no fallback, and a busy node can take seconds.
+ */
+const lastConnectTimeoutMs = 15_000;
+/** Timeout from the end of the request to the response headers. It must exceed a long poll. */
+const headersTimeoutMs = 90_000;
 
-/** Between two machines only (RFC 9110, 7.6.1); and what says who calls, which only we may say. */
-const notPassedOn =
+/** Hop-by-hop headers (RFC 9110, 7.6.1), and the `x-muster-*` headers that only a node may set. */
+const strippedHeaders =
   /^(connection|keep-alive|proxy-.*|te|trailer|transfer-encoding|upgrade|expect|x-muster-.*)$/i;
-/** Nor this of a request: who sends its body says where that ends, or the rest becomes another request. */
-const notAsked = /^content-length$/i;
+/**
+ * Also removed from requests. The forwarder sets the framing itself to prevent request smuggling.
+ */
+const strippedRequestHeaders = /^content-length$/i;
 
-/** Passes calls on to a controller, with this node's certificate. Bodies and answers are streamed. */
+/**
+ * Forwards requests to a controller, using this node's certificate. Bodies are streamed both ways.
+ */
 export class Forwarder {
   readonly #deps: ForwarderDeps;
   readonly #agents = new Map<string, Agent>();
-  readonly #seal = randomUUID();
-  /** Each takes a connection to a controller, and a stranger can make over a hundred on one of theirs. */
+  readonly #token = randomUUID();
+  /**
+   * Limits requests in progress. Each needs an upstream connection, and an unauthenticated client
+   * can multiplex over a hundred requests on one HTTP/2 connection.
+   */
   readonly #calls: FairShare<AbortController>;
   #credentials = '';
 
@@ -53,33 +65,33 @@ export class Forwarder {
     this.#calls = new FairShare(deps.callsMax ?? limits.forwardedCallsMax);
   }
 
-  /** Cuts what is under way. */
+  /** Aborts requests in progress. */
   stop(): void {
     for (const agent of this.#agents.values()) agent.destroy();
     this.#agents.clear();
   }
 
   /**
-   * Sends the call to the first controller that can be reached, and resolves with its answer.
-   * @param source where the call came from
-   * @param extra headers that say for whom
-   * @param life aborts when the call is over, also when it went well
-   * Rejects with UNAVAILABLE, and says which were tried and why they failed.
+   * Sends the request to the first reachable controller and resolves with its response.
+   * @param source The address of the original client.
+   * @param extra Additional header names and values that identify the caller.
+   * @param requestSignal Must abort when the request ends, whether or not it succeeded.
+   * @throws UNAVAILABLE, listing each controller that was tried and why it failed.
    */
   async send(
     request: IncomingMessage,
     source: string,
     extra: readonly string[],
-    life: AbortSignal,
+    requestSignal: AbortSignal,
   ): Promise<IncomingMessage> {
-    const signal = this.#admit(source, life);
-    const body = new UntakenBody(request);
+    const signal = this.#admit(source, requestSignal);
+    const body = new LazyBody(request);
     const headers = [...this.#headers(request, source, extra), ...body.framing];
     const failures: Failure[] = [];
     const targets = this.#deps.controllers();
     for (const target of targets) {
       const exchange = new Exchange(target, {
-        timeout: target === targets.at(-1) ? lastConnectMs : connectMs,
+        timeout: target === targets.at(-1) ? lastConnectTimeoutMs : connectTimeoutMs,
         agent: this.#agent(target),
         method: request.method,
         path: request.url ?? '/',
@@ -98,18 +110,24 @@ export class Forwarder {
     throw unreachable(failures);
   }
 
-  /** The same for a call that wants a WebSocket. */
+  /** Like `send`, for a WebSocket upgrade request. */
   async sendUpgrade(
     request: IncomingMessage,
     source: string,
     extra: readonly string[],
-  ): Promise<UpgradeAnswer> {
+  ): Promise<UpgradeResult> {
     const headers = this.#headers(request, source, extra);
     const failures: Failure[] = [];
     for (const target of this.#deps.controllers()) {
       try {
         const credentials = this.#deps.credentials();
-        return await askUpgrade(target, request.url ?? '/', headers, credentials, headersMs);
+        return await requestUpgrade(
+          target,
+          request.url ?? '/',
+          headers,
+          credentials,
+          headersTimeoutMs,
+        );
       } catch (error) {
         failures.push({ at: target.https, error: tlsError(error) ?? toMusterError(error) });
       }
@@ -117,30 +135,32 @@ export class Forwarder {
     throw unreachable(failures);
   }
 
-  /** Returns a signal that also aborts when the call has to make room for others. */
-  #admit(source: string, life: AbortSignal): AbortSignal {
-    if (life.aborted) throw toMusterError(life.reason);
+  /** Returns a signal that also aborts if the request is evicted at the concurrency limit. */
+  #admit(source: string, requestSignal: AbortSignal): AbortSignal {
+    if (requestSignal.aborted) throw toMusterError(requestSignal.reason);
     const call = new AbortController();
     const end = () => {
       this.#calls.giveBack(call);
-      call.abort(life.reason);
+      call.abort(requestSignal.reason);
     };
-    life.addEventListener('abort', end, { once: true });
-    for (const surplus of this.#calls.take(addressGroup(source), call))
-      surplus.abort(tooManyCalls());
+    requestSignal.addEventListener('abort', end, { once: true });
+    for (const evicted of this.#calls.take(addressGroup(source), call))
+      evicted.abort(tooManyCalls());
     return call.signal;
   }
 
   #headers({ rawHeaders }: IncomingMessage, source: string, extra: readonly string[]): string[] {
-    const own = [sealHeader, this.#seal, forwardedForHeader, source, ...extra];
-    return [...passedOn(rawHeaders), ...own];
+    const added = [tokenHeader, this.#token, forwardedForHeader, source, ...extra];
+    return [...forwardedHeaders(rawHeaders), ...added];
   }
 
-  /** One per controller and certificate. */
+  /**
+   * Returns the connection pool for a controller. Pools are replaced when the certificate changes.
+   */
   #agent({ id, https }: ForwardTarget): Agent {
     const { keyPem: key, certificatePem: cert, caPem: ca } = this.#deps.credentials();
     if (`${cert}${ca}` !== this.#credentials) {
-      // What is under way may end with the old certificate.
+      // Do not destroy the old agents, so that requests in progress can finish.
       this.#agents.clear();
       this.#credentials = `${cert}${ca}`;
     }
@@ -159,11 +179,13 @@ export class Forwarder {
   }
 }
 
-/** One request to one controller. Its head goes out at once, since its body may be silent for hours. */
+/**
+ * One request to one controller. The headers are flushed at once, as the body may idle for hours.
+ */
 class Exchange {
   readonly #origin: string;
   readonly #options: RequestOptions;
-  /** May it have arrived there? */
+  /** Whether the request may have reached the controller. */
   isConnected = false;
 
   constructor({ https }: ForwardTarget, options: RequestOptions) {
@@ -171,19 +193,19 @@ class Exchange {
     this.#options = options;
   }
 
-  /** The answer once it begins, which may be before the end of the body. */
-  answer(body: UntakenBody): Promise<IncomingMessage> {
+  /** Resolves when the response headers arrive, which may be before the request body has ended. */
+  answer(body: LazyBody): Promise<IncomingMessage> {
     return new Promise((resolve, reject) => {
       const sent = sendRequest(this.#origin, this.#options);
-      let isAnswered = false;
+      let hasResponse = false;
       sent.on('error', reject);
-      sent.on('timeout', () => sent.destroy(new MusterError('TIMEOUT', 'it does not answer')));
-      sent.once('finish', () => sent.setTimeout(isAnswered ? 0 : headersMs));
-      sent.once('response', (answer) => {
-        isAnswered = true;
+      sent.on('timeout', () => sent.destroy(new MusterError('TIMEOUT', 'no response in time')));
+      sent.once('finish', () => sent.setTimeout(hasResponse ? 0 : headersTimeoutMs));
+      sent.once('response', (upstream) => {
+        hasResponse = true;
         sent.setTimeout(0);
-        answer.once('end', () => sent.writableFinished || sent.destroy());
-        resolve(answer);
+        upstream.once('end', () => sent.writableFinished || sent.destroy());
+        resolve(upstream);
       });
       const begin = () => {
         this.isConnected = true;
@@ -193,7 +215,7 @@ class Exchange {
         sent.flushHeaders();
         content.pipe(sent);
         content.once('error', (error) => sent.destroy(error));
-        // A controller that answers early does not want the rest.
+        // After an early response, the controller does not need the rest of the body.
         for (const over of ['response', 'close']) sent.once(over, () => content.destroy());
       };
       sent.once('socket', (socket) => {
@@ -204,21 +226,21 @@ class Exchange {
   }
 }
 
-/** Hands the answer of a controller to the client as it comes. */
-export async function passBack(answer: IncomingMessage, response: ServerResponse): Promise<void> {
-  for (const [name, value] of Object.entries(answer.headers)) {
-    if (value !== undefined && !notPassedOn.test(name)) response.setHeader(name, value);
+/** Streams a controller's response to the client. */
+export async function passBack(upstream: IncomingMessage, response: ServerResponse): Promise<void> {
+  for (const [name, value] of Object.entries(upstream.headers)) {
+    if (value !== undefined && !strippedHeaders.test(name)) response.setHeader(name, value);
   }
-  // Calls of gRPC say there what became of them.
-  answer.once('end', () => {
-    if (Object.keys(answer.trailers).length > 0) response.addTrailers(answer.trailers);
+  // gRPC reports the status of a call in trailers.
+  upstream.once('end', () => {
+    if (Object.keys(upstream.trailers).length > 0) response.addTrailers(upstream.trailers);
   });
-  response.writeHead(answer.statusCode ?? 502).flushHeaders();
-  await pipeline(answer, response);
+  response.writeHead(upstream.statusCode ?? 502).flushHeaders();
+  await pipeline(upstream, response);
 }
 
-function passedOn(rawHeaders: readonly string[]): string[] {
-  const kept: string[] = [];
+function forwardedHeaders(rawHeaders: readonly string[]): string[] {
+  const filtered: string[] = [];
   const named = new Set<string>();
   for (let at = 0; at < rawHeaders.length; at += 2) {
     if (rawHeaders[at]?.toLowerCase() !== 'connection') continue;
@@ -226,17 +248,22 @@ function passedOn(rawHeaders: readonly string[]): string[] {
   }
   for (let at = 0; at < rawHeaders.length; at += 2) {
     const name = rawHeaders[at] ?? '';
-    if (notPassedOn.test(name) || notAsked.test(name) || named.has(name.toLowerCase())) continue;
-    kept.push(name, rawHeaders[at + 1] ?? '');
+    if (
+      strippedHeaders.test(name) ||
+      strippedRequestHeaders.test(name) ||
+      named.has(name.toLowerCase())
+    )
+      continue;
+    filtered.push(name, rawHeaders[at + 1] ?? '');
   }
-  return kept;
+  return filtered;
 }
 
 /**
- * The body of a request, left alone until a controller takes it: a connection that fails must not cost
- * the body, which the next controller needs.
+ * A request body that is not read until a connection is established, so that it is still available
+ * for the next controller if the connection fails.
  */
-class UntakenBody {
+class LazyBody {
   readonly #request: IncomingMessage;
   isTaken = false;
 
@@ -245,9 +272,9 @@ class UntakenBody {
   }
 
   /**
-   * Where it ends, whatever the client says about its headers. With GET, DELETE and some others Node leaves
-   * that out by itself: the controller would take the body for the next request, and for one that this node
-   * makes.
+   * The headers that frame the body, which are sent regardless of the client's Connection header.
+   * Node.js omits them for GET, DELETE and some other methods. The controller would then parse the
+   * body as a second request and attribute it to this node.
    */
   get framing(): readonly string[] {
     const { 'content-length': length, 'transfer-encoding': encoding } = this.#request.headers;
@@ -255,98 +282,108 @@ class UntakenBody {
     return length === undefined ? [] : ['content-length', length];
   }
 
-  /** Null: there is none. */
+  /** Returns null if the request has no body. */
   open(): Readable | null {
     const { 'content-length': length, 'transfer-encoding': encoding } = this.#request.headers;
     const isEmpty = encoding === undefined && (length === undefined || length === '0');
-    return isEmpty ? null : Readable.from(this.#pieces(Number(length)), { objectMode: false });
+    return isEmpty ? null : Readable.from(this.#chunks(Number(length)), { objectMode: false });
   }
 
   /**
-   * Begins to run only when somebody reads.
-   * @param length NaN: it ends where it ends
+   * Yields the body. The generator starts only when its first chunk is read.
+   * @param length The declared length in bytes, or NaN for a chunked body.
    */
-  async *#pieces(length: number): AsyncGenerator<Buffer> {
+  async *#chunks(length: number): AsyncGenerator<Buffer> {
     this.isTaken = true;
     let received = 0;
-    // A request without an encoding gives bytes.
-    const pieces: AsyncIterable<Buffer> = this.#request.iterator({ destroyOnReturn: false });
-    for await (const piece of pieces) {
-      received += piece.length;
-      // The same would become of what is beyond it.
-      if (received > length) throw new Error('the body is longer than it was said to be');
-      yield piece;
+    // A request without a text encoding yields buffers.
+    const chunks: AsyncIterable<Buffer> = this.#request.iterator({ destroyOnReturn: false });
+    for await (const chunk of chunks) {
+      received += chunk.length;
+      // The controller would parse excess bytes as another request.
+      if (received > length) throw new Error('the request body is longer than its content-length');
+      yield chunk;
     }
   }
 }
 
 function tooManyCalls(): MusterError {
-  return new MusterError('RESOURCE_EXHAUSTED', 'this node passes on too many calls at once', {
-    details: 'most of them came from this address',
-    suggestion: 'make fewer at a time, or ask a controller itself',
-  });
+  return new MusterError(
+    'RESOURCE_EXHAUSTED',
+    'this node is forwarding too many concurrent requests',
+    {
+      details: 'most of them came from this address',
+      suggestion: 'send fewer concurrent requests, or connect directly to a controller',
+    },
+  );
 }
 
-/** Why a controller did not answer. */
+/** Why the request to one controller failed. */
 interface Failure {
   readonly at: string;
   readonly error: MusterError;
 }
 
 function unreachable(failures: readonly Failure[]): MusterError {
-  const whys = failures.map(({ at, error: { message, details } }) => {
+  const reasons = failures.map(({ at, error: { message, details } }) => {
     return details === undefined ? `${at}: ${message}` : `${at}: ${message} (${details})`;
   });
-  // Trying again is of no use where the machines do not trust each other.
-  const distrust = failures.find(({ error }) => error.code === 'UNAUTHENTICATED')?.error.suggestion;
-  return new MusterError('UNAVAILABLE', 'no controller of the cluster can be reached', {
-    details: whys.length === 0 ? 'none is known here' : whys.join('; '),
-    suggestion: distrust ?? 'is a controller running, and the network up? try again',
+  // Retrying does not help with a certificate error, so use the suggestion of that error instead.
+  const certificateHint = failures.find(({ error }) => error.code === 'UNAUTHENTICATED')?.error
+    .suggestion;
+  return new MusterError('UNAVAILABLE', 'no controller is reachable', {
+    details: reasons.length === 0 ? 'this node knows of no controller' : reasons.join('; '),
+    suggestion:
+      certificateHint ?? 'check the network and that a controller is running, then try again',
   });
 }
 
-/** Where a controller is reached. */
+/** The address of a controller. */
 export interface ForwardTarget {
-  /** Node id: who must answer there. */
+  /** The node ID that the controller's certificate must contain. */
   readonly id: string;
-  /** `host:port` of its HTTPS door. */
+  /** `host:port` of its API server. */
   readonly https: string;
 }
 
-/**
- * Headers by which a node that forwards a call says for whom. A controller believes them only on a
- * connection with a node's certificate; a forwarding node throws away those it was sent.
- */
+// A forwarding node uses the following headers to identify the original caller, and removes them
+// from incoming requests. A controller trusts them only on a connection that has a node
+// certificate.
 
-/** Address of the original caller, or `local`. Its presence says: this call is not the node's own. */
+/** The address of the original caller, or `local`. Its presence marks a request as forwarded. */
 export const forwardedForHeader = 'x-muster-forwarded-for';
-/** Role of the person at the node's local socket, as the node has it. The controller caps it. */
+/** The role of the user on the node's local socket. The controller caps it. */
 export const localRoleHeader = 'x-muster-local';
-/** The same in all calls that one process passes on, and told to nobody but controllers. */
-const sealHeader = 'x-muster-seal';
+/** A random per-process token on every forwarded request. It is sent only to controllers. */
+const tokenHeader = 'x-muster-seal';
 
-/** By connection. */
-const seals = new WeakMap<object, unknown>();
+/** The token that each connection has used, keyed by socket. */
+const tokens = new WeakMap<object, unknown>();
 
 /**
- * A call without the seal of those before it on its connection was hidden in one of them, by some mistake
- * about where that ends: it has none of the node's rights, and its answer would go to somebody else. Throws
- * UNAUTHENTICATED, and ends the connection.
+ * Defends against request smuggling. Once a connection has carried a forwarder token, a request
+ * without that token must have been embedded in the body of another. It must not get the node's
+ * permissions, and its response would reach the wrong client.
+ * @throws UNAUTHENTICATED, after closing the connection.
  */
 export function requireSeal({ socket, headers }: IncomingMessage): void {
-  // A proxy before Muster has the calls of many on one connection, and no certificate of the cluster.
+  // An external reverse proxy also shares a connection between clients, but has no node
+  // certificate.
   if (!(socket instanceof TLSSocket && socket.authorized)) return;
-  const seal = headers[sealHeader];
-  const known = seals.get(socket) ?? seal;
+  const token = headers[tokenHeader];
+  const known = tokens.get(socket) ?? token;
   if (known === undefined) return;
-  seals.set(socket, known);
-  if (seal === known) return;
+  tokens.set(socket, known);
+  if (token === known) return;
   socket.destroy();
-  throw new MusterError('UNAUTHENTICATED', 'this call was hidden in another one');
+  throw new MusterError(
+    'UNAUTHENTICATED',
+    'request smuggling detected: the forwarder token does not match',
+  );
 }
 
-/** What a controller answered to a client that wants a WebSocket. */
-type UpgradeAnswer =
+/** A controller's response to a WebSocket upgrade request. */
+type UpgradeResult =
   | { readonly kind: 'refused'; readonly response: IncomingMessage }
   | {
       readonly kind: 'accepted';
@@ -356,43 +393,43 @@ type UpgradeAnswer =
     };
 
 /**
- * Asks the controller for a WebSocket. Rejects when it cannot be reached.
- * @param headers of the client, and for whom it is
+ * Sends a WebSocket upgrade request to a controller. Rejects if the controller is unreachable.
+ * @param headers The client's headers and those that identify the caller.
  */
-async function askUpgrade(
+async function requestUpgrade(
   { id, https }: ForwardTarget,
   path: string,
   headers: readonly string[],
   { keyPem, certificatePem, caPem }: TlsCredentials,
   timeoutMs: number,
-): Promise<UpgradeAnswer> {
-  const asked = httpsRequest(`https://${https}${path}`, {
+): Promise<UpgradeResult> {
+  const outgoing = httpsRequest(`https://${https}${path}`, {
     headers: [...headers, 'connection', 'Upgrade', 'upgrade', 'websocket'],
     key: keyPem,
     cert: certificatePem,
     ca: caPem,
     rejectUnauthorized: true,
     checkServerIdentity: checkNodeIdentity(id),
-    // A connection of its own, which is the client's from then on.
+    // Use a dedicated connection, because it belongs to the client after the upgrade.
     agent: false,
     timeout: timeoutMs,
   });
-  asked.once('timeout', () => asked.destroy(new Error('it does not answer')));
-  const { promise, resolve, reject } = Promise.withResolvers<UpgradeAnswer>();
-  asked.once('error', reject);
-  asked.once('response', (response) => resolve({ kind: 'refused', response }));
-  asked.once('upgrade', (response, socket, head) => {
+  outgoing.once('timeout', () => outgoing.destroy(new Error('no response in time')));
+  const { promise, resolve, reject } = Promise.withResolvers<UpgradeResult>();
+  outgoing.once('error', reject);
+  outgoing.once('response', (response) => resolve({ kind: 'refused', response }));
+  outgoing.once('upgrade', (response, socket, head) => {
     socket.setTimeout(0);
     resolve({ kind: 'accepted', response, socket, head });
   });
-  asked.end();
+  outgoing.end();
   return await promise;
 }
 
-/** Answers the client as the controller did, and joins the two connections until either ends. */
+/** Relays the controller's 101 response, then pipes both connections until either one closes. */
 export function joinSockets(
   client: Upgrade,
-  { response, socket, head }: Extract<UpgradeAnswer, { kind: 'accepted' }>,
+  { response, socket, head }: Extract<UpgradeResult, { kind: 'accepted' }>,
   stopping: AbortSignal,
 ): void {
   const lines = [`HTTP/1.1 101 ${STATUS_CODES[101]}`];
@@ -402,7 +439,7 @@ export function joinSockets(
   client.socket.write(`${lines.join('\r\n')}\r\n\r\n`);
   client.socket.write(head);
   socket.write(client.head);
-  // Whatever ends one connection ends both: a WebSocket has no half.
+  // WebSockets have no half-close, so closing one connection closes both.
   const end = () => {
     client.socket.destroy();
     socket.destroy();

@@ -1,3 +1,4 @@
+/** Tests of a non-controller node that forwards API requests to a controller. */
 import assert from 'node:assert/strict';
 import { createHash, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
@@ -35,12 +36,12 @@ import { TestClient } from './testing/client.ts';
 
 let cluster: TestCluster;
 let member: TestMember;
-let door: ApiServer;
+let apiServer: ApiServer;
 let hostCalls: string[];
 let socketPath: string;
-/** Over HTTPS to the node that is no controller. */
+/** A client of the forwarding node over HTTPS. */
 let client: TestClient;
-/** A person at that node. */
+/** A client on the forwarding node's local socket. */
 let local: TestClient;
 let worker: TestWorker;
 let key: string;
@@ -49,21 +50,21 @@ before(async () => {
   cluster = await testCluster();
   member = await cluster.join('pi', 'operator');
   const forwarding = await testForwardingServer(cluster, member);
-  ({ door, hostCalls, socketPath } = forwarding);
-  client = new TestClient(door);
+  ({ door: apiServer, hostCalls, socketPath } = forwarding);
+  client = new TestClient(apiServer);
   local = new TestClient(socketPath);
   worker = new TestWorker(cluster, member);
   key = await cluster.key('operator');
 });
 after(async () => {
   for (const one of [client, local, worker.http]) await one.close();
-  await door.stop();
+  await apiServer.stop();
   await cluster.stop();
 });
 
 const spec = { command: ['x'] };
 
-test('an API key works at a node that is no controller', async () => {
+test('an API key works on a non-controller node', async () => {
   const answer = await client.call('GET', '/api/v1/status', { key });
   assert.equal(answer.status, 200);
   assert.equal((answer.json.data as { node: { name: string } }).node.name, 'first');
@@ -72,34 +73,34 @@ test('an API key works at a node that is no controller', async () => {
   assert.equal((await client.call('GET', '/api/v1/nothing', { key })).status, 404);
 });
 
-test('members of the group at that node are told apart from its root', async () => {
+test('group socket users are distinguished from the root user of the node', async () => {
   const group = new TestClient(testGroup(cluster.home, member.nodeId.slice(0, 4)).path);
-  const who: IdentityView = (await group.call('GET', '/api/v1/session')).json.data;
+  const groupUser: IdentityView = (await group.call('GET', '/api/v1/session')).json.data;
   const root: IdentityView = (await local.call('GET', '/api/v1/session')).json.data;
-  assert.deepEqual([who.actor, who.role], ['node:pi/group', 'submitter']);
+  assert.deepEqual([groupUser.actor, groupUser.role], ['node:pi/group', 'submitter']);
   assert.deepEqual([root.actor, root.role], ['node:pi', 'operator']);
   assert.equal((await group.call('POST', '/api/v1/node/shutdown', { json: {} })).status, 403);
   await group.close();
 });
 
-test('who is a member of gossip is answered at the machine itself, also without a controller', async () => {
+test('the node serves the gossip member list on its local socket, even without a controller', async () => {
   const alone = await testForwardingServer(cluster, await cluster.join('alone'), () => []);
-  const person = new TestClient(alone.socketPath);
-  const stranger = new TestClient(alone.door);
-  const { status, json } = await person.call('GET', '/api/v1/members');
+  const localUser = new TestClient(alone.socketPath);
+  const remoteClient = new TestClient(alone.door);
+  const { status, json } = await localUser.call('GET', '/api/v1/members');
   assert.deepEqual([status, json.data], [200, [testMember]]);
-  // Who is not at the machine has to be judged by a controller.
-  assert.equal((await stranger.call('GET', '/api/v1/members', { key })).status, 503);
+  // Only a controller can authenticate a remote client.
+  assert.equal((await remoteClient.call('GET', '/api/v1/members', { key })).status, 503);
   assert.equal((await client.call('GET', '/api/v1/members', { key })).status, 200);
   assert.equal((await client.call('GET', '/api/v1/members')).status, 401);
-  for (const one of [person, stranger]) await one.close();
+  for (const one of [localUser, remoteClient]) await one.close();
   await alone.door.stop();
 });
 
-test('a person at the node has the role that the cluster gave the node', async () => {
-  const made = await local.call('POST', '/api/v1/tasks', { json: spec });
-  assert.equal(made.status, 201, made.text);
-  assert.equal((made.json.data as TaskView).owner, 'node:pi');
+test('a local user has the local role that the cluster assigned to the node', async () => {
+  const created = await local.call('POST', '/api/v1/tasks', { json: spec });
+  assert.equal(created.status, 201, created.text);
+  assert.equal((created.json.data as TaskView).owner, 'node:pi');
   worker.end(await worker.run());
   assert.equal((await local.call('GET', '/api/v1/keys')).status, 403);
   assert.equal(
@@ -109,7 +110,7 @@ test('a person at the node has the role that the cluster gave the node', async (
   assert.deepEqual(cluster.hostCalls, []);
 });
 
-test('who sends forwarding headers to a node gains nothing', async () => {
+test('forwarding headers sent by a client grant no permissions', async () => {
   const headers = { 'x-muster-forwarded-for': 'local', 'x-muster-local': 'admin' };
   assert.equal((await client.call('GET', '/api/v1/status', { headers })).status, 401);
   const raised = await local.call('GET', '/api/v1/keys', { headers });
@@ -118,7 +119,7 @@ test('who sends forwarding headers to a node gains nothing', async () => {
   assert.equal((await client.call('GET', `/api/v1/blobs/${hash}`, { headers })).status, 401);
 });
 
-test('the audit log says from where a call came, and through which node', async () => {
+test('the audit log records the source address and the forwarding node', async () => {
   const admin = await cluster.key('admin');
   const json = { name: 'through', role: 'viewer' };
   assert.equal((await client.call('POST', '/api/v1/keys', { key: admin, json })).status, 201);
@@ -127,7 +128,7 @@ test('the audit log says from where a call came, and through which node', async 
   assert.deepEqual([line?.action, line?.source], ['key.create', '127.0.0.1 via pi']);
 });
 
-test('a browser signs in at any node, and other sites still cannot use it', async () => {
+test('a browser can sign in on any node, and cross-origin requests are still rejected', async () => {
   const { secret } = await cluster.sessions.createLink(
     { name: 'local', user: null, role: 'admin' },
     audit,
@@ -138,12 +139,12 @@ test('a browser signs in at any node, and other sites still cannot use it', asyn
   assert.match((await client.call('GET', '/docs', { cookie })).text, /<title>Muster API/);
   const post = (origin: string) =>
     client.call('POST', '/api/v1/signin-links', { cookie, json: {}, headers: { origin } });
-  assert.equal((await post(`https://127.0.0.1:${door.port}`)).status, 201);
+  assert.equal((await post(`https://127.0.0.1:${apiServer.port}`)).status, 201);
   assert.equal((await post(`https://${cluster.controller.https}`)).status, 403);
   assert.equal((await post('https://evil.example')).status, 403);
 });
 
-test('a person signs in with name and password at any node, and reads its text there', async () => {
+test('password sign-in, text routes and sign-out work on a forwarding node', async () => {
   const password = 'correct horse battery';
   const admin = await cluster.key('admin');
   const user = { name: 'alice', role: 'viewer', password };
@@ -151,7 +152,7 @@ test('a person signs in with name and password at any node, and reads its text t
     (await client.call('POST', '/api/v1/users', { key: admin, json: user })).status,
     201,
   );
-  const origin = `https://127.0.0.1:${door.port}`;
+  const origin = `https://127.0.0.1:${apiServer.port}`;
   const signIn = (body: string, from = origin) =>
     client.call('POST', '/signin', {
       body,
@@ -172,7 +173,7 @@ test('a person signs in with name and password at any node, and reads its text t
   assert.equal((await client.call('GET', '/text/status', { cookie })).status, 401);
 });
 
-test('files pass through in both directions', async () => {
+test('uploads and downloads are forwarded', async () => {
   const bytes = randomBytes(3 << 20);
   const path = `/api/v1/blobs/${createHash('sha256').update(bytes).digest('hex')}`;
   assert.equal((await client.call('HEAD', path, { key })).status, 404);
@@ -183,7 +184,7 @@ test('files pass through in both directions', async () => {
   assert.deepEqual(Buffer.from(await response.body.arrayBuffer()), bytes);
 });
 
-test('refusals pass through with their error, also of bodies that are too large', async () => {
+test('error responses are relayed, including those for oversized bodies', async () => {
   const large = { command: ['x'.repeat(9 << 20)] };
   const answer = await client.call('POST', '/api/v1/tasks', { key, json: large });
   assert.deepEqual([answer.status, answer.json['error_code']], [413, 'PAYLOAD_TOO_LARGE']);
@@ -195,12 +196,12 @@ test('refusals pass through with their error, also of bodies that are too large'
   assert.deepEqual([wrong.status, wrong.json['error_code']], [400, 'INVALID_ARGUMENT']);
 });
 
-test('stdin and a followed log pass through while they happen', async () => {
-  const made = await client.call('POST', '/api/v1/tasks', {
+test('stdin and followed logs are streamed without buffering', async () => {
+  const created = await client.call('POST', '/api/v1/tasks', {
     key,
     json: { ...spec, stdin: 'stream' },
   });
-  const { id } = made.json.data as TaskView;
+  const { id } = created.json.data as TaskView;
   const body = new PassThrough();
   const sent = client.call('PUT', `/api/v1/tasks/${id}/stdin`, { key, body });
   const events = await client.open('GET', `/api/v1/tasks/${id}/logs?follow=true`, {
@@ -209,11 +210,11 @@ test('stdin and a followed log pass through while they happen', async () => {
   });
   const running = await worker.run();
   const stdin = await worker.http.open('GET', `/internal/tasks/${id}/stdin?attempt=1`);
-  const pieces = stdin.body[Symbol.asyncIterator]();
+  const chunks = stdin.body[Symbol.asyncIterator]();
   body.write('ping');
-  assert.equal(String((await pieces.next()).value), 'ping');
+  assert.equal(String((await chunks.next()).value), 'ping');
   body.end();
-  assert.equal((await pieces.next()).done, true);
+  assert.equal((await chunks.next()).done, true);
   assert.equal((await sent).status, 200);
   worker.end(running, { stdout: outputTail('pong') });
   const seen = await Array.fromAsync(readSse(events.body));
@@ -221,36 +222,36 @@ test('stdin and a followed log pass through while they happen', async () => {
   assert.equal(seen.at(-1)?.event, 'end');
 });
 
-test('a stdin that says nothing yet is known to the controller, which can refuse it', async () => {
-  const made = await client.call('POST', '/api/v1/tasks', { key, json: spec });
-  const { id } = made.json.data as TaskView;
+test('a stdin request reaches the controller before it has data, so that it can be rejected', async () => {
+  const created = await client.call('POST', '/api/v1/tasks', { key, json: spec });
+  const { id } = created.json.data as TaskView;
   const caller = await connectClient({ socketPath });
   await assert.rejects(caller.sendStdin(id, new PassThrough()), { code: 'CONFLICT' });
   await caller.close();
 });
 
-test('a client that goes away is gone for the controller too', async () => {
+test('a client disconnect is propagated to the controller', async () => {
   const parked = {
     ...spec,
     stdin: 'stream',
     queue_if_unsatisfiable: true,
     requirements: { node: 'none' },
   };
-  const made = await client.call('POST', '/api/v1/tasks', { key, json: parked });
-  const { id } = made.json.data as TaskView;
-  const gone = new AbortController();
+  const created = await client.call('POST', '/api/v1/tasks', { key, json: parked });
+  const { id } = created.json.data as TaskView;
+  const disconnect = new AbortController();
   const body = new PassThrough();
-  const options = { key, body, signal: gone.signal };
+  const options = { key, body, signal: disconnect.signal };
   const sent = client.call('PUT', `/api/v1/tasks/${id}/stdin`, options);
   body.write('half');
   await untilStdinComes(cluster, id);
   const cancelled = client.call('GET', `/api/v1/tasks/${id}/wait`, { key });
-  gone.abort();
+  disconnect.abort();
   await assert.rejects(sent);
   assert.equal(((await cancelled).json.data as TaskView).state, 'cancelled');
 });
 
-test('what concerns the machine itself is done by the node', async () => {
+test('the node handles node-local endpoints itself', async () => {
   assert.equal((await client.call('GET', '/health')).status, 200);
   const shut = await local.call('POST', '/api/v1/node/shutdown', { json: { kill_tasks: true } });
   assert.deepEqual(shut.json.data, { tasks_left_running: 2 });
@@ -261,7 +262,7 @@ test('what concerns the machine itself is done by the node', async () => {
   assert.deepEqual(cluster.hostCalls, []);
 });
 
-test('what concerns the machine itself is for nobody elsewhere, however good their key', async () => {
+test('node-local endpoints reject remote clients, even with an admin key', async () => {
   const answer = await client.call('GET', '/api/v1/node/lending', {
     key: await cluster.key('admin'),
   });
@@ -269,7 +270,7 @@ test('what concerns the machine itself is for nobody elsewhere, however good the
   assert.match(answer.text, /only on the local socket/);
 });
 
-test('without a controller every call says which were tried and why they failed', async () => {
+test('if no controller is reachable, the error lists each one and why it failed', async () => {
   const https = '127.0.0.1:1';
   const nowhere = await testForwardingServer(cluster, member, () => [{ id: 'x', https }]);
   const caller = new TestClient(nowhere.door);
@@ -295,11 +296,11 @@ test('the next controller is tried with the same body', async () => {
   await second.door.stop();
 });
 
-test('a controller that is slow to answer is passed over, but not when there is no other', async () => {
+test('a slow controller is skipped, unless it is the last one', async () => {
   const silent = createTcpServer().listen(0, '127.0.0.1');
   const slow = createTcpServer().listen(0, '127.0.0.1');
   await Promise.all([once(silent, 'listening'), once(slow, 'listening')]);
-  // Servers on a port have an address of this kind.
+  // A TCP server's address is an AddressInfo.
   const at = (server: TcpServer) => `127.0.0.1:${(server.address() as AddressInfo).port}`;
   const { controller } = cluster;
   const clientOf = async (...addresses: readonly string[]) => {
@@ -312,19 +313,19 @@ test('a controller that is slow to answer is passed over, but not when there is 
   const waited = waiting.http.call('GET', '/api/v1/status', { key });
   const [held] = (await once(slow, 'connection')) as [Socket];
   assert.equal((await choosing.http.call('GET', '/api/v1/status', { key })).status, 200);
-  // It has waited for longer than the other call for the silent one.
+  // By now this request has waited longer than the connection timeout that the other one hit.
   const real = connectTcp(cluster.door.port, '127.0.0.1');
   held.pipe(real).pipe(held);
   assert.equal((await waited).status, 200);
-  for (const { http, door: made } of [choosing, waiting]) {
+  for (const { http, door: created } of [choosing, waiting]) {
     await http.close();
-    await made.stop();
+    await created.stop();
   }
   for (const server of [silent, slow]) server.close();
 });
 
-test('another machine at the address of a controller gets nothing', async () => {
-  const impostor = () => [{ id: cluster.controller.id, https: `127.0.0.1:${door.port}` }];
+test('no request is sent to another node at the address of a controller', async () => {
+  const impostor = () => [{ id: cluster.controller.id, https: `127.0.0.1:${apiServer.port}` }];
   const deceived = await testForwardingServer(cluster, member, impostor);
   const caller = new TestClient(deceived.door);
   const answer = await caller.call('GET', '/api/v1/status', { key });
@@ -334,8 +335,8 @@ test('another machine at the address of a controller gets nothing', async () => 
   await deceived.door.stop();
 });
 
-test('headers between two machines are not passed on', async () => {
-  const socket = connect({ port: door.port, host: '127.0.0.1', rejectUnauthorized: false });
+test('hop-by-hop headers are not forwarded', async () => {
+  const socket = connect({ port: apiServer.port, host: '127.0.0.1', rejectUnauthorized: false });
   await once(socket, 'secureConnect');
   socket.write(
     `GET /api/v1/status HTTP/1.1\r\nhost: x\r\nauthorization: Bearer ${key}\r\n` +
@@ -346,11 +347,11 @@ test('headers between two machines are not passed on', async () => {
   socket.destroy();
 });
 
-test('a body is never taken for a request of the node that passes it on', async () => {
-  const hidden = 'POST /api/v1/tasks HTTP/1.1\r\nhost: x\r\nx-muster-local: admin\r\n\r\n';
+test('a forwarded body cannot be smuggled as a request of the forwarding node', async () => {
+  const smuggled = 'POST /api/v1/tasks HTTP/1.1\r\nhost: x\r\nx-muster-local: admin\r\n\r\n';
   const seen: string[] = [];
   const { keyPem, certificatePem, caPem } = cluster.credentials;
-  // Answers once it has seen the hidden text, wherever that came out.
+  // Responds once it has seen the smuggled text, whether as a body or as a request.
   const controller = createServer({ key: keyPem, cert: certificatePem, ca: caPem });
   controller.on('request', async (request, response) => {
     seen.push(`${request.method} ${await textOf(request)}`);
@@ -358,26 +359,26 @@ test('a body is never taken for a request of the node that passes it on', async 
     if (seen.at(-1)?.startsWith('POST')) response.socket?.destroy();
   });
   await once(controller.listen(0, '127.0.0.1'), 'listening');
-  // It listens on a port, as asked for above.
+  // A TCP server's address is an AddressInfo.
   const { port } = controller.address() as AddressInfo;
   const { id } = cluster.controller;
   const between = await testForwardingServer(cluster, member, () => [
     { id, https: `127.0.0.1:${port}` },
   ]);
   const caller = new TestClient(between.door);
-  const length = { 'content-length': String(hidden.length) };
+  const length = { 'content-length': String(smuggled.length) };
   const framings = [
     { 'transfer-encoding': 'chunked' },
     { 'transfer-encoding': 'chunked', connection: 'transfer-encoding' },
     length,
-    // What it names is for the next machine only: the end of a body is not the client's to take away.
+    // Naming a framing header in Connection must not remove the framing.
     { ...length, connection: 'Content-Length' },
   ];
   for (const method of ['GET', 'DELETE', 'OPTIONS', 'PATCH']) {
     for (const headers of framings) {
-      const body = Readable.from([hidden], { objectMode: false });
+      const body = Readable.from([smuggled], { objectMode: false });
       await caller.call(method, '/api/v1/nodes', { body, headers });
-      assert.deepEqual(seen.splice(0), [`${method} ${hidden}`], JSON.stringify(headers));
+      assert.deepEqual(seen.splice(0), [`${method} ${smuggled}`], JSON.stringify(headers));
     }
   }
   await caller.close();
@@ -385,43 +386,47 @@ test('a body is never taken for a request of the node that passes it on', async 
   controller.close();
 });
 
-test('a call that was hidden in another one has no rights, and ends its connection', async () => {
+test('a smuggled request is rejected and closes its connection', async () => {
   const { keyPem, certificatePem, caPem: ca } = member.credentials;
   const { port } = cluster.door;
   const anyone = { checkServerIdentity: () => undefined };
   const node = { ...anyone, key: keyPem, cert: certificatePem };
   const body = JSON.stringify(spec);
-  const submit = (seal: string) =>
+  const submit = (tokenHeader: string) =>
     `POST /api/v1/tasks HTTP/1.1\r\nhost: x\r\nx-muster-forwarded-for: local\r\nx-muster-local: operator\r\n` +
-    `content-type: application/json\r\n${seal}content-length: ${body.length}\r\n\r\n${body}`;
-  const answersTo = async (identity: object, ...calls: readonly string[]) => {
+    `content-type: application/json\r\n${tokenHeader}content-length: ${body.length}\r\n\r\n${body}`;
+  const countAccepted = async (identity: object, ...calls: readonly string[]) => {
     const socket = connect({ ca, ...identity, port, host: '127.0.0.1' });
     socket.on('error', () => {});
-    let answers = '';
-    socket.on('data', (data) => void (answers += data));
+    let received = '';
+    socket.on('data', (data) => void (received += data));
     for (const [index, call] of calls.entries()) {
       socket.write(call);
-      await until('it is answered, or over', () => socket.destroyed || count(answers) > index);
+      await until(
+        'a response or a closed connection',
+        () => socket.destroyed || count(received) > index,
+      );
     }
     socket.destroy();
-    return count(answers);
+    return count(received);
   };
-  const count = (answers: string) => answers.split('HTTP/1.1 201 ').length - 1;
-  const seal = 'x-muster-seal: one\r\n';
-  assert.equal(await answersTo(node, submit(seal), submit(seal)), 2);
+  const count = (received: string) => received.split('HTTP/1.1 201 ').length - 1;
+  const tokenHeader = 'x-muster-seal: one\r\n';
+  assert.equal(await countAccepted(node, submit(tokenHeader), submit(tokenHeader)), 2);
   for (const other of ['', 'x-muster-seal: two\r\n'])
-    assert.equal(await answersTo(node, submit(seal), submit(other)), 1);
-  // A proxy has the calls of many on one connection: none of them can take it from the others.
+    assert.equal(await countAccepted(node, submit(tokenHeader), submit(other)), 1);
+  // An external proxy shares one connection between clients, so one client must not be able to
+  // close it.
   const withKey = `authorization: Bearer ${key}\r\n`;
-  assert.equal(await answersTo(anyone, submit(`${withKey}${seal}`), submit(withKey)), 2);
+  assert.equal(await countAccepted(anyone, submit(`${withKey}${tokenHeader}`), submit(withKey)), 2);
 });
 
-test('stopping the node ends what it passes on', async () => {
+test('stopping the node ends the requests that it is forwarding', async () => {
   const stopping = await testForwardingServer(cluster, member);
   const caller = new TestClient(stopping.door);
   const parked = { ...spec, queue_if_unsatisfiable: true, requirements: { node: 'none' } };
-  const made = await caller.call('POST', '/api/v1/tasks', { key, json: parked });
-  const { id } = made.json.data as TaskView;
+  const created = await caller.call('POST', '/api/v1/tasks', { key, json: parked });
+  const { id } = created.json.data as TaskView;
   const events = await caller.open('GET', `/api/v1/tasks/${id}/logs?follow=true`, {
     key,
     headers: { accept: 'text/event-stream' },
@@ -432,12 +437,12 @@ test('stopping the node ends what it passes on', async () => {
   await caller.close();
 });
 
-test('a call that waits for the controller when its node stops is told so, and to try again', async () => {
+test('a pending forwarded request gets a retryable error when the node stops', async () => {
   const stopping = await testForwardingServer(cluster, member);
   const caller = new TestClient(stopping.door);
   const parked = { ...spec, queue_if_unsatisfiable: true, requirements: { node: 'none' } };
-  const made = await caller.call('POST', '/api/v1/tasks', { key, json: parked });
-  const { id } = made.json.data as TaskView;
+  const created = await caller.call('POST', '/api/v1/tasks', { key, json: parked });
+  const { id } = created.json.data as TaskView;
   const waiting = caller.call('GET', `/api/v1/tasks/${id}/wait`, { key });
   await caller.call('GET', '/api/v1/status', { key });
   await stopping.door.stop();

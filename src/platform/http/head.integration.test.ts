@@ -1,3 +1,4 @@
+/** Tests of HEAD requests over HTTP/1.1 and HTTP/2. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect, type IncomingHttpHeaders } from 'node:http2';
@@ -19,7 +20,7 @@ const paths = [
   '/metrics',
 ];
 
-test('HEAD answers as GET does, without a body', async () => {
+test('HEAD returns the status and content type of GET, without a body', async () => {
   for (const path of paths) {
     const get = await client.open('GET', path, { key });
     get.body.destroy().on('error', () => undefined);
@@ -30,19 +31,19 @@ test('HEAD answers as GET does, without a body', async () => {
   assert.equal((await client.call('HEAD', '/api/v1/status')).status, 401);
 });
 
-test('over HTTP/2 too', async () => {
+test('HEAD also works over HTTP/2', async () => {
   const session = connect(`https://127.0.0.1:${cluster.door.port}`, { rejectUnauthorized: false });
   for (const path of paths) {
     const headers = { ':path': path, ':method': 'HEAD', authorization: `Bearer ${key}` };
     const stream = session.request(headers);
-    const [answer] = (await once(stream, 'response')) as [IncomingHttpHeaders];
-    assert.equal(Number(answer[':status']), path.includes('none') ? 404 : 200, path);
+    const [response] = (await once(stream, 'response')) as [IncomingHttpHeaders];
+    assert.equal(Number(response[':status']), path.includes('none') ? 404 : 200, path);
     assert.equal(await text(stream), '');
   }
   session.close();
 });
 
-test('a link that is only previewed still signs in', async () => {
+test('a HEAD request does not consume a sign-in link', async () => {
   const holder = { name: 'local', user: null, role: 'admin' } as const;
   const { secret } = await cluster.sessions.createLink(holder, audit);
   assert.equal((await client.call('HEAD', `/signin?token=${secret}`)).status, 405);

@@ -1,3 +1,4 @@
+/** Tests of the escaping `html` template tag. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
@@ -11,11 +12,11 @@ test('text is escaped, markup is not, lists are joined', () => {
   );
 });
 
-test('no text can leave its place', () => {
+test('no string can break out of an attribute or element', () => {
   fc.assert(
     fc.property(fc.string({ unit: 'binary' }), (text) => {
-      const made = html`<a title="${text}">${text}</a>`.text;
-      const rest = made.replace('<a title="', '').replace('">', '').replace('</a>', '');
+      const rendered = html`<a title="${text}">${text}</a>`.text;
+      const rest = rendered.replace('<a title="', '').replace('">', '').replace('</a>', '');
       assert.doesNotMatch(rest, /[<>"']/);
     }),
   );

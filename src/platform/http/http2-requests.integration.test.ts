@@ -1,3 +1,4 @@
+/** Tests of the limits on HTTP/2 requests and buffered bodies. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect, constants, createServer } from 'node:http2';
@@ -8,21 +9,21 @@ import { limits } from '../../lib/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { Http2Requests, streamWindowBytes } from './http2-requests.ts';
 
-test('bodies that nobody reads fill no memory: who has most of them loses the oldest', async (context) => {
+test('unread bodies are bounded by resetting streams of the client that buffers the most', async (context) => {
   const requests = new Http2Requests(createSystemClock());
   const server = createServer({ settings: { initialWindowSize: streamWindowBytes } });
-  const given = new Map<string, boolean>();
+  const closedByPath = new Map<string, boolean>();
   server.on('session', (session) => {
     requests.watch(session, '10.0.0.1');
     session.on('error', () => {});
   });
   server.on('stream', (stream, { ':path': path = '' }) => {
-    given.set(path, false);
-    stream.on('error', () => {}).once('close', () => given.set(path, true));
+    closedByPath.set(path, false);
+    stream.on('error', () => {}).once('close', () => closedByPath.set(path, true));
   });
   server.listen(0, '127.0.0.1');
   await once(server, 'listening');
-  // It listens on TCP.
+  // A TCP server's address is an AddressInfo.
   const { port } = server.address() as AddressInfo;
   const perConnection = 15;
   const count = Math.ceil(limits.http2BodyBytesPerAddressMax / (perConnection * streamWindowBytes));
@@ -38,12 +39,12 @@ test('bodies that nobody reads fill no memory: who has most of them loses the ol
       upload.on('error', () => {}).write(Buffer.alloc(streamWindowBytes));
     }
   }
-  await until('one is given up', () => [...given.values()].includes(true));
-  const left = [...given.values()].filter((isGone) => !isGone).length;
-  assert.ok(left > given.size / 2, `${left} of ${given.size} are left`);
+  await until('a stream is reset', () => [...closedByPath.values()].includes(true));
+  const left = [...closedByPath.values()].filter((isClosed) => !isClosed).length;
+  assert.ok(left > closedByPath.size / 2, `${left} of ${closedByPath.size} are left`);
 });
 
-test('requests are bounded over all connections: who has most loses the oldest, and is told so', async (context) => {
+test('at the global request limit, the oldest stream of the busiest client is reset with an error', async (context) => {
   const requests = new Http2Requests(createSystemClock());
   const server = createServer();
   let sessionCount = 0;
@@ -55,7 +56,7 @@ test('requests are bounded over all connections: who has most loses the oldest, 
   server.listen(0, '127.0.0.1');
   await once(server, 'listening');
   context.after(() => server.close());
-  // It listens on TCP.
+  // A TCP server's address is an AddressInfo.
   const { port } = server.address() as AddressInfo;
   const open = async (count: number) => {
     const session = connect(`http://127.0.0.1:${port}`).on('error', () => {});
@@ -73,6 +74,6 @@ test('requests are bounded over all connections: who has most loses the oldest, 
   const ended = () => all.flatMap(({ closed, rstCode }, at) => (closed ? [[at, rstCode]] : []));
   assert.deepEqual(ended(), []);
   await open(1);
-  await until('one is given up', () => ended().length > 0);
+  await until('a stream is reset', () => ended().length > 0);
   assert.deepEqual(ended(), [[1, constants.NGHTTP2_INTERNAL_ERROR]]);
 });

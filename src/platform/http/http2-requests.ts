@@ -1,30 +1,31 @@
+/** Limits on concurrent HTTP/2 requests and their buffered bytes, across all connections. */
 import type { ServerHttp2Session, ServerHttp2Stream } from 'node:http2';
 import { addressGroup, FairShare } from '../../lib/fair-share.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 
-/** What one stream may send before it is read. */
+/** The flow-control window of one stream: how much a client can send before the server reads it. */
 export const streamWindowBytes = 256 << 10;
-/** Room for some uploads that wait, so that they do not hold up the other requests of their browser. */
+/** Large enough that a few stalled uploads do not block other requests on the same connection. */
 const sessionWindowBytes = 16 * streamWindowBytes;
-/** How often it is looked who holds how much: nothing tells when bytes come that nobody reads. */
-const lookMs = 250;
+/** Interval for measuring buffered bytes. No event fires when data arrives on an unread stream. */
+const checkIntervalMs = 250;
 
 /**
- * Bounds how many requests are under way on all connections of HTTP/2 together, and what is kept of their
- * bodies because whoever is to have it does not take it. The oldest request of who has most is given up.
+ * Limits the number of concurrent HTTP/2 requests and the unread body bytes that they buffer. At a
+ * limit, it resets the oldest stream of the client that holds the most.
  */
 export class Http2Requests {
   readonly #clock: Clock;
   readonly #streams = new Map<ServerHttp2Stream, string>();
   readonly #open = new FairShare<ServerHttp2Stream>(limits.http2RequestsMax);
-  #isLooking = false;
+  #isCheckScheduled = false;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  /** @param address of the client */
+  /** @param address The client's IP address. */
   watch(session: ServerHttp2Session, address: string): void {
     const from = addressGroup(address);
     session.setLocalWindowSize(sessionWindowBytes);
@@ -34,34 +35,34 @@ export class Http2Requests {
         this.#streams.delete(stream);
         this.#open.giveBack(stream);
       });
-      this.#open.take(from, stream).forEach(giveUp);
-      this.#lookLater();
+      this.#open.take(from, stream).forEach(resetStream);
+      this.#scheduleCheck();
     });
   }
 
-  /** Nothing to look at costs nothing. */
-  #lookLater(): void {
-    if (this.#isLooking) return;
-    this.#isLooking = true;
-    this.#clock.after(lookMs, () => {
-      this.#isLooking = false;
-      this.#look();
-      if (this.#streams.size > 0) this.#lookLater();
+  /** Schedules the next check. The timer runs only while streams are open. */
+  #scheduleCheck(): void {
+    if (this.#isCheckScheduled) return;
+    this.#isCheckScheduled = true;
+    this.#clock.after(checkIntervalMs, () => {
+      this.#isCheckScheduled = false;
+      this.#checkBuffers();
+      if (this.#streams.size > 0) this.#scheduleCheck();
     });
   }
 
-  #look(): void {
+  #checkBuffers(): void {
     const { http2BodyBytesMax: max, http2BodyBytesPerAddressMax: addressMax } = limits;
     const held = new FairShare<ServerHttp2Stream>(max, addressMax);
     for (const [stream, from] of this.#streams) {
       const bytes = stream.readableLength + stream.writableLength;
       if (bytes === 0) continue;
-      held.take(from, stream, bytes).forEach(giveUp);
+      held.take(from, stream, bytes).forEach(resetStream);
     }
   }
 }
 
-/** Without an error, its client would be told that all is well, and take half an answer for a whole one. */
-function giveUp(stream: ServerHttp2Stream): void {
-  stream.on('error', () => {}).destroy(new Error('too much is under way'));
+/** Resets a stream with an error. A clean close would make a truncated response look complete. */
+function resetStream(stream: ServerHttp2Stream): void {
+  stream.on('error', () => {}).destroy(new Error('HTTP/2 request or buffer limit exceeded'));
 }

@@ -1,3 +1,7 @@
+/**
+ * HTTP/2 support for the API server. Adapts HTTP/2 requests and responses to the HTTP/1.1
+ * interfaces.
+ */
 import type {
   IncomingHttpHeaders,
   IncomingMessage,
@@ -23,27 +27,29 @@ import { Http2Requests, streamWindowBytes } from './http2-requests.ts';
 interface Http2Options {
   readonly clock: Clock;
   readonly headBytesMax: number;
-  /** A connection or a request on which nothing moves ends after this, ms; `keepOpen` lets a request off. */
+  /** Idle timeout for connections and requests. `keepOpen` disables it for one request. */
   readonly idleMs: number;
 }
 
 /**
- * HTTP/2 on connections that have agreed on it: a browser needs one of them for all its live views,
- * where HTTP/1.1 ends at six. Load it with the first of them: it costs a node 6 MB.
+ * Serves connections that negotiated HTTP/2. A browser can then run all its live views on one
+ * connection, whereas HTTP/1.1 limits it to six. Import this module lazily, because it costs 6 MB
+ * of memory.
  */
 export class Http2Sessions {
   readonly #server: Http2Server;
   readonly #open = new Set<ServerHttp2Session>();
   readonly #requests: Http2Requests;
 
-  constructor({ clock, headBytesMax, idleMs }: Http2Options, answer: RequestListener) {
+  constructor({ clock, headBytesMax, idleMs }: Http2Options, listener: RequestListener) {
     this.#requests = new Http2Requests(clock);
-    const passOn = (request: Http2Request, response: unknown) => {
-      // Its client has given it up, and who that was can no longer be told.
+    const dispatch = (request: Http2Request, response: unknown) => {
+      // The client has already cancelled the request, so its connection can no longer be
+      // identified.
       if (!(request.socket instanceof TLSSocket)) return;
       request.setTimeout(idleMs, () => request.stream.close(constants.NGHTTP2_CANCEL));
-      // They have all that is used of those of HTTP/1.1: Node made them for that.
-      answer(request as unknown as IncomingMessage, response as ServerResponse);
+      // The HTTP/2 compatibility API provides every HTTP/1.1 member that the app uses.
+      listener(request as unknown as IncomingMessage, response as ServerResponse);
     };
     this.#server = createServer({
       Http2ServerRequest: Http2Request,
@@ -54,12 +60,12 @@ export class Http2Sessions {
         initialWindowSize: streamWindowBytes,
       },
     });
-    this.#server.on('request', passOn).on('checkExpectation', passOn);
-    // What is still under way on it may end; its next request makes a new connection.
+    this.#server.on('request', dispatch).on('checkExpectation', dispatch);
+    // Requests in progress can finish. The client opens a new connection for its next request.
     this.#server.setTimeout(idleMs, (session?: ServerHttp2Session) => session?.close());
   }
 
-  /** Takes a connection on which nothing has been read yet. */
+  /** Takes over a connection. No data may have been read from it yet. */
   accept(socket: TLSSocket): void {
     this.#server.once('session', (session) => {
       connections.set(session, socket);
@@ -70,20 +76,24 @@ export class Http2Sessions {
     this.#server.emit('connection', socket);
   }
 
-  /** Lets the requests under way end, and each connection with its last one. */
+  /** Closes each connection gracefully, after its requests have finished. */
   close(): void {
     for (const session of this.#open) session.close();
   }
 }
 
-/** By session. */
+/** The TLS socket of each HTTP/2 session. */
 export const connections = new WeakMap<object, TLSSocket>();
 
-/** A request of HTTP/2 in the words of HTTP/1.1, so that whoever answers needs to know only those. */
+/**
+ * An HTTP/2 request that looks like an HTTP/1.1 request, so that handlers need not distinguish
+ * them.
+ */
 class Http2Request extends Http2ServerRequest {
   /**
-   * The very connection. What Node would show instead looks like no TLS, as calls of this machine's user
-   * do, once the client has given the request up. Undefined: it had done so before the request was read.
+   * The underlying TLS socket. Node.js exposes a proxy that stops looking like TLS once the client
+   * cancels the request, so the request would be mistaken for one on the trusted local socket.
+   * Undefined if the client cancelled before the request was read.
    */
   override readonly socket: TLSSocket;
 
@@ -94,23 +104,23 @@ class Http2Request extends Http2ServerRequest {
     rawHeaders: readonly string[],
   ) {
     const authority = headers[':authority'];
-    // What a gateway would make of it (RFC 9113, 8.3.1).
+    // Translate the headers as an intermediary would for HTTP/1.1 (RFC 9113, 8.3.1).
     if (typeof authority === 'string') headers.host = authority;
     if (!stream.endAfterHeaders && headers['content-length'] === undefined) {
       headers['transfer-encoding'] = 'chunked';
     }
     super(stream, headers, options, withHost(rawHeaders, headers.host));
-    // Who answers hears it from the request.
+    // Handlers receive the error from the request object.
     stream.on('error', () => undefined);
-    // See above.
+    // May be undefined, as described on `socket`. `Http2Sessions` drops such requests.
     this.socket = connections.get(stream.session ?? stream) as TLSSocket;
-    // Node would let half a body look like a whole one.
+    // Without an error, Node.js would make a truncated body look complete.
     this.once('aborted', () =>
-      this.destroy(new MusterError('UNAVAILABLE', 'the client broke off')),
+      this.destroy(new MusterError('UNAVAILABLE', 'the client aborted the request')),
     );
   }
 
-  /** As with HTTP/1.1 it ends what is still under way; here that is this request alone. */
+  /** Aborts an incomplete request as in HTTP/1.1, but resets only this stream. */
   override _destroy(...[error, callback]: Parameters<Readable['_destroy']>): void {
     if (!this.complete) this.stream.close(constants.NGHTTP2_CANCEL);
     callback(this.listenerCount('error') === 0 ? null : error);
@@ -119,7 +129,7 @@ class Http2Request extends Http2ServerRequest {
 
 class Http2Response extends Http2ServerResponse<Http2Request> {
   static {
-    // Node declares it, but has it only for HTTP/1.1.
+    // Node.js declares `destroyed`, but implements it only for HTTP/1.1.
     Object.defineProperty(this.prototype, 'destroyed', {
       get(this: Http2Response) {
         return this.stream.destroyed;
@@ -127,7 +137,7 @@ class Http2Response extends Http2ServerResponse<Http2Request> {
     });
   }
 
-  /** Node would end it in a way that lets half an answer look like a whole one. */
+  /** Resets the stream with an error. The default would make a truncated response look complete. */
   override destroy(): this {
     this.stream.close(constants.NGHTTP2_INTERNAL_ERROR);
     return this;
@@ -135,10 +145,10 @@ class Http2Response extends Http2ServerResponse<Http2Request> {
 }
 
 function withHost(rawHeaders: readonly string[], host: string | undefined): string[] {
-  const kept = host === undefined ? [] : ['host', host];
+  const converted = host === undefined ? [] : ['host', host];
   for (let at = 0; at < rawHeaders.length; at += 2) {
     const [name = '', value = ''] = rawHeaders.slice(at, at + 2);
-    if (!name.startsWith(':') && name !== 'host') kept.push(name, value);
+    if (!name.startsWith(':') && name !== 'host') converted.push(name, value);
   }
-  return kept;
+  return converted;
 }

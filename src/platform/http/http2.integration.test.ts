@@ -1,3 +1,4 @@
+/** Tests of the API server over HTTP/2, including slow and abusive clients. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import {
@@ -25,8 +26,8 @@ import { Http2Sessions } from './http2-sessions.ts';
 import { type ApiServer, serverTiming } from './server.ts';
 import { frameTypes, packed, RawHttp2 } from './testing/http2.ts';
 
-/** For those who are to be cut off; on a busy machine, anybody may be so slow. */
-const impatient = { ...serverTiming, headMs: 1000, bodyMs: 1000, idleMs: 2000, checkMs: 50 };
+/** Only for the timeout tests. On a busy machine, well-behaved clients could hit these too. */
+const shortTimeouts = { ...serverTiming, headMs: 1000, bodyMs: 1000, idleMs: 2000, checkMs: 50 };
 const parked = {
   command: ['x'],
   stdin: 'stream',
@@ -35,24 +36,27 @@ const parked = {
 };
 
 let cluster: TestCluster;
-let hasty: TestCluster;
+let strictCluster: TestCluster;
 let forwarding: ApiServer;
 let key: string;
 const sessions: ClientHttp2Session[] = [];
 
 before(async () => {
-  [cluster, hasty] = await Promise.all([testCluster(), testCluster({ timing: impatient })]);
+  [cluster, strictCluster] = await Promise.all([
+    testCluster(),
+    testCluster({ timing: shortTimeouts }),
+  ]);
   key = await cluster.key('operator');
   ({ door: forwarding } = await testForwardingServer(cluster, await cluster.join('pi')));
 });
 after(async () => {
   for (const session of sessions) session.destroy();
   await forwarding.stop();
-  await Promise.all([cluster.stop(), hasty.stop()]);
+  await Promise.all([cluster.stop(), strictCluster.stop()]);
 });
 
-async function open(door = cluster.door, credentials?: TlsCredentials) {
-  const session = connect(`https://127.0.0.1:${door.port}`, {
+async function open(apiServer = cluster.door, credentials?: TlsCredentials) {
+  const session = connect(`https://127.0.0.1:${apiServer.port}`, {
     rejectUnauthorized: false,
     ...(credentials && { key: credentials.keyPem, cert: credentials.certificatePem }),
   });
@@ -62,14 +66,14 @@ async function open(door = cluster.door, credentials?: TlsCredentials) {
   return session;
 }
 
-function ask(session: ClientHttp2Session, path: string, headers: OutgoingHttpHeaders = {}) {
+function sendRequest(session: ClientHttp2Session, path: string, headers: OutgoingHttpHeaders = {}) {
   const stream = session.request({ ':path': path, authorization: `Bearer ${key}`, ...headers });
   stream.on('error', () => undefined);
   return stream;
 }
 
-async function answerOf(stream: ClientHttp2Stream) {
-  const ended = once(stream, 'close').then(() => assert.fail('closed without an answer'));
+async function responseOf(stream: ClientHttp2Stream) {
+  const ended = once(stream, 'close').then(() => assert.fail('closed without a response'));
   ended.catch(() => undefined);
   const [headers] = (await Promise.race([once(stream, 'response'), ended])) as [
     IncomingHttpHeaders,
@@ -77,52 +81,52 @@ async function answerOf(stream: ClientHttp2Stream) {
   return { status: Number(headers[':status']), headers, text: await text(stream) };
 }
 
-async function post(session: ClientHttp2Session, path: string, json: unknown, more = {}) {
-  const type = { ':method': 'POST', 'content-type': 'application/json', ...more };
-  const stream = ask(session, path, type);
+async function post(session: ClientHttp2Session, path: string, json: unknown, extraHeaders = {}) {
+  const type = { ':method': 'POST', 'content-type': 'application/json', ...extraHeaders };
+  const stream = sendRequest(session, path, type);
   stream.end(JSON.stringify(json));
-  const { status, text: body } = await answerOf(stream);
+  const { status, text: body } = await responseOf(stream);
   return { status, data: JSON.parse(body).data as TaskView };
 }
 
-test('one connection carries more live streams than a browser has connections', async () => {
-  for (const door of [cluster.door, forwarding]) {
-    const session = await open(door);
-    const live = Array.from({ length: 20 }, () => ask(session, '/stream/events'));
-    const begun = await Promise.all(live.map((stream) => once(stream, 'response')));
-    for (const [headers] of begun) assert.equal(headers[':status'], 200);
-    assert.equal((await answerOf(ask(session, '/api/v1/status'))).status, 200);
+test('one connection carries more live streams than the HTTP/1.1 connection limit of a browser', async () => {
+  for (const apiServer of [cluster.door, forwarding]) {
+    const session = await open(apiServer);
+    const live = Array.from({ length: 20 }, () => sendRequest(session, '/stream/events'));
+    const started = await Promise.all(live.map((stream) => once(stream, 'response')));
+    for (const [headers] of started) assert.equal(headers[':status'], 200);
+    assert.equal((await responseOf(sendRequest(session, '/api/v1/status'))).status, 200);
     session.destroy();
   }
 });
 
-test('who calls is known by key, certificate or not at all', async () => {
+test('requests are authenticated by API key or client certificate', async () => {
   const session = await open();
   assert.equal((await post(session, '/api/v1/tasks', parked)).status, 201);
-  const nameless = { authorization: undefined };
-  assert.equal((await answerOf(ask(session, '/api/v1/status', nameless))).status, 401);
+  const noKey = { authorization: undefined };
+  assert.equal((await responseOf(sendRequest(session, '/api/v1/status', noKey))).status, 401);
   const node = await open(cluster.door, cluster.credentials);
   const internal = '/internal/tasks/none/stdin?attempt=1';
-  assert.equal((await answerOf(ask(node, internal, nameless))).status, 404);
-  assert.equal((await answerOf(ask(session, internal, nameless))).status, 401);
+  assert.equal((await responseOf(sendRequest(node, internal, noKey))).status, 404);
+  assert.equal((await responseOf(sendRequest(session, internal, noKey))).status, 401);
 });
 
-test('a node whose certificate counts no more is cut off, others stay', async () => {
+test('a connection with a no longer trusted certificate is closed, and others stay open', async () => {
   const node = await open(cluster.door, cluster.credentials);
   const other = await open();
   const closed = once(node, 'close');
   cluster.door.replaceCredentials(cluster.credentials, () => false);
   await closed;
-  assert.equal((await answerOf(ask(other, '/api/v1/status'))).status, 200);
+  assert.equal((await responseOf(sendRequest(other, '/api/v1/status'))).status, 200);
 });
 
-test('who called is still known when the call was given up', async () => {
+test('a cancelled request keeps its TLS socket', async () => {
   const called = Promise.withResolvers<unknown>();
   const clock = createSystemClock();
   const http2 = new Http2Sessions(
     { clock, headBytesMax: 1024, idleMs: 1000 },
     (request, response) => {
-      // Calls without TLS are those of this machine's user.
+      // A request without a TLS socket would be treated as coming from the local user.
       response.once('close', () => called.resolve(request.socket));
     },
   );
@@ -131,7 +135,7 @@ test('who called is still known when the call was given up', async () => {
   const server = createServer(tls, (socket) => http2.accept(socket));
   server.listen(0, '127.0.0.1');
   await once(server, 'listening');
-  // It listens on a port.
+  // A TCP server's address is an AddressInfo.
   const client = await RawHttp2.open(server.address() as AddressInfo);
   client.request(1, { ':path': '/' }, true);
   client.reset(1);
@@ -140,58 +144,58 @@ test('who called is still known when the call was given up', async () => {
   server.close();
 });
 
-test('half a body is not taken for a whole one', async () => {
-  for (const door of [cluster.door, forwarding]) {
-    const session = await open(door);
+test('a truncated body is not treated as complete', async () => {
+  for (const apiServer of [cluster.door, forwarding]) {
+    const session = await open(apiServer);
     const { data } = await post(session, '/api/v1/tasks', parked);
-    const client = await RawHttp2.open(door);
+    const client = await RawHttp2.open(apiServer);
     const path = `/api/v1/tasks/${data.id}/stdin`;
     client.request(1, { ':method': 'PUT', ':path': path, authorization: `Bearer ${key}` }, true);
     client.frame(frameTypes.data, 0, 1, Buffer.from('half'));
     await untilStdinComes(cluster, data.id);
     client.reset(1);
-    const waited = await answerOf(ask(session, `/api/v1/tasks/${data.id}/wait`));
+    const waited = await responseOf(sendRequest(session, `/api/v1/tasks/${data.id}/wait`));
     assert.match(waited.text, /"state":"cancelled"/);
     client.socket.destroy();
   }
 });
 
-test('what is sent slowly is cut off', async () => {
-  const silent = await RawHttp2.open(hasty.door);
-  const slow = await RawHttp2.open(hasty.door);
-  // A head that never ends, in pieces of one byte.
+test('idle connections and slow headers time out', async () => {
+  const silent = await RawHttp2.open(strictCluster.door);
+  const slow = await RawHttp2.open(strictCluster.door);
+  // Send a header block that never ends, one byte at a time.
   slow.frame(frameTypes.headers, 0, 1, packed({ ':method': 'GET' }));
   const drip = setInterval(() => slow.frame(9, 0, 1, Buffer.from([0])), 40);
   await Promise.all([silent.closed(), slow.closed()]);
   clearInterval(drip);
 });
 
-test('a body that is sent slowly ends its request, not the connection', async () => {
-  const session = await open(hasty.door);
-  const known = { authorization: `Bearer ${await hasty.key('operator')}` };
-  const json = { ...known, ':method': 'POST', 'content-type': 'application/json' };
-  const stream = ask(session, '/api/v1/tasks', json);
+test('a slow body aborts its request, but not the connection', async () => {
+  const session = await open(strictCluster.door);
+  const authHeaders = { authorization: `Bearer ${await strictCluster.key('operator')}` };
+  const json = { ...authHeaders, ':method': 'POST', 'content-type': 'application/json' };
+  const stream = sendRequest(session, '/api/v1/tasks', json);
   const drip = setInterval(() => stream.write(' '), 40);
-  const live = ask(session, '/stream/events', known);
+  const live = sendRequest(session, '/stream/events', authHeaders);
   await once(stream, 'close');
   clearInterval(drip);
-  assert.equal((await answerOf(ask(session, '/api/v1/status', known))).status, 200);
+  assert.equal((await responseOf(sendRequest(session, '/api/v1/status', authHeaders))).status, 200);
   assert.ok(!live.destroyed);
 });
 
-test('a head that is too large is refused', async () => {
+test('oversized headers are rejected', async () => {
   const session = await open();
-  const stream = ask(session, '/api/v1/status', { 'x-long': 'x'.repeat(20 << 10) });
+  const stream = sendRequest(session, '/api/v1/status', { 'x-long': 'x'.repeat(20 << 10) });
   await assert.rejects(once(stream, 'close'), /ENHANCE_YOUR_CALM/);
-  assert.equal((await answerOf(ask(session, '/api/v1/status'))).status, 200);
+  assert.equal((await responseOf(sendRequest(session, '/api/v1/status'))).status, 200);
 });
 
-test('a browser is told how many requests it may have under way', async () => {
+test('the server advertises its limit on concurrent streams', async () => {
   const session = await open();
   assert.equal(session.remoteSettings.maxConcurrentStreams, limits.http2StreamsMax);
 });
 
-test('who asks and gives up all the time is cut off', async () => {
+test('a rapid reset attack closes the connection', async () => {
   const client = await RawHttp2.open(cluster.door);
   for (let id = 1; id < 10_000; id += 2) {
     client.request(id, { ':path': '/health' });
@@ -200,30 +204,30 @@ test('who asks and gives up all the time is cut off', async () => {
   await client.closed();
 });
 
-test('who wants answers without end to frames that cost nothing is cut off', async () => {
+test('a PING or SETTINGS flood closes the connection', async () => {
   const session = await open();
   for (const [type, payload] of [
     [frameTypes.ping, Buffer.alloc(8)],
     [frameTypes.settings, Buffer.alloc(0)],
   ] as const) {
     const client = await RawHttp2.open(cluster.door);
-    // Its answers pile up at the server.
+    // Stop reading, so that the acknowledgements queue up on the server.
     client.socket.pause();
     for (let count = 0; count < 20_000; count++) client.frame(type, 0, 0, payload);
     client.socket.resume();
     await client.closed();
-    assert.ok(client.seen.length < 20_000, 'all of them were answered');
+    assert.ok(client.seen.length < 20_000, 'the server acknowledged every frame');
   }
-  assert.equal((await answerOf(ask(session, '/api/v1/status'))).status, 200);
+  assert.equal((await responseOf(sendRequest(session, '/api/v1/status'))).status, 200);
 });
 
-test('stopping lets what is under way end', async () => {
+test('stopping the server lets requests in progress finish', async () => {
   const other = await testCluster({ timing: { ...serverTiming, stopMs: 600_000 } });
   const session = connect(`https://127.0.0.1:${other.door.port}`, { rejectUnauthorized: false });
   const headers = { authorization: `Bearer ${await other.key('operator')}` };
   const { data } = await post(session, '/api/v1/tasks', parked, headers);
-  const waiting = answerOf(ask(session, `/api/v1/tasks/${data.id}/wait`, headers));
-  await answerOf(ask(session, '/health'));
+  const waiting = responseOf(sendRequest(session, `/api/v1/tasks/${data.id}/wait`, headers));
+  await responseOf(sendRequest(session, '/health'));
   const idle = await RawHttp2.open(other.door);
   await other.stop();
   assert.match((await waiting).text, /"state":"queued"/);

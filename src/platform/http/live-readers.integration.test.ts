@@ -1,3 +1,4 @@
+/** Tests of heartbeats, key revocation and stalled clients on live streams. */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
@@ -10,22 +11,22 @@ import { limits } from '../../lib/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { serverTiming } from './server.ts';
 
-/** Timers run so many times faster. */
-const haste = 50;
+/** The factor by which timers run faster than real time. */
+const speedup = 50;
 
 const clock = createSystemClock();
 const { cluster, client } = await startCluster({
-  clock: { ...clock, after: (delayMs, callback) => clock.after(delayMs / haste, callback) },
-  timing: { ...serverTiming, stopMs: haste * serverTiming.stopMs },
+  clock: { ...clock, after: (delayMs, callback) => clock.after(delayMs / speedup, callback) },
+  timing: { ...serverTiming, stopMs: speedup * serverTiming.stopMs },
 });
 
-test('a stream breaks its silence, and ends when its key is revoked', async () => {
+test('a stream sends heartbeats and ends when its key is revoked', async () => {
   for (const path of ['/stream/devices', '/stream/tasks', '/stream/events']) {
     const key = await cluster.key('viewer');
     const { body } = await client.open('GET', path, { key });
     body.on('error', () => {});
     const seen: string[] = [];
-    // Its silence is broken by comments, which nobody sees.
+    // The heartbeats of `/stream/events` are SSE comments, which the parser does not report.
     let revoked = path === '/stream/events' ? revoke(key) : undefined;
     const ended = (async () => {
       for await (const { event } of readSse(body)) {
@@ -46,7 +47,7 @@ async function revoke(key: string): Promise<void> {
   assert.equal(status, 200);
 }
 
-test('a reader that takes nothing is cut off, and others are not kept waiting by it', async () => {
+test('a stalled reader is disconnected and does not delay other readers', async () => {
   const key = await cluster.key('viewer');
   const workers = await Promise.all(
     Array.from(
@@ -54,7 +55,7 @@ test('a reader that takes nothing is cut off, and others are not kept waiting by
       async (_, at) => new TestWorker(cluster, await cluster.join(`n${at}`)),
     ),
   );
-  /** News of 100 kB, which cannot be compressed by waiting. */
+  /** Produces 100 kB of updates, with new random values each time. */
   const change = () => {
     for (const worker of workers) {
       worker.measured({
@@ -73,7 +74,7 @@ test('a reader that takes nothing is cut off, and others are not kept waiting by
   await once(socket, 'readable');
   const { body } = await client.open('GET', '/stream/devices', { key });
   body.on('error', () => {});
-  // Only the reader that takes what comes stays.
+  // Continue until only the active reader is left.
   for await (const { event } of readSse(body)) {
     if (event === 'heartbeat') continue;
     change();

@@ -1,3 +1,7 @@
+/**
+ * Streams the frames of a live list as server-sent events, with heartbeats and shared gzip
+ * encoding.
+ */
 import { once } from 'node:events';
 import type { IncomingHttpHeaders } from 'node:http';
 import { promisify } from 'node:util';
@@ -9,10 +13,10 @@ import { closed } from './api/endpoint.ts';
 import type { Frame, FrameFollower } from './model/live-table.ts';
 import { keepOpen, lifeOf, sseHeaders } from './streams.ts';
 
-/** How often a silent stream says that it lives. */
+/** Heartbeat interval of an idle stream. */
 const heartbeatMs = 15_000;
-/** A reader that takes nothing for so long is cut off: it holds one frame, which nobody reads. */
-const stuckMsMax = 60_000;
+/** A client that reads nothing for this long is disconnected. Until then it buffers one frame. */
+const stallTimeoutMs = 60_000;
 
 const heartbeat: Frame = { event: 'heartbeat', id: '', data: '{}' };
 
@@ -20,28 +24,28 @@ interface LiveStreamOptions {
   readonly request: FastifyRequest;
   readonly reply: FastifyReply;
   readonly stopping: AbortSignal;
-  /** Ends after so many frames; Infinity: never. */
+  /** The stream ends after this many frames. Infinity means no limit. */
   readonly framesMax: number;
 }
 
 /**
- * Answers with the frames of a live list as server-sent events. Frames are encoded, and compressed where
- * the reader takes that, once for all readers.
- * @param follow has frames emitted until the signal aborts
+ * Responds with the frames of a live list as server-sent events. Each frame is encoded once for all
+ * clients, and compressed once for those that accept gzip.
+ * @param follow Emits frames to the follower until the signal aborts.
  */
 export async function sendLive(
   { request, reply, stopping, framesMax }: LiveStreamOptions,
   follow: (follower: FrameFollower, signal: AbortSignal) => Promise<void>,
 ): Promise<FastifyReply> {
-  const enough = new AbortController();
-  const life = AbortSignal.any([lifeOf(reply, stopping), enough.signal]);
-  const isPacked = Number.isFinite(framesMax) ? false : takesGzip(request);
-  const reader = new Reader(reply, isPacked, life);
-  let left = request.method === 'HEAD' ? 0 : framesMax;
-  let stopBeating = () => {};
+  const finished = new AbortController();
+  const abortSignal = AbortSignal.any([lifeOf(reply, stopping), finished.signal]);
+  const isGzip = Number.isFinite(framesMax) ? false : acceptsGzip(request);
+  const reader = new Reader(reply, isGzip, abortSignal);
+  let remaining = request.method === 'HEAD' ? 0 : framesMax;
+  let stopHeartbeat = () => {};
   const beat = () => {
-    stopBeating = request.server.clock.after(heartbeatMs, () => {
-      void reader.beat().catch(() => enough.abort());
+    stopHeartbeat = request.server.clock.after(heartbeatMs, () => {
+      void reader.beat().catch(() => finished.abort());
       beat();
     });
   };
@@ -52,100 +56,100 @@ export async function sendLive(
           keepOpen(request.raw);
           reader.open();
           beat();
-          if (left === 0) enough.abort();
+          if (remaining === 0) finished.abort();
         },
         emit: async (frame) => {
           await reader.send(frame);
-          left -= 1;
-          if (left <= 0) enough.abort();
+          remaining -= 1;
+          if (remaining <= 0) finished.abort();
         },
       },
-      life,
+      abortSignal,
     );
   } catch (error) {
     if (!reader.isOpen) throw error;
   } finally {
-    stopBeating();
+    stopHeartbeat();
   }
   reader.end();
   return reply;
 }
 
-function takesGzip({ headers }: FastifyRequest): boolean {
+function acceptsGzip({ headers }: FastifyRequest): boolean {
   return /\bgzip\b(?!;\s*q=0(?:\.0*)?(?:,|$))/i.test(headers['accept-encoding'] ?? '');
 }
 
-/** One client, and how it takes frames. */
+/** Writes frames to one client. */
 class Reader {
   readonly #reply: FastifyReply;
-  readonly #isPacked: boolean;
-  readonly #life: AbortSignal;
+  readonly #isGzip: boolean;
+  readonly #closed: AbortSignal;
   isOpen = false;
-  #isSilent = true;
+  #isIdle = true;
 
-  constructor(reply: FastifyReply, isPacked: boolean, life: AbortSignal) {
+  constructor(reply: FastifyReply, isGzip: boolean, abortSignal: AbortSignal) {
     this.#reply = reply;
-    this.#isPacked = isPacked;
-    this.#life = life;
+    this.#isGzip = isGzip;
+    this.#closed = abortSignal;
   }
 
   open(): void {
     this.isOpen = true;
     const { raw } = this.#reply;
     this.#reply.hijack();
-    const packing = this.#isPacked ? { 'content-encoding': 'gzip' } : {};
-    raw.writeHead(200, { ...sseHeaders, vary: 'accept-encoding', ...packing });
+    const encoding = this.#isGzip ? { 'content-encoding': 'gzip' } : {};
+    raw.writeHead(200, { ...sseHeaders, vary: 'accept-encoding', ...encoding });
     raw.flushHeaders();
-    if (this.#isPacked) raw.write(gzipHead);
+    if (this.#isGzip) raw.write(gzipHeader);
   }
 
-  /** Resolves when there is room for more. Rejects with UNAVAILABLE when the reader is gone or stuck. */
+  /** Waits on backpressure. Rejects with UNAVAILABLE if the client disconnects or stalls. */
   async send(frame: Frame): Promise<void> {
-    this.#isSilent = false;
+    this.#isIdle = false;
     const { plain, packed } = encodeFrame(frame);
-    const bytes = this.#isPacked ? await packed() : plain();
-    if (this.#life.aborted || this.#reply.raw.write(bytes)) return;
+    const bytes = this.#isGzip ? await packed() : plain();
+    if (this.#closed.aborted || this.#reply.raw.write(bytes)) return;
     await this.#drained();
   }
 
-  /** Says that the stream lives, if nothing else has for a while. */
+  /** Sends a heartbeat if no frame was sent since the previous call. */
   async beat(): Promise<void> {
-    if (this.#isSilent && !this.#reply.raw.writableNeedDrain) await this.send(heartbeat);
-    this.#isSilent = true;
+    if (this.#isIdle && !this.#reply.raw.writableNeedDrain) await this.send(heartbeat);
+    this.#isIdle = true;
   }
 
-  /** A packed stream ends without its checksum: it is not meant to end, and who reads it comes again. */
+  /** A gzip stream ends without its trailer. It is meant to be endless, and clients reconnect. */
   end(): void {
     if (this.isOpen) this.#reply.raw.end();
   }
 
   async #drained(): Promise<void> {
     const { raw, request } = this.#reply;
-    const stuck = new AbortController();
-    const stopTimer = request.server.clock.after(stuckMsMax, () => stuck.abort());
+    const stalled = new AbortController();
+    const stopTimer = request.server.clock.after(stallTimeoutMs, () => stalled.abort());
     try {
-      await once(raw, 'drain', { signal: AbortSignal.any([this.#life, stuck.signal]) });
+      await once(raw, 'drain', { signal: AbortSignal.any([this.#closed, stalled.signal]) });
     } catch (cause) {
-      if (stuck.signal.aborted) raw.destroy();
-      throw new MusterError('UNAVAILABLE', 'the reader is gone or takes nothing', { cause });
+      if (stalled.signal.aborted) raw.destroy();
+      throw new MusterError('UNAVAILABLE', 'the client disconnected or stopped reading', { cause });
     } finally {
       stopTimer();
     }
   }
 }
 
-/** A frame as bytes of `text/event-stream`, each made once, when somebody wants it. */
+/** The `text/event-stream` encodings of a frame. Each is computed once, on first use. */
 interface FrameBytes {
   plain(): Buffer;
   /**
-   * A piece of a gzip stream after `gzipHead`. It ends at a byte and looks at nothing before it, so that
-   * the same piece fits into the stream of every reader.
+   * Deflate blocks that can follow `gzipHeader`. They end on a byte boundary and have no
+   * back-references to earlier frames, so the same bytes are valid in every client's stream.
    */
   packed(): Promise<Buffer>;
 }
 
-/** How a gzip stream begins (RFC 1952, 2.3): deflate, no name, no time, unknown system. */
-const gzipHead = Buffer.from('1f8b08000000000000ff', 'hex');
+/** A gzip header (RFC 1952, 2.3): deflate, no file name, no timestamp, unknown OS. */
+const gzipHeader = Buffer.from('1f8b08000000000000ff', 'hex');
 
 const compress = promisify(deflateRaw);
 const encoded = new WeakMap<Frame, FrameBytes>();
@@ -162,27 +166,32 @@ function encodeFrame(frame: Frame): FrameBytes {
 function newBytes({ event, id, data }: Frame): FrameBytes {
   const idLine = id === '' ? '' : `id: ${id}\n`;
   let plainBytes: Buffer | undefined;
-  let packedBytes: Promise<Buffer> | undefined;
+  let gzipBytes: Promise<Buffer> | undefined;
   const plain = () => (plainBytes ??= Buffer.from(`event: ${event}\n${idLine}data: ${data}\n\n`));
   return {
     plain,
-    packed: () => (packedBytes ??= compress(plain(), { finishFlush: constants.Z_SYNC_FLUSH })),
+    packed: () => (gzipBytes ??= compress(plain(), { finishFlush: constants.Z_SYNC_FLUSH })),
   };
 }
 
 export const deviceStreamPath = '/stream/devices';
 
-/** How a stream is taken up, and when it ends. */
+/** Query parameters that resume a stream and limit its length. */
 export const liveFields = {
   since: Type.Optional(
-    Type.String({ maxLength: 64, description: 'id of an event; the same as Last-Event-ID' }),
+    Type.String({ maxLength: 64, description: 'Resume after this event ID, like Last-Event-ID' }),
   ),
-  limit: Type.Optional(Type.Integer({ minimum: 0, description: 'ends after so many events' })),
+  limit: Type.Optional(
+    Type.Integer({ minimum: 0, description: 'End the stream after this many events' }),
+  ),
 };
 
 export const LiveQuery = Type.Object(liveFields, closed);
 
-/** The header wins: a browser that connects again repeats the address as it was. */
+/**
+ * The Last-Event-ID header takes precedence, because a reconnecting browser reuses the original
+ * URL.
+ */
 export function lastIdOf(request: {
   readonly headers: IncomingHttpHeaders;
   readonly query: { readonly since?: string };

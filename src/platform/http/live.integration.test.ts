@@ -1,3 +1,4 @@
+/** Tests of the device list and its live stream. */
 import assert from 'node:assert/strict';
 import type { Readable } from 'node:stream';
 import { test } from 'node:test';
@@ -28,30 +29,30 @@ const member = await cluster.join('pi');
 const worker = new TestWorker(cluster, member);
 worker.measured({ system_metrics: { cpu_usage: 12.3 }, gpus: [gpu] });
 
-/** The events of a stream, one by one. */
+/** Opens the device stream. `next` returns its events one at a time. */
 async function open(from = client, headers: Readonly<Record<string, string>> = {}) {
-  const gone = new AbortController();
+  const disconnect = new AbortController();
   const path = '/stream/devices';
-  const answer = await from.open('GET', path, { key, headers, signal: gone.signal });
-  assert.equal(answer.statusCode, 200);
-  const isPacked = answer.headers['content-encoding'] === 'gzip';
-  const body: Readable = isPacked
-    ? answer.body.pipe(createGunzip({ flush: constants.Z_SYNC_FLUSH }))
-    : answer.body;
+  const response = await from.open('GET', path, { key, headers, signal: disconnect.signal });
+  assert.equal(response.statusCode, 200);
+  const isGzip = response.headers['content-encoding'] === 'gzip';
+  const body: Readable = isGzip
+    ? response.body.pipe(createGunzip({ flush: constants.Z_SYNC_FLUSH }))
+    : response.body;
   body.on('error', () => {});
-  answer.body.on('error', () => {});
+  response.body.on('error', () => {});
   const events = readSse(body);
   const next = async () => {
     const { value, done } = await events.next();
     assert.ok(!done);
     return { ...value, json: JSON.parse(value.data) };
   };
-  return { next, isPacked, close: () => gone.abort() };
+  return { next, isPacked: isGzip, close: () => disconnect.abort() };
 }
 
-test('a stream begins with the fleet, rounded, and goes on with what changes', async () => {
-  const { next, close, isPacked } = await open();
-  assert.equal(isPacked, false);
+test('a stream starts with a snapshot of rounded values and continues with changes', async () => {
+  const { next, close, isPacked: isGzip } = await open();
+  assert.equal(isGzip, false);
   const first = await next();
   assert.equal(first.event, 'snapshot');
   const nodes = new TableMirror<NodeView>(first.json.tables.nodes);
@@ -87,12 +88,12 @@ test('a stream begins with the fleet, rounded, and goes on with what changes', a
   close();
 });
 
-test('while somebody follows, the nodes are asked to measure themselves every second', async () => {
+test('nodes report metrics every second while a stream is open', async () => {
   const { data } = await worker.next('metrics_request');
   assert.equal(data.interval_ms, 1000);
 });
 
-test('a compressed stream has the same events, made of pieces that all readers share', async () => {
+test('compressed streams deliver the same events to all readers', async () => {
   const [one, other] = await Promise.all([
     open(client, { 'accept-encoding': 'gzip, deflate, br' }),
     open(client, { 'accept-encoding': 'gzip' }),
@@ -114,7 +115,7 @@ test('a compressed stream has the same events, made of pieces that all readers s
   assert.deepEqual(names, ['later', 'later']);
 });
 
-test('it goes on where it broke, and says when it cannot', async () => {
+test('a stream resumes from Last-Event-ID, or reports a gap if it cannot', async () => {
   const first = await open();
   const { id } = await first.next();
   first.close();
@@ -127,7 +128,7 @@ test('it goes on where it broke, and says when it cannot', async () => {
   lost.close();
 });
 
-test('it ends after as many events as were asked for', async () => {
+test('a stream ends after `limit` events', async () => {
   const { text } = await client.call('GET', '/stream/devices?limit=1', { key });
   assert.equal(text.match(/^event: /gm)?.length, 1);
   assert.match(text, /^event: snapshot\nid: \w+-\d+\ndata: \{"at"/);
@@ -135,17 +136,17 @@ test('it ends after as many events as were asked for', async () => {
   assert.equal((await client.call('GET', '/stream/devices?limit=x', { key })).status, 400);
 });
 
-test('the stream passes through a node that is no controller', async () => {
+test('a non-controller node forwards the stream', async () => {
   const through = await testForwardingServer(cluster, member);
-  const there = new TestClient(through.door);
-  const { next, close } = await open(there, { 'accept-encoding': 'gzip' });
+  const remote = new TestClient(through.door);
+  const { next, close } = await open(remote, { 'accept-encoding': 'gzip' });
   assert.equal((await next()).event, 'snapshot');
   close();
-  await there.close();
+  await remote.close();
   await through.door.stop();
 });
 
-test('a GPU says who uses it, and for what', async () => {
+test('a GPU lists the tasks and other processes that use it', async () => {
   const rig = await cluster.join('rig');
   const free = { ...gpu, uuid: 'GPU-2', memory_free_bytes: 2 ** 34, memory_used_bytes: 0 };
   const gpus = [free, { ...free, id: 1, uuid: 'GPU-3' }];
@@ -155,24 +156,24 @@ test('a GPU says who uses it, and for what', async () => {
     disk_space: 2 ** 40,
     network_interfaces: [],
   };
-  const player = new TestWorker(cluster, rig, { hardware_specs: { ...specs, gpus } });
+  const rigWorker = new TestWorker(cluster, rig, { hardware_specs: { ...specs, gpus } });
   const script = `python3 train.py ${'x'.repeat(500)}`;
   const body = { command: ['sh', '-c', script], resources: { gpus: 1 } };
-  const own = await cluster.key('submitter');
-  const submitted = await client.call('POST', '/api/v1/tasks', { key: own, json: body });
-  const { id, owner } = submitted.json.data as TaskView; // as the route says
-  await player.run();
+  const submitterKey = await cluster.key('submitter');
+  const submitted = await client.call('POST', '/api/v1/tasks', { key: submitterKey, json: body });
+  const { id, owner } = submitted.json.data as TaskView; // The route returns this type.
+  await rigWorker.run();
   const processes = ['blender', 'blender'].map((name, at) => ({ pid: 7 + at, name }));
-  player.measured({ system_metrics: {}, gpus: gpus.map((each) => ({ ...each, processes })) });
+  rigWorker.measured({ system_metrics: {}, gpus: gpus.map((each) => ({ ...each, processes })) });
   const { json } = await client.call('GET', '/api/v1/devices?page_size=100', { key });
   const device = (json.data as DeviceView[]).find(({ name }) => name === 'rig');
-  const stranger = { task_id: null, name: 'blender', owner: null };
+  const otherProcess = { task_id: null, name: 'blender', owner: null };
   const user = { task_id: id, name: `${script.slice(0, 100)}…`, owner };
   const usedBy = device?.gpus.map((each) => each.used_by).toSorted((a, b) => a.length - b.length);
-  assert.deepEqual(usedBy, [[stranger], [user, stranger]]);
+  assert.deepEqual(usedBy, [[otherProcess], [user, otherProcess]]);
 });
 
-test('the devices are listed page by page, with their GPUs', async () => {
+test('devices are listed with their GPUs, paginated', async () => {
   const { json } = await client.call('GET', '/api/v1/devices?page_size=1&page=3', { key });
   const [device] = json.data as DeviceView[];
   assert.equal(device?.name, 'pi');

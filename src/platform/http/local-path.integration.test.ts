@@ -1,15 +1,16 @@
+/** Tests of `localPath`, which prevents open redirects after sign-in. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { localPath } from './page.ts';
 
-test('paths of this origin stay, with their query', () => {
+test('same-origin paths are kept, with their query', () => {
   for (const path of ['/', '/docs', '/nodes/nas?tab=gpus&sort=1', '/text/devices']) {
     assert.equal(localPath(path), path);
   }
 });
 
-test('whatever leads elsewhere leads to the start', () => {
-  const elsewhere = [
+test('any other target is replaced with /', () => {
+  const unsafe = [
     undefined,
     '',
     'docs',
@@ -25,10 +26,10 @@ test('whatever leads elsewhere leads to the start', () => {
     'javascript:alert(1)',
     `/${'x'.repeat(600)}`,
   ];
-  for (const path of elsewhere) assert.equal(localPath(path), '/', path);
+  for (const path of unsafe) assert.equal(localPath(path), '/', path);
 });
 
-test('what dots leave of a path is a path of this origin', () => {
+test('dot segments and encoded slashes cannot produce another origin', () => {
   for (const path of ['/..//evil.example', '/.//evil.example', '/%2f%2fevil.example']) {
     const url = new URL(localPath(path), 'https://here.example');
     assert.equal(url.origin, 'https://here.example', path);

@@ -1,3 +1,4 @@
+/** Tests that the OpenAPI document is valid and matches the responses of the API. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Ajv2020 } from 'ajv/dist/2020.js';
@@ -34,9 +35,9 @@ interface Document {
 
 const { cluster, client } = await startCluster();
 const key = await cluster.key('admin');
-const answer = await client.call('GET', '/api/v1/openapi.json', { key });
-// Its form is what the tests below check.
-const document = answer.json as unknown as Document;
+const response = await client.call('GET', '/api/v1/openapi.json', { key });
+// The tests below verify this shape.
+const document = response.json as unknown as Document;
 
 function* operations(): Generator<[label: string, path: string, operation: Operation]> {
   for (const [path, methods] of Object.entries(document.paths)) {
@@ -46,7 +47,7 @@ function* operations(): Generator<[label: string, path: string, operation: Opera
   }
 }
 
-/** Every object in the document that refers to something. */
+/** Yields every `$ref` in the document. */
 function* references(value: unknown): Generator<string> {
   if (typeof value !== 'object' || value === null) return;
   for (const [name, inner] of Object.entries(value)) {
@@ -55,13 +56,13 @@ function* references(value: unknown): Generator<string> {
   }
 }
 
-test('it is an OpenAPI 3.1 document of this version', () => {
+test('the document is OpenAPI 3.1 and has the Muster version', () => {
   assert.equal(document.openapi, '3.1.0');
   assert.deepEqual([document.info.title, document.info.version], ['Muster', '1.2.3']);
   assert.ok(Object.keys(document.paths).length > 25);
 });
 
-test('every reference leads somewhere', () => {
+test('every $ref resolves', () => {
   let count = 0;
   for (const reference of references(document)) {
     const name = /^#\/components\/schemas\/(.+)$/.exec(reference)?.[1];
@@ -71,7 +72,7 @@ test('every reference leads somewhere', () => {
   assert.ok(count > 50);
 });
 
-test('every operation says what it does, who may call it, and how it fails', () => {
+test('every operation has a summary, a required role, error responses and its path parameters', () => {
   for (const [label, path, operation] of operations()) {
     assert.ok((operation.summary ?? '').length > 5, label);
     assert.match(operation.description ?? '', /^(Requires|Public)/, label);
@@ -94,7 +95,7 @@ test('every operation says what it does, who may call it, and how it fails', () 
   }
 });
 
-test('every schema is valid JSON Schema 2020-12, and answers fit theirs', async () => {
+test('every schema is valid JSON Schema 2020-12, and responses match their schemas', async () => {
   const ajv = new Ajv2020({ strict: false });
   ajv.addSchema({ $id: 'api', components: document.components });
   for (const name of Object.keys(document.components.schemas)) {
@@ -105,7 +106,7 @@ test('every schema is valid JSON Schema 2020-12, and answers fit theirs', async 
     json: { command: ['x'], queue_if_unsatisfiable: true },
   });
   const { id } = submitted.json.data as TaskView;
-  const answers: [path: string, url: string][] = [
+  const cases: [path: string, url: string][] = [
     ['/api/v1/tasks', '/api/v1/tasks'],
     ['/api/v1/tasks/{id}', `/api/v1/tasks/${id}`],
     ['/api/v1/tasks/{id}/why', `/api/v1/tasks/${id}/why`],
@@ -123,7 +124,7 @@ test('every schema is valid JSON Schema 2020-12, and answers fit theirs', async 
     ['/api/v1/alerts/channels', '/api/v1/alerts/channels'],
     ['/health', '/health'],
   ];
-  for (const [path, url] of answers) {
+  for (const [path, url] of cases) {
     const schema =
       document.paths[path]?.['get']?.responses['200']?.content?.['application/json']?.schema;
     assert.ok(schema, path);
@@ -131,7 +132,7 @@ test('every schema is valid JSON Schema 2020-12, and answers fit theirs', async 
     const validate = ajv.compile(JSON.parse(text));
     const { json } = await client.call('GET', url, { key });
     assert.ok(validate(json), `${path}: ${ajv.errorsText(validate.errors)}`);
-    assert.ok(!validate({ status: 'success' }), `${path} takes anything`);
+    assert.ok(!validate({ status: 'success' }), `${path} accepts an incomplete response`);
   }
   const failed = await client.call('GET', '/api/v1/tasks/none12', { key });
   const validateError = ajv.getSchema('api#/components/schemas/Error');

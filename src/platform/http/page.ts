@@ -1,7 +1,10 @@
+/**
+ * Server-rendered HTML: an escaping template tag, the page layout, and the error and sign-in pages.
+ */
 import type { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 
-/** A whole document. */
+/** Returns a complete HTML document. */
 export function page(title: string, content: Html): string {
   return html`<!doctype html>
 <html lang="en">
@@ -28,7 +31,7 @@ const escapes: Readonly<Record<string, string>> = {
   "'": '&#39;',
 };
 
-/** Markup that is safe to be put into a page. Only `html` makes it. */
+/** Markup that is safe to insert into a page. Create it only with `html`. */
 export class Html {
   readonly text: string;
 
@@ -39,7 +42,7 @@ export class Html {
 
 type Value = Html | string | number | readonly Html[];
 
-/** Markup with values in it. Text is escaped, wherever it came from; only markup stays markup. */
+/** A template tag that escapes every interpolated value except `Html` instances. */
 export function html(strings: TemplateStringsArray, ...values: readonly Value[]): Html {
   let text = strings[0] ?? '';
   for (const [index, value] of values.entries()) text += markup(value) + (strings[index + 1] ?? '');
@@ -53,43 +56,43 @@ function markup(value: Value): string {
 }
 
 /**
- * The four parts of an error for a person with a browser.
- * @param path what was asked for: where signing in leads
+ * Renders an error's message, details, suggestion and code as an HTML page.
+ * @param path The requested path, to which the browser returns after signing in.
  */
 export function errorPage(error: MusterError, path = '/'): string {
   const suggestion =
     error.code === 'UNAUTHENTICATED'
       ? html`<p><a href="/signin?next=${encodeURIComponent(localPath(path))}">Sign in</a> with your name and password,
-or get a sign-in link on the machine with <code>muster signin-link</code> and open it here.</p>`
+or run <code>muster signin-link</code> on a node and open the link in this browser.</p>`
       : html`<p>${error.suggestion ?? ''}</p>`;
   const content = html`<main>
 <h1>${error.message}</h1>
 <p class="muted">${error.details ?? ''}</p>
 ${suggestion}
 <p class="muted mono">${error.code}</p>
-<p><a href="/">To the console</a></p>
+<p><a href="/">Go to the console</a></p>
 </main>`;
   return page(`${error.message} · Muster`, content);
 }
 
 interface SigninPage {
-  /** Where the browser goes then: a path of this origin. */
+  /** The same-origin path to redirect to after signing in. */
   readonly next: string;
-  /** What was typed before. */
+  /** The name that was entered in the previous attempt. */
   readonly name?: string;
-  /** Why it did not work. */
+  /** The error of the previous attempt. */
   readonly error?: MusterError;
 }
 
-/** Name and password; works without scripts, also in text browsers. */
+/** Renders the sign-in form. It needs no JavaScript and works in text browsers. */
 export function signinPage({ next, name = '', error }: SigninPage): string {
-  const problem =
+  const errorNotice =
     error === undefined
       ? html``
       : html`<p role="alert" class="danger">${error.message}. ${error.suggestion ?? ''}</p>`;
   const content = html`<main class="signin">
 <h1>Sign in to Muster</h1>
-${problem}
+${errorNotice}
 <form method="post" action="/signin">
 <input type="hidden" name="next" value="${next}">
 <p><label for="name">Name</label>
@@ -99,23 +102,23 @@ ${problem}
 <p><label><input type="checkbox" name="remember" value="yes"> Remember me on this device for 30 days</label></p>
 <p><button type="submit">Sign in</button></p>
 </form>
-<p class="muted">No account yet? On a machine of the cluster, <code>muster signin-link</code> makes a link that
-signs in once, and <code>muster users create NAME --role admin</code> makes an account.</p>
-<p class="muted">The browser warns of this page? <a href="/trust">Trust the certificate of the cluster</a>.</p>
+<p class="muted">No account yet? On any node, run <code>muster signin-link</code> to get a single-use
+sign-in link, or <code>muster users create NAME --role admin</code> to create an account.</p>
+<p class="muted">Does your browser show a certificate warning? <a href="/trust">Trust the cluster CA</a>.</p>
 </main>`;
   return page('Sign in · Muster', content);
 }
 
 /**
- * Where a browser goes after it signed in: a path of this origin, whatever it was given. Another site, a
- * scheme, or what a browser would read as one (`//evil`, `/\evil`) is `/`.
+ * Sanitises the redirect target after sign-in, to prevent open redirects. Returns `/` for anything
+ * that a browser could resolve to another origin, such as an absolute URL, `//evil` or `/\evil`.
  */
-export function localPath(wanted: string | undefined): string {
-  const here = 'https://here.invalid';
-  if (wanted === undefined || !/^\/(?![/\\])[\x21-\x7e]{0,500}$/.test(wanted)) return '/';
-  if (wanted.includes('\\')) return '/';
-  const url = URL.parse(wanted, here);
-  // Dots may leave `//evil` of `/..//evil`.
-  const isHere = url?.origin === here && !url.pathname.startsWith('//');
-  return isHere ? url.pathname + url.search : '/';
+export function localPath(target: string | undefined): string {
+  const base = 'https://here.invalid';
+  if (target === undefined || !/^\/(?![/\\])[\x21-\x7e]{0,500}$/.test(target)) return '/';
+  if (target.includes('\\')) return '/';
+  const url = URL.parse(target, base);
+  // Resolving dot segments turns `/..//evil` into `//evil`.
+  const isSameOrigin = url?.origin === base && !url.pathname.startsWith('//');
+  return isSameOrigin ? url.pathname + url.search : '/';
 }

@@ -1,3 +1,7 @@
+/**
+ * Tests that a request in progress ends when its caller loses permission, and that repeated
+ * requests cannot flood the audit log.
+ */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { PassThrough } from 'node:stream';
@@ -10,21 +14,19 @@ import type { TaskView } from '../../tasks/api/tasks.ts';
 import { serverTiming } from './server.ts';
 import { TestClient } from './testing/client.ts';
 
-/** What was begun ends when the rights end with which it was begun. */
-
 const clock = new ManualClock();
 const { cluster, client } = await startCluster({ clock });
 const local = new TestClient(`${cluster.home}/muster.sock`);
-const own = { origin: `https://127.0.0.1:${cluster.door.port}` };
+const sameOrigin = { origin: `https://127.0.0.1:${cluster.door.port}` };
 const password = 'correct horse battery';
 
-/** A new account, signed in. */
-async function person(name: string, role = 'admin') {
-  const made = await local.call('POST', '/api/v1/users', { json: { name, role, password } });
-  assert.equal(made.status, 201, made.text);
+/** Creates a user and signs in. */
+async function signedInUser(name: string, role = 'admin') {
+  const created = await local.call('POST', '/api/v1/users', { json: { name, role, password } });
+  assert.equal(created.status, 201, created.text);
   const signedIn = await client.call('POST', '/api/v1/session', { json: { name, password } });
   const cookie = String(signedIn.headers['set-cookie']).split(';')[0] ?? '';
-  return { cookie, headers: own };
+  return { cookie, headers: sameOrigin };
 }
 
 const demote = (name: string) =>
@@ -32,58 +34,58 @@ const demote = (name: string) =>
 
 async function queuedTask(spec: object): Promise<string> {
   const json = { command: ['x'], queue_if_unsatisfiable: true, ...spec };
-  const made = await local.call('POST', '/api/v1/tasks', { json });
-  assert.equal(made.status, 201, made.text);
-  return (made.json.data as TaskView).id;
+  const created = await local.call('POST', '/api/v1/tasks', { json });
+  assert.equal(created.status, 201, created.text);
+  return (created.json.data as TaskView).id;
 }
 
-test('who is removed while their request is on its way changes nothing any more', async () => {
-  const mallory = await person('mallory');
-  const wanted = JSON.stringify({ name: 'evil', role: 'admin', password });
+test('a request fails if its user is removed while the body is being sent', async () => {
+  const mallory = await signedInUser('mallory');
+  const payload = JSON.stringify({ name: 'evil', role: 'admin', password });
   const body = new PassThrough();
-  // Nobody waits for a body any more.
+  // Let the body deadline timers of earlier requests expire.
   clock.advance(serverTiming.checkMs);
   const before = clock.timerCount;
-  const answer = client.call('POST', '/api/v1/users', {
+  const response = client.call('POST', '/api/v1/users', {
     ...mallory,
-    headers: { ...own, 'content-type': 'application/json' },
+    headers: { ...sameOrigin, 'content-type': 'application/json' },
     body,
   });
-  body.write(wanted.slice(0, 5));
-  // The door has looked at the credentials once it waits for the rest.
+  body.write(payload.slice(0, 5));
+  // A new timer shows that the server has authenticated the request and is waiting for the body.
   while (clock.timerCount <= before) await client.call('GET', '/health');
   assert.equal((await local.call('DELETE', '/api/v1/users/mallory')).status, 200);
   clock.advance(1000);
-  body.end(wanted.slice(5));
-  const { status, text } = await answer;
+  body.end(payload.slice(5));
+  const { status, text } = await response;
   assert.equal(status, 401, text);
   const users = await local.call('GET', '/api/v1/users');
   assert.doesNotMatch(users.text, /evil/);
 });
 
-test('who signs in over a slow line is let in', async () => {
-  const { cookie } = await person('slow');
+test('signing in over a slow connection succeeds', async () => {
+  const { cookie } = await signedInUser('slow');
   assert.notEqual(cookie, '');
   clock.advance(serverTiming.checkMs);
   const before = clock.timerCount;
   const body = new PassThrough();
   const headers = { 'content-type': 'application/json' };
-  const answer = client.call('POST', '/api/v1/session', { headers, body });
+  const response = client.call('POST', '/api/v1/session', { headers, body });
   body.write('{"name":"slow",');
   while (clock.timerCount <= before) await client.call('GET', '/health');
   clock.advance(1000);
   body.end(`"password":"${password}"}`);
-  assert.equal((await answer).status, 201);
+  assert.equal((await response).status, 201);
 });
 
 for (const [what, method, spec, path] of [
-  ['an output that is followed', 'GET', {}, 'logs?follow=true'],
-  ['a standard input that is sent', 'PUT', { stdin: 'stream' }, 'stdin'],
-  ['a task that is waited for', 'GET', {}, 'wait?timeout_ms=60000'],
+  ['a followed log', 'GET', {}, 'logs?follow=true'],
+  ['a stdin upload', 'PUT', { stdin: 'stream' }, 'stdin'],
+  ['a wait for a task', 'GET', {}, 'wait?timeout_ms=60000'],
 ] as const) {
-  test(`${what} is cut off when its sender’s role is taken away`, async () => {
+  test(`${what} is aborted when the caller loses its role`, async () => {
     const name = `user-${method}-${path.slice(0, 4)}`.toLowerCase().replaceAll('/', '');
-    const caller = await person(name);
+    const caller = await signedInUser(name);
     const id = await queuedTask(spec);
     const body = new PassThrough();
     const before = clock.timerCount;
@@ -91,17 +93,17 @@ for (const [what, method, spec, path] of [
       ...caller,
       ...(method === 'PUT' && { body }),
     });
-    const cut = assert.rejects(call);
+    const aborted = assert.rejects(call);
     body.write('one\n');
     while (clock.timerCount <= before) await client.call('GET', '/health');
     assert.equal((await demote(name)).status, 200);
     clock.advance(5000);
-    await cut;
+    await aborted;
     body.destroy();
   });
 }
 
-test('a download is cut off when its key is revoked', async () => {
+test('a download is aborted when its key is revoked', async () => {
   const key = await cluster.key('operator');
   const bytes = Buffer.alloc(32 << 20);
   const path = `/api/v1/blobs/${createHash('sha256').update(bytes).digest('hex')}`;
@@ -113,24 +115,24 @@ test('a download is cut off when its key is revoked', async () => {
   await assert.rejects(body.arrayBuffer());
 });
 
-test('nobody pushes other lines out of the audit log by being refused', async () => {
+test('repeated denied requests cannot flood the audit log', async () => {
   const viewer = await cluster.key('viewer');
   for (let tries = 0; tries < limits.repeatedAuditLinesMax + 10; tries++) {
     const { status } = await client.call('DELETE', '/api/v1/keys/none', { key: viewer });
     assert.equal(status, 403);
   }
-  const refusals = async () => {
+  const denials = async () => {
     const { json } = await local.call('GET', '/api/v1/audit?page_size=100');
     const lines: readonly AuditView[] = json.data;
     return lines.filter(({ action, result }) => action === 'key.remove' && result === 'denied');
   };
-  assert.equal((await refusals()).length, limits.repeatedAuditLinesMax);
+  assert.equal((await denials()).length, limits.repeatedAuditLinesMax);
   clock.advance(60_000);
   await client.call('DELETE', '/api/v1/keys/none', { key: viewer });
-  assert.equal((await refusals())[1]?.subject, '10 more before');
+  assert.equal((await denials())[1]?.subject, '10 more before');
 });
 
-test('nor by what they may do, and do again and again', async () => {
+test('repeated permitted requests cannot flood the audit log', async () => {
   const submitter = await cluster.key('submitter');
   for (let tries = 0; tries < limits.repeatedAuditLinesMax + 10; tries++) {
     const path = `/api/v1/tasks/${'0'.repeat(20)}/cancel`;

@@ -1,3 +1,4 @@
+/** Routes that need no authentication: health checks and the cluster CA certificate. */
 import { X509Certificate } from 'node:crypto';
 import type { JoinAnswer } from '../../cluster/enrolment/model/join-messages.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -9,14 +10,14 @@ import { about, answers } from './route-schema.ts';
 
 const Up = Type.Object({ up: Type.Literal(true) });
 
-/** For those who watch whether the daemon lives. */
+/** Registers the liveness and readiness checks. */
 export function healthRoutes(app: App, storeHealth: () => StoreHealth): void {
   app.get(
     '/health',
     {
       config: { open: true },
       schema: {
-        ...about('health', 'Does the daemon live?', 'public'),
+        ...about('health', 'Liveness check', 'public'),
         response: answers(200, Up),
       },
     },
@@ -27,7 +28,12 @@ export function healthRoutes(app: App, storeHealth: () => StoreHealth): void {
     {
       config: { open: true },
       schema: {
-        ...about('health', 'Can it take work?', 'public', '503 while its store cannot be written.'),
+        ...about(
+          'health',
+          'Readiness check',
+          'public',
+          'Returns 503 while the store is not writable.',
+        ),
         response: answers(200, Up),
       },
     },
@@ -41,15 +47,15 @@ export function healthRoutes(app: App, storeHealth: () => StoreHealth): void {
   );
 }
 
-/** The CA that signs, and those before it. */
+/** The current cluster CA and its predecessors. */
 export type ClusterAuthorities = Pick<JoinAnswer, 'ca_pem' | 'former_cas'>;
 
 const options = { config: { open: true }, schema: { hide: true } };
 const pemType = 'application/x-pem-file';
 
 /**
- * The certificate of the cluster CA, for who is to trust it: as text, and in the form that Windows and
- * phones install. It holds no secret, so every node gives it to everybody.
+ * Serves the cluster CA certificate as PEM, and as DER for Windows and phones. It is not secret, so
+ * every node serves it without authentication.
  */
 export function authorityRoutes(app: App, authorities: () => ClusterAuthorities): void {
   app.get('/ca.pem', options, async (_request, reply) =>
@@ -61,8 +67,8 @@ export function authorityRoutes(app: App, authorities: () => ClusterAuthorities)
       .header('content-disposition', 'attachment; filename="muster-ca.crt"')
       .send(new X509Certificate(authorities().ca_pem).raw),
   );
-  // Each CA before, and the certificate by which it vouches for the one after it: who knows only an earlier
-  // one finds the way to the one of now.
+  // Each previous CA with its cross-signed certificate for the next one. A client that trusts only
+  // an older CA can build a chain to the current one.
   app.get('/ca-history.pem', options, async (_request, reply) => {
     const links = (authorities().former_cas ?? []).flatMap(
       ({ ca_pem: caPem, link_pem: linkPem }) =>

@@ -57,25 +57,29 @@ function hasBody({ method, headers }: IncomingMessage): boolean {
 }
 
 /** An escaped UTF-16 surrogate. JavaScript accepts an unpaired one, but many JSON parsers do not. */
-const halfCharacter = /\\u[dD][89a-fA-F]/;
+const escapedSurrogate = /\\u[dD][89a-fA-F]/;
 
-function refuseHalfCharacters(_name: string, value: unknown): unknown {
+function rejectLoneSurrogates(_name: string, value: unknown): unknown {
   if (typeof value !== 'string' || value.isWellFormed()) return value;
-  throw new MusterError('INVALID_ARGUMENT', 'a text in the body ends within a character', {
-    details: JSON.stringify(value.toWellFormed().slice(0, 100)),
-    suggestion: 'cut texts between characters',
-  });
+  throw new MusterError(
+    'INVALID_ARGUMENT',
+    'a string in the request body contains an unpaired UTF-16 surrogate',
+    {
+      details: JSON.stringify(value.toWellFormed().slice(0, 100)),
+      suggestion: 'do not truncate strings in the middle of a character',
+    },
+  );
 }
 
 /** Throws INVALID_ARGUMENT. */
 function parseJson(text: string): unknown {
   if (isTooDeep(text)) {
     throw new MusterError('INVALID_ARGUMENT', 'the body is nested too deeply', {
-      suggestion: 'see what is taken here: /docs',
+      suggestion: 'see the request schemas at /docs',
     });
   }
   try {
-    return halfCharacter.test(text) ? JSON.parse(text, refuseHalfCharacters) : JSON.parse(text);
+    return escapedSurrogate.test(text) ? JSON.parse(text, rejectLoneSurrogates) : JSON.parse(text);
   } catch (error) {
     if (error instanceof MusterError) throw error;
     throw new MusterError('INVALID_ARGUMENT', 'the body is not valid JSON', {

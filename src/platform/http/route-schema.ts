@@ -1,21 +1,22 @@
+/** Helpers that build route schemas: metadata, responses and common parameters. */
 import { limits } from '../../lib/limits.ts';
 import { Time, type TSchema, Type } from '../../lib/schema.ts';
 import { roleRequirements as needsTexts, type RoleRequirement, refTo } from './api/endpoint.ts';
 import { ErrorAnswer, Pagination } from './api/envelope.ts';
 
-/** Bytes of no type that is known. */
+/** The content type of arbitrary binary data. */
 export const octets = 'application/octet-stream';
 
-/** What a route is for, as the OpenAPI document shows it, and who may call it, which the app asks. */
-export function about(tag: string, summary: string, needs: RoleRequirement, more = '') {
-  const description = [needsTexts[needs], more].filter((text) => text !== '').join(' ');
+/** Returns a route's OpenAPI metadata and its required role, which the app enforces. */
+export function about(tag: string, summary: string, needs: RoleRequirement, details = '') {
+  const description = [needsTexts[needs], details].filter((text) => text !== '').join(' ');
   return { tags: [tag], summary, description, needs, ...(needs === 'public' && { security: [] }) };
 }
 
-const done = { description: 'it is done' };
-const error = { description: 'why it was refused', ...refTo(ErrorAnswer) };
+const done = { description: 'Successful response' };
+const error = { description: 'Error response', ...refTo(ErrorAnswer) };
 
-/** The answers of a route: the data in its envelope, or an error. */
+/** Returns the response schemas of a JSON route: the data in its envelope, or an error. */
 export function answers(status: 200 | 201, data: TSchema) {
   const envelope = {
     status: Type.Literal('success'),
@@ -26,7 +27,7 @@ export function answers(status: 200 | 201, data: TSchema) {
   return { [status]: Type.Object(envelope, done), '4xx': error, '5xx': error };
 }
 
-/** The same for one page of a list. */
+/** Returns the response schemas of a paginated list. */
 export function answersPage(item: TSchema) {
   const envelope = {
     status: Type.Literal('success'),
@@ -38,21 +39,21 @@ export function answersPage(item: TSchema) {
   return { 200: Type.Object(envelope, done), '4xx': error, '5xx': error };
 }
 
-/** Answers that are no JSON. */
+/** Returns the response schemas of a route that does not return JSON. */
 export function answersContent(description: string, ...contentTypes: readonly string[]) {
   const bytes = { schema: { type: 'string', format: 'binary' } };
   const content = Object.fromEntries(contentTypes.map((type) => [type, bytes]));
   return { 200: { description, content }, '4xx': error, '5xx': error };
 }
 
-/** The answer of a route that is for WebSockets. */
+/** The response schemas of a WebSocket route. */
 export const switchesProtocols = {
-  101: { description: 'a WebSocket', type: 'null' },
+  101: { description: 'Switching to the WebSocket protocol', type: 'null' },
   '4xx': error,
   '5xx': error,
 };
 
-/** The body of an upload: bytes, which nobody checks. */
+/** The body schema of an upload: binary data, which is not validated. */
 export const uploadBody = {
   content: { 'application/octet-stream': { schema: { type: 'string', format: 'binary' } } },
 };

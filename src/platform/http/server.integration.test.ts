@@ -1,3 +1,4 @@
+/** Tests of `ApiServer`: timeouts, TLS settings, sockets, certificate renewal and shutdown. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { stat, writeFile } from 'node:fs/promises';
@@ -40,7 +41,7 @@ async function closeOf(socket: NodeJS.EventEmitter): Promise<void> {
   });
 }
 
-test('a client that sends its head byte by byte is cut off', async () => {
+test('a client that sends its headers byte by byte is disconnected', async () => {
   const socket = await tlsConnection();
   const drip = setInterval(() => socket.write('x'), 40);
   socket.write('GET /health HTTP/1.1\r\nx-');
@@ -48,7 +49,7 @@ test('a client that sends its head byte by byte is cut off', async () => {
   clearInterval(drip);
 });
 
-test('a client that sends its body byte by byte is cut off', async () => {
+test('a client that sends its body byte by byte is disconnected', async () => {
   const socket = await tlsConnection();
   socket.write(
     `POST /api/v1/tasks HTTP/1.1\r\nhost: x\r\nauthorization: Bearer ${key}\r\n` +
@@ -59,7 +60,7 @@ test('a client that sends its body byte by byte is cut off', async () => {
   clearInterval(drip);
 });
 
-test('a client that never finishes its handshake is cut off', async () => {
+test('a client that never finishes the TLS handshake is disconnected', async () => {
   const socket = connectPlain(cluster.door.port, '127.0.0.1');
   await once(socket, 'connect');
   socket.write(Buffer.from([0x16, 0x03, 0x01]));
@@ -80,22 +81,22 @@ test('an upload may take longer than an ordinary body', async () => {
     await new Promise((resolve) => setTimeout(resolve, 50));
     socket.write('x');
   }
-  const [answer] = (await once(socket, 'data')) as [Buffer];
-  assert.match(answer.toString(), /^HTTP\/1.1 400 .*does not match its SHA-256 hash/s);
+  const [reply] = (await once(socket, 'data')) as [Buffer];
+  assert.match(reply.toString(), /^HTTP\/1.1 400 .*does not match its SHA-256 hash/s);
   socket.destroy();
 });
 
-test('TLS 1.1 and plain HTTP are not spoken', async () => {
+test('TLS 1.1 and plain HTTP are rejected', async () => {
   await assert.rejects(tlsConnection({ maxVersion: 'TLSv1.1' }));
   const plain = connectPlain(cluster.door.port, '127.0.0.1');
   plain.write('GET /health HTTP/1.1\r\nhost: x\r\n\r\n');
-  const pieces: Buffer[] = [];
-  plain.on('data', (piece) => pieces.push(piece)).on('error', () => undefined);
+  const chunks: Buffer[] = [];
+  plain.on('data', (chunk) => chunks.push(chunk)).on('error', () => undefined);
   await once(plain, 'close');
-  assert.doesNotMatch(Buffer.concat(pieces).toString('latin1'), /200 OK/);
+  assert.doesNotMatch(Buffer.concat(chunks).toString('latin1'), /200 OK/);
 });
 
-test('of TLS 1.2 only what is still good is spoken, also with a renewed certificate', async () => {
+test('TLS 1.2 rejects weak cipher suites, also after certificate renewal', async () => {
   const old = { maxVersion: 'TLSv1.2' } as const;
   for (let time = 0; time < 2; time++) {
     await assert.rejects(tlsConnection({ ...old, ciphers: 'ECDHE-ECDSA-AES128-SHA' }));
@@ -104,21 +105,21 @@ test('of TLS 1.2 only what is still good is spoken, also with a renewed certific
   }
 });
 
-test('the local socket is for its owner alone', async () => {
-  const facts = await stat(`${cluster.home}/muster.sock`);
-  assert.equal(facts.mode & 0o777, 0o600);
+test('the local socket is accessible only to its owner', async () => {
+  const stats = await stat(`${cluster.home}/muster.sock`);
+  assert.equal(stats.mode & 0o777, 0o600);
 });
 
 test('stopping ends long polls, logs and uploads, and frees the port', async () => {
-  // If anything had to be cut, this would take too long.
+  // The long grace period makes the test time out if any request has to be force-closed.
   const other = await testCluster({ timing: { ...serverTiming, stopMs: 600_000 } });
   const client = new TestClient(other.door);
   const otherKey = await other.key('operator');
-  const made = await client.call('POST', '/api/v1/tasks', {
+  const created = await client.call('POST', '/api/v1/tasks', {
     key: otherKey,
     json: { ...spec, stdin: 'stream' },
   });
-  const { id } = made.json.data as { id: string };
+  const { id } = created.json.data as { id: string };
   const waiting = client.call('GET', `/api/v1/tasks/${id}/wait`, { key: otherKey });
   const followed = await client.open('GET', `/api/v1/tasks/${id}/logs?follow=true`, {
     key: otherKey,
@@ -128,9 +129,9 @@ test('stopping ends long polls, logs and uploads, and frees the port', async () 
   await once(idle, 'secureConnect');
   const { port } = other.door;
   const stopped = other.stop();
-  const answer = await waiting;
-  assert.equal(answer.status, 200);
-  assert.equal((answer.json.data as { state: string }).state, 'queued');
+  const reply = await waiting;
+  assert.equal(reply.status, 200);
+  assert.equal((reply.json.data as { state: string }).state, 'queued');
   assert.doesNotMatch(await followed.body.text(), /event: end/);
   await stopped;
   await client.close();
@@ -139,29 +140,29 @@ test('stopping ends long polls, logs and uploads, and frees the port', async () 
   assert.equal(error.code, 'ECONNREFUSED');
 });
 
-test('a taken port and a bad address are errors that say so, and stop is legal after', async () => {
+test('a port in use or an invalid address fails with UNAVAILABLE, and stop is idempotent', async () => {
   const member = await cluster.join('clash');
   const taken = await testForwardingServer(cluster, member);
-  const { door } = taken;
-  const clash = () => testForwardingServer(cluster, member, undefined, { port: door.port });
+  const { door: apiServer } = taken;
+  const clash = () => testForwardingServer(cluster, member, undefined, { port: apiServer.port });
   await assert.rejects(clash(), { code: 'UNAVAILABLE' });
   const foreign = () => testForwardingServer(cluster, member, undefined, { host: '192.0.2.1' });
   await assert.rejects(foreign(), { code: 'UNAVAILABLE' });
-  await door.stop();
-  await door.stop();
+  await apiServer.stop();
+  await apiServer.stop();
 });
 
 test('a socket left by a crash is replaced', async () => {
   const member = await cluster.join('crashed');
   await writeFile(`${cluster.home}/${member.nodeId.slice(0, 8)}.sock`, '');
-  const { door, socketPath } = await testForwardingServer(cluster, member);
+  const { door: apiServer, socketPath } = await testForwardingServer(cluster, member);
   const client = new TestClient(socketPath);
   assert.equal((await client.call('GET', '/health')).status, 200);
   await client.close();
-  await door.stop();
+  await apiServer.stop();
 });
 
-test('a renewed certificate is shown to new connections while old ones stay', async () => {
+test('new connections get a renewed certificate, and existing ones stay open', async () => {
   const member = await cluster.join('renewed');
   const old = await tlsConnection();
   const serial = old.getPeerCertificate().serialNumber;
@@ -169,31 +170,31 @@ test('a renewed certificate is shown to new connections while old ones stay', as
   const fresh = await tlsConnection();
   assert.notEqual(fresh.getPeerCertificate().serialNumber, serial);
   old.write('GET /health HTTP/1.1\r\nhost: x\r\n\r\n');
-  const [answer] = (await once(old, 'data')) as [Buffer];
-  assert.match(answer.toString(), /^HTTP\/1.1 200 /);
+  const [reply] = (await once(old, 'data')) as [Buffer];
+  assert.match(reply.toString(), /^HTTP\/1.1 200 /);
   old.destroy();
   fresh.destroy();
   cluster.door.replaceCredentials(cluster.credentials, () => true);
 });
 
-test('nodes whose certificate counts no more are cut off, others stay', async () => {
+test('a connection with a no longer trusted certificate is closed, and others stay open', async () => {
   const { keyPem, certificatePem } = (await cluster.join('outdated')).credentials;
   const browser = await tlsConnection();
-  const isAnswered = async () => {
+  const assertResponds = async () => {
     browser.write('GET /health HTTP/1.1\r\nhost: x\r\n\r\n');
-    const [answer] = (await once(browser, 'data')) as [Buffer];
-    assert.match(answer.toString(), /^HTTP\/1.1 200 /);
+    const [reply] = (await once(browser, 'data')) as [Buffer];
+    assert.match(reply.toString(), /^HTTP\/1.1 200 /);
   };
-  await isAnswered();
+  await assertResponds();
   const node = await tlsConnection({ key: keyPem, cert: certificatePem });
   const cut = once(node.resume(), 'close');
   cluster.door.replaceCredentials(cluster.credentials, () => false);
   await cut;
-  await isAnswered();
+  await assertResponds();
   browser.destroy();
 });
 
-const here: Answering = { routing: (_request, response) => void response.end('here') };
+const stubApp: Answering = { routing: (_request, response) => void response.end('here') };
 
 async function lazyServer(host: string, makeApp: () => Promise<Answering>): Promise<ApiServer> {
   const { credentials } = await cluster.join(`at-${host.replace(/\W/g, '-')}`);
@@ -211,28 +212,28 @@ async function lazyServer(host: string, makeApp: () => Promise<Answering>): Prom
   });
 }
 
-test('who listens on all addresses of IPv4 is reached by IPv6, too', async () => {
-  const door = await lazyServer('0.0.0.0', async () => here);
-  await door.start();
+test('a server on 0.0.0.0 is also reachable over IPv6', async () => {
+  const apiServer = await lazyServer('0.0.0.0', async () => stubApp);
+  await apiServer.start();
   for (const host of ['127.0.0.1', '::1']) {
-    const socket = connect({ host, port: door.port, rejectUnauthorized: false });
+    const socket = connect({ host, port: apiServer.port, rejectUnauthorized: false });
     await once(socket, 'secureConnect');
     socket.destroy();
   }
-  await door.stop();
+  await apiServer.stop();
 });
 
-test('a door whose first request finds no app makes it for the next', async () => {
+test('if creating the app fails, the next request tries again', async () => {
   let tries = 0;
-  const door = await lazyServer('127.0.0.1', async () => {
+  const apiServer = await lazyServer('127.0.0.1', async () => {
     tries += 1;
     if (tries === 1) throw new Error('too many open files');
-    return here;
+    return stubApp;
   });
-  await door.start();
-  const lazy = new TestClient(door);
+  await apiServer.start();
+  const lazy = new TestClient(apiServer);
   await assert.rejects(lazy.call('GET', '/'));
   assert.equal((await lazy.call('GET', '/')).text, 'here');
   await lazy.close();
-  await door.stop();
+  await apiServer.stop();
 });

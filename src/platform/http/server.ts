@@ -1,3 +1,7 @@
+/**
+ * The API server's listeners: HTTPS (HTTP/1.1 and HTTP/2), the local Unix socket and the group
+ * socket.
+ */
 import type { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { chmod, chown, rm } from 'node:fs/promises';
@@ -31,46 +35,46 @@ import { isWebSocket, routeUpgrade } from './upgrade.ts';
 
 const keepAliveMs = 60_000;
 const headBytesMax = 16 << 10;
-/** How often connections that have become idle are closed meanwhile. */
+/** During shutdown, idle connections are closed at this interval. */
 const closeIdleMs = 20;
 
-/** Answers whatever is asked. */
+/** The part of the app that handles requests. */
 export type Answering = Pick<App, 'routing'>;
 
 interface ServerDeps {
-  /** Makes what answers requests: once, at the start. */
+  /** Creates the app. Called once, unless it fails. */
   makeApp(): Promise<Answering>;
-  /** Makes it when the first request comes instead: until then a node does without its memory. */
+  /** Defers `makeApp` until the first request, which saves memory on nodes that receive none. */
   readonly isLazy: boolean;
   readonly clock: Clock;
   readonly host: string;
-  /** 0: any free one. */
+  /** 0 selects a free port. */
   readonly port: number;
   readonly socketPath: string;
   readonly group?: GroupSocket | undefined;
   readonly credentials: TlsCredentials;
   readonly timing: ServerTiming;
-  /** Ends long polls and followed streams. */
+  /** Aborted at shutdown to end long polls and streams. */
   readonly stopping: AbortController;
-  /** Lets go of what the app holds. */
+  /** Releases the app's resources. */
   close(): Promise<void>;
 }
 
-/** One app for everybody over TLS, and for the user of this machine on a Unix socket. */
+/** Serves one app to the network over TLS and to local users on Unix sockets. */
 export class ApiServer {
   readonly #deps: ServerDeps;
-  /** Every connection, as TCP and the kernel see it. */
+  /** All accepted TCP and Unix sockets. */
   readonly #sockets = new Set<Socket>();
-  /** Those that may carry requests: over TLS, once it is agreed upon. */
-  readonly #speaking = new Set<Socket>();
+  /** The sockets that can carry requests. For TLS, this is after the handshake. */
+  readonly #established = new Set<Socket>();
   #app: Promise<Answering> | null = null;
-  /** Hands its connections to the two below, as they have agreed. */
+  /** Passes each connection to `#http1` or `#http2`, depending on ALPN. */
   #tls: TlsServer | null = null;
-  /** For which another certificate was shown. */
-  readonly #names = new Set<string>();
-  /** Listens on the Unix socket itself. */
+  /** The SNI names for which a separate certificate has been installed. */
+  readonly #sniNames = new Set<string>();
+  /** Also listens directly on the Unix socket. */
   #http1: HttpServer | null = null;
-  /** Listens for members of the group. */
+  /** Listens on the group socket. */
   #group: Server | null = null;
   #http2: Http2Sessions | null = null;
   #stopped: Promise<void> | null = null;
@@ -79,125 +83,127 @@ export class ApiServer {
     this.#deps = deps;
   }
 
-  /** The port that HTTPS listens on; 0 before it does. */
+  /** The HTTPS port, or 0 if the server is not listening. */
   get port(): number {
     const address = this.#tls?.address();
     return typeof address === 'object' && address !== null ? address.port : 0;
   }
 
-  /** Rejects with UNAVAILABLE when an address cannot be had. */
+  /** Starts listening. Rejects with UNAVAILABLE if an address cannot be bound. */
   async start(): Promise<void> {
     const { isLazy, host, port, socketPath, credentials, timing, clock } = this.#deps;
     if (!isLazy) await this.#ready();
-    const answer = oneAtATime(this.#answer);
-    this.#http1 = createServer(http1OptionsOf(timing), answer);
-    this.#http1.on('checkExpectation', answer);
+    const listener = oneAtATime(this.#handleRequest);
+    this.#http1 = createServer(http1OptionsOf(timing), listener);
+    this.#http1.on('checkExpectation', listener);
     this.#http1.on('clientError', createBadRequestHandler(clock));
     this.#http1.on('upgrade', (request: IncomingMessage, socket: Duplex, head: Buffer) =>
       this.#withApp(socket, (app) => routeUpgrade(app, request, socket, head)),
     );
-    this.#http1.on('connection', (socket: Socket) => keep(this.#speaking, socket));
+    this.#http1.on('connection', (socket: Socket) => track(this.#established, socket));
     this.#http1.setTimeout(timing.idleMs);
     this.#tls = createTlsServer({
       ...tcpOptions,
       ...tlsServerOptions(credentials),
       requestCert: true,
-      // Browsers have no certificate; whoever shows one is judged by it.
+      // Client certificates are optional, because browsers have none. `Peers` checks those
+      // presented.
       rejectUnauthorized: false,
       handshakeTimeout: timing.headMs,
       ALPNProtocols: ['h2', 'http/1.1'],
     });
-    this.#showNamed(credentials);
+    this.#installSniCertificates(credentials);
     this.#tls.on('secureConnection', (socket) => this.#accept(socket));
     this.#tls.on('tlsClientError', (_error, socket) => void socket.destroy());
     try {
-      // An earlier daemon may have left its socket; that it runs no more, the lock of the home says.
+      // Remove a stale socket. The lock on the data directory guarantees that no daemon is using
+      // it.
       await rm(socketPath, { force: true });
       await this.#listen(this.#http1, { path: socketPath });
       await chmod(socketPath, 0o600);
       if (this.#deps.group) await this.#listenToGroup(this.#deps.group);
-      const isWide = host === '0.0.0.0' && hasIPv6();
-      if (isWide) this.#tls.on('connection', refuseRouted);
-      await this.#listen(this.#tls, { host: isWide ? '::' : host, port });
+      const isDualStack = host === '0.0.0.0' && hasIPv6();
+      if (isDualStack) this.#tls.on('connection', rejectGlobalIPv6);
+      await this.#listen(this.#tls, { host: isDualStack ? '::' : host, port });
     } catch (error) {
       await this.stop();
       throw toMusterError(error);
     }
   }
 
-  readonly #answer = (request: IncomingMessage, response: ServerResponse): void =>
+  readonly #handleRequest = (request: IncomingMessage, response: ServerResponse): void =>
     this.#withApp(response, (app) => app.routing(request, response));
 
   #accept(socket: TLSSocket): void {
     if (this.#stopped !== null) {
       socket.destroy();
     } else if (socket.alpnProtocol === 'h2') {
-      keep(this.#speaking, socket);
-      this.#speakHttp2(socket).catch(() => void socket.destroy());
+      track(this.#established, socket);
+      this.#serveHttp2(socket).catch(() => void socket.destroy());
     } else {
       this.#http1?.emit('connection', socket);
     }
   }
 
-  async #speakHttp2(socket: TLSSocket): Promise<void> {
+  async #serveHttp2(socket: TLSSocket): Promise<void> {
     const { Http2Sessions } = await import('./http2-sessions.ts');
     if (this.#stopped !== null) return void socket.destroy();
     const { clock, timing } = this.#deps;
     const options = { clock, headBytesMax, idleMs: timing.idleMs };
-    this.#http2 ??= new Http2Sessions(options, this.#answer);
+    this.#http2 ??= new Http2Sessions(options, this.#handleRequest);
     this.#http2.accept(socket);
   }
 
   #ready(): Promise<Answering> {
     this.#app ??= this.#deps.makeApp().catch((error: unknown) => {
-      // Without a file descriptor left nothing can be loaded: the next request may do better.
+      // Loading modules fails when file descriptors run out, so retry on the next request.
       this.#app = null;
       throw error;
     });
     return this.#app;
   }
 
-  /** Who asks hears nothing when there is no app: that is a mistake of the program. */
-  #withApp(asker: ServerResponse | Duplex, use: (app: Answering) => void): void {
+  /** If the app cannot be created, which is an internal error, the client gets no response. */
+  #withApp(client: ServerResponse | Duplex, use: (app: Answering) => void): void {
     void this.#ready()
       .then(use)
-      .catch((error: unknown) => void asker.destroy(toMusterError(error)));
+      .catch((error: unknown) => void client.destroy(toMusterError(error)));
   }
 
   /**
-   * The credentials are others now: new connections get them. Open ones stay, but for those of nodes whose
-   * certificate counts no more.
+   * Uses new TLS credentials for new connections. Existing connections stay open, unless their
+   * client certificate is no longer trusted.
    */
   replaceCredentials(
     credentials: TlsCredentials,
     isTrusted: (certificate: X509Certificate) => boolean,
   ): void {
     this.#tls?.setSecureContext(tlsServerOptions(credentials));
-    this.#showNamed(credentials);
-    for (const socket of this.#speaking) {
+    this.#installSniCertificates(credentials);
+    for (const socket of this.#established) {
       const certificate = socket instanceof TLSSocket ? socket.getPeerX509Certificate() : undefined;
       if (certificate && !isTrusted(certificate)) socket.destroy();
     }
   }
 
-  #showNamed({ named, ...credentials }: TlsCredentials): void {
-    for (const name of named?.names ?? []) this.#names.add(name);
+  #installSniCertificates({ named, ...credentials }: TlsCredentials): void {
+    for (const name of named?.names ?? []) this.#sniNames.add(name);
     const context = tlsServerOptions({ ...credentials, ...named });
-    // A name cannot be taken out again: later it gets what all others get.
-    for (const name of this.#names) this.#tls?.addContext(name, context);
+    // An SNI context cannot be removed, so names that are no longer listed are updated too.
+    for (const name of this.#sniNames) this.#tls?.addContext(name, context);
   }
 
-  /** Resolves when nothing runs any more. Idempotent; legal before start. */
+  /** Resolves when the server has fully stopped. Idempotent, and safe to call before `start`. */
   stop(): Promise<void> {
     this.#stopped ??= this.#stop();
     return this.#stopped;
   }
 
   async #stop(): Promise<void> {
-    this.#deps.stopping.abort(nodeStops());
+    this.#deps.stopping.abort(shutdownError());
     const servers = [this.#tls, this.#http1, this.#group].filter((server) => server !== null);
-    // The server does not count as idle what never sent a byte.
-    for (const socket of this.#speaking) if (socket.bytesRead === 0) socket.destroy();
+    // `closeIdleConnections` skips connections that have never sent a byte.
+    for (const socket of this.#established) if (socket.bytesRead === 0) socket.destroy();
     const stopClosing = this.#closeIdle();
     const stopTimer = this.#deps.clock.after(this.#deps.timing.stopMs, () => {
       for (const socket of this.#sockets) socket.destroy();
@@ -209,7 +215,7 @@ export class ApiServer {
     await this.#deps.close();
   }
 
-  /** Closes connections as they become idle. Returns how to stop that. */
+  /** Closes connections as they become idle. Returns a function that stops doing so. */
   #closeIdle(): () => void {
     let stopTimer = () => {};
     const close = () => {
@@ -238,10 +244,10 @@ export class ApiServer {
   ): Promise<void> {
     const open = new FairShare<Socket>(limits.httpConnectionsMax);
     server.on('connection', (socket: Socket) => {
-      keep(this.#sockets, socket);
+      track(this.#sockets, socket);
       socket.once('close', () => open.giveBack(socket));
       const excess = open.take(addressGroup(socket.remoteAddress ?? ''), socket);
-      for (const surplus of excess) surplus.destroy();
+      for (const evicted of excess) evicted.destroy();
     });
     server.listen(address);
     await once(server, 'listening');
@@ -255,14 +261,15 @@ function hasIPv6(): boolean {
 }
 
 /**
- * Who listens on all addresses of IPv4 is behind the one of their home. So are those of IPv6 that mean
- * something only there; the others can be reached from everywhere, and nobody has asked for that.
+ * Rejects connections to a global IPv6 address. A server on 0.0.0.0 is usually behind NAT, and
+ * link-local and unique local IPv6 addresses are similarly private. A global address would
+ * unexpectedly expose the server to the internet.
  */
-function refuseRouted(socket: Socket): void {
+function rejectGlobalIPv6(socket: Socket): void {
   if (/^[23][\da-f]{3}:/i.test(socket.localAddress ?? '')) socket.destroy();
 }
 
-/** For every connection, whatever is spoken on it. */
+/** TCP options for both HTTP versions. */
 const tcpOptions = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 30_000 } as const;
 
 function http1OptionsOf({ headMs, checkMs }: ServerTiming) {
@@ -270,25 +277,25 @@ function http1OptionsOf({ headMs, checkMs }: ServerTiming) {
     ...tcpOptions,
     keepAliveTimeout: keepAliveMs,
     headersTimeout: headMs,
-    // Uploads may take hours; ordinary bodies have a deadline of their own.
+    // Uploads may take hours. `BodyDeadline` limits ordinary bodies.
     requestTimeout: 0,
     connectionsCheckingInterval: checkMs,
     maxHeaderSize: headBytesMax,
-    // Answered by the app, as an error like any other.
+    // The app checks the header, so that the error has the usual envelope.
     requireHostHeader: false,
-    // Others ask for protocols that they can do without: they get an ordinary answer.
+    // Upgrades to other protocols are optional for the client, so serve those as ordinary requests.
     shouldUpgradeCallback: isWebSocket,
   } as const;
 }
 
-/** What ends because of it is told so. */
-function nodeStops(): MusterError {
+/** The abort reason for requests that are interrupted by shutdown. */
+function shutdownError(): MusterError {
   return new MusterError('UNAVAILABLE', 'this node is stopping', {
     suggestion: 'try again in a few seconds',
   });
 }
 
-function keep(sockets: Set<Socket>, socket: Socket): void {
+function track(sockets: Set<Socket>, socket: Socket): void {
   sockets.add(socket);
   socket.once('close', () => sockets.delete(socket));
 }
@@ -299,42 +306,44 @@ async function closed(server: Server): Promise<void> {
   await promise;
 }
 
-type Answer = readonly [status: number, error: MusterError];
+type ErrorResponse = readonly [status: number, error: MusterError];
 
-const tooSlow: Answer = [
+const tooSlow: ErrorResponse = [
   408,
   new MusterError('TIMEOUT', 'the request did not arrive in time', {
     suggestion: 'check the network and send it again',
   }),
 ];
-const tooLong: Answer = [
+const tooLong: ErrorResponse = [
   431,
   new MusterError('PAYLOAD_TOO_LARGE', 'the headers of the request are too large'),
 ];
-const malformed: Answer = [
+const malformed: ErrorResponse = [
   400,
-  new MusterError('INVALID_ARGUMENT', 'this is no valid HTTP request'),
+  new MusterError('INVALID_ARGUMENT', 'malformed HTTP request'),
 ];
 
-const answers: Readonly<Record<string, Answer>> = {
+const errorResponses: Readonly<Record<string, ErrorResponse>> = {
   ERR_HTTP_REQUEST_TIMEOUT: tooSlow,
   HPE_HEADER_OVERFLOW: tooLong,
   HPE_CHUNK_EXTENSIONS_OVERFLOW: tooLong,
 };
 
-/** How long what is still sent is thrown away: a connection closed at once would lose the answer. */
+/** How long to discard input after an error response. Closing at once could lose the response. */
 const lingerMs = 1000;
 
-/** Answers what never became a request, and closes: after bytes that mean nothing, none can be trusted. */
+/**
+ * Handles parse errors and timeouts: responds, then closes the connection, whose framing is lost.
+ */
 function createBadRequestHandler(clock: Clock) {
   return (error: Error & { readonly code?: string }, socket: Duplex): void => {
-    // More of the same, after the answer.
+    // The error response has already been sent.
     if (socket.writableEnded) return;
     if (error.code === 'ECONNRESET' || !socket.writable) {
       socket.destroy();
       return;
     }
-    const [status, meaning] = answers[error.code ?? ''] ?? malformed;
+    const [status, meaning] = errorResponses[error.code ?? ''] ?? malformed;
     const body = JSON.stringify(failure(clock, 'none', meaning));
     socket.end(
       [
@@ -352,45 +361,45 @@ function createBadRequestHandler(clock: Clock) {
   };
 }
 
-/** Where members of a group of the system may submit work without being root. */
+/** A Unix socket on which members of a Unix group can submit tasks without being root. */
 export interface GroupSocket {
   readonly path: string;
   readonly gid: number;
-  /** Of this node. */
+  /** The ID of this node. */
   readonly nodeId: string;
 }
 
-/** Where the door is and what it shows of itself. */
+/** The addresses, credentials and dependencies of an API server. */
 export interface ApiServerOptions {
   readonly clock: Clock;
   readonly log: Log;
   readonly host: string;
-  /** 0: any free one. */
+  /** 0 selects a free port. */
   readonly port: number;
   /** `<MUSTER_HOME>/muster.sock`. */
   readonly socketPath: string;
   readonly group?: GroupSocket | undefined;
-  /** The certificate of this node, as it is now. */
+  /** Returns this node's current certificate and key. */
   credentials(): TlsCredentials;
-  /** The CAs of the cluster, as this node knows them. */
+  /** Returns the cluster CAs that this node knows. */
   authorities(): ClusterAuthorities;
   readonly console: ConsoleFiles;
   readonly channels: ChannelAcceptor;
-  /** Default `doorTiming`. */
+  /** Defaults to `serverTiming`. */
   readonly timing?: ServerTiming;
 }
 
-/** How patient a door is. All in ms. */
+/** The timeouts of an API server, in ms. */
 export interface ServerTiming {
-  /** For the head of a request, and for a TLS handshake. */
+  /** Timeout for request headers and for the TLS handshake. */
   readonly headMs: number;
-  /** For the body of an ordinary request; uploads and streams may take hours. */
+  /** Timeout for an ordinary request body. It does not apply to uploads and streams. */
   readonly bodyMs: number;
-  /** A connection on which nothing moves is closed after this; streams are let off. */
+  /** Idle timeout of a connection. It does not apply to streams. */
   readonly idleMs: number;
-  /** How often the first two are looked at. */
+  /** Interval at which the header and body timeouts are checked. */
   readonly checkMs: number;
-  /** How long requests under way may take to end when the door stops. */
+  /** Grace period for requests in progress at shutdown. */
   readonly stopMs: number;
 }
 

@@ -1,3 +1,4 @@
+/** Tests of `SigninGuard`, the per-account throttle for password guessing. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
@@ -11,7 +12,10 @@ function setup() {
     guard.attempt({ account: 'alice', address, isKnownThere }, async () => {
       if (!isRight) throw new MusterError('UNAUTHENTICATED', 'name or password is not right');
     });
-  /** Tries for hours, each address as often as it is let. Returns how many guesses were looked at. */
+  /**
+   * Guesses from each address as fast as the throttle allows. Returns how many guesses were
+   * checked.
+   */
   const attack = async (addresses: readonly string[], hours: number): Promise<number> => {
     let guesses = 0;
     for (let round = 0; round < hours * 120; round++) {
@@ -30,20 +34,20 @@ function setup() {
 
 const addresses = (count: number) => Array.from({ length: count }, (_, i) => `198.51.100.${i}`);
 
-test('a stranger does not shut a person out who comes from elsewhere', async () => {
+test('an attacker with a few addresses cannot lock out a user at another address', async () => {
   const { signIn, attack } = setup();
   assert.ok((await attack(addresses(3), 2)) > 40);
   await signIn('192.0.2.7', true);
 });
 
-test('a member that invents addresses is one address', async () => {
+test('a node that forges addresses counts as one address', async () => {
   const { signIn, attack } = setup();
-  const invented = addresses(100).map((address) => `${address} via laptop`);
-  assert.ok((await attack(invented, 1)) <= 40);
+  const forged = addresses(100).map((address) => `${address} via laptop`);
+  assert.ok((await attack(forged, 1)) <= 40);
   await signIn('192.0.2.7', true);
 });
 
-test('guesses from many addresses are bounded, and do not shut out who is signed in', async () => {
+test('guesses from many addresses are bounded, and do not lock out a signed-in user', async () => {
   const { signIn, attack } = setup();
   assert.equal(await attack(addresses(30), 0.5), 200);
   await assert.rejects(signIn('192.0.2.7', true), { code: 'RESOURCE_EXHAUSTED' });

@@ -1,57 +1,62 @@
+/** Brute-force protection: throttles failed sign-ins by source address and by account. */
 import { MusterError } from '../../lib/errors.ts';
 import { addressGroup } from '../../lib/fair-share.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { RetryLater } from './envelope.ts';
 
 const hourMs = 3600_000;
-/** Wrong passwords for one account from one address in an hour … */
+/** Wrong passwords allowed per hour for one account from one address. */
 const perAddressMax = 20;
-/** … and from all of them where its person is not known: one stranger, or a few, do not use them up. */
+/**
+ * Wrong passwords allowed per hour for one account from all addresses at which the user is not
+ * signed in. It is high enough that a few attackers cannot lock the user out.
+ */
 const perAccountMax = 200;
-/** Accounts and addresses remembered; past it the one that was tried first is forgotten. */
-const triedMax = 10_000;
+/** The number of counters to keep. At the limit, the oldest is evicted. */
+const countersMax = 10_000;
 
 /**
- * Slows down who tries passwords, by address and by account. Who tries one account from many addresses gets
- * no further than a few of them would; who tries it from a few does not shut its person out.
+ * Throttles password guessing by address and by account. An attack from many addresses gets no more
+ * guesses than one from a few, and an attack from a few addresses cannot lock the user out.
  */
 export class SigninGuard {
   readonly #clock: Clock;
   readonly #addresses: FailedSignins;
-  /** Guesses that were wrong, or are under way. */
+  /** Counts of failed and pending attempts. */
   readonly #guesses = new Map<string, { count: number; readonly untilMs: number }>();
 
-  /** @param addresses shared with the other kinds of credentials */
+  /** @param addresses The per-address throttle, which is shared with other credential types. */
   constructor(clock: Clock, addresses: FailedSignins) {
     this.#clock = clock;
     this.#addresses = addresses;
   }
 
   /**
-   * Does the work, and counts it when it rejects with UNAUTHENTICATED. Throws RESOURCE_EXHAUSTED after too
-   * many of those from this address, or for this account.
-   * @param isKnownThere the person is signed in at that address: strangers cannot shut them out
+   * Runs `work` and counts a failure if it rejects with UNAUTHENTICATED. The account limits do not
+   * apply if `isKnownThere` is set, which means that the user already has a session from that
+   * address.
+   * @throws RESOURCE_EXHAUSTED after too many failures from the address or for the account.
    */
   async attempt<Result>(
-    who: { readonly account: string; readonly address: string; readonly isKnownThere: boolean },
+    origin: { readonly account: string; readonly address: string; readonly isKnownThere: boolean },
     work: () => Promise<Result>,
   ): Promise<Result> {
-    const { account, address, isKnownThere } = who;
+    const { account, address, isKnownThere } = origin;
     return await this.#addresses.attempt(address, async () => {
       if (isKnownThere) return await work();
-      const there = `${account} ${placeOf(address)}`;
-      const all = account;
-      this.#check(there, perAddressMax);
-      this.#check(all, perAccountMax);
-      for (const name of [there, all]) this.#count(name, 1);
+      const sourceKey = `${account} ${sourceOf(address)}`;
+      const accountKey = account;
+      this.#check(sourceKey, perAddressMax);
+      this.#check(accountKey, perAccountMax);
+      for (const name of [sourceKey, accountKey]) this.#count(name, 1);
       try {
         const result = await work();
-        this.#guesses.delete(there);
-        this.#count(all, -1);
+        this.#guesses.delete(sourceKey);
+        this.#count(accountKey, -1);
         return result;
       } catch (error) {
         const isWrong = error instanceof MusterError && error.code === 'UNAUTHENTICATED';
-        if (!isWrong) for (const name of [there, all]) this.#count(name, -1);
+        if (!isWrong) for (const name of [sourceKey, accountKey]) this.#count(name, -1);
         throw error;
       }
     });
@@ -59,13 +64,13 @@ export class SigninGuard {
 
   #check(name: string, countMax: number): void {
     const known = this.#guesses.get(name);
-    const leftMs = (known?.untilMs ?? 0) - this.#clock.now();
-    if (known === undefined || leftMs <= 0 || known.count < countMax) return;
+    const remainingMs = (known?.untilMs ?? 0) - this.#clock.now();
+    if (known === undefined || remainingMs <= 0 || known.count < countMax) return;
     const details = `${countMax} in an hour`;
     throw new RetryLater(
       'too many wrong passwords for this user',
       details,
-      Math.ceil(leftMs / 1000),
+      Math.ceil(remainingMs / 1000),
     );
   }
 
@@ -77,27 +82,27 @@ export class SigninGuard {
       this.#guesses.delete(name);
       this.#guesses.set(name, { count: 1, untilMs: nowMs + hourMs });
       const [oldest = name] = this.#guesses.keys();
-      if (this.#guesses.size > triedMax) this.#guesses.delete(oldest);
+      if (this.#guesses.size > countersMax) this.#guesses.delete(oldest);
     }
   }
 }
 
-/** A member that passes calls on may invent where they come from: all of them are from there. */
-function placeOf(address: string): string {
+/** A forwarding node can forge source addresses, so all of its requests count as one source. */
+function sourceOf(address: string): string {
   return / via .*$/.exec(address)?.[0] ?? addressGroup(address);
 }
 
-/** Failures of one address before its credentials are not looked at for a while (architecture, section 8). */
+/** Failures from one address before it is locked out for `lockMs`. */
 const failuresMax = 5;
-/** The same for all that one node passes on: it says itself from which addresses they came. */
-const passedOnMax = 25;
+/** The same limit across all requests that one node forwards, because it can forge addresses. */
+const forwardedFailuresMax = 25;
 const lockMs = 30_000;
-/** Failures this long apart do not add up. */
+/** The failure count resets after this long without a failure. */
 const forgetMs = 600_000;
-/** Addresses remembered; past it the one that failed longest ago is forgotten. */
+/** The number of addresses to track. At the limit, the least recently failed one is evicted. */
 const addressesMax = 10_000;
 
-/** What failures are counted for. */
+/** A failure counter's key and limit. */
 interface Group {
   readonly name: string;
   readonly failuresMax: number;
@@ -109,41 +114,41 @@ interface Failures {
 }
 
 /**
- * Slows down who tries credentials that are not good. A good one is taken even from a slowed address:
- * keys and tokens are too long to be guessed, and a stranger behind the same router must not be able to
- * lock everybody out.
+ * Throttles addresses that present invalid credentials. A valid API key or session is accepted even
+ * from a throttled address: such secrets are too long to guess, and an attacker behind the same NAT
+ * must not be able to lock out other users.
  */
 export class FailedSignins {
   readonly #clock: Clock;
-  /** In the order of their last failure. */
+  /** Ordered by the time of the last failure. */
   readonly #failures = new Map<string, Failures>();
-  /** Attempts under way: they count as failures until they turn out to be good. */
-  readonly #underWay = new Map<string, number>();
-  readonly #where: string;
+  /** Attempts in progress. They count as failures until they succeed. */
+  readonly #pending = new Map<string, number>();
+  readonly #scope: string;
 
-  /** @param where what is slowed down, for people */
-  constructor(clock: Clock, where = 'from this address') {
+  /** @param scope Describes what is throttled, in error messages. */
+  constructor(clock: Clock, scope = 'from this address') {
     this.#clock = clock;
-    this.#where = where;
+    this.#scope = scope;
   }
 
   /**
-   * Before work that costs something, or where a secret is short. Throws RESOURCE_EXHAUSTED when there
-   * were too many failures just now.
+   * Call this before expensive work, or before checking a short secret.
+   * @throws RESOURCE_EXHAUSTED if the address is locked out.
    */
   check(address: string): void {
     for (const group of groupsOf(address)) {
       const known = this.#failures.get(group.name);
       if (known === undefined || known.count < group.failuresMax) continue;
-      const leftMs = known.lastMs + lockMs - this.#clock.now();
-      if (leftMs <= 0) continue;
-      const seconds = Math.ceil(leftMs / 1000);
+      const remainingMs = known.lastMs + lockMs - this.#clock.now();
+      if (remainingMs <= 0) continue;
+      const seconds = Math.ceil(remainingMs / 1000);
       const details = `${group.failuresMax} in a row`;
-      throw new RetryLater(`too many failed sign-ins ${this.#where}`, details, seconds);
+      throw new RetryLater(`too many failed sign-ins ${this.#scope}`, details, seconds);
     }
   }
 
-  /** Counts a failure, unless there were too many already: then it throws like `check`. */
+  /** Counts a failure. Throws like `check` instead if the address is already locked out. */
   count(address: string): void {
     this.check(address);
     const nowMs = this.#clock.now();
@@ -156,7 +161,7 @@ export class FailedSignins {
     }
   }
 
-  /** For sign-ins that are worth slowing down: checks, does the work, and counts when it is refused. */
+  /** Calls `check`, runs `work`, and counts a failure if it rejects with UNAUTHENTICATED. */
   async guard<Result>(address: string, work: () => Promise<Result>): Promise<Result> {
     this.check(address);
     try {
@@ -167,36 +172,38 @@ export class FailedSignins {
     }
   }
 
-  /** The same where secrets are short: also many attempts at the same time are no more than that many. */
+  /**
+   * Like `guard`, but also counts concurrent attempts against the limit. Use it for short secrets.
+   */
   async attempt<Result>(address: string, work: () => Promise<Result>): Promise<Result> {
     const groups = groupsOf(address);
     this.check(address);
     for (const group of groups) {
-      const underWay = this.#underWay.get(group.name) ?? 0;
-      if (this.#liveCount(group) + underWay < group.failuresMax) continue;
+      const pending = this.#pending.get(group.name) ?? 0;
+      if (this.#liveCount(group) + pending < group.failuresMax) continue;
       const details = `at most ${group.failuresMax}`;
-      throw new RetryLater(`too many sign-ins ${this.#where} at once`, details, 1);
+      throw new RetryLater(`too many sign-ins ${this.#scope} at once`, details, 1);
     }
-    for (const group of groups) this.#begin(group, 1);
+    for (const group of groups) this.#addPending(group, 1);
     try {
       return await this.guard(address, work);
     } finally {
-      for (const group of groups) this.#begin(group, -1);
+      for (const group of groups) this.#addPending(group, -1);
     }
   }
 
-  /** They have shown that they know the secret. */
+  /** Resets the counters of an address whose client has proved that it knows the secret. */
   forget(address: string): void {
     for (const { name } of groupsOf(address)) this.#failures.delete(name);
   }
 
-  #begin({ name }: Group, change: 1 | -1): void {
-    const underWay = (this.#underWay.get(name) ?? 0) + change;
-    if (underWay === 0) this.#underWay.delete(name);
-    else this.#underWay.set(name, underWay);
+  #addPending({ name }: Group, change: 1 | -1): void {
+    const pending = (this.#pending.get(name) ?? 0) + change;
+    if (pending === 0) this.#pending.delete(name);
+    else this.#pending.set(name, pending);
   }
 
-  /** Failures that still add up. */
+  /** Returns the number of failures that count towards the next lockout. */
   #liveCount({ name, failuresMax: max }: Group): number {
     const known = this.#failures.get(name);
     if (known === undefined || known.count >= max) return 0;
@@ -204,12 +211,12 @@ export class FailedSignins {
   }
 }
 
-/** @param address may say by which node it was passed on: `192.0.2.1 via nas` */
+/** @param address May include the forwarding node, as in `192.0.2.1 via nas`. */
 function groupsOf(address: string): readonly Group[] {
   const [original = '', node] = address.split(' via ');
   if (node === undefined) return [{ name: addressGroup(original), failuresMax }];
   return [
     { name: `${addressGroup(original)} via ${node}`, failuresMax },
-    { name: `via ${node}`, failuresMax: passedOnMax },
+    { name: `via ${node}`, failuresMax: forwardedFailuresMax },
   ];
 }

@@ -1,3 +1,7 @@
+/**
+ * Helpers for long-lived requests: uploads, streamed responses, server-sent events and
+ * cancellation.
+ */
 import { once } from 'node:events';
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import type { FastifyReply, FastifyRequest } from 'fastify';
@@ -5,8 +9,8 @@ import { MusterError } from '../../lib/errors.ts';
 import type { App } from './app-types.ts';
 import { securityHeaders } from './browser-security.ts';
 
-/** How often it is looked whether callers may still do what they began. */
-const lookMs = 5000;
+/** Interval at which the permissions of a long-lived request are checked again. */
+const recheckIntervalMs = 5000;
 
 /**
  * Registers routes that read their body from `request.raw`, whatever its content type. Such a body has no
@@ -34,24 +38,27 @@ function whenClosed({ raw }: FastifyReply, listener: () => void): void {
   else raw.once('close', listener);
 }
 
-/** Aborts when the client is gone, or the answer is complete. Ends with the caller's rights. */
+/**
+ * Returns a signal that aborts when the response completes or the client disconnects. The client is
+ * disconnected if the caller loses its permissions.
+ */
 export function clientLife(reply: FastifyReply): AbortSignal {
-  const gone = new AbortController();
-  whenClosed(reply, () => gone.abort(clientIsGone()));
+  const closed = new AbortController();
+  whenClosed(reply, () => closed.abort(disconnectedError()));
   cutWithoutRights(reply);
-  return gone.signal;
+  return closed.signal;
 }
 
-function clientIsGone(): MusterError {
-  return new MusterError('UNAVAILABLE', 'the client is gone');
+function disconnectedError(): MusterError {
+  return new MusterError('UNAVAILABLE', 'the client disconnected');
 }
 
-/** The same, and when the door stops. */
+/** Like `clientLife`, but the signal also aborts when the server stops. */
 export function lifeOf(reply: FastifyReply, stopping: AbortSignal): AbortSignal {
   return AbortSignal.any([clientLife(reply), stopping]);
 }
 
-/** For what takes long: meanwhile a key may be revoked, a session end, a role be taken away. */
+/** Aborts the response if the caller's key is revoked, its session ends or its role is reduced. */
 export function cutWithoutRights(reply: FastifyReply): void {
   whenClosed(
     reply,
@@ -59,20 +66,23 @@ export function cutWithoutRights(reply: FastifyReply): void {
   );
 }
 
-/** Calls back once the caller has less rights than when the request began. Returns how to stop that. */
-export function watchRights(request: FastifyRequest, lost: () => void): () => void {
+/**
+ * Calls `onLost` once the caller has fewer permissions than at the start. Returns a cancel
+ * function.
+ */
+export function watchRights(request: FastifyRequest, onLost: () => void): () => void {
   const { server, caller } = request;
-  // A stranger has none to lose.
+  // An unauthenticated client has no permissions to lose.
   if (caller.principal === null) return () => {};
-  const look = () => {
-    if (!server.mayStill(request)) return lost();
-    cancel = server.clock.after(lookMs, look);
+  const check = () => {
+    if (!server.mayStill(request)) return onLost();
+    cancel = server.clock.after(recheckIntervalMs, check);
   };
-  let cancel = server.clock.after(lookMs, look);
+  let cancel = server.clock.after(recheckIntervalMs, check);
   return () => cancel();
 }
 
-/** Writes and waits until there is room for more. Rejects with UNAVAILABLE when the signal aborts. */
+/** Writes and waits on backpressure. Rejects with UNAVAILABLE if the signal aborts. */
 export async function writeOut(
   raw: ServerResponse,
   bytes: Uint8Array | string,
@@ -84,34 +94,38 @@ export async function writeOut(
   });
 }
 
-/** A stream may be silent for hours; a peer that is gone is noticed by TCP keep-alive. */
+/**
+ * Disables the idle timeout, because a stream may idle for hours. TCP keep-alive detects dead
+ * peers.
+ */
 export function keepOpen(request: IncomingMessage): void {
   request.setTimeout(0);
 }
 
-export type Take = (piece: Uint8Array) => Promise<void>;
+export type Take = (chunk: Uint8Array) => Promise<void>;
 
 /**
- * Sends what somebody hands on piece by piece. An error before the first one is an answer like any other.
- * @param isSlow its beginning is sent at once, and the pieces may take long to come
+ * Streams the chunks that `read` produces. An error before the first chunk becomes a normal error
+ * response.
+ * @param isSlow Sends the headers immediately and disables the idle timeout.
  */
 export async function sendPieces(
   reply: FastifyReply,
   headers: OutgoingHttpHeaders,
-  read: (take: Take, life: AbortSignal) => Promise<void>,
+  read: (write: Take, aborted: AbortSignal) => Promise<void>,
   stopping: AbortSignal,
   isSlow = false,
 ): Promise<FastifyReply> {
-  const life = lifeOf(reply, stopping);
+  const aborted = lifeOf(reply, stopping);
   const { raw, request } = reply;
   const begin = () => {
     if (reply.sent) return;
     reply.hijack();
     raw.writeHead(200, { ...securityHeaders, ...headers });
   };
-  const take = async (piece: Uint8Array) => {
+  const write = async (chunk: Uint8Array) => {
     begin();
-    await writeOut(raw, piece, life);
+    await writeOut(raw, chunk, aborted);
   };
   if (isSlow) {
     keepOpen(request.raw);
@@ -119,34 +133,34 @@ export async function sendPieces(
     raw.flushHeaders();
   }
   try {
-    if (request.method !== 'HEAD') await read(take, life);
+    if (request.method !== 'HEAD') await read(write, aborted);
     begin();
     raw.end();
   } catch (error) {
     if (!reply.sent) throw error;
-    // A cut connection tells that this was not all.
+    // Closing the connection shows the client that the response is incomplete.
     raw.destroy();
   }
   return reply;
 }
 
-/** A comment is sent this often, so that both sides and everything between know that the stream lives. */
+/** Interval between SSE comments that keep the stream alive for clients and proxies. */
 const heartbeatMs = 15_000;
 
 export const sseHeaders = {
   ...securityHeaders,
   'content-type': 'text/event-stream; charset=utf-8',
-  // Proxies would wait for more otherwise.
+  // Disables response buffering in reverse proxies.
   'x-accel-buffering': 'no',
 } as const;
 
-/** An answer as server-sent events. Until the first one an error can still be answered in the usual way. */
+/** A response of server-sent events. Until it starts, a normal error response is still possible. */
 export class SseStream {
   readonly #reply: FastifyReply;
   readonly #signal: AbortSignal;
   #stopHeartbeat: (() => void) | null = null;
 
-  /** @param signal the client is gone, or the door stops */
+  /** @param signal Aborts when the client disconnects or the server stops. */
   constructor(reply: FastifyReply, signal: AbortSignal) {
     this.#reply = reply;
     this.#signal = signal;
@@ -156,16 +170,16 @@ export class SseStream {
     return this.#stopHeartbeat !== null;
   }
 
-  /** Begins the answer before there is an event, so that the client knows that it is heard. */
+  /** Sends the headers before the first event, so that the client knows that it is connected. */
   open(): void {
     this.#start();
   }
 
-  /** Resolves when there is room for more. Rejects when the signal aborts. */
+  /** Sends an event and waits on backpressure. Rejects if the signal aborts. */
   async send(event: string, data: unknown, id?: string): Promise<void> {
     this.#start();
     const idLine = id === undefined ? '' : `id: ${id}\n`;
-    // JSON has no line breaks, so one data line holds it.
+    // Serialised JSON contains no line breaks, so it fits in one `data` line.
     const text = `event: ${event}\n${idLine}data: ${JSON.stringify(data)}\n\n`;
     await writeOut(this.#reply.raw, text, this.#signal);
   }
@@ -180,15 +194,15 @@ export class SseStream {
     if (this.isStarted) return;
     this.#reply.hijack();
     this.#reply.raw.writeHead(200, sseHeaders).flushHeaders();
-    this.#beatLater();
+    this.#scheduleHeartbeat();
   }
 
-  #beatLater(): void {
+  #scheduleHeartbeat(): void {
     const { raw, request } = this.#reply;
     this.#stopHeartbeat = request.server.clock.after(heartbeatMs, () => {
       if (raw.writableEnded || raw.destroyed) return;
       if (!raw.writableNeedDrain) raw.write(': heartbeat\n\n');
-      this.#beatLater();
+      this.#scheduleHeartbeat();
     });
   }
 }

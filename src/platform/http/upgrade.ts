@@ -1,3 +1,4 @@
+/** Routes WebSocket upgrade requests through the app and hands their connections to handlers. */
 import { type IncomingMessage, ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
 import type { FastifyReply, FastifyRequest } from 'fastify';
@@ -6,10 +7,10 @@ import type { Channel, ChannelAcceptor } from '../../lib/ports/network.ts';
 import type { App } from './app-types.ts';
 import { watchRights } from './streams.ts';
 
-/** A connection that its client wants to use for something else than HTTP. */
+/** A connection whose client has requested a protocol upgrade. */
 export interface Upgrade {
   readonly socket: Duplex;
-  /** What has already been read of it. */
+  /** Bytes that were already read after the request headers. */
   readonly head: Buffer;
 }
 
@@ -20,8 +21,8 @@ export function isWebSocket({ headers }: IncomingMessage): boolean {
 }
 
 /**
- * Sends the request through the same hooks, checks and routes as any other, so that it is refused with the
- * same answers. A route that wants the connection takes it with `upgradeOf`.
+ * Runs an upgrade request through the normal hooks and routes, so that it gets the same checks and
+ * error responses. A handler takes over the connection with `upgradeOf`.
  */
 export function routeUpgrade(
   app: Pick<App, 'routing'>,
@@ -33,18 +34,18 @@ export function routeUpgrade(
   upgrades.set(request, { socket, head });
   const response = new ServerResponse(request);
   response.shouldKeepAlive = false;
-  // An HTTP server upgrades the sockets of its own connections.
+  // The upgraded socket is always one of the HTTP server's own connections.
   response.assignSocket(socket as typeof request.socket);
   response.once('finish', () => socket.end());
   app.routing(request, response);
 }
 
-/** Takes the connection from HTTP. Throws INVALID_ARGUMENT when the client did not offer it. */
+/** Detaches the connection from HTTP. Throws INVALID_ARGUMENT if this is not an upgrade request. */
 export function upgradeOf({ raw }: FastifyRequest, reply: FastifyReply): Upgrade {
   const upgrade = upgrades.get(raw);
   if (upgrade === undefined) {
-    throw new MusterError('INVALID_ARGUMENT', 'this is for WebSockets only', {
-      suggestion: 'at a terminal: muster attach TASK, or muster shell NODE',
+    throw new MusterError('INVALID_ARGUMENT', 'this endpoint requires a WebSocket connection', {
+      suggestion: 'from a terminal, use muster attach TASK or muster shell NODE',
     });
   }
   upgrades.delete(raw);
@@ -53,12 +54,14 @@ export function upgradeOf({ raw }: FastifyRequest, reply: FastifyReply): Upgrade
   return upgrade;
 }
 
-/** Did the client ask for a WebSocket, and is the connection still to be taken? */
+/** Returns whether this is a WebSocket request whose connection has not been taken over yet. */
 export function isUpgrade({ raw }: FastifyRequest): boolean {
   return upgrades.has(raw);
 }
 
-/** Completes the handshake. The channel is closed when the door stops. */
+/**
+ * Completes the handshake. The channel closes when the server stops or the caller loses permission.
+ */
 export async function acceptChannel(
   channels: ChannelAcceptor,
   request: FastifyRequest,

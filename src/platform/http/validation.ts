@@ -1,3 +1,6 @@
+/**
+ * Validates path parameters, queries and bodies against their schemas, and builds helpful errors.
+ */
 import { mostSimilar } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { fieldFor } from '../../lib/legacy-names.ts';
@@ -6,8 +9,8 @@ import { findViolation, type Violation } from '../../lib/validate.ts';
 import { describeViolation, inUnits } from '../../lib/validation-message.ts';
 
 const valueLengthMax = 60;
-/** Names in which a field that is missing is looked for: of a million, that would hold up everybody. */
-const namesLookedAtMax = 50;
+/** The number of field names to check for a typo. Checking a million would block the event loop. */
+const typoCandidatesMax = 50;
 
 /** The part of a route for which Fastify requests a validator. */
 interface RoutePart {
@@ -26,31 +29,34 @@ const partNames: Readonly<Record<string, string>> = { params: 'path', querystrin
 export function compileValidator({ schema, httpPart = 'body', contentType }: RoutePart) {
   return (value: unknown): true | { readonly error: MusterError } => {
     if (contentType !== undefined) return true;
-    const violation = findViolation(schema, httpPart === 'body' ? value : readTexts(schema, value));
+    const violation = findViolation(
+      schema,
+      httpPart === 'body' ? value : coerceParameters(schema, value),
+    );
     return (
       violation === null || {
-        error: failureOf(violation, `the ${partNames[httpPart] ?? httpPart}`),
+        error: validationError(violation, `the ${partNames[httpPart] ?? httpPart}`),
       }
     );
   };
 }
 
 /**
- * Everything in a URL is text, so there numbers and booleans are read from it, and what was not said is what
- * the schema has for that: both in place, for whoever answers.
+ * Coerces URL parameters from strings to numbers and booleans, and fills in the schema's defaults.
+ * It modifies them in place, so that the handler sees the result.
  */
-function readTexts({ properties = {} }: JsonSchema, part: unknown): unknown {
-  // By name, as the router has read them.
+function coerceParameters({ properties = {} }: JsonSchema, part: unknown): unknown {
+  // The router supplies the parameters as an object keyed by name.
   const fields = part as Record<string, unknown>;
   for (const [name, schema] of Object.entries(properties)) {
     const text = fields[name];
-    if (typeof text === 'string') fields[name] = readText(schema, text);
+    if (typeof text === 'string') fields[name] = coerce(schema, text);
     else if (text === undefined && schema.default !== undefined) fields[name] = schema.default;
   }
   return fields;
 }
 
-function readText({ type }: JsonSchema, text: string): unknown {
+function coerce({ type }: JsonSchema, text: string): unknown {
   if ((type === 'integer' || type === 'number') && text.trim() !== '') {
     const number = Number(text);
     return Number.isNaN(number) ? text : number;
@@ -59,34 +65,39 @@ function readText({ type }: JsonSchema, text: string): unknown {
   return text;
 }
 
-/** The fault as an error that names the field, what it is and what is allowed. */
-function failureOf(fault: Violation, whole: string): MusterError {
+/**
+ * Converts a schema violation into an error that names the field, its value and what is allowed.
+ */
+function validationError(fault: Violation, partName: string): MusterError {
   const { keyword, schema, value, name = '' } = fault;
   const path = fault.path.slice(1).replaceAll('~1', '/').replaceAll('~0', '~');
   const field = (last: string) => (path === '' ? last : `${path}/${last}`);
   if (keyword === 'required') {
     const known = Object.keys(schema.properties ?? {});
-    // It may be there, under another name.
-    const names = Object.keys(value ?? {}).slice(0, namesLookedAtMax);
-    const meant = names.find((one) => !known.includes(one) && suggestionFor(one, known));
-    if (meant !== undefined) return unknownField(field, meant, schema);
-    return invalid(`the field ${field(name)} is missing`, aboutField(schema.properties?.[name]));
+    // The field may be present under a misspelt name.
+    const names = Object.keys(value ?? {}).slice(0, typoCandidatesMax);
+    const misspelt = names.find((one) => !known.includes(one) && suggestionFor(one, known));
+    if (misspelt !== undefined) return unknownField(field, misspelt, schema);
+    return invalid(`the field ${field(name)} is missing`, fieldHint(schema.properties?.[name]));
   }
   if (keyword === 'additionalProperties') {
-    // A record has any names of one kind.
+    // A record allows any key that matches its pattern.
     const [pattern] = Object.keys(schema.patternProperties ?? {});
     if (pattern === undefined) return unknownField(field, name, schema);
-    const demand = describeViolation({
+    const requirement = describeViolation({
       keyword: 'pattern',
       schema: { pattern },
       path: '',
       value: name,
     });
-    return invalid(`the name ${shown(name)} is not valid in ${path || whole}`, `it ${demand}`);
+    return invalid(
+      `the name ${preview(name)} is not valid in ${path || partName}`,
+      `it ${requirement}`,
+    );
   }
-  const subject = path === '' ? whole : `the field ${path}`;
-  const problem = `it ${describeViolation(fault)}; it is ${shown(value)}${inUnits(path, value)}`;
-  return invalid(`${subject} is not valid`, problem, aboutField(schema));
+  const subject = path === '' ? partName : `the field ${path}`;
+  const problem = `it ${describeViolation(fault)}; it is ${preview(value)}${inUnits(path, value)}`;
+  return invalid(`${subject} is not valid`, problem, fieldHint(schema));
 }
 
 function unknownField(
@@ -98,8 +109,8 @@ function unknownField(
   const similar = suggestionFor(name, known);
   const shownName = name.slice(0, valueLengthMax);
   return invalid(
-    `there is no field ${field(shownName)}`,
-    known.length > 0 ? `allowed are: ${known.join(', ')}` : 'no fields are allowed here',
+    `unknown field ${field(shownName)}`,
+    known.length > 0 ? `allowed fields: ${known.join(', ')}` : 'no fields are allowed here',
     similar === undefined ? undefined : `did you mean ${similar}?`,
   );
 }
@@ -108,13 +119,13 @@ function suggestionFor(name: string, known: readonly string[]): string | undefin
   return (known.includes('command') ? fieldFor(name) : undefined) ?? mostSimilar(name, known);
 }
 
-/** The value, short enough to be read. */
-function shown(value: unknown): string {
+/** Formats a value for an error message, truncated to `valueLengthMax`. */
+function preview(value: unknown): string {
   const text = value === undefined ? 'nothing' : asJson(value);
   return text.length > valueLengthMax ? `${text.slice(0, valueLengthMax)}…` : text;
 }
 
-/** What can be parsed cannot always be written: it may be nested deeper than the stack. */
+/** `JSON.stringify` can overflow the stack on a value that `JSON.parse` accepted. */
 function asJson(value: unknown): string {
   try {
     return JSON.stringify(value);
@@ -123,9 +134,9 @@ function asJson(value: unknown): string {
   }
 }
 
-/** What the field is for, where its schema says so. */
-function aboutField(schema: JsonSchema | undefined): string | undefined {
-  return schema?.description === undefined ? undefined : `it means: ${schema.description}`;
+/** Returns the field's description as a hint, if its schema has one. */
+function fieldHint(schema: JsonSchema | undefined): string | undefined {
+  return schema?.description === undefined ? undefined : `field description: ${schema.description}`;
 }
 
 function invalid(message: string, details?: string, suggestion?: string): MusterError {

@@ -1,3 +1,4 @@
+/** Tests of job array results, archives and limits through the HTTP API. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { rm, truncate } from 'node:fs/promises';
@@ -14,35 +15,35 @@ const worker = new TestWorker(cluster, await cluster.join('nas'));
 after(() => worker.http.close());
 const blobPath = (sha256: string) => `${cluster.home}/blobs/${sha256.slice(0, 2)}/${sha256}`;
 
-test('who hears that a group is over has what ended last, also while that is being stored', async () => {
+test('the results of a finished job array include the last task, even while it is being stored', async () => {
   const json = { spec: { command: ['echo', 'hi'] }, array: { first: 1, last: 1 } };
-  const { json: made } = await client.call('POST', '/api/v1/groups', { key, json });
-  const { id }: GroupView = made.data;
+  const { json: created } = await client.call('POST', '/api/v1/groups', { key, json });
+  const { id }: GroupView = created.data;
   const attempt = await worker.run();
   const { store } = cluster;
   const commit = store.commit.bind(store);
   const stored = Promise.withResolvers<void>();
-  let line: Promise<void> = stored.promise;
-  // A slow disk.
+  let commitQueue: Promise<void> = stored.promise;
+  // Simulate a slow disk.
   store.commit = (writes) => {
-    line = line.then(() => commit(writes));
-    return line;
+    commitQueue = commitQueue.then(() => commit(writes));
+    return commitQueue;
   };
   worker.end(attempt, { stdout: outputTail('hi\n') });
   const path = `/api/v1/groups/${id}`;
-  await until('it is over', async () => {
+  await until('the job array has ended', async () => {
     const { json: now } = await client.call('GET', path, { key });
     return (now.data as GroupView).ended_at !== null;
   });
-  const asked = client.call('GET', `${path}/results`, { key });
+  const pending = client.call('GET', `${path}/results`, { key });
   await client.call('GET', path, { key });
   stored.resolve();
-  const { json: answer } = await asked;
-  const { group, results }: { group: GroupView; results: GroupResultView[] } = answer.data;
+  const { json: response } = await pending;
+  const { group, results }: { group: GroupView; results: GroupResultView[] } = response.data;
   assert.deepEqual([group.state, results.length], ['completed', 1]);
 });
 
-test('all results are one archive, which says what it lacks, and who is cut off knows it', async () => {
+test('the archive contains all results and lists the missing ones in MISSING.txt', async () => {
   const files = { 'out/A.txt': 'one', 'out/a.txt': 'two', gone: 'three', '../../x': 'four' };
   const outputs = Object.entries(files).map(([path, text]) => ({
     path,
@@ -55,8 +56,8 @@ test('all results are one archive, which says what it lacks, and who is cut off 
   }
   await rm(blobPath(outputs[2]?.sha256 ?? ''));
   const json = { spec: { command: ['x'] }, array: { first: 5, last: 25, step: 5 }, max_running: 2 };
-  const { json: made } = await client.call('POST', '/api/v1/groups', { key, json });
-  const { id }: GroupView = made.data;
+  const { json: created } = await client.call('POST', '/api/v1/groups', { key, json });
+  const { id }: GroupView = created.data;
   const path = `/api/v1/groups/${id}/archive`;
   worker.end(await worker.run(), { stdout: outputTail('hi\n'), outputs });
   const end = { exit_code: 3, stderr: outputTail('end', 10_000) };
@@ -88,10 +89,10 @@ test('all results are one archive, which says what it lacks, and who is cut off 
   assert.equal((await client.call('GET', '/api/v1/groups/g999/archive', { key })).status, 404);
 });
 
-test('an archive that fails half-way is cut off, and does not look whole', async () => {
+test('an archive that fails midway is aborted, so that it does not look complete', async () => {
   const json = { spec: { command: ['x'] }, array: { first: 1, last: 1 } };
-  const { json: made } = await client.call('POST', '/api/v1/groups', { key, json });
-  const { id }: GroupView = made.data;
+  const { json: created } = await client.call('POST', '/api/v1/groups', { key, json });
+  const { id }: GroupView = created.data;
   const bytes = Buffer.alloc(32 << 20, 'a');
   const sha256 = createHash('sha256').update(bytes).digest('hex');
   await worker.http.call('PUT', `/api/v1/blobs/${sha256}`, { body: bytes });
@@ -99,12 +100,12 @@ test('an archive that fails half-way is cut off, and does not look whole', async
   await client.call('GET', `/api/v1/groups/${id}/wait`, { key });
   const { statusCode, body } = await client.open('GET', `/api/v1/groups/${id}/archive`, { key });
   assert.equal(statusCode, 200);
-  // Far less than all of it fits between here and there.
+  // Socket buffers hold far less than the whole file, so the server is still reading it.
   await truncate(blobPath(sha256), 1000);
   await assert.rejects(body.arrayBuffer());
 });
 
-test('a few placeholders and a long text fill no memory, and long lists hold nobody up', async () => {
+test('placeholder expansion is bounded, and large arrays do not block other requests', async () => {
   const submit = (json: object) => client.call('POST', '/api/v1/groups', { key, json });
   const template = '{}'.repeat(60_000);
   const large = await submit({
@@ -122,7 +123,7 @@ test('a few placeholders and a long text fill no memory, and long lists hold nob
   });
   await Promise.all([many.then(() => order.push('many')), ...others]);
   assert.equal((await many).status, 201);
-  assert.equal(order.at(-1), 'many', 'others are answered meanwhile');
+  assert.equal(order.at(-1), 'many', 'other requests are served in the meantime');
   const outputs = Array.from({ length: 11 }, (_, at) => `{}${at}`);
   assert.equal((await submit({ spec: { command: ['true'], outputs }, items })).status, 400);
 });

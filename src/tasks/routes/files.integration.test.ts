@@ -1,3 +1,4 @@
+/** Tests of blobs, output files and streamed standard input through the HTTP API. */
 import assert from 'node:assert/strict';
 import { createHash, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
@@ -17,7 +18,7 @@ import { isTerminal } from '../model/states.ts';
 const { cluster, client } = await startCluster();
 const key = await cluster.key('operator');
 const worker = new TestWorker(cluster, await cluster.join('nas'));
-const stranger = new TestWorker(cluster, await cluster.join('other'), { drivers: [] });
+const otherWorker = new TestWorker(cluster, await cluster.join('other'), { drivers: [] });
 
 const hashOf = (bytes: Buffer) => createHash('sha256').update(bytes).digest('hex');
 const disk = { isDiskLow: false, take() {}, release() {} };
@@ -25,15 +26,15 @@ const sender = { account: 'local', isBounded: false };
 const blobPath = (sha256: string) => `/api/v1/blobs/${sha256}`;
 
 async function submit(spec: object): Promise<string> {
-  const answer = await client.call('POST', '/api/v1/tasks', {
+  const result = await client.call('POST', '/api/v1/tasks', {
     key,
     json: { command: ['x'], ...spec },
   });
-  assert.equal(answer.status, 201, answer.text);
-  return (answer.json.data as TaskView).id;
+  assert.equal(result.status, 201, result.text);
+  return (result.json.data as TaskView).id;
 }
 
-test('a file goes up once and comes down the same, for people and nodes', async () => {
+test('users and nodes can upload a file once and download it unchanged', async () => {
   const bytes = randomBytes(300_000);
   const path = blobPath(hashOf(bytes));
   assert.equal((await client.call('HEAD', path, { key })).status, 404);
@@ -47,32 +48,36 @@ test('a file goes up once and comes down the same, for people and nodes', async 
   assert.deepEqual(Buffer.from(await response.body.arrayBuffer()), bytes);
 });
 
-test('an empty file is a file', async () => {
+test('an empty file can be stored', async () => {
   const path = blobPath(hashOf(Buffer.alloc(0)));
   assert.equal((await client.call('PUT', path, { key })).status, 201);
   assert.equal((await client.call('GET', path, { key })).text, '');
 });
 
-test('a file whose bytes have another hash is refused', async () => {
+test('a file that does not match its hash is rejected', async () => {
   const path = blobPath('0'.repeat(64));
-  const answer = await client.call('PUT', path, { key, body: randomBytes(100_000) });
-  assert.equal(answer.status, 400);
-  assert.match(answer.text, /does not match its SHA-256 hash/);
+  const result = await client.call('PUT', path, { key, body: randomBytes(100_000) });
+  assert.equal(result.status, 400);
+  assert.match(result.text, /does not match its SHA-256 hash/);
   assert.equal((await client.call('GET', path, { key })).status, 404);
 });
 
-test('an upload that is cut off leaves nothing', async () => {
+test('an interrupted upload leaves no partial file', async () => {
   const body = new PassThrough();
-  const gone = new AbortController();
-  const upload = client.call('PUT', blobPath('1'.repeat(64)), { key, body, signal: gone.signal });
+  const disconnect = new AbortController();
+  const upload = client.call('PUT', blobPath('1'.repeat(64)), {
+    key,
+    body,
+    signal: disconnect.signal,
+  });
   body.write('half');
-  gone.abort();
+  disconnect.abort();
   await assert.rejects(upload);
   const incoming = () => readdir(`${cluster.home}/blobs/incoming`);
   while ((await incoming()).length > 0) await client.call('GET', '/health');
 });
 
-test('an input must be here, with its size, before a task can name it', async () => {
+test('an input must be uploaded, with the declared size, before a task can use it', async () => {
   const bytes = Buffer.from('input');
   const sha256 = hashOf(bytes);
   const json = { command: ['x'], inputs: [{ path: 'a/b', sha256, size_bytes: 5 }] };
@@ -80,14 +85,14 @@ test('an input must be here, with its size, before a task can name it', async ()
   assert.equal(early.status, 400);
   await client.call('PUT', blobPath(sha256), { key, body: bytes });
   const wrongSize = { ...json, inputs: [{ path: 'a/b', sha256, size_bytes: 6 }] };
-  const refused = await client.call('POST', '/api/v1/tasks', { key, json: wrongSize });
-  assert.match(refused.text, /the file has 5 bytes, but the spec declares 6/);
+  const rejected = await client.call('POST', '/api/v1/tasks', { key, json: wrongSize });
+  assert.match(rejected.text, /the file has 5 bytes, but the spec declares 6/);
   const id = await submit({ inputs: json.inputs });
   worker.end(await worker.run());
   assert.equal((await client.call('GET', `/api/v1/tasks/${id}/wait`, { key })).status, 200);
 });
 
-test('outputs are downloaded by their path, and looked at without reading them', async () => {
+test('outputs can be downloaded by path and inspected with HEAD', async () => {
   const bytes = Buffer.from('result');
   const sha256 = hashOf(bytes);
   const id = await submit({ outputs: ['out/*'] });
@@ -96,9 +101,9 @@ test('outputs are downloaded by their path, and looked at without reading them',
   worker.end(running, { outputs: [{ path: 'out/ä b%.txt', sha256, size_bytes: 6 }] });
   await client.call('GET', `/api/v1/tasks/${id}/wait`, { key });
   const path = `/api/v1/tasks/${id}/outputs/out/${encodeURIComponent('ä b%.txt')}`;
-  const answer = await client.call('GET', path, { key });
-  assert.deepEqual([answer.status, answer.text], [200, 'result']);
-  assert.equal(answer.headers['content-disposition'], 'attachment');
+  const result = await client.call('GET', path, { key });
+  assert.deepEqual([result.status, result.text], [200, 'result']);
+  assert.equal(result.headers['content-disposition'], 'attachment');
   const { status, headers } = await client.call('HEAD', path, { key });
   assert.deepEqual([status, headers['content-length']], [200, '6']);
   for (const wrong of ['out/none', '..%2f..%2fetc%2fpasswd', '', 'out']) {
@@ -119,18 +124,18 @@ async function stateOf(id: string): Promise<TaskView> {
   return (await client.call('GET', `/api/v1/tasks/${id}/wait?timeout_ms=5000`, { key })).json.data;
 }
 
-test('stdin reaches the node while it is sent, and its end with it', async () => {
+test('stdin is streamed to the node, including its end', async () => {
   const id = await submit({ stdin: 'stream' });
   const body = new PassThrough();
   const sent = sendStdin(id, body);
   const running = await worker.run();
   const response = await readStdin(running);
-  const pieces = response.body[Symbol.asyncIterator]();
+  const chunks = response.body[Symbol.asyncIterator]();
   body.write('one ');
-  assert.equal(String((await pieces.next()).value), 'one ');
+  assert.equal(String((await chunks.next()).value), 'one ');
   body.end('two');
-  assert.equal(String((await pieces.next()).value), 'two');
-  assert.equal((await pieces.next()).done, true);
+  assert.equal(String((await chunks.next()).value), 'two');
+  assert.equal((await chunks.next()).done, true);
   assert.deepEqual((await sent).json.data, { size_bytes: 7 });
   worker.end(running);
   assert.equal((await stateOf(id)).state, 'completed');
@@ -150,7 +155,7 @@ test('a retry reads stdin again from the start', async () => {
   assert.equal((await stateOf(id)).state, 'completed');
 });
 
-test('empty stdin is an end at once', async () => {
+test('empty stdin ends immediately', async () => {
   const id = await submit({ stdin: 'stream' });
   assert.deepEqual((await sendStdin(id, Readable.from([]))).json.data, { size_bytes: 0 });
   const running = await worker.run();
@@ -158,20 +163,24 @@ test('empty stdin is an end at once', async () => {
   worker.end(running);
 });
 
-test('a stdin that breaks off cancels the task and says so', async () => {
+test('an interrupted stdin cancels the task with that reason', async () => {
   const id = await submit({ stdin: 'stream' });
-  const gone = new AbortController();
+  const disconnect = new AbortController();
   const body = new PassThrough();
-  const sent = client.call('PUT', `/api/v1/tasks/${id}/stdin`, { key, body, signal: gone.signal });
+  const sent = client.call('PUT', `/api/v1/tasks/${id}/stdin`, {
+    key,
+    body,
+    signal: disconnect.signal,
+  });
   const running = await worker.run();
   const response = await readStdin(running);
-  const pieces = response.body[Symbol.asyncIterator]();
+  const chunks = response.body[Symbol.asyncIterator]();
   body.write('half of');
-  await pieces.next();
-  gone.abort();
+  await chunks.next();
+  disconnect.abort();
   await assert.rejects(sent);
-  // The node must not take this for the end of the input.
-  await assert.rejects(pieces.next());
+  // The node must get an error, not a normal end of input.
+  await assert.rejects(chunks.next());
   await worker.next('task_cancel');
   worker.end(running, { exit_code: null, signal: 'SIGTERM' }, 'cancelled');
   const task = await stateOf(id);
@@ -179,20 +188,20 @@ test('a stdin that breaks off cancels the task and says so', async () => {
   assert.match(task.reason ?? '', /its stdin was cut off/);
 });
 
-test('when the task ends first, a sender that waits is told', async () => {
+test('a pending stdin upload gets 409 when the task ends first', async () => {
   const id = await submit({ stdin: 'stream' });
   const body = new PassThrough();
   const sent = sendStdin(id, body);
   body.write('never read');
   const running = await worker.run();
   worker.end(running);
-  const answer = await sent;
-  assert.equal(answer.status, 409);
-  assert.match(answer.text, /ended before its stdin/);
+  const result = await sent;
+  assert.equal(result.status, 409);
+  assert.match(result.text, /ended before its stdin/);
   body.destroy();
 });
 
-test('after an early refusal the connection takes the next request', async () => {
+test('the connection is reusable after an early error response', async () => {
   const id = await submit({ stdin: 'stream' });
   const socket = connect({ port: cluster.door.port, host: '127.0.0.1', rejectUnauthorized: false });
   await once(socket, 'secureConnect');
@@ -201,15 +210,15 @@ test('after an early refusal the connection takes the next request', async () =>
     `PUT /api/v1/tasks/${id}/stdin HTTP/1.1\r\n${head}transfer-encoding: chunked\r\n\r\n4\r\nsome\r\n`,
   );
   worker.end(await worker.run());
-  const [refusal] = (await once(socket, 'data')) as [Buffer];
-  assert.match(refusal.toString(), /^HTTP\/1.1 409 /);
+  const [rejection] = (await once(socket, 'data')) as [Buffer];
+  assert.match(rejection.toString(), /^HTTP\/1.1 409 /);
   socket.write(`4\r\nmore\r\n0\r\n\r\nGET /api/v1/status HTTP/1.1\r\n${head}\r\n`);
-  const [answer] = (await once(socket, 'data')) as [Buffer];
-  assert.match(answer.toString(), /^HTTP\/1.1 200 /);
+  const [result] = (await once(socket, 'data')) as [Buffer];
+  assert.match(result.toString(), /^HTTP\/1.1 200 /);
   socket.destroy();
 });
 
-test('a sender that is far ahead is held back until the node reads', async () => {
+test('backpressure pauses a stdin upload until the node reads', async () => {
   const id = await submit({ stdin: 'stream' });
   let produced = 0;
   const paused = Promise.withResolvers<void>();
@@ -227,17 +236,17 @@ test('a sender that is far ahead is held back until the node reads', async () =>
   });
   const sent = sendStdin(id, body);
   await paused.promise;
-  assert.ok(produced < total - (16 << 20), `${produced} were taken`);
+  assert.ok(produced < total - (16 << 20), `${produced} bytes were accepted`);
   const running = await worker.run();
   let read = 0;
-  for await (const piece of (await readStdin(running)).body) read += piece.length;
+  for await (const chunk of (await readStdin(running)).body) read += chunk.length;
   assert.equal(read, total);
   assert.deepEqual((await sent).json.data, { size_bytes: total });
   worker.end(running);
   await stateOf(id);
 });
 
-test('stdin can be sent once, to tasks that read it, and read by their node', async () => {
+test('stdin can be sent only once, to a task that expects it, and only its node can read it', async () => {
   const plain = await submit({});
   assert.equal((await sendStdin(plain, 'x')).status, 409);
   worker.end(await worker.run());
@@ -247,14 +256,14 @@ test('stdin can be sent once, to tasks that read it, and read by their node', as
   assert.equal(twice.status, 409);
   assert.match(twice.text, /already sent/);
   const running = await worker.run();
-  assert.equal((await readStdin(running, stranger)).statusCode, 403);
+  assert.equal((await readStdin(running, otherWorker)).statusCode, 403);
   assert.equal((await readStdin({ ...running, attempt: 2 })).statusCode, 403);
   worker.end(running);
   await stateOf(id);
   assert.equal((await sendStdin(id, 'z')).status, 409);
 });
 
-test('after a restart a whole stdin is there, and a broken one cancels its task', async () => {
+test('a complete stdin survives a restart, and a partial one cancels its task', async () => {
   const directory = `${cluster.home}/restart`;
   const earlier = new StdinSpool(directory, cluster.queue, createSystemClock(), disk);
   await earlier.start();
@@ -265,22 +274,22 @@ test('after a restart a whole stdin is there, and a broken one cancels its task'
   const half = new PassThrough();
   const writing = earlier.write(broken, half, sender);
   half.write('lost');
-  // Of a stream of which nothing had come, nothing is broken.
-  const hasCome = () => readFile(`${directory}/${broken}`, 'utf8').catch(() => '');
-  while ((await hasCome()) === '') await new Promise(setImmediate);
+  // Wait for the first bytes, because a stream that has sent nothing does not count as partial.
+  const readSpooled = () => readFile(`${directory}/${broken}`, 'utf8').catch(() => '');
+  while ((await readSpooled()) === '') await new Promise(setImmediate);
   await earlier.stop();
   await assert.rejects(writing, { code: 'UNAVAILABLE' });
   const later = new StdinSpool(directory, cluster.queue, createSystemClock(), disk);
   await later.start();
-  const pieces = await Array.fromAsync(later.read(whole, new AbortController().signal));
-  assert.equal(Buffer.concat(pieces).toString(), 'kept');
+  const chunks = await Array.fromAsync(later.read(whole, new AbortController().signal));
+  assert.equal(Buffer.concat(chunks).toString(), 'kept');
   const task = await cluster.queue.task(broken);
   assert.ok(task && isTerminal(task.state));
   assert.match(task.reason ?? '', /the controller restarted/);
   await later.stop();
 });
 
-test('a stdin that was cut before its first byte may be sent again, also after a restart', async () => {
+test('a stdin that was interrupted before its first byte can be sent again, even after a restart', async () => {
   const directory = `${cluster.home}/unbegun`;
   const earlier = new StdinSpool(directory, cluster.queue, createSystemClock(), disk);
   await earlier.start();
@@ -297,12 +306,12 @@ test('a stdin that was cut before its first byte may be sent again, also after a
   const later = new StdinSpool(directory, cluster.queue, createSystemClock(), disk);
   await later.start();
   assert.equal(await later.write(id, Readable.from([Buffer.from('whole')]), sender), 5);
-  const pieces = await Array.fromAsync(later.read(id, new AbortController().signal));
-  assert.equal(Buffer.concat(pieces).toString(), 'whole');
+  const chunks = await Array.fromAsync(later.read(id, new AbortController().signal));
+  assert.equal(Buffer.concat(chunks).toString(), 'whole');
   await later.stop();
 });
 
-test('a stdin that nobody sends cancels its task, and one that comes in time does not', async () => {
+test('a task is cancelled if its stdin is not sent in time', async () => {
   const clock = new ManualClock();
   const spool = new StdinSpool(`${cluster.home}/unsent`, cluster.queue, clock, disk);
   await spool.start();
@@ -328,13 +337,13 @@ test('a stdin that nobody sends cancels its task, and one that comes in time doe
   await spool.stop();
 });
 
-test('a stdin leaves the last of the disk to the controller', async () => {
-  let looks = 0;
+test('a stdin upload fails when disk space runs low', async () => {
+  let checks = 0;
   const filling = {
     ...disk,
     get isDiskLow() {
-      looks += 1;
-      return looks > 1;
+      checks += 1;
+      return checks > 1;
     },
   };
   const spool = new StdinSpool(`${cluster.home}/low`, cluster.queue, createSystemClock(), filling);

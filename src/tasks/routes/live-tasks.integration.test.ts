@@ -1,3 +1,4 @@
+/** Tests of `/stream/tasks`, the live task list. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { readSse } from '../../client/sse.ts';
@@ -15,13 +16,13 @@ async function submit(name: string, command: readonly string[] = ['x']): Promise
   return (await client.call('POST', '/api/v1/tasks', { key, json })).json.data;
 }
 
-/** A followed page, as its reader knows it after each event. */
+/** Opens a stream. `next` applies one event and returns the resulting page. */
 async function open(query: string) {
-  const gone = new AbortController();
+  const disconnect = new AbortController();
   const path = `/stream/tasks${query}`;
-  const answer = await client.open('GET', path, { key, signal: gone.signal });
-  answer.body.on('error', () => {});
-  const events = readSse(answer.body);
+  const response = await client.open('GET', path, { key, signal: disconnect.signal });
+  response.body.on('error', () => {});
+  const events = readSse(response.body);
   let tasks: TableMirror<LiveTaskView> | undefined;
   let totals: TableMirror<LiveTaskTotals> | undefined;
   const next = async () => {
@@ -43,10 +44,10 @@ async function open(query: string) {
       total: totals?.rows[0]?.total_items,
     };
   };
-  return { next, close: () => gone.abort() };
+  return { next, close: () => disconnect.abort() };
 }
 
-test('a page of the list follows what is submitted and what becomes of it', async () => {
+test('a streamed page reflects new tasks and their state changes', async () => {
   await submit('one');
   const { next, close } = await open('?page_size=2');
   assert.deepEqual((await next()).lines, ['one queued']);
@@ -67,15 +68,15 @@ test('a page of the list follows what is submitted and what becomes of it', asyn
   close();
 });
 
-test('the filter is that of the list, and a wrong one is refused', async () => {
+test('the stream takes the same filters as the list, and rejects invalid ones', async () => {
   const { next, close } = await open('?name=two');
   assert.equal((await next()).total, 1);
   close();
-  const refused = await client.call('GET', '/stream/tasks?state=sleepy', { key });
-  assert.equal(refused.status, 400);
+  const rejected = await client.call('GET', '/stream/tasks?state=sleepy', { key });
+  assert.equal(rejected.status, 400);
 });
 
-test('of a long command only the beginning is sent', async () => {
+test('long commands are truncated', async () => {
   await submit('long', ['echo', 'x'.repeat(100_000), 'y']);
   const { next, close } = await open('?name=long');
   const { rows } = await next();
@@ -84,20 +85,20 @@ test('of a long command only the beginning is sent', async () => {
   close();
 });
 
-test('pages nobody follows make room for others, those that are followed do not', async () => {
+test('at the limit, pages without followers are evicted, and followed pages are not', async () => {
   for (let at = 0; at < limits.liveTaskListsMax; at += 1) {
     await client.call('GET', `/stream/tasks?limit=1&name=other${at}`, { key });
   }
   const opening = Array.from({ length: limits.liveTaskListsMax }, (_, at) => open(`?name=f${at}`));
   const followed = await Promise.all(opening);
   for (const { next } of followed) await next();
-  const answer = await client.call('GET', '/stream/tasks?name=more', { key });
-  assert.deepEqual([answer.status, answer.json['error_code']], [429, 'RESOURCE_EXHAUSTED']);
-  // But who follows most gives one up for somebody who follows none.
+  const response = await client.call('GET', '/stream/tasks?name=more', { key });
+  assert.deepEqual([response.status, response.json['error_code']], [429, 'RESOURCE_EXHAUSTED']);
+  // However, the caller with the most pages loses one to a caller who has none.
   const other = await cluster.key('viewer');
-  const spared = await client.call('GET', '/stream/tasks?name=more&limit=1', { key: other });
-  assert.equal(spared.status, 200, spared.text);
+  const admitted = await client.call('GET', '/stream/tasks?name=more&limit=1', { key: other });
+  assert.equal(admitted.status, 200, admitted.text);
   const [first, ...others] = followed;
-  await assert.rejects(async () => first?.next(), 'it goes on');
+  await assert.rejects(async () => first?.next(), 'the evicted stream is still open');
   for (const { close } of others) close();
 });

@@ -1,3 +1,4 @@
+/** Tests of reading and following task output through the HTTP API. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { PassThrough, Readable } from 'node:stream';
@@ -14,9 +15,9 @@ import { Logs } from '../controller/logs/logs.ts';
 const { cluster, client } = await startCluster();
 const key = await cluster.key('operator');
 const worker = new TestWorker(cluster, await cluster.join('nas'));
-const stranger = new TestWorker(cluster, await cluster.join('other'), { drivers: [] });
+const otherWorker = new TestWorker(cluster, await cluster.join('other'), { drivers: [] });
 
-/** Uploads that a test leaves open are cut after it. */
+/** Uploads that a test leaves open. They are destroyed after the test. */
 let uploads: Readable[] = [];
 beforeEach(() => {
   uploads = [];
@@ -32,7 +33,7 @@ async function submit(spec: object = {}): Promise<string> {
   return (answer.json.data as TaskView).id;
 }
 
-/** Follows a log; events are taken one by one. */
+/** Follows a log and returns helpers that read its events one at a time. */
 async function follow(id: string, query = '', headers: Record<string, string> = {}) {
   const response = await client.open('GET', `/api/v1/tasks/${id}/logs?follow=true${query}`, {
     key,
@@ -48,14 +49,14 @@ async function follow(id: string, query = '', headers: Record<string, string> = 
   return {
     next,
     close: () => response.body.destroy(),
-    /** The next output, skipping states. */
+    /** Returns the next `log` event, skipping `state` events. */
     async log(): Promise<LogEventView & { id: string }> {
       const event = await next();
       if (event.event === 'state') return await this.log();
       assert.equal(event.event, 'log', event.data);
       return { ...JSON.parse(event.data), id: event.id };
     },
-    /** Everything up to the end. */
+    /** Reads all remaining events, up to `end`. */
     async rest(): Promise<{ logs: LogEventView[]; states: StateEventView[]; end: TaskView }> {
       const logs: LogEventView[] = [];
       const states: StateEventView[] = [];
@@ -69,21 +70,21 @@ async function follow(id: string, query = '', headers: Record<string, string> = 
   };
 }
 
-/** Takes the next request for output and begins to answer it, from this byte of the stream on. */
-async function answerRequest(by = worker, offsetBytes = 0) {
+/** Waits for the next log request and starts the upload at the given byte offset. */
+async function serveLogRequest(uploader = worker, offsetBytes = 0) {
   const { data } = await worker.next('log_request');
   const body = new PassThrough();
   uploads.push(body);
   const path = `/internal/streams/${data.stream_id}?offset_bytes=${offsetBytes}`;
-  const answer = by.http.call('POST', path, { body });
-  // A test that cuts the upload does not look at its answer.
+  const answer = uploader.http.call('POST', path, { body });
+  // A test that aborts the upload does not await its response.
   answer.catch(() => undefined);
   return { wanted: data, body, answer };
 }
 
-/** Answers the requests for both streams; the test writes to stdout. */
-async function answerBoth() {
-  const both = [await answerRequest(), await answerRequest()];
+/** Starts the uploads for both stdout and stderr. */
+async function serveBothStreams() {
+  const both = [await serveLogRequest(), await serveLogRequest()];
   const stdout = both.find(({ wanted }) => wanted.stream === 'stdout');
   const stderr = both.find(({ wanted }) => wanted.stream === 'stderr');
   assert.ok(stdout && stderr);
@@ -92,14 +93,14 @@ async function answerBoth() {
 
 const text = (logs: readonly LogEventView[]) => logs.map((log) => log.text).join('');
 
-test('a short task needs nothing of its node: the result brings its output', async () => {
+test('the output of a short task comes from its result, without a request to the node', async () => {
   const id = await submit();
   const log = await follow(id);
   worker.end(await worker.run(), { stdout: outputTail('out\n'), stderr: outputTail('err\n') });
   const { logs, states, end } = await log.rest();
   assert.deepEqual(
     logs
-      .map(({ stream, attempt, offset, text: piece }) => [stream, attempt, offset, piece])
+      .map(({ stream, attempt, offset, text: chunk }) => [stream, attempt, offset, chunk])
       .toSorted(),
     [
       ['stderr', 1, 0, 'err\n'],
@@ -110,11 +111,11 @@ test('a short task needs nothing of its node: the result brings its output', asy
   assert.deepEqual([end.id, end.state, end.exit_code], [id, 'completed', 0]);
 });
 
-test('output of a running task arrives while it is written', async () => {
+test('the output of a running task is streamed as it is written', async () => {
   const id = await submit();
   const running = await worker.run();
   const log = await follow(id);
-  const { stdout, stderr } = await answerBoth();
+  const { stdout, stderr } = await serveBothStreams();
   assert.deepEqual([stdout.wanted.offset_bytes, stdout.wanted.follow], [0, true]);
   stdout.body.write('one\n');
   assert.equal((await log.log()).text, 'one\n');
@@ -128,26 +129,26 @@ test('output of a running task arrives while it is written', async () => {
   assert.deepEqual([logs, end.state], [[], 'completed']);
 });
 
-test('when the node does not end its stream, the result does', async () => {
+test('the task result completes a stream that the node leaves open', async () => {
   const id = await submit();
   const running = await worker.run();
   const log = await follow(id, '&stream=stdout');
-  const { body } = await answerRequest();
+  const { body } = await serveLogRequest();
   body.write('partly ');
   assert.equal((await log.log()).text, 'partly ');
   worker.end(running, { stdout: outputTail('partly done') });
   const { logs } = await log.rest();
   assert.deepEqual(
-    logs.map(({ offset, text: piece }) => [offset, piece]),
+    logs.map(({ offset, text: chunk }) => [offset, chunk]),
     [[7, 'done']],
   );
 });
 
-test('a node that has nothing any more, because the end is on its way, loses nothing', async () => {
+test('no output is lost if the node ends its stream before the result arrives', async () => {
   const id = await submit();
   const running = await worker.run();
   const log = await follow(id);
-  const { stdout, stderr } = await answerBoth();
+  const { stdout, stderr } = await serveBothStreams();
   for (const { body, answer } of [stdout, stderr]) {
     body.end();
     assert.equal((await answer).status, 200);
@@ -157,17 +158,17 @@ test('a node that has nothing any more, because the end is on its way, loses not
   assert.deepEqual([text(logs), end.state], ['all of it\n', 'completed']);
 });
 
-test('a node that is cut off is asked again from the byte where it broke', async () => {
+test('after a node reconnects, its log is requested from the last received offset', async () => {
   const id = await submit();
   const running = await worker.run();
   const log = await follow(id, '&stream=stdout');
-  const first = await answerRequest();
+  const first = await serveLogRequest();
   first.body.write('before ');
   assert.equal((await log.log()).text, 'before ');
   worker.disconnect();
   first.body.destroy();
   worker.connect([{ ...running, state: 'running' }]);
-  const second = await answerRequest();
+  const second = await serveLogRequest();
   assert.equal(second.wanted.offset_bytes, 7);
   second.body.end('after');
   assert.deepEqual((await log.log()).text, 'after');
@@ -184,7 +185,7 @@ test('a follower sees every attempt', async () => {
   worker.end(second, { stdout: outputTail('second') });
   const { logs, end } = await log.rest();
   assert.deepEqual(
-    logs.map(({ attempt, offset, text: piece }) => [attempt, offset, piece]),
+    logs.map(({ attempt, offset, text: chunk }) => [attempt, offset, chunk]),
     [
       [1, 0, 'first'],
       [2, 0, 'second'],
@@ -197,19 +198,19 @@ test('a follower sees every attempt', async () => {
   assert.equal(raw.text, 'first');
 });
 
-test('a reader that comes back goes on where it was', async () => {
+test('a reconnecting reader resumes from Last-Event-ID', async () => {
   const id = await submit();
   const running = await worker.run();
   const log = await follow(id);
-  const { stdout, stderr } = await answerBoth();
+  const { stdout, stderr } = await serveBothStreams();
   stdout.body.write('abc');
-  const piece = await log.log();
-  assert.match(piece.id, /^1\.3\.0$/);
+  const chunk = await log.log();
+  assert.match(chunk.id, /^1\.3\.0$/);
   stderr.body.write('12');
   const { id: lastId } = await log.log();
   assert.equal(lastId, '1.3.2');
   log.close();
-  // The node notices that nobody reads any more.
+  // The node's uploads are closed once there is no reader.
   await Promise.allSettled([once(stdout.body, 'close'), once(stderr.body, 'close')]);
   const again = await follow(id, '', { 'last-event-id': lastId });
   worker.end(running, { stdout: outputTail('abcdef'), stderr: outputTail('1234') });
@@ -223,11 +224,11 @@ test('a reader that comes back goes on where it was', async () => {
   );
 });
 
-test('what is not UTF-8 comes as base64, and characters are never cut', async () => {
+test('invalid UTF-8 is sent as base64, and characters are never split', async () => {
   const id = await submit();
   const running = await worker.run();
   const log = await follow(id, '&stream=stdout');
-  const { body } = await answerRequest();
+  const { body } = await serveLogRequest();
   const euro = Buffer.from('€');
   body.write(Buffer.concat([Buffer.from('a'), euro.subarray(0, 2)]));
   assert.equal((await log.log()).text, 'a');
@@ -242,7 +243,7 @@ test('what is not UTF-8 comes as base64, and characters are never cut', async ()
 
 const large = 'x'.repeat(limits.outputTailBytesMax);
 
-test('of a node that is gone the end of the output is shown, and that more is missing', async () => {
+test('if the node is offline, only the tail is returned and the gap is reported', async () => {
   const id = await submit();
   worker.end(await worker.run(), { stdout: outputTail(large, 100_000) });
   await client.call('GET', `/api/v1/tasks/${id}/wait`, { key });
@@ -260,22 +261,22 @@ test('of a node that is gone the end of the output is shown, and that more is mi
   assert.equal(tail.text, 'xxxxx');
   worker.connect();
   const whole = client.call('GET', `/api/v1/tasks/${id}/logs`, { key });
-  const { wanted, body } = await answerRequest();
+  const { wanted, body } = await serveLogRequest();
   assert.deepEqual([wanted.offset_bytes, wanted.follow], [0, false]);
   body.end('y'.repeat(100_000));
   assert.equal((await whole).text.length, 100_000);
 });
 
-test('the tail of a running task is its last bytes, then what follows', async () => {
+test('tailing a running task returns its last bytes, then new output', async () => {
   const id = await submit();
   const running = await worker.run();
   const log = await follow(id, '&stream=stdout&tail_bytes=4');
-  const first = await answerRequest(worker, 13);
+  const first = await serveLogRequest(worker, 13);
   assert.deepEqual([first.wanted.tail_bytes, first.wanted.follow], [4, false]);
   first.body.end(' now');
-  const piece = await log.log();
-  assert.deepEqual([piece.text, piece.offset], [' now', 13]);
-  const second = await answerRequest();
+  const chunk = await log.log();
+  assert.deepEqual([chunk.text, chunk.offset], [' now', 13]);
+  const second = await serveLogRequest();
   assert.deepEqual([second.wanted.offset_bytes, second.wanted.follow], [17, true]);
   second.body.end('!');
   assert.equal((await log.log()).text, '!');
@@ -283,33 +284,33 @@ test('the tail of a running task is its last bytes, then what follows', async ()
   assert.equal((await log.rest()).end.state, 'completed');
 });
 
-test('who comes back to a tail gets what is missing, not the tail again', async () => {
+test('resuming a tail returns the missed output, not the tail again', async () => {
   const id = await submit();
   worker.end(await worker.run(), { stdout: outputTail('0123456789') });
   const query = '&stream=stdout&tail_bytes=4';
   const log = await follow(id, query);
-  const piece = await log.log();
-  assert.deepEqual([piece.text, piece.offset], ['6789', 6]);
+  const chunk = await log.log();
+  assert.deepEqual([chunk.text, chunk.offset], ['6789', 6]);
   const again = await follow(id, query, { 'last-event-id': '1.8.0' });
   assert.equal(text((await again.rest()).logs), '89');
-  const whole = await follow(id, query, { 'last-event-id': piece.id });
+  const whole = await follow(id, query, { 'last-event-id': chunk.id });
   assert.equal(text((await whole.rest()).logs), '');
 });
 
-test('bytes can be followed as they are', async () => {
+test('raw bytes can be followed', async () => {
   const id = await submit();
   const running = await worker.run();
   const response = await client.open('GET', `/api/v1/tasks/${id}/logs?follow=true&stream=stderr`, {
     key,
   });
-  const { wanted, body } = await answerRequest();
+  const { wanted, body } = await serveLogRequest();
   assert.equal(wanted.stream, 'stderr');
   body.end(Buffer.from([1, 0, 255]));
   worker.end(running, { stderr: outputTail('', 3) });
   assert.deepEqual(Buffer.from(await response.body.arrayBuffer()), Buffer.from([1, 0, 255]));
 });
 
-test('questions that make no sense are refused', async () => {
+test('invalid log requests are rejected', async () => {
   const id = await submit();
   worker.end(await worker.run(), { stdout: outputTail('x') });
   await client.call('GET', `/api/v1/tasks/${id}/wait`, { key });
@@ -327,13 +328,13 @@ test('questions that make no sense are refused', async () => {
   assert.match(junk.text, /"text":"x"/);
 });
 
-test('only the node that was asked can answer, once', async () => {
+test('only the requested node can upload a log stream, and only once', async () => {
   const id = await submit();
   const running = await worker.run();
   const log = await follow(id, '&stream=stdout');
   const { data } = await worker.next('log_request');
   const path = `/internal/streams/${data.stream_id}`;
-  const forged = await stranger.http.call('POST', path, { body: 'forged' });
+  const forged = await otherWorker.http.call('POST', path, { body: 'forged' });
   assert.equal(forged.status, 404);
   assert.equal((await worker.http.call('POST', path, { body: 'true' })).status, 200);
   assert.equal((await worker.http.call('POST', path, { body: 'again' })).status, 404);
@@ -341,7 +342,7 @@ test('only the node that was asked can answer, once', async () => {
   assert.equal(text((await log.rest()).logs), 'true');
 });
 
-test('a reader that does not read holds the node back', async () => {
+test('a reader that stops reading applies backpressure to the node', async () => {
   const id = await submit();
   const running = await worker.run();
   const response = await client.open('GET', `/api/v1/tasks/${id}/logs?follow=true`, { key });
@@ -361,18 +362,18 @@ test('a reader that does not read holds the node back', async () => {
   const upload = worker.http.call('POST', `/internal/streams/${data.stream_id}`, { body: endless });
   upload.catch(() => undefined);
   await paused.promise;
-  assert.ok(sent < 64 << 20, `${sent} bytes went somewhere`);
+  assert.ok(sent < 64 << 20, `${sent} bytes were buffered`);
   response.body.destroy();
   await assert.rejects(upload);
   worker.end(running);
 });
 
-test('readers are bounded', async () => {
+test('the number of concurrent readers is limited', async () => {
   const id = await submit({ queue_if_unsatisfiable: true, requirements: { node: 'nowhere' } });
   const task = await cluster.queue.task(id);
   assert.ok(task);
   const logs = new Logs(cluster.queue, cluster.queue.links, createSystemClock());
-  const over = new AbortController();
+  const stopping = new AbortController();
   const wanted = {
     taskId: id,
     streams: [],
@@ -381,10 +382,10 @@ test('readers are bounded', async () => {
     tailBytes: null,
     resume: null,
   };
-  const read = () => logs.read(task, wanted, async () => undefined, over.signal);
+  const read = () => logs.read(task, wanted, async () => undefined, stopping.signal);
   const readers = Array.from({ length: limits.logFollowersMax }, read);
   await assert.rejects(read(), { code: 'RESOURCE_EXHAUSTED' });
-  over.abort();
+  stopping.abort();
   await Promise.all(readers);
   assert.equal((await read()).id, id);
 });

@@ -1,3 +1,4 @@
+/** HTTP routes that read and follow task output and daemon logs. */
 import { isUtf8 } from 'node:buffer';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { Operations } from '../../daemon/controller/operations.ts';
@@ -43,13 +44,15 @@ import type { TaskRecord } from '../model/records.ts';
 const LogQuery = Type.Object(
   {
     stream: Type.Optional(Type.Enum(['stdout', 'stderr', 'both'])),
-    follow: Type.Boolean({ default: false, description: 'until the task has ended' }),
-    attempt: Type.Optional(Type.Integer({ minimum: 1, description: 'default: the current one' })),
+    follow: Type.Boolean({ default: false, description: 'Keep streaming until the task ends' }),
+    attempt: Type.Optional(
+      Type.Integer({ minimum: 1, description: 'Defaults to the current attempt' }),
+    ),
     tail_bytes: Type.Optional(
       Type.Integer({
         minimum: 0,
         maximum: limits.tailBytesMax,
-        description: 'only the last bytes',
+        description: 'Return only this many bytes from the end',
       }),
     ),
   },
@@ -65,21 +68,22 @@ export function logRoutes(app: App, { logs }: Operations, stopping: AbortSignal)
           'tasks',
           'Read or follow the output of a task',
           'viewer',
-          'With `Accept: text/event-stream` as events `log`, `state` and `end`; otherwise the bytes of one stream.',
+          'With `Accept: text/event-stream`, returns `log`, `state` and `end` events. ' +
+            'Otherwise returns the raw bytes of one stream.',
         ),
         params: IdParams,
         querystring: LogQuery,
-        response: answersContent('events, or the bytes as they are', 'text/event-stream', octets),
+        response: answersContent('Server-sent events or raw bytes', 'text/event-stream', octets),
       },
     },
     async (request, reply) => {
       const task = await logs.find(request.params.id, knownCaller(request.caller));
       if (request.method === 'HEAD') return reply.send();
-      const life = lifeOf(reply, stopping);
+      const abortSignal = lifeOf(reply, stopping);
       const isEvents = request.headers.accept?.includes('text/event-stream') ?? false;
       if (request.query.follow) keepOpen(request.raw);
-      if (isEvents) await sendEvents(logs, task, request, reply, life);
-      else await sendBytes(logs, task, request, reply, life);
+      if (isEvents) await sendEvents(logs, task, request, reply, abortSignal);
+      else await sendBytes(logs, task, request, reply, abortSignal);
       return reply;
     },
   );
@@ -93,23 +97,29 @@ async function sendEvents(
   task: TaskRecord,
   request: LogHttpRequest,
   reply: FastifyReply,
-  life: AbortSignal,
+  abortSignal: AbortSignal,
 ): Promise<void> {
   const { stream = 'both' } = request.query;
   const resume = positionOf(String(request.headers['last-event-id'] ?? ''));
   const streams = stream === 'both' ? (['stdout', 'stderr'] as const) : [stream];
-  const tail = wantedOf(task, request.query);
-  // Who comes back has had the tail: a browser repeats its call as it was.
-  const wanted = { ...tail, ...(resume !== null && { tailBytes: null }), streams, resume };
-  const sse = new SseStream(reply, life);
+  const tail = readOptionsOf(task, request.query);
+  // A reconnecting browser repeats the original URL, but has already received the tail.
+  const options = { ...tail, ...(resume !== null && { tailBytes: null }), streams, resume };
+  const sse = new SseStream(reply, abortSignal);
   const events = new LogStream(sse, (changed) => logs.stateView(changed), resume);
   try {
-    const view = await logs.read(knownCaller(request.caller), task, wanted, events.emit, life);
+    const view = await logs.read(
+      knownCaller(request.caller),
+      task,
+      options,
+      events.emit,
+      abortSignal,
+    );
     await events.end(view);
   } catch (error) {
     if (!sse.isStarted) throw error;
   }
-  // A client that sees no `end` knows that there is more, and comes back.
+  // If no `end` event was sent, the client knows that there is more output and reconnects.
   sse.end();
 }
 
@@ -118,20 +128,20 @@ async function sendBytes(
   task: TaskRecord,
   request: LogHttpRequest,
   reply: FastifyReply,
-  life: AbortSignal,
+  abortSignal: AbortSignal,
 ): Promise<void> {
   const { stream = 'stdout' } = request.query;
   if (stream === 'both') {
-    throw new MusterError('INVALID_ARGUMENT', 'both streams at once can only be read as events', {
-      suggestion: 'send Accept: text/event-stream, or ask for stream=stdout or stream=stderr',
+    throw new MusterError('INVALID_ARGUMENT', 'stream=both can only be read as events', {
+      suggestion: 'send Accept: text/event-stream, or use stream=stdout or stream=stderr',
     });
   }
-  const wanted = { ...wantedOf(task, request.query), streams: [stream], resume: null };
-  const output = new RawLog(reply, life, wanted.tailBytes !== null);
-  if (wanted.follow) output.start();
+  const options = { ...readOptionsOf(task, request.query), streams: [stream], resume: null };
+  const output = new RawLog(reply, abortSignal, options.tailBytes !== null);
+  if (options.follow) output.start();
   try {
-    await logs.read(knownCaller(request.caller), task, wanted, output.emit, life);
-    if (life.aborted) throw new MusterError('UNAVAILABLE', 'this controller is stopping');
+    await logs.read(knownCaller(request.caller), task, options, output.emit, abortSignal);
+    if (abortSignal.aborted) throw new MusterError('UNAVAILABLE', 'this controller is stopping');
     output.end();
   } catch (error) {
     if (!output.isStarted) throw error;
@@ -139,7 +149,7 @@ async function sendBytes(
   }
 }
 
-function wantedOf(task: TaskRecord, query: Query): Omit<LogWanted, 'streams' | 'resume'> {
+function readOptionsOf(task: TaskRecord, query: Query): Omit<LogWanted, 'streams' | 'resume'> {
   return {
     taskId: task.id,
     attempt: query.attempt ?? null,
@@ -148,16 +158,18 @@ function wantedOf(task: TaskRecord, query: Query): Omit<LogWanted, 'streams' | '
   };
 }
 
-/** The bytes of one output stream as an answer. Until the first byte an error can still be answered. */
+/**
+ * Sends one output stream as raw bytes. Until it starts, a normal error response is still possible.
+ */
 class RawLog {
   readonly #reply: FastifyReply;
   readonly #signal: AbortSignal;
-  /** The byte that must come next; null: any may come first. */
+  /** The offset of the next expected byte, or null if any offset may come first. */
   #next: number | null;
   #attempt: number | null = null;
   #isStarted = false;
 
-  /** @param isTail begins somewhere in the stream */
+  /** @param isTail Whether the output may start at an offset other than 0. */
   constructor(reply: FastifyReply, signal: AbortSignal, isTail: boolean) {
     this.#reply = reply;
     this.#signal = signal;
@@ -176,7 +188,7 @@ class RawLog {
     this.#reply.raw.writeHead(200, headers).flushHeaders();
   }
 
-  /** Rejects with UNAVAILABLE when bytes in between are missing. */
+  /** Rejects with UNAVAILABLE if there is a gap in the output. */
   readonly emit = async (event: LogEvent): Promise<void> => {
     if (event.kind !== 'output' || event.bytes.length === 0) return;
     if (this.#attempt !== null && event.attempt !== this.#attempt) this.#next = 0;
@@ -195,17 +207,17 @@ class RawLog {
 
 function missingBytes(): MusterError {
   return new MusterError('UNAVAILABLE', 'the node that holds this output cannot be reached', {
-    details: 'only the end of the output is known here',
-    suggestion: 'start Muster on that machine, or ask for the end alone with tail_bytes=16384',
+    details: 'the controller has only the end of the output',
+    suggestion: 'start Muster on that node, or request only the end with tail_bytes=16384',
   });
 }
 
-/** Turns what happens to a log into the events of the contract: `log`, `state`, `end`. */
+/** Converts log events into the API's server-sent events: `log`, `state` and `end`. */
 class LogStream {
   readonly #sse: SseStream;
   readonly #stateView: (task: TaskRecord) => StateEventView;
   #attempt: number;
-  #pieces: Readonly<Record<OutputStream, Utf8Pieces>>;
+  #chunkers: Readonly<Record<OutputStream, Utf8Pieces>>;
 
   constructor(
     sse: SseStream,
@@ -215,7 +227,7 @@ class LogStream {
     this.#sse = sse;
     this.#stateView = stateView;
     this.#attempt = resume?.attempt ?? 0;
-    this.#pieces = piecesFrom(resume?.offsets);
+    this.#chunkers = createChunkers(resume?.offsets);
   }
 
   readonly emit = async (event: LogEvent): Promise<void> => {
@@ -233,31 +245,33 @@ class LogStream {
     if (attempt !== this.#attempt) {
       await this.#flush();
       this.#attempt = attempt;
-      this.#pieces = piecesFrom();
+      this.#chunkers = createChunkers();
     }
-    await this.#send(stream, this.#pieces[stream].push(offsetBytes, bytes));
+    await this.#send(stream, this.#chunkers[stream].push(offsetBytes, bytes));
   }
 
   async #flush(): Promise<void> {
     for (const stream of ['stdout', 'stderr'] as const) {
-      await this.#send(stream, this.#pieces[stream].flush());
+      await this.#send(stream, this.#chunkers[stream].flush());
     }
   }
 
-  async #send(stream: OutputStream, pieces: readonly Piece[]): Promise<void> {
-    for (const piece of pieces) {
-      const view: LogEventView = { stream, attempt: this.#attempt, ...piece };
-      const { stdout, stderr } = this.#pieces;
+  async #send(stream: OutputStream, chunks: readonly Piece[]): Promise<void> {
+    for (const encoded of chunks) {
+      const view: LogEventView = { stream, attempt: this.#attempt, ...encoded };
+      const { stdout, stderr } = this.#chunkers;
       await this.#sse.send('log', view, `${this.#attempt}.${stdout.offset}.${stderr.offset}`);
     }
   }
 }
 
-function piecesFrom(offsets: LogPosition['offsets'] = { stdout: 0, stderr: 0 }) {
+function createChunkers(offsets: LogPosition['offsets'] = { stdout: 0, stderr: 0 }) {
   return { stdout: new Utf8Pieces(offsets.stdout), stderr: new Utf8Pieces(offsets.stderr) };
 }
 
-/** The position that the id of the last event names (`Last-Event-ID`); null when it is none of ours. */
+/**
+ * Parses a Last-Event-ID of the form `attempt.stdoutOffset.stderrOffset`. Returns null if invalid.
+ */
 function positionOf(eventId: string | undefined): LogPosition | null {
   const parts = /^([1-9]\d{0,9})\.(\d{1,15})\.(\d{1,15})$/.exec(eventId ?? '');
   if (parts === null) return null;
@@ -265,64 +279,66 @@ function positionOf(eventId: string | undefined): LogPosition | null {
   return { attempt, offsets: { stdout, stderr } };
 }
 
-/** Bytes of an output stream as JSON can carry them. */
+/** A chunk of output, encoded for JSON as either text or base64. */
 export interface Piece {
-  /** Where the bytes stand in the stream. */
+  /** The byte offset of the chunk in its stream. */
   readonly offset: number;
   readonly text?: string;
   readonly base64?: string;
 }
 
 /**
- * Cuts a stream of bytes into pieces that are whole UTF-8 characters, or base64 where it is not UTF-8. A
- * character that is cut by the end of a chunk is held back until its rest comes.
+ * Splits a byte stream into chunks of complete UTF-8 characters, or base64 if the bytes are not
+ * UTF-8. An incomplete character at the end of a chunk is buffered until the rest arrives.
  */
 export class Utf8Pieces {
   #held: Buffer = Buffer.alloc(0);
   #heldOffset: number;
 
-  /** @param offset where the stream goes on */
+  /** @param offset The byte offset at which the stream starts or resumes. */
   constructor(offset = 0) {
     this.#heldOffset = offset;
   }
 
-  /** The byte after the last one given out. */
+  /** The offset after the last byte that was returned. */
   get offset(): number {
     return this.#heldOffset;
   }
 
-  /** @param offset where the chunk stands; a step past the end of the last one is a gap */
+  /**
+   * @param offset The byte offset of the chunk. A gap since the previous chunk flushes the buffer.
+   */
   push(offset: number, chunk: Buffer): Piece[] {
-    const pieces = offset === this.#heldOffset + this.#held.length ? [] : this.flush();
+    const chunks = offset === this.#heldOffset + this.#held.length ? [] : this.flush();
     const bytes = this.#held.length === 0 ? chunk : Buffer.concat([this.#held, chunk]);
     const start = offset - (bytes.length - chunk.length);
-    const whole = wholeLength(bytes);
-    const isText = isUtf8(bytes.subarray(0, whole));
-    const end = isText ? whole : bytes.length;
+    const complete = completeLength(bytes);
+    const isText = isUtf8(bytes.subarray(0, complete));
+    const end = isText ? complete : bytes.length;
     this.#held = bytes.subarray(end);
     this.#heldOffset = start + end;
-    if (end > 0) pieces.push(pieceOf(start, bytes.subarray(0, end), isText));
-    return pieces;
+    if (end > 0) chunks.push(encodeChunk(start, bytes.subarray(0, end), isText));
+    return chunks;
   }
 
-  /** What is held back, because nothing follows. */
+  /** Returns the buffered bytes as base64. Call it when no continuation will follow. */
   flush(): Piece[] {
     if (this.#held.length === 0) return [];
-    const piece = pieceOf(this.#heldOffset, this.#held, false);
+    const encoded = encodeChunk(this.#heldOffset, this.#held, false);
     this.#heldOffset += this.#held.length;
     this.#held = Buffer.alloc(0);
-    return [piece];
+    return [encoded];
   }
 }
 
-function pieceOf(offset: number, bytes: Buffer, isText: boolean): Piece {
+function encodeChunk(offset: number, bytes: Buffer, isText: boolean): Piece {
   return isText
     ? { offset, text: bytes.toString('utf8') }
     : { offset, base64: bytes.toString('base64') };
 }
 
-/** Length without a character at the end that is not complete. */
-function wholeLength(bytes: Buffer): number {
+/** Returns the length of the bytes, excluding an incomplete character at the end. */
+function completeLength(bytes: Buffer): number {
   for (let back = 1; back <= Math.min(3, bytes.length); back++) {
     const byte = bytes[bytes.length - back] ?? 0;
     if (byte < 0x80) break;
@@ -331,7 +347,7 @@ function wholeLength(bytes: Buffer): number {
   return bytes.length;
 }
 
-/** Bytes of a character, by its first one. */
+/** Returns the length of a multi-byte UTF-8 sequence from its lead byte. */
 function charLength(first: number): number {
   if (first >= 0xf0) return 4;
   return first >= 0xe0 ? 3 : 2;
@@ -343,41 +359,41 @@ const NodeLogQuery = Type.Object(
   {
     level: Type.Enum([...logLevels], {
       default: 'info',
-      description: 'these lines and those that matter more',
+      description: 'Minimum log level',
     }),
     since_ms: Type.Optional(
       Type.Integer({
         minimum: 0,
         maximum: limits.timeoutMsMax,
-        description: 'only lines of so many last milliseconds',
+        description: 'Maximum age of the lines to return, in milliseconds',
       }),
     ),
     lines: Type.Integer({
       minimum: 0,
       maximum: limits.logLinesShownMax,
       default: linesDefault,
-      description: 'so many of the past, the newest',
+      description: 'Number of recent lines to return',
     }),
     follow: Type.Boolean({
       default: false,
-      description: 'and those that come, as server-sent events `line`',
+      description: 'Also stream new lines, as server-sent events of type `line`',
     }),
   },
   closed,
 );
 
-const neverInIt = 'Secrets are never in it; addresses and paths are.';
+const logContentsNote = 'The log contains addresses and paths, but never secrets.';
 
-/** Where a daemon's own log is, below `/api/v1`. */
+/** The path of the serving daemon's own log, relative to `/api/v1`. */
 export const ownLogPath = '/node/logs';
 
-/** The log of any node, read by way of the controller. */
+/** Registers the routes that read any node's daemon log through the controller. */
 export function nodeLogRoutes(app: App, logs: NodeLogOperations, stopping: AbortSignal): void {
   app.get(
     '/nodes/:id/logs',
     {
       schema: {
-        ...about('nodes', 'Read or follow the log of a node’s daemon', 'operator', neverInIt),
+        ...about('nodes', 'Read or follow the log of a node’s daemon', 'operator', logContentsNote),
         params: IdParams,
         querystring: NodeLogQuery,
         response: answers(200, Type.Array(refTo(LogLineSchema))),
@@ -385,8 +401,8 @@ export function nodeLogRoutes(app: App, logs: NodeLogOperations, stopping: Abort
     },
     async (request, reply) => {
       const { caller, params, query } = request;
-      const read = (wanted: LogLinesWanted, reader: LogLineReader) =>
-        logs.read(knownCaller(caller), params.id, wanted, reader);
+      const read = (options: LogLinesWanted, reader: LogLineReader) =>
+        logs.read(knownCaller(caller), params.id, options, reader);
       return await sendLog(request, reply, query, { read, stopping });
     },
   );
@@ -395,14 +411,14 @@ export function nodeLogRoutes(app: App, logs: NodeLogOperations, stopping: Abort
   );
 }
 
-/** Of the route below `ownLogPath`. */
+/** The schema of the route at `ownLogPath`. */
 export const ownLogSchema = {
-  ...about('node', 'Read or follow the log of the daemon that answers', 'operator', neverInIt),
+  ...about('node', 'Read or follow the log of this node’s daemon', 'operator', logContentsNote),
   querystring: NodeLogQuery,
   response: answers(200, Type.Array(refTo(LogLineSchema))),
 };
 
-/** The log of the daemon that answers. @param caller who really calls */
+/** Sends this daemon's own log. `caller` is the authenticated caller, who must be an operator. */
 export async function sendOwnLog(
   log: OwnLogOperations,
   caller: Caller,
@@ -410,12 +426,12 @@ export async function sendOwnLog(
   { reply, stopping }: { readonly reply: FastifyReply; readonly stopping: AbortSignal },
 ) {
   requireNeeds(caller, 'operator');
-  const read = (wanted: LogLinesWanted, reader: LogLineReader) => log.read(wanted, reader);
+  const read = (options: LogLinesWanted, reader: LogLineReader) => log.read(options, reader);
   return await sendLog(request, reply, request.query, { read, stopping });
 }
 
 interface LogSource {
-  read(wanted: LogLinesWanted, reader: LogLineReader): Promise<void>;
+  read(options: LogLinesWanted, reader: LogLineReader): Promise<void>;
   readonly stopping: AbortSignal;
 }
 
@@ -425,11 +441,11 @@ async function sendLog(
   { since_ms: sinceMs, ...query }: Static<typeof NodeLogQuery>,
   { read, stopping }: LogSource,
 ) {
-  const wanted = { ...query, sinceMs: sinceMs ?? null };
+  const options = { ...query, sinceMs: sinceMs ?? null };
   const signal = lifeOf(reply, stopping);
-  if (!wanted.follow || request.method === 'HEAD') {
+  if (!options.follow || request.method === 'HEAD') {
     const lines: LogLineView[] = [];
-    await read(wanted, { begun: () => {}, emit: async (line) => void lines.push(line), signal });
+    await read(options, { begun: () => {}, emit: async (line) => void lines.push(line), signal });
     return success(request, lines);
   }
   const sse = new SseStream(reply, signal);
@@ -438,11 +454,11 @@ async function sendLog(
     sse.open();
   };
   try {
-    await read(wanted, { begun, emit: (line) => sse.send('line', line), signal });
+    await read(options, { begun, emit: (line) => sse.send('line', line), signal });
   } catch (error) {
     if (!sse.isStarted) throw error;
   }
-  // Whoever sees the end comes back, if it did not want it.
+  // A client that wants to keep following reconnects when the stream ends.
   sse.end();
   return reply;
 }

@@ -1,3 +1,7 @@
+/**
+ * HTTP routes for task files: outputs, retained files, job array archives and content-addressed
+ * blobs.
+ */
 import type { Operations } from '../../daemon/controller/operations.ts';
 import { limits } from '../../lib/limits.ts';
 import { Count, Type } from '../../lib/schema.ts';
@@ -23,18 +27,18 @@ import { Sha256 } from '../model/spec.ts';
 
 const OutputParams = Type.Object({
   id: Type.String({ minLength: 1, maxLength: 128 }),
-  '*': Type.String({ description: 'path of the file in the work folder' }),
+  '*': Type.String({ description: 'Path of the file in the working directory' }),
 });
 
 export function outputRoutes(app: App, { files }: Operations): void {
-  // Of its own: the framework's would read the whole file to throw it away.
+  // An explicit HEAD route, because Fastify's default would read the whole file and discard it.
   app.head(
     '/tasks/:id/outputs/*',
     {
       schema: {
-        ...about('files', 'Is there this output file?', 'viewer'),
+        ...about('files', 'Check whether an output file exists', 'viewer'),
         params: OutputParams,
-        response: answersContent('there is; content-length tells its size', octets),
+        response: answersContent('The file exists; Content-Length is its size', octets),
       },
     },
     async (request, reply) => {
@@ -50,7 +54,7 @@ export function outputRoutes(app: App, { files }: Operations): void {
       schema: {
         ...about('files', 'Download an output file of a task', 'viewer'),
         params: OutputParams,
-        response: answersContent('its bytes', octets),
+        response: answersContent('The file contents', octets),
       },
     },
     async (request, reply) => {
@@ -60,7 +64,7 @@ export function outputRoutes(app: App, { files }: Operations): void {
       return (
         reply
           .header('content-length', file.sizeBytes)
-          // A browser saves it instead of showing what a stranger's task wrote.
+          // Task output is untrusted, so make browsers save it instead of rendering it.
           .header('content-disposition', 'attachment')
           .type(octets)
           .send(file.stream)
@@ -69,53 +73,61 @@ export function outputRoutes(app: App, { files }: Operations): void {
   );
 }
 
-const KeptParams = Type.Object({
+const RetainedParams = Type.Object({
   id: Type.String({ minLength: 1, maxLength: 128 }),
   '*': Type.String({
     minLength: 1,
     maxLength: limits.pathLengthMax,
-    description: 'path of the file in the work folder',
+    description: 'Path of the file in the working directory',
   }),
 });
-const KeptQuery = Type.Object(
+const RetainedQuery = Type.Object(
   {
     archive: Type.Boolean({
       default: false,
-      description: 'a tar archive of all files that match the path, in which * and ? may stand',
+      description:
+        'Return a tar archive of all files that match the path, which may contain * and ?',
     }),
   },
   closed,
 );
 
-/** What a task left on its node, because output files could not be stored. */
+/**
+ * Registers the route for files that a task retained on its node when its outputs were not stored.
+ */
 export function keptRoutes(app: App, { files }: Operations, stopping: AbortSignal): void {
   app.get(
     '/tasks/:id/retained-files/*',
     {
       schema: {
-        ...about('files', 'Download a file that a task left on its node', 'owner'),
-        params: KeptParams,
-        querystring: KeptQuery,
-        response: answersContent('its bytes', octets, 'application/x-tar'),
+        ...about('files', 'Download a file retained on a task’s node', 'owner'),
+        params: RetainedParams,
+        querystring: RetainedQuery,
+        response: answersContent('The file contents', octets, 'application/x-tar'),
       },
     },
     async (request, reply) => {
       const { id, '*': path } = request.params;
       const { archive: packed } = request.query;
       const file = await files.openKept(knownCaller(request.caller), id, { path, packed });
-      // A browser saves it instead of showing what a stranger's task wrote.
+      // Task output is untrusted, so make browsers save it instead of rendering it.
       const disposition = packed ? `attachment; filename="${id}.tar"` : 'attachment';
       const headers = {
         'content-length': file.sizeBytes,
         'content-type': packed ? 'application/x-tar' : octets,
         'content-disposition': disposition,
       };
-      return await sendPieces(reply, headers, (take, life) => file.read(take, life), stopping);
+      return await sendPieces(
+        reply,
+        headers,
+        (write, signal) => file.read(write, signal),
+        stopping,
+      );
     },
   );
 }
 
-/** All results of a group. */
+/** Registers the route that downloads all results of a job array. */
 export function groupArchiveRoutes(app: App, { groups }: Operations, stopping: AbortSignal): void {
   const type = 'application/zip';
   app.get(
@@ -124,12 +136,13 @@ export function groupArchiveRoutes(app: App, { groups }: Operations, stopping: A
       schema: {
         ...about(
           'tasks',
-          'Download all results of a group',
+          'Download all results of a job array',
           'viewer',
-          'A ZIP archive with a folder for each element: its files, and what it wrote. `MISSING.txt` in it says what is not there, and why.',
+          'A ZIP archive with one directory per element, containing its output files, stdout and stderr. ' +
+            '`MISSING.txt` lists any missing results and the reasons.',
         ),
         params: IdParams,
-        response: answersContent('the archive', type),
+        response: answersContent('The ZIP archive', type),
       },
     },
     async (request, reply) => {
@@ -138,7 +151,8 @@ export function groupArchiveRoutes(app: App, { groups }: Operations, stopping: A
         'content-type': type,
         'content-disposition': `attachment; filename="${archive.name}"`,
       };
-      const read = (take: Take, life: AbortSignal) => archive.read({ take, life });
+      const read = (write: Take, signal: AbortSignal) =>
+        archive.read({ take: write, life: signal });
       return await sendPieces(reply, headers, read, stopping);
     },
   );
@@ -146,15 +160,15 @@ export function groupArchiveRoutes(app: App, { groups }: Operations, stopping: A
 
 const BlobParams = Type.Object({ sha256: Sha256 });
 
-/** Files by the hash of their content. */
+/** Registers the routes for blobs, which are files addressed by their SHA-256 hash. */
 export function blobRoutes(app: App, { files }: Operations): void {
   app.head(
     '/blobs/:sha256',
     {
       schema: {
-        ...about('files', 'Is this file here?', 'submitter or node'),
+        ...about('files', 'Check whether a file is stored', 'submitter or node'),
         params: BlobParams,
-        response: answersContent('it is; content-length tells its size', octets),
+        response: answersContent('The file exists; Content-Length is its size', octets),
       },
     },
     async (request, reply) => {
@@ -168,7 +182,7 @@ export function blobRoutes(app: App, { files }: Operations): void {
       schema: {
         ...about('files', 'Download a file', 'operator or node'),
         params: BlobParams,
-        response: answersContent('its bytes', octets),
+        response: answersContent('The file contents', octets),
       },
     },
     async (request, reply) => {
@@ -186,7 +200,7 @@ export function blobRoutes(app: App, { files }: Operations): void {
             'files',
             'Upload a file',
             'submitter or node',
-            'The hash is verified; when the file is here already, what is sent is not looked at.',
+            'The hash is verified. If the file is already stored, the body is ignored.',
           ),
           params: BlobParams,
           querystring: Type.Object({ task: Type.Optional(Type.String({ maxLength: 64 })) }),

@@ -1,3 +1,4 @@
+/** Tests that submitters, including the local users of a node, can manage only their own tasks. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { test } from 'node:test';
@@ -9,35 +10,37 @@ import { TestClient } from '../../platform/http/testing/client.ts';
 import type { SecretView } from '../../services/secrets/api.ts';
 import type { TaskView } from '../api/tasks.ts';
 
-/** Who sits at a machine that was let in submits work, and handles what they have submitted. */
-
 const { cluster, client } = await startCluster();
 const admin = await cluster.key('admin');
 const operator = await cluster.key('operator');
-const ours = await cluster.key('submitter');
-const theirs = await cluster.key('submitter');
+const ownKey = await cluster.key('submitter');
+const otherKey = await cluster.key('submitter');
 const secret = Buffer.from('an input of theirs');
 const sha256 = createHash('sha256').update(secret).digest('hex');
 
 async function submit(key: string, spec: object = {}): Promise<string> {
   const json = { command: ['true'], queue_if_unsatisfiable: true, ...spec };
-  const { status, text, json: answer } = await client.call('POST', '/api/v1/tasks', { key, json });
+  const {
+    status,
+    text,
+    json: response,
+  } = await client.call('POST', '/api/v1/tasks', { key, json });
   assert.equal(status, 201, text);
-  const task: TaskView = answer.data;
+  const task: TaskView = response.data;
   return task.id;
 }
 
-test('a submitter handles their own tasks, and those of others as a viewer does', async () => {
+test('a submitter manages their own tasks and has read-only access to others', async () => {
   const input = { path: 'a', sha256, size_bytes: secret.length };
   assert.equal(
-    (await client.call('PUT', `/api/v1/blobs/${sha256}`, { key: theirs, body: secret })).status,
+    (await client.call('PUT', `/api/v1/blobs/${sha256}`, { key: otherKey, body: secret })).status,
     201,
   );
   const spec = { stdin: 'stream', env: { TOKEN: 's3cret' }, inputs: [input] };
   for (const [id, key, status] of [
-    [await submit(theirs, spec), ours, 403],
-    [await submit(theirs, spec), operator, 200],
-    [await submit(ours), ours, 200],
+    [await submit(otherKey, spec), ownKey, 403],
+    [await submit(otherKey, spec), operator, 200],
+    [await submit(ownKey), ownKey, 200],
   ] as const) {
     const path = `/api/v1/tasks/${id}`;
     const seen = await client.call('GET', path, { key });
@@ -53,10 +56,10 @@ test('a submitter handles their own tasks, and those of others as a viewer does'
       assert.equal((await client.call(method, `${path}/${endpoint}`, { key })).status, 403);
     }
   }
-  assert.equal((await client.call('GET', `/api/v1/blobs/${sha256}`, { key: ours })).status, 403);
+  assert.equal((await client.call('GET', `/api/v1/blobs/${sha256}`, { key: ownKey })).status, 403);
 });
 
-test('below the sandbox, tasks are for operators', async () => {
+test('isolation weaker than the sandbox requires the operator role', async () => {
   for (const isolation of ['none', 'limits']) {
     const json = { command: ['true'], queue_if_unsatisfiable: true, isolation };
     const schedule = { cron: '0 3 * * *', spec: { command: ['true'], isolation } };
@@ -64,27 +67,27 @@ test('below the sandbox, tasks are for operators', async () => {
       ['tasks', json],
       ['schedules', schedule],
     ] as const) {
-      const refused = await client.call('POST', `/api/v1/${path}`, { key: ours, json: body });
-      assert.equal(refused.status, 403, refused.text);
-      assert.match(refused.text, /only operators.*use --isolation sandbox/);
+      const rejected = await client.call('POST', `/api/v1/${path}`, { key: ownKey, json: body });
+      assert.equal(rejected.status, 403, rejected.text);
+      assert.match(rejected.text, /only operators.*use --isolation sandbox/);
     }
     await submit(operator, { isolation });
   }
-  await submit(ours, { isolation: 'sandbox' });
+  await submit(ownKey, { isolation: 'sandbox' });
 });
 
-test('the tasks of an account are handled by its keys, too', async () => {
+test('an API key can manage the tasks of the user who created it', async () => {
   const local = new TestClient(`${cluster.home}/muster.sock`);
-  const person = { name: 'alice', password: 'correct horse battery' };
-  await local.call('POST', '/api/v1/users', { json: { ...person, role: 'admin' } });
-  const { headers } = await client.call('POST', '/api/v1/session', { json: person });
+  const credentials = { name: 'alice', password: 'correct horse battery' };
+  await local.call('POST', '/api/v1/users', { json: { ...credentials, role: 'admin' } });
+  const { headers } = await client.call('POST', '/api/v1/session', { json: credentials });
   const alice = {
     cookie: String(headers['set-cookie']).split(';')[0] ?? '',
     headers: { origin: `https://127.0.0.1:${cluster.door.port}` },
   };
   const json = { command: ['true'], queue_if_unsatisfiable: true };
-  const made = await client.call('POST', '/api/v1/tasks', { ...alice, json });
-  const { id }: TaskView = made.json.data;
+  const created = await client.call('POST', '/api/v1/tasks', { ...alice, json });
+  const { id }: TaskView = created.json.data;
   const named = { name: 'script', role: 'submitter' };
   const key = (await client.call('POST', '/api/v1/keys', { ...alice, json: named })).json.data[
     'key'
@@ -95,7 +98,7 @@ test('the tasks of an account are handled by its keys, too', async () => {
   );
 });
 
-test('who gets the name of a removed key or account gets none of its tasks', async () => {
+test('a new key with the name of a removed key does not own its tasks', async () => {
   const local = new TestClient(`${cluster.home}/muster.sock`);
   const json = { name: 'again', role: 'submitter' };
   const newKey = async (): Promise<string> =>
@@ -130,83 +133,90 @@ test('who gets the name of a removed key or account gets none of its tasks', asy
   await local.close();
 });
 
-test('that is what people at a machine may do that joins, unless the invitation says more', async () => {
-  const made = await client.call('POST', '/api/v1/join/codes', { key: admin, json: {} });
-  const code: JoinCodeView = made.json.data;
+test('local users of a new node are submitters, unless the invitation grants a higher role', async () => {
+  const created = await client.call('POST', '/api/v1/join/codes', { key: admin, json: {} });
+  const code: JoinCodeView = created.json.data;
   assert.equal(code.local_role, 'submitter');
-  const theirTask = await submit(theirs);
+  const theirTask = await submit(otherKey);
   for (const [role, status] of [
     [undefined, 403],
     ['operator', 200],
   ] as const) {
     const member = await cluster.join(`laptop-${status}`, role);
-    const { door, socketPath } = await testForwardingServer(cluster, member);
-    const there = new TestClient(socketPath);
-    const nodes: readonly NodeView[] = (await there.call('GET', '/api/v1/nodes')).json.data;
+    const { door: apiServer, socketPath } = await testForwardingServer(cluster, member);
+    const nodeClient = new TestClient(socketPath);
+    const nodes: readonly NodeView[] = (await nodeClient.call('GET', '/api/v1/nodes')).json.data;
     assert.ok(nodes.length > 0);
-    const answer = await there.call('POST', `/api/v1/tasks/${theirTask}/cancel`, { json: {} });
-    assert.equal(answer.status, status, answer.text);
+    const response = await nodeClient.call('POST', `/api/v1/tasks/${theirTask}/cancel`, {
+      json: {},
+    });
+    assert.equal(response.status, status, response.text);
     const json = { command: ['true'], queue_if_unsatisfiable: true };
-    const own: TaskView = (await there.call('POST', '/api/v1/tasks', { json })).json.data;
+    const own: TaskView = (await nodeClient.call('POST', '/api/v1/tasks', { json })).json.data;
     assert.equal(
-      (await there.call('POST', `/api/v1/tasks/${own.id}/cancel`, { json: {} })).status,
+      (await nodeClient.call('POST', `/api/v1/tasks/${own.id}/cancel`, { json: {} })).status,
       200,
     );
     const path = `/api/v1/nodes/laptop-${status}/local-role`;
     const lower = { local_role: 'viewer' };
     assert.equal((await client.call('POST', path, { key: admin, json: lower })).status, 200);
-    assert.equal((await there.call('POST', '/api/v1/tasks', { json })).status, 403);
-    await there.close();
-    await door.stop();
+    assert.equal((await nodeClient.call('POST', '/api/v1/tasks', { json })).status, 403);
+    await nodeClient.close();
+    await apiServer.stop();
   }
 });
 
-test('a machine that calls itself as a removed one did has nothing of what people did there', async () => {
+test('a node that takes the name of a removed node does not own its tasks or secrets', async () => {
   const old = await cluster.join('elder');
-  const gone = await cluster.join('desk');
-  const at = async (member: typeof old, work: (there: TestClient) => Promise<void>) => {
-    const { door, socketPath } = await testForwardingServer(cluster, member);
-    const there = new TestClient(socketPath);
-    await work(there);
-    await there.close();
-    await door.stop();
+  const removedNode = await cluster.join('desk');
+  const at = async (member: typeof old, work: (nodeClient: TestClient) => Promise<void>) => {
+    const { door: apiServer, socketPath } = await testForwardingServer(cluster, member);
+    const nodeClient = new TestClient(socketPath);
+    await work(nodeClient);
+    await nodeClient.close();
+    await apiServer.stop();
   };
   const spec = { command: ['true'], env: { TOKEN: 's3cret' }, queue_if_unsatisfiable: true };
   let path = '';
-  await at(gone, async (there) => {
-    const task: TaskView = (await there.call('POST', '/api/v1/tasks', { json: spec })).json.data;
+  await at(removedNode, async (nodeClient) => {
+    const task: TaskView = (await nodeClient.call('POST', '/api/v1/tasks', { json: spec })).json
+      .data;
     path = `/api/v1/tasks/${task.id}`;
-    const kept = { name: 'OF_DESK', value: 'theirs' };
-    assert.equal((await there.call('POST', '/api/v1/secrets', { json: kept })).status, 200);
+    const nodeSecret = { name: 'OF_DESK', value: 'theirs' };
+    assert.equal(
+      (await nodeClient.call('POST', '/api/v1/secrets', { json: nodeSecret })).status,
+      200,
+    );
   });
   assert.equal((await client.call('DELETE', '/api/v1/nodes/desk', { key: admin })).status, 200);
   await cluster.enrolment.nodeNamesItself(old.nodeId, 'desk');
-  await at(old, async (there) => {
-    assert.doesNotMatch((await there.call('GET', path)).text, /s3cret/);
-    assert.equal((await there.call('POST', `${path}/cancel`, { json: {} })).status, 403);
+  await at(old, async (nodeClient) => {
+    assert.doesNotMatch((await nodeClient.call('GET', path)).text, /s3cret/);
+    assert.equal((await nodeClient.call('POST', `${path}/cancel`, { json: {} })).status, 403);
     const json = { ...spec, secrets: { OF_DESK: 'A' } };
-    assert.equal((await there.call('POST', '/api/v1/tasks', { json })).status, 403);
-    const { id }: TaskView = (await there.call('POST', '/api/v1/tasks', { json: spec })).json.data;
-    const cancelled = await there.call('POST', `/api/v1/tasks/${id}/cancel`, { json: {} });
+    assert.equal((await nodeClient.call('POST', '/api/v1/tasks', { json })).status, 403);
+    const { id }: TaskView = (await nodeClient.call('POST', '/api/v1/tasks', { json: spec })).json
+      .data;
+    const cancelled = await nodeClient.call('POST', `/api/v1/tasks/${id}/cancel`, { json: {} });
     assert.equal(cancelled.status, 200);
   });
 });
 
-test('a task whose secret is removed while it is stored does not wait for that of somebody else', async (t) => {
+test('a submission fails if its secret is removed while the task is being stored', async (t) => {
   const set = { name: 'RACED', value: 'mine' };
-  await client.call('POST', '/api/v1/secrets', { key: ours, json: set });
+  await client.call('POST', '/api/v1/secrets', { key: ownKey, json: set });
   const submitToQueue = cluster.queue.submit.bind(cluster.queue);
   t.after(() => Object.assign(cluster.queue, { submit: submitToQueue }));
   let removed = 0;
-  const submitLate: typeof submitToQueue = async (...wanted) => {
-    removed = (await client.call('DELETE', '/api/v1/secrets/RACED', { key: ours })).status;
-    return await submitToQueue(...wanted);
+  const submitLate: typeof submitToQueue = async (...args) => {
+    removed = (await client.call('DELETE', '/api/v1/secrets/RACED', { key: ownKey })).status;
+    return await submitToQueue(...args);
   };
   Object.assign(cluster.queue, { submit: submitLate });
   const json = { command: ['env'], secrets: { RACED: 'A' }, queue_if_unsatisfiable: true };
-  const answer = await client.call('POST', '/api/v1/tasks', { key: ours, json });
-  assert.deepEqual([removed, answer.status], [200, 404]);
-  const later = await client.call('POST', '/api/v1/secrets', { key: theirs, json: set });
-  const made: SecretView = later.json.data;
-  assert.deepEqual(made.used_by, []);
+  const response = await client.call('POST', '/api/v1/tasks', { key: ownKey, json });
+  assert.deepEqual([removed, response.status], [200, 404]);
+  const later = await client.call('POST', '/api/v1/secrets', { key: otherKey, json: set });
+  const created: SecretView = later.json.data;
+  assert.deepEqual(created.used_by, []);
 });

@@ -1,3 +1,4 @@
+/** Tests of submitting, finding, cancelling, retrying and listing tasks through the HTTP API. */
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import type { StatusView } from '../../cluster/api.ts';
@@ -9,7 +10,7 @@ import type { ExplanationView, PlanView, TaskView } from '../api/tasks.ts';
 const { cluster, client } = await startCluster();
 const key = await cluster.key('admin');
 const worker = new TestWorker(cluster, await cluster.join('nas'));
-/** The controller's own worker: it can run nothing. */
+/** The worker on the controller's node. It has no drivers, so it runs nothing. */
 const idle = new TestWorker(cluster, cluster.member, { drivers: [] });
 after(() => idle.http.close());
 
@@ -18,15 +19,15 @@ const post = (path: string, json: unknown = {}) =>
   client.call('POST', `/api/v1${path}`, { key, json });
 
 async function submit(spec: object = {}): Promise<TaskView> {
-  const answer = await post('/tasks', { command: ['echo', 'hi'], ...spec });
-  assert.equal(answer.status, 201, answer.text);
-  return answer.json.data;
+  const response = await post('/tasks', { command: ['echo', 'hi'], ...spec });
+  assert.equal(response.status, 201, response.text);
+  return response.json.data;
 }
 
-/** Waits for no node: nothing of this cluster can run it. */
+/** Spec fields that keep a task queued, because no node matches. */
 const parked = { queue_if_unsatisfiable: true, requirements: { node: 'nowhere' } };
 
-test('a task runs on a node and its whole story can be read', async () => {
+test('a task runs on a node, and its result and attempts can be read', async () => {
   const task = await submit({ name: 'greet', priority: 'high' });
   assert.deepEqual(
     [task.name, task.priority, task.driver, task.exit_code, task.command],
@@ -51,24 +52,27 @@ test('a task runs on a node and its whole story can be read', async () => {
   );
 });
 
-test('a wait ends after its time with the task as it is', async () => {
+test('a wait that times out returns the current state of the task', async () => {
   const { id } = await submit(parked);
-  const answer = await get(`/tasks/${id}/wait?timeout_ms=30`);
-  assert.equal(answer.status, 200);
-  assert.equal((answer.json.data as TaskView).state, 'queued');
+  const response = await get(`/tasks/${id}/wait?timeout_ms=30`);
+  assert.equal(response.status, 200);
+  assert.equal((response.json.data as TaskView).state, 'queued');
 });
 
-test('a wait whose client goes away lets go of the task', async () => {
+test('a wait ends when its client disconnects', async () => {
   const { id } = await submit(parked);
-  const gone = new AbortController();
-  const waiting = client.open('GET', `/api/v1/tasks/${id}/wait`, { key, signal: gone.signal });
+  const disconnect = new AbortController();
+  const waiting = client.open('GET', `/api/v1/tasks/${id}/wait`, {
+    key,
+    signal: disconnect.signal,
+  });
   await get('/status');
-  gone.abort();
+  disconnect.abort();
   await assert.rejects(waiting);
   await get('/status');
 });
 
-test('a task is found by a prefix of its id, if only one has it', async () => {
+test('a task can be found by a unique prefix of its ID', async () => {
   const { id } = await submit(parked);
   assert.equal(((await get(`/tasks/${id.slice(0, 16)}`)).json.data as TaskView).id, id);
   assert.equal(((await get(`/tasks/${id.toUpperCase()}`)).json.data as TaskView).id, id);
@@ -83,45 +87,49 @@ test('a task is found by a prefix of its id, if only one has it', async () => {
   assert.equal((await get(`/tasks/${id.slice(0, 5)}`)).status, 404);
 });
 
-test('a name means the newest task that a verb can act on, the caller’s own first', async () => {
-  const idOf = async (path: string, as = key): Promise<string | number> => {
-    const { json, status } = await client.call('GET', `/api/v1/tasks/${path}`, { key: as });
+test('a name resolves to the newest task that the operation applies to, preferring those of the caller', async () => {
+  const idOf = async (path: string, apiKey = key): Promise<string | number> => {
+    const { json, status } = await client.call('GET', `/api/v1/tasks/${path}`, { key: apiKey });
     return status === 200 ? (json.data as TaskView).id : status;
   };
-  const stranger = await cluster.key('submitter');
-  const answer = await client.call('POST', '/api/v1/tasks', {
-    key: stranger,
+  const otherKey = await cluster.key('submitter');
+  const response = await client.call('POST', '/api/v1/tasks', {
+    key: otherKey,
     json: { command: ['true'], name: 'train', ...parked },
   });
-  const theirs: TaskView = answer.json.data;
+  const theirs: TaskView = response.json.data;
   assert.equal(await idOf('train'), theirs.id);
   const first = await submit({ name: 'train', ...parked });
   assert.equal(await idOf('train'), first.id);
   assert.equal(await idOf('@last'), first.id);
-  assert.equal(await idOf('train', stranger), theirs.id);
+  assert.equal(await idOf('train', otherKey), theirs.id);
   const second = await submit({ name: 'train', ...parked });
   assert.equal(await idOf('train'), second.id);
   await post('/tasks/train/cancel');
   assert.equal(await idOf('train'), first.id);
   await post('/tasks/train/cancel');
-  assert.equal(await idOf('train'), second.id, 'nobody else’s is read for one’s own');
+  assert.equal(await idOf('train'), second.id, 'reads prefer the caller’s own tasks');
   const cancelled = (await post('/tasks/train/cancel')).json.data as TaskView;
-  assert.equal(cancelled.id, theirs.id, 'an admin may end those of others, too');
-  assert.equal(await idOf('train'), second.id, 'all have ended: the newest');
+  assert.equal(cancelled.id, theirs.id, 'an admin can cancel tasks of other users');
+  assert.equal(await idOf('train'), second.id, 'if all have ended, the newest is used');
   const third = await submit({ name: 'train', ...parked });
-  assert.equal(await idOf('train', stranger), theirs.id, 'whoever else has one that runs');
+  assert.equal(
+    await idOf('train', otherKey),
+    theirs.id,
+    'another user’s active task is not preferred',
+  );
   const again = await client.call('POST', '/api/v1/tasks/train/cancel', {
-    key: stranger,
+    key: otherKey,
     json: {},
   });
   assert.match(again.text, /already cancelled/);
   const deleted = await client.call('DELETE', '/api/v1/tasks/train', { key });
-  assert.equal((deleted.json.data as TaskView).id, second.id, 'what runs cannot be deleted');
+  assert.equal((deleted.json.data as TaskView).id, second.id, 'delete skips active tasks');
   assert.equal(await idOf('train'), third.id);
   assert.equal(await idOf('nobody'), 404);
 });
 
-test('why tells node by node what is missing', async () => {
+test('why lists the failed scheduling rules for each node', async () => {
   const { id } = await submit({ ...parked, queue_if_unsatisfiable: true });
   const explanation: ExplanationView = (await get(`/tasks/${id}/why`)).json.data;
   assert.deepEqual([explanation.task_id, explanation.state], [id, 'queued']);
@@ -130,23 +138,23 @@ test('why tells node by node what is missing', async () => {
   assert.ok(nas?.rules.some(({ rule, pass }) => rule === 'node' && !pass));
 });
 
-test('whoever misspells how a task is to end is told how it can', async () => {
+test('a misspelt dependency condition gets an error that lists the valid ones', async () => {
   await submit({ ...parked, name: 'before', queue_if_unsatisfiable: true });
-  const behind = (text: string) =>
+  const submitAfter = (text: string) =>
     post('/tasks', { command: ['true'], after: { [text]: 'ok' }, queue_if_unsatisfiable: true });
-  const { status, text } = await behind('before:maybe');
+  const { status, text } = await submitAfter('before:maybe');
   assert.equal(status, 404);
   assert.match(text, /if you meant before: the condition must be ok, any or failed, not maybe/);
-  assert.equal((await behind('before')).status, 201);
+  assert.equal((await submitAfter('before')).status, 201);
 });
 
-test('a plan says where a task would go, and runs nothing', async () => {
-  const plan = async (node: string, more: object = {}) =>
+test('a plan reports where a task would run, without submitting it', async () => {
+  const plan = async (node: string, extra: object = {}) =>
     await post('/tasks/plan', {
       command: ['true'],
       name: 'planned',
       requirements: { node },
-      ...more,
+      ...extra,
     });
   const here: PlanView = (await plan('platform:linux')).json.data;
   assert.equal(here.nodes.find(({ node }) => node === here.node)?.fits, true);
@@ -163,18 +171,18 @@ test('a plan says where a task would go, and runs nothing', async () => {
   assert.ok((await found('platform:linux')).includes(here.node ?? ''));
 });
 
-test('a task that can never run is refused at submission', async () => {
-  const answer = await post('/tasks', { command: ['x'], resources: { cpus: 1000 } });
-  assert.equal(answer.status, 422);
-  assert.equal(answer.json['error_code'], 'UNSATISFIABLE');
-  assert.match(answer.text, /nas: size/);
+test('a task that can never run is rejected at submission', async () => {
+  const response = await post('/tasks', { command: ['x'], resources: { cpus: 1000 } });
+  assert.equal(response.status, 422);
+  assert.equal(response.json['error_code'], 'UNSATISFIABLE');
+  assert.match(response.text, /nas: size/);
 });
 
-test('cancel ends a queued task, says who did it, and is in the audit log', async () => {
+test('cancelling a queued task records the actor and is audited', async () => {
   const { id } = await submit(parked);
-  const answer = await client.call('POST', `/api/v1/tasks/${id}/cancel`, { key });
-  assert.equal(answer.status, 200, answer.text);
-  const task: TaskView = answer.json.data;
+  const response = await client.call('POST', `/api/v1/tasks/${id}/cancel`, { key });
+  assert.equal(response.status, 200, response.text);
+  const task: TaskView = response.json.data;
   assert.equal(task.state, 'cancelled');
   assert.match(task.reason ?? '', /cancelled by key:admin-/);
   assert.equal((await post(`/tasks/${id}/cancel`)).status, 409);
@@ -189,13 +197,13 @@ test('cancel ends a queued task, says who did it, and is in the audit log', asyn
   );
 });
 
-test('a cancelled task whose node is away says that it is to be ended, and what it waits for', async () => {
+test('a cancelled task on an unreachable node reports that it is waiting to be stopped', async () => {
   const { id } = await submit();
   const running = await worker.run();
   worker.disconnect();
-  const answer = await post(`/tasks/${id}/cancel`);
+  const response = await post(`/tasks/${id}/cancel`);
   const pattern = /being stopped \(cancelled by key:admin-.*\), but nas is unreachable: ./;
-  assert.match((answer.json.data as TaskView).reason ?? '', pattern);
+  assert.match((response.json.data as TaskView).reason ?? '', pattern);
   assert.match(((await get(`/tasks/${id}/why`)).json.data as ExplanationView).summary, pattern);
   worker.connect([{ ...running, state: 'running' }]);
   await worker.next('task_cancel');
@@ -204,7 +212,7 @@ test('a cancelled task whose node is away says that it is to be ended, and what 
   assert.match(reason ?? '', /^cancelled by/);
 });
 
-test('cancel hands the wanted signal on', async () => {
+test('cancel passes the requested signal to the node', async () => {
   const { id } = await submit();
   const running = await worker.run();
   const cancelling = post(`/tasks/${id}/cancel`, { signal: 'SIGINT' });
@@ -215,12 +223,12 @@ test('cancel hands the wanted signal on', async () => {
   assert.equal(((await get(`/tasks/${id}/wait`)).json.data as TaskView).state, 'cancelled');
 });
 
-test('retry makes a new task with the same spec, and of the same owner, whoever asks', async () => {
+test('retry creates a task with the same spec and owner, whoever requests it', async () => {
   const first = await submit({ ...parked, name: 'again' });
   const operator = await cluster.key('operator');
-  const answer = await client.call('POST', `/api/v1/tasks/${first.id}/retry`, { key: operator });
-  assert.equal(answer.status, 201);
-  const second: TaskView = answer.json.data;
+  const response = await client.call('POST', `/api/v1/tasks/${first.id}/retry`, { key: operator });
+  assert.equal(response.status, 201);
+  const second: TaskView = response.json.data;
   assert.notEqual(second.id, first.id);
   assert.equal(second.name, 'again');
   assert.equal(second.owner, first.owner);
@@ -228,7 +236,7 @@ test('retry makes a new task with the same spec, and of the same owner, whoever 
   assert.equal((await post(`/tasks/${streamed.id}/retry`)).status, 409);
 });
 
-test('a retry that is repeated with its key makes one task', async () => {
+test('a retry that is repeated with its idempotency key creates one task', async () => {
   const { id } = await submit(parked);
   const retry = (idempotencyKey: string) =>
     client.call('POST', `/api/v1/tasks/${id}/retry`, {
@@ -241,21 +249,21 @@ test('a retry that is repeated with its key makes one task', async () => {
   assert.notEqual(((await retry('retry-2')).json.data as TaskView).id, first.id);
 });
 
-test('a batch answers with the ids in order', async () => {
+test('a batch returns the task IDs in order', async () => {
   const tasks = Array.from({ length: 30 }, (_, i) => ({
     command: ['n', `${i}`],
     name: `batch-${i}`,
     ...parked,
   }));
-  const answer = await post('/tasks/batch', { tasks });
-  assert.equal(answer.status, 201);
-  const { ids } = answer.json.data as { ids: string[] };
+  const response = await post('/tasks/batch', { tasks });
+  assert.equal(response.status, 201);
+  const { ids } = response.json.data as { ids: string[] };
   assert.equal(ids.length, 30);
   const one: TaskView = (await get(`/tasks/${ids[17]}`)).json.data;
   assert.equal(one.name, 'batch-17');
 });
 
-test('lists are filtered, sorted and cut into pages', async () => {
+test('task lists can be filtered, sorted and paginated', async () => {
   const since = new Date().toISOString();
   const names = ['list-a', 'list-b', 'list-c', 'list-d', 'list-e'];
   const ids: string[] = [];
@@ -287,7 +295,7 @@ test('lists are filtered, sorted and cut into pages', async () => {
   assert.ok((onNas.json.data as TaskView[]).length > 0);
 });
 
-test('the status counts nodes, tasks and what is reserved', async () => {
+test('the status counts nodes, tasks and resources', async () => {
   const status: StatusView = (await get('/status')).json.data;
   assert.equal(status.cluster.name, 'home');
   assert.equal(status.node.name, 'first');
@@ -297,7 +305,7 @@ test('the status counts nodes, tasks and what is reserved', async () => {
   assert.deepEqual(status.store, { healthy: true, message: null });
 });
 
-test('a node that is drained says so and gets no new work', async () => {
+test('a drained node reports that it is draining and gets no new tasks', async () => {
   const drained = await post('/nodes/nas/drain', { enabled: true });
   assert.deepEqual(
     [(drained.json.data as { draining: boolean }).draining, drained.status],
@@ -322,18 +330,18 @@ test('nodes are listed by name and filtered', async () => {
   assert.equal((await get('/nodes/none')).status, 404);
 });
 
-test('a submission that is repeated with its key is the same one', async () => {
+test('a submission that is repeated with its idempotency key returns the original task', async () => {
   const once = (name: string, json: object, path = '/tasks') =>
     client.call('POST', `/api/v1${path}`, { key, json, headers: { 'idempotency-key': name } });
   const spec = { command: ['true'], env: { B: '2', A: '1' }, ...parked };
-  // They cross, and one comes later with its fields in another order.
-  const answers = await Promise.all([once('one', spec), once('one', spec)]);
-  answers.push(await once('one', { ...parked, env: { A: '1', B: '2' }, command: ['true'] }));
+  // Two concurrent requests, then a third with its fields in a different order.
+  const responses = await Promise.all([once('one', spec), once('one', spec)]);
+  responses.push(await once('one', { ...parked, env: { A: '1', B: '2' }, command: ['true'] }));
   assert.deepEqual(
-    answers.map(({ status }) => status),
+    responses.map(({ status }) => status),
     [201, 201, 201],
   );
-  assert.equal(new Set(answers.map(({ json }) => (json.data as TaskView).id)).size, 1);
+  assert.equal(new Set(responses.map(({ json }) => (json.data as TaskView).id)).size, 1);
 
   const other = await once('one', { ...spec, command: ['false'] });
   assert.deepEqual([other.status, other.json['error_code']], [409, 'CONFLICT']);
@@ -347,7 +355,7 @@ test('a submission that is repeated with its key is the same one', async () => {
   assert.equal((await once('many', { tasks: [spec] }, '/tasks/batch')).status, 409);
 });
 
-test('the keys of one person are none of another’s', async () => {
+test('idempotency keys are scoped to the caller', async () => {
   const spec = { command: ['true'], ...parked };
   const headers = { 'idempotency-key': 'mine' };
   const theirKey = await cluster.key('operator');
@@ -356,7 +364,7 @@ test('the keys of one person are none of another’s', async () => {
   assert.notEqual((ours.json.data as TaskView).id, (theirs.json.data as TaskView).id);
 });
 
-test('an idempotency key has bounds', async () => {
+test('the length and characters of an idempotency key are validated', async () => {
   const json = { command: ['true'], ...parked };
   const status = async (name: string) => {
     const headers = { 'idempotency-key': name };
@@ -367,11 +375,11 @@ test('an idempotency key has bounds', async () => {
   assert.equal(await status('a b'), 400);
 });
 
-test('values of variables are for the owner and admins: others see the names', async () => {
+test('only the owner and admins see environment variable values', async () => {
   const { id } = await submit({ ...parked, env: { TOKEN: 's3cret' } });
-  const see = async (as: string) => {
-    const answer = await client.call('GET', `/api/v1/tasks/${id}`, { key: as });
-    return (answer.json.data as TaskView).spec?.env;
+  const see = async (apiKey: string) => {
+    const response = await client.call('GET', `/api/v1/tasks/${id}`, { key: apiKey });
+    return (response.json.data as TaskView).spec?.env;
   };
   for (const role of ['viewer', 'operator'] as const) {
     assert.deepEqual(await see(await cluster.key(role)), { TOKEN: '***' });
@@ -381,7 +389,7 @@ test('values of variables are for the owner and admins: others see the names', a
   }
 });
 
-test('who has no account is not the user whose name is null', async () => {
+test('a key without an account does not own the tasks of a user named null', async () => {
   const [task] = await cluster.queue.submit('user:null', [{ command: ['true'], ...parked }]);
   const guest = await cluster.key('submitter');
   const path = `/api/v1/tasks/${task?.id}/cancel`;

@@ -1,3 +1,4 @@
+/** HTTP routes that submit tasks, stream the task list and receive standard input. */
 import type { Operations } from '../../daemon/controller/operations.ts';
 import { limits } from '../../lib/limits.ts';
 import { Count, Type } from '../../lib/schema.ts';
@@ -31,21 +32,23 @@ const SubmitHeaders = Type.Object({
       maxLength: limits.idempotencyKeyLengthMax,
       pattern: '^[!-~]+$',
       description:
-        'a new one for every submission: one that is repeated with its key and unchanged is answered ' +
-        'with the tasks of the first, as long as they are kept',
+        'A unique key for each submission. Repeating a request with the same key and body returns the ' +
+        'original tasks, as long as they are retained',
     }),
   ),
 });
 
 const FollowQuery = Type.Object({ ...taskFilter, ...pageFields, ...liveFields }, closed);
 
-/** What may be sent twice: a submission that is repeated with its key makes no second task. */
+/**
+ * Registers the submission routes. A request repeated with its idempotency key creates no new task.
+ */
 export function taskRoutes(app: App, { tasks }: Operations): void {
   app.post(
     '/tasks',
     {
       schema: {
-        ...about('tasks', 'Submit a task', 'submitter', 'Answered once it is on stable storage.'),
+        ...about('tasks', 'Submit a task', 'submitter', 'Returns once the task is durably stored.'),
         headers: SubmitHeaders,
         body: refTo(Spec),
         response: answers(201, refTo(Task)),
@@ -64,7 +67,12 @@ export function taskRoutes(app: App, { tasks }: Operations): void {
     '/tasks/batch',
     {
       schema: {
-        ...about('tasks', 'Submit many tasks', 'submitter', 'All or none.'),
+        ...about(
+          'tasks',
+          'Submit a batch of tasks',
+          'submitter',
+          'Creates all of the tasks or none.',
+        ),
         headers: SubmitHeaders,
         body: Batch,
         response: answers(201, Type.Object({ ids: Type.Array(Type.String()) })),
@@ -84,7 +92,7 @@ export function taskRoutes(app: App, { tasks }: Operations): void {
   retryRoute(app, tasks);
 }
 
-/** `/stream/tasks`: a page of the list as it changes. */
+/** Registers `/stream/tasks`, which streams changes to one page of the task list. */
 export function taskStream(app: App, live: LiveTaskOperations, stopping: AbortSignal): void {
   app.get(
     '/stream/tasks',
@@ -92,24 +100,24 @@ export function taskStream(app: App, live: LiveTaskOperations, stopping: AbortSi
       schema: {
         ...about(
           'tasks',
-          'Follow a page of the list of tasks, newest first',
+          'Stream one page of the task list, newest first',
           'viewer',
-          'Server-sent events as of `/stream/devices`: one `snapshot` of the tables `tasks` and `totals`, ' +
-            'then `task_update`. All that happens to all tasks is in `/stream/events`.',
+          'Server-sent events in the format of `/stream/devices`: one `snapshot` of the `tasks` and `totals` ' +
+            'tables, then `task_update`. For the events of all tasks, use `/stream/events`.',
         ),
         querystring: FollowQuery,
-        response: answersContent('events', 'text/event-stream'),
+        response: answersContent('Server-sent events', 'text/event-stream'),
       },
     },
     async (request, reply) => {
       const { query } = request;
       const { page, page_size: size, limit: framesMax = Number.POSITIVE_INFINITY } = query;
-      const wanted = {
+      const selection = {
         filter: taskFilterOf(query),
         page: { offset: (page - 1) * size, limit: size },
       };
-      return await sendLive({ request, reply, stopping, framesMax }, (follower, life) =>
-        live.follow(knownCaller(request.caller), wanted, lastIdOf(request), follower, life),
+      return await sendLive({ request, reply, stopping, framesMax }, (follower, signal) =>
+        live.follow(knownCaller(request.caller), selection, lastIdOf(request), follower, signal),
       );
     },
   );
@@ -149,8 +157,8 @@ export function stdinRoutes(app: App, { files }: Operations): void {
             'files',
             "Send a task's standard input",
             'owner',
-            'For tasks with `"stdin": "stream"`; the end of the body is the end of the input. When it breaks ' +
-              'off after its first byte, the task is cancelled.',
+            'For tasks with `"stdin": "stream"`. The end of the body closes stdin. If the upload is ' +
+              'interrupted after its first byte, the task is cancelled.',
           ),
           params: IdParams,
           body: uploadBody,

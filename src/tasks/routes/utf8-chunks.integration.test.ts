@@ -1,3 +1,4 @@
+/** Tests of splitting task output into complete UTF-8 characters. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
@@ -7,19 +8,19 @@ function bytesOf({ text, base64 }: Piece): Buffer {
   return text === undefined ? Buffer.from(base64 ?? '', 'base64') : Buffer.from(text);
 }
 
-/** Cuts bytes at random places and pushes the parts. */
+/** Splits the bytes at the given positions and pushes each part. */
 function pushInParts(bytes: Buffer, cuts: readonly number[]): Piece[] {
-  const pieces = new Utf8Pieces();
-  const places = [...cuts.map((cut) => cut % (bytes.length + 1)), 0, bytes.length].toSorted(
+  const chunks = new Utf8Pieces();
+  const offsets = [...cuts.map((cut) => cut % (bytes.length + 1)), 0, bytes.length].toSorted(
     (a, b) => a - b,
   );
-  const given = places.flatMap((from, at) =>
-    pieces.push(from, bytes.subarray(from, places[at + 1] ?? bytes.length)),
+  const emitted = offsets.flatMap((from, at) =>
+    chunks.push(from, bytes.subarray(from, offsets[at + 1] ?? bytes.length)),
   );
-  return [...given, ...pieces.flush()];
+  return [...emitted, ...chunks.flush()];
 }
 
-test('any bytes in any parts come out the same, in order, without gaps', () => {
+test('any bytes, split anywhere, come out unchanged, in order and without gaps', () => {
   fc.assert(
     fc.property(
       fc.oneof(
@@ -30,9 +31,9 @@ test('any bytes in any parts come out the same, in order, without gaps', () => {
       (content, cuts) => {
         const bytes = Buffer.from(content);
         let offset = 0;
-        for (const piece of pushInParts(bytes, cuts)) {
-          assert.equal(piece.offset, offset);
-          offset += bytesOf(piece).length;
+        for (const chunk of pushInParts(bytes, cuts)) {
+          assert.equal(chunk.offset, offset);
+          offset += bytesOf(chunk).length;
         }
         assert.deepEqual(Buffer.concat(pushInParts(bytes, cuts).map(bytesOf)), bytes);
       },
@@ -40,27 +41,27 @@ test('any bytes in any parts come out the same, in order, without gaps', () => {
   );
 });
 
-test('text stays text wherever it is cut', () => {
+test('valid UTF-8 is returned as text wherever it is split', () => {
   fc.assert(
     fc.property(
       fc.string({ unit: 'binary' }),
       fc.array(fc.nat(), { maxLength: 6 }),
       (text, cuts) => {
-        const pieces = pushInParts(Buffer.from(text), cuts);
-        assert.ok(pieces.every((piece) => piece.text !== undefined));
-        assert.equal(pieces.map((piece) => piece.text).join(''), Buffer.from(text).toString());
+        const chunks = pushInParts(Buffer.from(text), cuts);
+        assert.ok(chunks.every((chunk) => chunk.text !== undefined));
+        assert.equal(chunks.map((chunk) => chunk.text).join(''), Buffer.from(text).toString());
       },
     ),
   );
 });
 
-test('a gap gives out what was held back, as it is', () => {
-  const pieces = new Utf8Pieces();
-  assert.deepEqual(pieces.push(0, Buffer.from([0x61, 0xe2, 0x82])), [{ offset: 0, text: 'a' }]);
-  assert.equal(pieces.offset, 1);
-  assert.deepEqual(pieces.push(100, Buffer.from('b')), [
+test('a gap flushes the buffered bytes as base64', () => {
+  const chunks = new Utf8Pieces();
+  assert.deepEqual(chunks.push(0, Buffer.from([0x61, 0xe2, 0x82])), [{ offset: 0, text: 'a' }]);
+  assert.equal(chunks.offset, 1);
+  assert.deepEqual(chunks.push(100, Buffer.from('b')), [
     { offset: 1, base64: '4oI=' },
     { offset: 100, text: 'b' },
   ]);
-  assert.equal(pieces.offset, 101);
+  assert.equal(chunks.offset, 101);
 });

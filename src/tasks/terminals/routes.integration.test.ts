@@ -1,3 +1,4 @@
+/** Tests of terminals over WebSockets: permissions, forwarding, auditing and limits. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
@@ -28,9 +29,9 @@ let terminals: NodeTerminals;
 let client: TestClient;
 let forwarding: ApiServer;
 let admin: string;
-/** A running task. */
+/** The ID of a running task. */
 let taskId: string;
-/** Does the owner of the node allow shells on it? */
+/** Whether the node allows shell access. */
 let isAllowed = true;
 let marks = 0;
 
@@ -86,24 +87,24 @@ function open({ query, headers = {}, door = cluster.door }: Call): WebSocket {
   return new WebSocket(url, { headers, rejectUnauthorized: false });
 }
 
-/** The status of the answer to one that is refused before it is a WebSocket. */
-async function refusal(call: Call): Promise<number> {
+/** Returns the HTTP status of a rejected WebSocket handshake. */
+async function rejectionStatus(call: Call): Promise<number> {
   const socket = open(call);
-  // What follows a refusal is no news.
+  // Ignore the error that follows a rejected handshake.
   socket.on('error', () => {});
   const [, response] = (await once(socket, 'unexpected-response')) as [unknown, IncomingMessage];
   socket.terminate();
   return response.statusCode ?? 0;
 }
 
-/** Everything that comes until it is closed: what is shown, and the last word. */
+/** Sends input and reads until the socket closes. Returns the output and the last text message. */
 async function session(call: Call, typed: string) {
   const socket = open(call);
   let shown = '';
   let last: Record<string, unknown> = {};
   socket.on('message', (data: Buffer, isBinary: boolean) => {
     if (isBinary) shown += data.toString();
-    // The server speaks JSON.
+    // Text messages from the server are JSON objects.
     else last = JSON.parse(data.toString()) as Record<string, unknown>;
   });
   await once(socket, 'open');
@@ -116,10 +117,10 @@ async function session(call: Call, typed: string) {
 const bearer = (key: string) => ({ authorization: `Bearer ${key}` });
 
 async function cookieOf(role: string): Promise<string> {
-  const made = await client.call('POST', '/api/v1/signin-links', { key: admin, json: { role } });
-  const { pathname, search } = new URL((made.json.data as { url: string }).url);
-  const answer = await client.call('GET', pathname + search);
-  return String(answer.headers['set-cookie']).split(';')[0] ?? '';
+  const created = await client.call('POST', '/api/v1/signin-links', { key: admin, json: { role } });
+  const { pathname, search } = new URL((created.json.data as { url: string }).url);
+  const result = await client.call('GET', pathname + search);
+  return String(result.headers['set-cookie']).split(';')[0] ?? '';
 }
 
 async function audit(): Promise<readonly AuditView[]> {
@@ -127,12 +128,12 @@ async function audit(): Promise<readonly AuditView[]> {
   return json.data;
 }
 
-const own = () => ({ origin: `https://127.0.0.1:${cluster.door.port}` });
-const look = 'stty size; echo done$((1+1)); exit 3\r';
+const sameOrigin = () => ({ origin: `https://127.0.0.1:${cluster.door.port}` });
+const script = 'stty size; echo done$((1+1)); exit 3\r';
 
-test('an operator sits at a running attempt; who, when and how long is in the audit log', async () => {
+test('an operator attaches to a running attempt, and the session is audited', async () => {
   const headers = bearer(await cluster.key('operator'));
-  const { shown, last } = await session({ query: `task=${taskId}`, headers }, look);
+  const { shown, last } = await session({ query: `task=${taskId}`, headers }, script);
   assert.match(shown, /22 111[^]*done2/);
   assert.deepEqual(last, { type: 'exit', exit_code: 3, signal: null });
   const [close, begin] = await audit();
@@ -145,46 +146,50 @@ test('an operator sits at a running attempt; who, when and how long is in the au
   assert.doesNotMatch(JSON.stringify([close, begin]), /stty/);
 });
 
-test('an admin sits at a node, where its owner allows it', async () => {
+test('an admin can open a shell on a node only if the node allows it', async () => {
   const headers = bearer(admin);
-  const { last } = await session({ query: 'node=pi', headers }, look);
+  const { last } = await session({ query: 'node=pi', headers }, script);
   assert.equal(last['exit_code'], 3);
   isAllowed = false;
-  const refused = await session({ query: 'node=pi', headers }, look);
+  const rejected = await session({ query: 'node=pi', headers }, script);
   isAllowed = true;
-  assert.equal(refused.last['error_code'], 'PERMISSION_DENIED');
-  assert.match(String(refused.last['message']), /shell access is disabled/);
+  assert.equal(rejected.last['error_code'], 'PERMISSION_DENIED');
+  assert.match(String(rejected.last['message']), /shell access is disabled/);
   assert.match(String((await audit())[0]?.details), /PERMISSION_DENIED/);
 });
 
-test('a browser with its cookie sits down from the console of this very address', async () => {
-  const headers = { cookie: await cookieOf('operator'), ...own() };
-  const { last } = await session({ query: `task=${taskId}`, headers }, look);
+test('a signed-in browser can attach from the same origin', async () => {
+  const headers = { cookie: await cookieOf('operator'), ...sameOrigin() };
+  const { last } = await session({ query: `task=${taskId}`, headers }, script);
   assert.equal(last['exit_code'], 3);
 });
 
-test('a node that is no controller passes it on, and the controller knows for whom', async () => {
+test('a non-controller node forwards the terminal and identifies the caller', async () => {
   const headers = bearer(await cluster.key('operator'));
   const { shown, last } = await session(
     { query: `task=${taskId}`, headers, door: forwarding },
-    look,
+    script,
   );
   assert.match(shown, /22 111/);
   assert.equal(last['exit_code'], 3);
   assert.equal((await audit())[0]?.source, '127.0.0.1 via pi');
-  assert.equal(await refusal({ query: `task=${taskId}`, door: forwarding }), 401);
+  assert.equal(await rejectionStatus({ query: `task=${taskId}`, door: forwarding }), 401);
 });
 
-test('another site’s page is refused, whatever cookie the browser sends, and it is in the audit log', async () => {
+test('cross-site WebSockets are rejected and audited, whatever their credentials', async () => {
   const cookie = await cookieOf('admin');
   for (const headers of [
     { cookie, origin: 'https://evil.example' },
     { cookie, origin: 'null' },
     { cookie },
-    { cookie, ...own(), 'sec-fetch-site': 'cross-site' },
+    { cookie, ...sameOrigin(), 'sec-fetch-site': 'cross-site' },
     { ...bearer(admin), origin: 'https://evil.example' },
   ]) {
-    assert.equal(await refusal({ query: 'node=pi', headers }), 403, JSON.stringify(headers));
+    assert.equal(
+      await rejectionStatus({ query: 'node=pi', headers }),
+      403,
+      JSON.stringify(headers),
+    );
     const [line] = await audit();
     assert.deepEqual(
       [line?.action, line?.subject, line?.result],
@@ -193,30 +198,30 @@ test('another site’s page is refused, whatever cookie the browser sends, and i
   }
 });
 
-test('nobody, a forged cookie, and whoever has too little a role are refused', async () => {
-  assert.equal(await refusal({ query: 'node=pi' }), 401);
-  const forged = { cookie: `__Host-muster_session=${'x'.repeat(43)}`, ...own() };
-  assert.equal(await refusal({ query: 'node=pi', headers: forged }), 401);
-  assert.equal(await refusal({ query: 'node=pi', headers: bearer('mk1_no') }), 401);
+test('missing credentials, forged credentials and insufficient roles are rejected', async () => {
+  assert.equal(await rejectionStatus({ query: 'node=pi' }), 401);
+  const forged = { cookie: `__Host-muster_session=${'x'.repeat(43)}`, ...sameOrigin() };
+  assert.equal(await rejectionStatus({ query: 'node=pi', headers: forged }), 401);
+  assert.equal(await rejectionStatus({ query: 'node=pi', headers: bearer('mk1_no') }), 401);
   const viewer = bearer(await cluster.key('viewer'));
-  assert.equal(await refusal({ query: `task=${taskId}`, headers: viewer }), 403);
+  assert.equal(await rejectionStatus({ query: `task=${taskId}`, headers: viewer }), 403);
   assert.match(
     `${(await audit())[0]?.actor} ${(await audit())[0]?.result}`,
     /^key:viewer-\w+ denied$/,
   );
-  const operator = { cookie: await cookieOf('operator'), ...own() };
-  assert.equal(await refusal({ query: 'node=pi', headers: operator }), 403);
+  const operator = { cookie: await cookieOf('operator'), ...sameOrigin() };
+  assert.equal(await rejectionStatus({ query: 'node=pi', headers: operator }), 403);
 });
 
-test('no stranger and no other node can bring a terminal, or take one over', async () => {
+test('neither a client nor another node can deliver a terminal', async () => {
   const other = new TestClient(cluster.door, (await cluster.join('other')).credentials);
-  const answer = await other.call('GET', '/internal/terminals/some-id');
-  assert.equal(answer.status, 404);
+  const result = await other.call('GET', '/internal/terminals/some-id');
+  assert.equal(result.status, 404);
   await other.close();
   assert.equal((await client.call('GET', '/internal/terminals/x', { key: admin })).status, 403);
 });
 
-test('nonsense is refused with words', async () => {
+test('invalid requests are rejected with an error', async () => {
   const headers = bearer(admin);
   for (const query of [
     '',
@@ -227,29 +232,29 @@ test('nonsense is refused with words', async () => {
     'node=pi&command=x',
     'node=pi&evil=1',
   ]) {
-    assert.equal(await refusal({ query, headers }), 400, query);
+    assert.equal(await rejectionStatus({ query, headers }), 400, query);
   }
   const { last } = await session({ query: 'node=nowhere', headers }, '');
   assert.equal(last['error_code'], 'NOT_FOUND');
   const plain = await client.call('GET', '/api/v1/attach?node=pi', { key: admin });
   assert.equal(plain.status, 400);
-  assert.match(plain.text, /for WebSockets only/);
+  assert.match(plain.text, /requires a WebSocket connection/);
 });
 
-test('one caller leaves others half of the terminals of a node', async () => {
+test('one caller can use at most half of the terminals of a node', async () => {
   const greedy = { query: 'node=pi', headers: bearer(admin) };
   const sockets = Array.from({ length: limits.terminalsPerNodeMax / 2 }, () => open(greedy));
   await Promise.all(sockets.map((socket) => once(socket, 'message')));
-  const { last } = await session(greedy, look);
+  const { last } = await session(greedy, script);
   assert.equal(last['error_code'], 'RESOURCE_EXHAUSTED');
   const headers = bearer(await cluster.key('admin'));
-  assert.equal((await session({ query: 'node=pi', headers }, look)).last['exit_code'], 3);
+  assert.equal((await session({ query: 'node=pi', headers }, script)).last['exit_code'], 3);
   const closed = Promise.all(sockets.map((socket) => once(socket, 'close')));
   for (const socket of sockets) socket.close();
   await closed;
 });
 
-test('a message that is too large ends the connection, and what ran on the terminal', async () => {
+test('an oversized message closes the connection', async () => {
   const socket = open({ query: 'node=pi', headers: bearer(admin) });
   await once(socket, 'open');
   socket.send(Buffer.alloc((1 << 20) + 1));
@@ -257,15 +262,15 @@ test('a message that is too large ends the connection, and what ran on the termi
   assert.equal(code, 1009);
 });
 
-test('a task that does not run has no terminal', async () => {
+test('attaching to a task that is not running fails with CONFLICT', async () => {
   const json = { command: ['y'], queue_if_unsatisfiable: true, requirements: { node: 'none' } };
-  const made = await client.call('POST', '/api/v1/tasks', { key: admin, json });
-  const { id } = made.json.data as { id: string };
+  const created = await client.call('POST', '/api/v1/tasks', { key: admin, json });
+  const { id } = created.json.data as { id: string };
   const { last } = await session({ query: `task=${id}`, headers: bearer(admin) }, '');
   assert.equal(last['error_code'], 'CONFLICT');
 });
 
-test('a door that stops ends its terminals', async () => {
+test('stopping the server closes its terminals', async () => {
   const socket = open({ query: `task=${taskId}`, headers: bearer(admin), door: forwarding });
   await once(socket, 'message');
   const closed = once(socket, 'close');

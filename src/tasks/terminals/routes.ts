@@ -1,3 +1,4 @@
+/** WebSocket routes for terminals and for connections to the ports of tasks. */
 import type { FastifyRequest } from 'fastify';
 import type { Operations } from '../../daemon/controller/operations.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -19,19 +20,19 @@ const AttachQuery = Type.Object(
     ...optional({
       task: Type.String({
         maxLength: 64,
-        description: 'a running task: beside the processes of its attempt',
+        description: 'A running task. The terminal opens inside its current attempt',
       }),
       node: Type.String({
         maxLength: 64,
-        description: 'a node, by name or id: where its owner allows it',
+        description: 'Node name or ID. The node must allow shell access',
       }),
       command: Type.String({
         maxLength: limits.terminalCommandLengthMax,
-        description: 'program and arguments as a JSON array; default: a shell',
+        description: 'The command and its arguments as a JSON array. Defaults to a shell',
       }),
     }),
-    columns: length('width of the terminal', 80),
-    rows: length('height of the terminal', 24),
+    columns: length('Terminal width', 80),
+    rows: length('Terminal height', 24),
   },
   closed,
 );
@@ -42,7 +43,7 @@ export interface TerminalRoutesDeps {
   readonly stopping: AbortSignal;
 }
 
-/** Terminals: for people, and from the nodes that were asked for them. */
+/** Registers the terminal routes: one for clients, and one through which nodes connect back. */
 export function terminalRoutes(app: App, deps: TerminalRoutesDeps): void {
   attachRoute(app, deps);
   deliveryRoute(app, deps, 'terminal', deps.operations.terminals);
@@ -59,67 +60,73 @@ function attachRoute(app: App, { operations, channels, stopping }: TerminalRoute
           'terminals',
           'Open a terminal in a running attempt, or on a node',
           'owner',
-          'A WebSocket. Binary messages are what is typed and what is shown; text messages are JSON: ' +
-            '`{"type":"resize","columns":N,"rows":N}` to the terminal, and at its end `{"type":"exit","exit_code":N}` ' +
-            'or `{"type":"error",…}`. A node needs the role admin, and its owner’s consent.',
+          'A WebSocket. Binary messages carry terminal input and output. Text messages are JSON: the client ' +
+            'sends `{"type":"resize","columns":N,"rows":N}`, and the server ends with ' +
+            '`{"type":"exit","exit_code":N}` or `{"type":"error",…}`. A terminal on a node requires the ' +
+            '`admin` role, and the node must allow shell access.',
         ),
         querystring: AttachQuery,
         response: switchesProtocols,
       },
     },
     async (request, reply) => {
-      const wanted = wantedOf(request.query);
-      await terminals.authorise(request.caller, wanted);
-      await refuseOtherSites(request, wanted, terminals);
+      const requested = terminalOptionsOf(request.query);
+      await terminals.authorise(request.caller, requested);
+      await rejectCrossSite(request, requested, terminals);
       const channel = await acceptChannel(channels, request, reply, stopping);
-      await terminals.run(request.caller, wanted, channel);
+      await terminals.run(request.caller, requested, channel);
     },
   );
 }
 
-/** Every page may open WebSockets to anywhere, with the cookies of there. */
-async function refuseOtherSites(
+/**
+ * Prevents cross-site WebSocket hijacking: any page can open a WebSocket with this site's cookies.
+ */
+async function rejectCrossSite(
   { caller, raw }: FastifyRequest,
-  wanted: TerminalWanted,
+  requested: TerminalWanted,
   terminals: TerminalOperations,
 ): Promise<void> {
   if (caller.principal?.kind !== 'session' && raw.headers.origin === undefined) return;
   try {
     requireOwnPage(raw);
   } catch (error) {
-    await terminals.refused(caller, wanted);
+    await terminals.refused(caller, requested);
     throw error;
   }
 }
 
-function wantedOf({
+function terminalOptionsOf({
   task,
   node,
   command,
   columns,
   rows,
 }: Static<typeof AttachQuery>): TerminalWanted {
-  const common = { command: command === undefined ? [] : wordsOf(command), columns, rows };
+  const common = { command: command === undefined ? [] : parseArgv(command), columns, rows };
   if (task !== undefined && node === undefined)
     return { ...common, target: { kind: 'task', task } };
   if (node !== undefined && task === undefined)
     return { ...common, target: { kind: 'node', node } };
-  throw new MusterError('INVALID_ARGUMENT', 'say where to: either task or node');
+  throw new MusterError('INVALID_ARGUMENT', 'specify exactly one of task and node');
 }
 
-function wordsOf(json: string): readonly string[] {
+function parseArgv(json: string): readonly string[] {
   try {
-    const words: unknown = JSON.parse(json);
-    const isList = Array.isArray(words) && words.length <= limits.terminalArgumentsMax;
-    if (isList && words.every((word) => typeof word === 'string' && !word.includes('\0'))) {
-      // Each of them has just been looked at.
-      return words as string[];
+    const argv: unknown = JSON.parse(json);
+    const isList = Array.isArray(argv) && argv.length <= limits.terminalArgumentsMax;
+    if (
+      isList &&
+      argv.every((argument) => typeof argument === 'string' && !argument.includes('\0'))
+    ) {
+      // The check above verified that every element is a string.
+      return argv as string[];
     }
   } catch {
-    // Said below.
+    // Reported below.
   }
-  throw new MusterError('INVALID_ARGUMENT', 'the command is not a list of words', {
-    details: `a JSON array of at most ${limits.terminalArgumentsMax} texts`,
+  throw new MusterError('INVALID_ARGUMENT', 'the command must be a JSON array of strings', {
+    details: `the limit is ${limits.terminalArgumentsMax} strings, without NUL characters`,
   });
 }
 
@@ -133,12 +140,14 @@ const Query = Type.Object({
   port: Type.Optional(
     Type.String({
       maxLength: limits.portNameLengthMax,
-      description: 'its name; default: the first',
+      description: 'Port name. Defaults to the first port',
     }),
   ),
 });
 
-/** Connections to the ports of tasks: for people, and from the nodes that were asked for them. */
+/**
+ * Registers the port connection routes: one for clients, and one through which nodes connect back.
+ */
 export function connectionRoutes(app: App, deps: ConnectionRoutesDeps): void {
   const { operations, channels, stopping } = deps;
   const { connections } = operations;
@@ -150,8 +159,8 @@ export function connectionRoutes(app: App, deps: ConnectionRoutesDeps): void {
           'tasks',
           'Open a connection to a port of a running task',
           'owner',
-          'A WebSocket. Binary messages are the bytes; the text `end` says that a side sends no more, any other text why ' +
-            'there is no connection.',
+          'A WebSocket. Binary messages carry the data. The text message `end` closes the sender’s direction. ' +
+            'Any other text message is the reason why the connection failed.',
         ),
         params: IdParams,
         querystring: Query,
@@ -160,7 +169,7 @@ export function connectionRoutes(app: App, deps: ConnectionRoutesDeps): void {
     },
     async (request, reply) => {
       const { caller, raw, params, query } = request;
-      // Every page may open WebSockets to anywhere, with the cookies of there.
+      // Prevent cross-site WebSocket hijacking: any page can open one with this site's cookies.
       if (caller.principal?.kind === 'session' || raw.headers.origin !== undefined) {
         requireOwnPage(raw);
       }
@@ -171,26 +180,26 @@ export function connectionRoutes(app: App, deps: ConnectionRoutesDeps): void {
   deliveryRoute(app, deps, 'connection', connections);
 }
 
-/** Where a node brings what a controller has asked it for. */
+/** Registers the route through which a node opens the WebSocket that the controller requested. */
 function deliveryRoute(
   app: App,
   { channels, stopping }: Pick<ConnectionRoutesDeps, 'channels' | 'stopping'>,
   what: 'connection' | 'terminal',
-  wanted: Pick<ConnectionOperations, 'expect' | 'deliver'>,
+  requested: Pick<ConnectionOperations, 'expect' | 'deliver'>,
 ): void {
   app.get(
     `/internal/${what}s/:id`,
     {
       schema: {
-        ...about('internal', `Bring a ${what} that the controller asked for`, 'node'),
+        ...about('internal', `Deliver a ${what} that the controller requested`, 'node'),
         params: IdParams,
         response: switchesProtocols,
       },
     },
     async (request, reply) => {
-      wanted.expect(request.caller, request.params.id);
+      requested.expect(request.caller, request.params.id);
       const channel = await acceptChannel(channels, request, reply, stopping);
-      wanted.deliver(request.caller, request.params.id, channel);
+      requested.deliver(request.caller, request.params.id, channel);
     },
   );
 }

@@ -1,3 +1,7 @@
+/**
+ * Runs CLI commands inside the daemon for remote callers, with limits on concurrency, time and
+ * output.
+ */
 import type { Duplex } from 'node:stream';
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
@@ -10,27 +14,27 @@ export interface CommandWanted {
   readonly columns: number | null;
 }
 
-/** How a command line runs for a caller. */
+/** The I/O and cancellation of one command. */
 export interface CommandRun {
-  /** A new connection to the API as the caller. */
+  /** Opens an in-process connection to the API with the caller's identity. */
   connect(): Duplex;
-  /** The caller is gone, or wants no more. */
+  /** Aborts when the caller disconnects or interrupts the command. */
   readonly signal: AbortSignal;
-  /** Aborted when this daemon ends: what was begun elsewhere goes on. */
+  /** Aborts when this daemon stops. Tasks that the command started keep running. */
   readonly stopping: AbortSignal;
-  /** It is let in: from now on there is something to wait for. */
+  /** Called once the command has passed the concurrency limits. */
   begun?(): void;
   print(stream: CommandStream, text: string): Promise<void>;
 }
 
 /**
- * The cluster's own command line, for people who have none: it does what the caller could do by the API, as
- * the caller, and nothing on this machine.
+ * Runs the `muster` CLI for callers that have only a browser or an HTTP client. A command can do
+ * only what the caller could do through the API, and has no access to this machine.
  */
 export class CommandOperations {
   readonly #commandLine: CommandLine;
   readonly #clock: Clock;
-  /** Command lines under way, by who runs them. */
+  /** The number of running commands, keyed by actor. */
   readonly #running = new Map<string, number>();
 
   constructor(commandLine: CommandLine, clock: Clock) {
@@ -38,26 +42,29 @@ export class CommandOperations {
     this.#clock = clock;
   }
 
-  /** Resolves with the exit code. Rejects with RESOURCE_EXHAUSTED; what a command fails with is printed. */
+  /**
+   * Resolves with the exit code. A command's own errors are printed.
+   * @throws RESOURCE_EXHAUSTED if the concurrency or output limit is exceeded.
+   */
   async run(
     { principal: { actor } }: KnownCaller,
     { argv, columns }: CommandWanted,
     run: CommandRun,
   ): Promise<number> {
-    const own = this.#running.get(actor) ?? 0;
+    const callerCount = this.#running.get(actor) ?? 0;
     const all = [...this.#running.values()].reduce((sum, count) => sum + count, 0);
-    if (own >= limits.commandsPerCallerMax || all >= limits.commandsMax) throw tooMany();
-    this.#running.set(actor, own + 1);
+    if (callerCount >= limits.commandsPerCallerMax || all >= limits.commandsMax) throw tooMany();
+    this.#running.set(actor, callerCount + 1);
     run.begun?.();
-    const late = new AbortController();
-    const cancel = this.#clock.after(limits.commandMs, () => late.abort());
+    const timeout = new AbortController();
+    const cancel = this.#clock.after(limits.commandMs, () => timeout.abort());
     let printed = 0;
     try {
       const exitCode = await this.#commandLine.run({
         argv,
         columns,
         connect: run.connect,
-        interrupted: AbortSignal.any([run.signal, late.signal]),
+        interrupted: AbortSignal.any([run.signal, timeout.signal]),
         stopping: run.stopping,
         print: async (stream, text) => {
           printed += text.length;
@@ -69,23 +76,23 @@ export class CommandOperations {
       return exitCode;
     } finally {
       cancel();
-      const left = (this.#running.get(actor) ?? 1) - 1;
-      if (left === 0) this.#running.delete(actor);
-      else this.#running.set(actor, left);
+      const remaining = (this.#running.get(actor) ?? 1) - 1;
+      if (remaining === 0) this.#running.delete(actor);
+      else this.#running.set(actor, remaining);
     }
   }
 }
 
 function tooMany(): MusterError {
-  return new MusterError('RESOURCE_EXHAUSTED', 'too many commands run at once', {
-    details: `at most ${limits.commandsPerCallerMax} of one caller, ${limits.commandsMax} in all`,
-    suggestion: 'end one of them with Ctrl-C',
+  return new MusterError('RESOURCE_EXHAUSTED', 'too many commands are running', {
+    details: `the limit is ${limits.commandsPerCallerMax} per caller and ${limits.commandsMax} in total`,
+    suggestion: 'stop one of them with Ctrl-C',
   });
 }
 
 function tooLong(): MusterError {
-  return new MusterError('RESOURCE_EXHAUSTED', 'the command prints too much', {
+  return new MusterError('RESOURCE_EXHAUSTED', 'the command output is too large', {
     details: `at most ${limits.commandOutputLengthMax} characters`,
-    suggestion: 'ask for less: a filter, a limit, --tail',
+    suggestion: 'reduce the output with a filter, a limit or --tail',
   });
 }

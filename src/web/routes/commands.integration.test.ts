@@ -1,3 +1,4 @@
+/** Tests of running CLI commands through `POST /command`. */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import type { AuditView } from '../../accounts/api/audit.ts';
@@ -52,7 +53,7 @@ async function muster(key: string, ...argv: readonly string[]): Promise<Result> 
   return json.data;
 }
 
-test('a command line does what the API does, and prints the same', async () => {
+test('a command prints the same data as the API returns', async () => {
   const { stdout, exit_code: exitCode } = await muster(viewer, 'nodes', 'list', '--format', 'json');
   assert.equal(exitCode, 0);
   const { json } = await client.call('GET', '/api/v1/nodes', { key: viewer });
@@ -61,10 +62,10 @@ test('a command line does what the API does, and prints the same', async () => {
   assert.match(table.stdout, /NAME[^]*first[^]*pi/);
 });
 
-test('with the rights of the caller, and as the caller', async () => {
-  const refused = await muster(viewer, 'keys', 'create', '--role', 'admin', '--name', 'mine');
-  assert.equal(refused.exit_code, 7);
-  assert.match(refused.stderr, /requires the admin role/);
+test('a command runs with the permissions and identity of the caller', async () => {
+  const rejected = await muster(viewer, 'keys', 'create', '--role', 'admin', '--name', 'mine');
+  assert.equal(rejected.exit_code, 7);
+  assert.match(rejected.stderr, /requires the admin role/);
   const { exit_code: exitCode } = await muster(
     admin,
     'keys',
@@ -77,18 +78,18 @@ test('with the rights of the caller, and as the caller', async () => {
   assert.equal(exitCode, 0);
   const { json } = await client.call('GET', '/api/v1/audit', { key: admin });
   const lines: readonly AuditView[] = json.data;
-  const made = lines.find(({ action, result }) => action === 'key.create' && result === 'ok');
+  const created = lines.find(({ action, result }) => action === 'key.create' && result === 'ok');
   const denied = lines.find(({ action, result }) => action === 'key.create' && result === 'denied');
-  assert.match(made?.actor ?? '', /^key:admin-/);
+  assert.match(created?.actor ?? '', /^key:admin-/);
   assert.match(denied?.actor ?? '', /^key:viewer-/);
-  assert.equal(made?.source, '127.0.0.1');
+  assert.equal(created?.source, '127.0.0.1');
   const keys: readonly KeyView[] = (await client.call('GET', '/api/v1/keys', { key: admin })).json
     .data;
   assert.ok(keys.some(({ name }) => name === 'made-here'));
   assert.ok(!keys.some(({ name }) => name === 'mine'));
 });
 
-test('what concerns the machine, its files or its keyboard does not exist for guests', async () => {
+test('commands and options that use the host, its files or a keyboard are unavailable remotely', async () => {
   for (const argv of [
     ['up'],
     ['down'],
@@ -134,13 +135,13 @@ test('what concerns the machine, its files or its keyboard does not exist for gu
   );
 });
 
-test('the log of a node comes from the API, never from a file of this machine', async () => {
+test('node logs are read through the API, never from a local file', async () => {
   const { stderr, exit_code: exitCode } = await muster(viewer, 'logs', '--node', 'nowhere');
   assert.notEqual(exitCode, 0);
   assert.match(stderr, /no such node|requires the \w+ role/);
 });
 
-test('a guest has no variables: those of the daemon are not passed on', async () => {
+test('remote commands cannot read the environment variables of the daemon', async () => {
   process.env['MUSTER_SECRET_TEST'] = 'hush';
   const argv = ['run', '--detach', '--env', 'MUSTER_SECRET_TEST', '--', 'x'];
   const { exit_code: exitCode, stderr } = await muster(operator, ...argv);
@@ -149,7 +150,7 @@ test('a guest has no variables: those of the daemon are not passed on', async ()
   assert.doesNotMatch(stderr, /hush/);
 });
 
-test('nobody and nodes run nothing; nonsense is refused', async () => {
+test('unauthenticated clients, nodes and invalid bodies are rejected', async () => {
   const json = { argv: ['status'] };
   assert.equal((await client.call('POST', '/api/v1/command', { json })).status, 401);
   assert.equal((await worker.http.call('POST', '/api/v1/command', { json })).status, 403);
@@ -167,15 +168,15 @@ test('nobody and nodes run nothing; nonsense is refused', async () => {
   }
 });
 
-test('a node that is no controller passes it on', async () => {
+test('a non-controller node forwards the command', async () => {
   const other = new TestClient(forwarding);
   const json = { argv: ['status', '-q'] };
-  const answer = await other.call('POST', '/api/v1/command', { key: viewer, json });
-  assert.equal(answer.status, 200);
+  const response = await other.call('POST', '/api/v1/command', { key: viewer, json });
+  assert.equal(response.status, 200);
   await other.close();
 });
 
-test('completion offers what guests can type, and names that the cluster knows', async () => {
+test('completion offers only remotely available commands, and names from the cluster', async () => {
   const { stdout } = await muster(viewer, '__complete', '--', 'nodes', 'show', '');
   assert.match(stdout, /^pi\t/m);
   const top = await muster(viewer, '__complete', '--', '');
@@ -183,7 +184,7 @@ test('completion offers what guests can type, and names that the cluster knows',
   assert.doesNotMatch(top.stdout, /^down\t/m);
 });
 
-/** Starts one that is followed. */
+/** Starts a command and returns its event stream. */
 async function follow(key: string, argv: readonly string[], signal?: AbortSignal) {
   const { body, statusCode } = await client.open('POST', '/api/v1/command', {
     key,
@@ -195,7 +196,7 @@ async function follow(key: string, argv: readonly string[], signal?: AbortSignal
   return readSse(body);
 }
 
-test('what is printed comes as it is printed, with the exit code at the end', async () => {
+test('output is streamed, followed by the exit code', async () => {
   const events = await follow(operator, ['run', '--', 'x']);
   const key = await worker.run();
   worker.end(key, { exit_code: 3 }, 'failed');
@@ -204,31 +205,31 @@ test('what is printed comes as it is printed, with the exit code at the end', as
   assert.equal(seen.at(-1), 'exit {"exit_code":3}');
 });
 
-test('who hangs up presses Ctrl-C: a task that is followed is cancelled', async () => {
-  const gone = new AbortController();
-  await follow(operator, ['run', '--name', 'long', '--', 'x'], gone.signal);
+test('disconnecting acts like Ctrl-C and cancels a followed task', async () => {
+  const disconnect = new AbortController();
+  await follow(operator, ['run', '--name', 'long', '--', 'x'], disconnect.signal);
   await worker.run();
-  gone.abort();
+  disconnect.abort();
   await worker.next('task_cancel');
   const { json } = await client.call('GET', '/api/v1/tasks?name=long', { key: operator });
   const tasks: readonly TaskView[] = json.data;
   assert.equal(tasks.length, 1);
 });
 
-test('one caller runs so many at once and no more', async () => {
-  const gone = new AbortController();
+test('the number of concurrent commands per caller is limited', async () => {
+  const disconnect = new AbortController();
   const open = await Promise.all(
-    Array.from({ length: 8 }, () => follow(viewer, ['events', '--follow'], gone.signal)),
+    Array.from({ length: 8 }, () => follow(viewer, ['events', '--follow'], disconnect.signal)),
   );
   const json = { argv: ['status'] };
-  const answer = await client.call('POST', '/api/v1/command', { key: viewer, json });
-  assert.equal(answer.status, 429);
+  const response = await client.call('POST', '/api/v1/command', { key: viewer, json });
+  assert.equal(response.status, 429);
   assert.equal((await muster(operator, 'status')).exit_code, 0);
-  gone.abort();
+  disconnect.abort();
   for (const events of open) await events.next().catch(() => undefined);
 });
 
-test('a door that stops leaves a task alone that is followed, and says so', async () => {
+test('stopping the server reports that a followed task keeps running, and does not cancel it', async () => {
   const events = await follow(operator, ['run', '--name', 'goes-on', '--', 'x']);
   const { task_id: id } = await worker.run();
   const stopped = cluster.door.stop();

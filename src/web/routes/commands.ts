@@ -1,3 +1,6 @@
+/**
+ * The `/command` route, which runs CLI commands for the console's terminal and other HTTP clients.
+ */
 import { limits } from '../../lib/limits.ts';
 import { Type } from '../../lib/schema.ts';
 import { knownCaller } from '../../platform/http/api/caller.ts';
@@ -13,13 +16,13 @@ const CommandBody = Type.Object(
   {
     argv: Type.Array(Type.String({ maxLength: limits.commandArgumentLengthMax }), {
       maxItems: limits.commandArgumentsMax,
-      description: 'the arguments of `muster`, e.g. ["nodes", "list"]',
+      description: 'Arguments for `muster`, such as ["nodes", "list"]',
     }),
     columns: Type.Optional(
       Type.Integer({
         minimum: 20,
         maximum: limits.terminalLengthMax,
-        description: 'width of a terminal that shows it; absent: no colours, no folding',
+        description: 'Terminal width. If omitted, the output is neither coloured nor wrapped',
       }),
     ),
   },
@@ -32,7 +35,7 @@ const CommandResult = Type.Object({
   stderr: Type.String(),
 });
 
-/** The command line of the cluster, for who has a browser or an HTTP client and nothing else. */
+/** Registers `POST /command`. */
 export function commandRoutes(app: App, commands: CommandOperations, stopping: AbortSignal): void {
   const connectAs = innerConnections(app);
   app.post(
@@ -41,11 +44,11 @@ export function commandRoutes(app: App, commands: CommandOperations, stopping: A
       schema: {
         ...about(
           'commands',
-          'Run a command line of muster',
+          'Run a muster CLI command',
           'viewer',
-          'It does what the caller could do by the API, and nothing on the machine: no files, no shell. With ' +
-            '`Accept: text/event-stream` what is printed comes as events `output`, and `exit` at the end; a caller ' +
-            'who hangs up interrupts it, as Ctrl-C does.',
+          'The command has the caller’s API permissions and no access to the node’s files or shell. With ' +
+            '`Accept: text/event-stream`, the response is a series of `output` events and a final `exit` ' +
+            'event. Disconnecting interrupts the command, like Ctrl-C.',
         ),
         body: CommandBody,
         response: answers(200, CommandResult),
@@ -53,16 +56,16 @@ export function commandRoutes(app: App, commands: CommandOperations, stopping: A
     },
     async (request, reply) => {
       const { caller, body } = request;
-      const life = clientLife(reply);
-      const wanted = { argv: body.argv, columns: body.columns ?? null };
-      const common = { connect: () => connectAs(caller), signal: life, stopping };
+      const disconnected = clientLife(reply);
+      const invocation = { argv: body.argv, columns: body.columns ?? null };
+      const common = { connect: () => connectAs(caller), signal: disconnected, stopping };
       if (request.headers.accept?.includes('text/event-stream')) {
-        const sse = new SseStream(reply, life);
+        const sse = new SseStream(reply, disconnected);
         keepOpen(request.raw);
         const print = (stream: string, text: string) => sse.send('output', { stream, text });
         const begun = () => sse.open();
         try {
-          const exitCode = await commands.run(knownCaller(caller), wanted, {
+          const exitCode = await commands.run(knownCaller(caller), invocation, {
             ...common,
             begun,
             print,
@@ -70,13 +73,13 @@ export function commandRoutes(app: App, commands: CommandOperations, stopping: A
           await sse.send('exit', { exit_code: exitCode });
         } catch (error) {
           if (!sse.isStarted) throw error;
-          // A client that sees no `exit` knows that this was not the end.
+          // The missing `exit` event shows the client that the command did not finish.
         }
         sse.end();
         return reply;
       }
       const printed = { stdout: '', stderr: '' };
-      const exitCode = await commands.run(knownCaller(caller), wanted, {
+      const exitCode = await commands.run(knownCaller(caller), invocation, {
         ...common,
         print: async (stream, text) => {
           printed[stream] += text;

@@ -1,3 +1,4 @@
+/** Tests of serving the console and the CA certificate, on controllers and on other nodes. */
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { mkdir, rm, writeFile } from 'node:fs/promises';
@@ -31,10 +32,10 @@ before(async () => {
   directory = join(cluster.home, 'console');
   built = directory;
   const member = await cluster.join('second');
-  const { door } = await testForwardingServer(cluster, member);
-  stopForwarding = () => door.stop();
+  const { door: apiServer } = await testForwardingServer(cluster, member);
+  stopForwarding = () => apiServer.stop();
   clients.push({ name: 'a controller', client: new TestClient(cluster.door) });
-  clients.push({ name: 'another node', client: new TestClient(door) });
+  clients.push({ name: 'another node', client: new TestClient(apiServer) });
 });
 after(async () => {
   for (const { client } of clients) await client.close();
@@ -42,7 +43,7 @@ after(async () => {
   await cluster.stop();
 });
 
-test('a node whose console is not built says what to do', async () => {
+test('a node without a built console explains how to build it', async () => {
   for (const { name, client } of clients) {
     const { status, text } = await client.call('GET', '/');
     assert.equal(status, 503, name);
@@ -50,7 +51,7 @@ test('a node whose console is not built says what to do', async () => {
   }
 });
 
-test('every node serves the console, at every address of it, under a strict policy', async () => {
+test('every node serves the console at all of its paths, with a strict content security policy', async () => {
   await mkdir(join(directory, 'console'), { recursive: true });
   for (const [file, text] of [
     ['index.html', html],
@@ -84,7 +85,7 @@ test('every node serves the console, at every address of it, under a strict poli
   }
 });
 
-test('a mistyped address is a page for a browser, with the way back, and an error for programs', async () => {
+test('an unknown path returns an HTML page to browsers and a JSON error to other clients', async () => {
   for (const { name, client } of clients) {
     const headers = { accept: 'text/html,application/xhtml+xml,*/*;q=0.8' };
     const page = await client.call('GET', '/nowhere', { headers });
@@ -92,12 +93,12 @@ test('a mistyped address is a page for a browser, with the way back, and an erro
     assert.match(String(page.headers['content-type']), /^text\/html/);
     assert.match(page.text, /nothing at this path[^]*href="\/"/);
     assert.equal((await client.call('GET', '/nowhere')).json['error_code'], 'NOT_FOUND');
-    const former = await client.call('GET', '/api/v1/cluster/status');
-    assert.equal(former.json['suggestion'], 'GET /api/v1/status', name);
+    const legacy = await client.call('GET', '/api/v1/cluster/status');
+    assert.equal(legacy.json['suggestion'], 'GET /api/v1/status', name);
   }
 });
 
-test('what the page loads is kept forever, and comes compressed as the browser wishes', async () => {
+test('assets are cached as immutable and compressed according to Accept-Encoding', async () => {
   for (const { name, client } of clients) {
     const path = '/console/main-1.js';
     const plain = await client.call('GET', path);
@@ -112,14 +113,14 @@ test('what the page loads is kept forever, and comes compressed as the browser w
       ['identity', undefined],
     ] as const;
     for (const [accepted, encoding] of encodings) {
-      const answer = await client.call('GET', path, { headers: { 'accept-encoding': accepted } });
-      assert.equal(answer.headers['content-encoding'], encoding, accepted);
+      const response = await client.call('GET', path, { headers: { 'accept-encoding': accepted } });
+      assert.equal(response.headers['content-encoding'], encoding, accepted);
     }
   }
 });
 
-test('every node gives the certificate of the CA to everybody, as text and as phones install it', async () => {
-  const wanted = new X509Certificate(cluster.caPem);
+test('every node serves the CA certificate as PEM and DER without authentication', async () => {
+  const expected = new X509Certificate(cluster.caPem);
   for (const { name, client } of clients) {
     assert.equal((await client.call('GET', '/ca.pem')).text, cluster.caPem, name);
     const { statusCode, headers, body } = await client.open('GET', '/ca.crt');
@@ -127,13 +128,13 @@ test('every node gives the certificate of the CA to everybody, as text and as ph
     assert.equal(headers['content-type'], 'application/x-x509-ca-cert');
     assert.equal(
       new X509Certificate(Buffer.from(await body.arrayBuffer())).fingerprint256,
-      wanted.fingerprint256,
+      expected.fingerprint256,
       name,
     );
   }
 });
 
-test('no name leads out of the folder', async () => {
+test('asset names cannot escape the console directory', async () => {
   await writeFile(join(cluster.home, 'secret.js'), 'secret');
   for (const { client } of clients) {
     for (const path of [

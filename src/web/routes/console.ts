@@ -1,3 +1,4 @@
+/** Serves the web console: its single page and its precompressed assets. */
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { MusterError } from '../../lib/errors.ts';
 import type { ConsoleEncoding, ConsoleFile, ConsoleFiles } from '../../lib/ports/process.ts';
@@ -6,8 +7,8 @@ import type { App } from '../../platform/http/app-types.ts';
 import { pageHeaders } from '../../platform/http/browser-security.ts';
 import { errorPage } from '../../platform/http/page.ts';
 
-/** Addresses of the console: what is shown there, the page decides. */
-const places = [
+/** The console's client-side routes. All of them return the same page. */
+const consolePaths = [
   '/',
   '/fleet',
   '/nodes',
@@ -21,11 +22,11 @@ const places = [
   '/settings',
   '/trust',
 ] as const;
-const forever = 'public, max-age=31536000, immutable';
+const cacheForever = 'public, max-age=31536000, immutable';
 
 /**
- * The web console. It is the same for everybody and holds no data, so it is open: what it shows comes
- * from the API, which asks who calls.
+ * Registers the console routes. They are public, because the files contain no cluster data: the
+ * page loads its data from the API, which requires authentication.
  */
 export function consoleRoutes(app: App, files: ConsoleFiles): void {
   const options = { config: { open: true }, schema: { hide: true } };
@@ -35,9 +36,9 @@ export function consoleRoutes(app: App, files: ConsoleFiles): void {
     reply.headers(pageHeaders).header('cache-control', 'no-cache');
     return await sendFile(file, request, reply);
   };
-  for (const place of places) {
-    app.get(place, options, page);
-    if (place !== '/') app.get(`${place}/:id`, options, page);
+  for (const path of consolePaths) {
+    app.get(path, options, page);
+    if (path !== '/') app.get(`${path}/:id`, options, page);
   }
   const named = {
     ...options,
@@ -45,8 +46,8 @@ export function consoleRoutes(app: App, files: ConsoleFiles): void {
   };
   app.get('/console/:name', named, async (request, reply) => {
     const file = await files.asset(request.params.name);
-    if (file === null) throw new MusterError('NOT_FOUND', 'the console has no such file');
-    reply.header('cache-control', forever);
+    if (file === null) throw new MusterError('NOT_FOUND', 'console asset not found');
+    reply.header('cache-control', cacheForever);
     return await sendFile(file, request, reply);
   });
 }
@@ -63,7 +64,7 @@ async function sendFile(
   return reply.type(file.type).send(await file.read(encoding));
 }
 
-/** The smallest that the browser takes. */
+/** Returns the best compression that the browser accepts. */
 function encodingFor(accepted: string | string[] | undefined): ConsoleEncoding {
   const names = String(accepted ?? '')
     .split(',')
@@ -74,8 +75,8 @@ function encodingFor(accepted: string | string[] | undefined): ConsoleEncoding {
 
 function sendNotBuilt(reply: FastifyReply): FastifyReply {
   const error = new MusterError('UNAVAILABLE', 'the console is not built on this node', {
-    details: 'everything else works: the command line, the API',
-    suggestion: 'in the folder of the clone: npm run build',
+    details: 'the CLI and the API still work',
+    suggestion: 'run npm run build in the source directory',
   });
   return reply.code(503).headers(pageHeaders).send(errorPage(error));
 }

@@ -1,3 +1,4 @@
+/** Tests of the server-rendered pages: security headers, assets and the API reference. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { audit } from '../../cluster/enrolment/testing/cluster.ts';
@@ -8,10 +9,10 @@ const { secret } = await cluster.sessions.createLink(
   { name: 'local', user: null, role: 'admin' },
   audit,
 );
-const answer = await client.call('GET', `/signin?token=${secret}`);
-const cookie = String(answer.headers['set-cookie']).split(';')[0] ?? '';
+const response = await client.call('GET', `/signin?token=${secret}`);
+const cookie = String(response.headers['set-cookie']).split(';')[0] ?? '';
 
-test('pages allow no scripts but their own, no frames, no other sites', async () => {
+test('pages allow only same-origin scripts and resources, and cannot be framed', async () => {
   for (const path of ['/docs', '/signin?token=nonsense']) {
     const { headers, text } = await client.call('GET', path, { cookie });
     const policy = String(headers['content-security-policy']);
@@ -26,7 +27,7 @@ test('pages allow no scripts but their own, no frames, no other sites', async ()
   }
 });
 
-test('what the pages ask for is there', async () => {
+test('every asset that a page references exists', async () => {
   const { text } = await client.call('GET', '/docs', { cookie });
   const assets = [...text.matchAll(/(?:href|src)="(\/assets\/[^"]+)"/g)].map(
     ([, path]) => path ?? '',
@@ -39,7 +40,7 @@ test('what the pages ask for is there', async () => {
   }
 });
 
-test('who is not signed in sees a page that says how to', async () => {
+test('an unauthenticated browser gets a page that explains how to sign in', async () => {
   const { status, text, headers } = await client.call('GET', '/docs');
   assert.equal(status, 401);
   assert.match(String(headers['content-type']), /^text\/html/);
@@ -50,10 +51,10 @@ test('who is not signed in sees a page that says how to', async () => {
   assert.match(text, /href="\/signin\?next=%2Fdocs"/);
 });
 
-test('the API reference names every route and schema', async () => {
+test('the API reference lists every route and schema', async () => {
   const { text } = await client.call('GET', '/docs', { cookie });
   const { json } = await client.call('GET', '/api/v1/openapi.json', { cookie });
-  // The document is of our own making.
+  // Muster generates the document, so its shape is known.
   const document = json as unknown as { paths: object; components: { schemas: object } };
   for (const path of Object.keys(document.paths))
     assert.ok(text.includes(`<code>${path}</code>`), path);

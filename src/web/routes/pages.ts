@@ -1,3 +1,4 @@
+/** Server-rendered pages: the API reference at `/docs`, and the style sheet of all such pages. */
 import type { App } from '../../platform/http/app-types.ts';
 import { pageHeaders } from '../../platform/http/browser-security.ts';
 import type { ShowError } from '../../platform/http/error-handler.ts';
@@ -6,11 +7,11 @@ import { errorPage, type Html, html, page } from '../../platform/http/page.ts';
 const hide = true;
 const assetHeaders = { 'cache-control': 'public, max-age=300' };
 
-/** What people see with a browser: errors are pages, too. */
+/** Sends an error as an HTML page, for the routes that browsers open. */
 export const showErrorPage: ShowError = (reply, error, { raw }) =>
   void reply.headers(pageHeaders).send(errorPage(error, raw.url ?? '/'));
 
-/** For people. */
+/** Registers `/docs` and the style sheet. */
 export function pageRoutes(app: App, apiDocument: () => ApiDocument): void {
   app.get('/docs', { schema: { hide, needs: 'viewer' } }, async (_request, reply) =>
     reply.headers(pageHeaders).send(docsPage(apiDocument())),
@@ -23,7 +24,7 @@ export function pageRoutes(app: App, apiDocument: () => ApiDocument): void {
   );
 }
 
-/** The looks of the pages: the tokens of the console, dark and light. */
+/** The style sheet. It uses the console's design tokens, in dark and light variants. */
 const styleSheet = `:root {
   --bg: #0d1117; --surface: #161b22; --border: #30363d; --text: #c9d1d9; --muted: #8b949e;
   --accent: #58a6ff; --success: #3fb950; --warning: #d29922; --danger: #f85149;
@@ -75,7 +76,7 @@ details > div { padding: 0 12px 8px; }
 @media (max-width: 700px) { body { padding: 12px; } }
 `;
 
-/** What of an OpenAPI document the page shows. */
+/** The parts of an OpenAPI document that the page shows. */
 export interface ApiDocument {
   readonly info: {
     readonly title: string;
@@ -108,19 +109,19 @@ interface ApiParameter {
   readonly schema?: ApiSchema;
 }
 
-/** The API reference, made of the OpenAPI document alone. */
+/** Renders the API reference from the OpenAPI document. */
 function docsPage(api: ApiDocument): string {
   const operations = Object.entries(api.paths ?? {}).flatMap(([path, methods]) =>
     Object.entries(methods).map(([method, operation]) => ({ method, path, operation })),
   );
   const sections = (api.tags ?? []).map(({ name, description }) => {
-    const own = operations.filter(({ operation }) => operation.tags?.includes(name));
+    const tagged = operations.filter(({ operation }) => operation.tags?.includes(name));
     return html`<h2 id="${name}">${name} <span class="muted">${description ?? ''}</span></h2>
-${own.map(({ method, path, operation }) => operationBlock(method, path, operation))}`;
+${tagged.map(({ method, path, operation }) => operationBlock(method, path, operation))}`;
   });
   const schemas = Object.entries(api.components?.schemas ?? {}).map(
     ([name, schema]) =>
-      html`<details id="schema-${name}"><summary>${name}</summary><div>${shown(schema)}</div></details>`,
+      html`<details id="schema-${name}"><summary>${name}</summary><div>${schemaBlock(schema)}</div></details>`,
   );
   const content = html`<header><h1>${api.info.title} API</h1><span class="muted">${api.info.version}</span>
 <a href="/">Console</a><a href="/api/v1/openapi.json">OpenAPI 3.1</a></header>
@@ -153,7 +154,7 @@ ${Object.entries(responses).map(
 }
 
 function parameterTable(parameters: readonly ApiParameter[]): Html {
-  return html`<div class="scroll"><table><tr><th>Parameter</th><th>In</th><th>Meaning</th><th>Type</th></tr>
+  return html`<div class="scroll"><table><tr><th>Parameter</th><th>In</th><th>Description</th><th>Type</th></tr>
 ${parameters.map(
   (
     parameter,
@@ -164,12 +165,12 @@ ${parameters.map(
 
 function contents(content: ApiContent): Html {
   const blocks = Object.entries(content).map(([type, { schema = {} }]) =>
-    type === 'application/json' ? shown(dataOf(schema)) : html`<p class="mono">${type}</p>`,
+    type === 'application/json' ? schemaBlock(dataOf(schema)) : html`<p class="mono">${type}</p>`,
   );
   return html`${blocks}`;
 }
 
-/** Of an envelope only what differs from answer to answer. */
+/** Reduces an envelope schema to the fields that differ between endpoints. */
 function dataOf(schema: ApiSchema): ApiSchema {
   const { data, pagination, status } = schema.properties ?? {};
   if (data === undefined || status === undefined) return schema;
@@ -177,11 +178,11 @@ function dataOf(schema: ApiSchema): ApiSchema {
   return { properties, required: Object.keys(properties) };
 }
 
-function shown(schema: ApiSchema): Html {
+function schemaBlock(schema: ApiSchema): Html {
   return html`<pre>${shapeOf(schema)}</pre>`;
 }
 
-/** Text with `code` in it. */
+/** Renders text, converting backtick spans to `<code>`. */
 function prose(text: string): Html {
   const parts = text.split('`');
   return html`${parts.map((part, at) => (at % 2 === 0 ? html`${part}` : html`<code>${part}</code>`))}`;
@@ -200,7 +201,9 @@ interface ApiSchema {
   readonly description?: string;
 }
 
-/** A schema as people write types: `{ name: string | null, tasks: Task[] }`, with links to named ones. */
+/**
+ * Renders a schema as a type, such as `{ name: string | null, tasks: Task[] }`. Named schemas link.
+ */
 export function shapeOf(schema: ApiSchema, indent = ''): Html {
   if (schema.$ref !== undefined) return linkTo(schema.$ref);
   if (schema.enum) return joined(schema.enum.map((value) => html`${JSON.stringify(value)}`));

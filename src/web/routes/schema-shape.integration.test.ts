@@ -1,8 +1,9 @@
+/** Tests of how the API reference renders schemas. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { shapeOf } from './pages.ts';
 
-test('a schema reads like a type, and named ones are links', () => {
+test('a schema is rendered as a type, with links to named schemas', () => {
   const schema = {
     properties: {
       name: { type: ['string', 'null'], description: 'a <label>' },

@@ -1,45 +1,54 @@
+/** Encodes and decodes the length-prefixed gRPC messages of Hypercore's cluster API. */
 import protobuf from 'protobufjs';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import text from './cluster.proto' with { type: 'text' };
 
-/** Names of fields stay as they are written: those of JSON are the same. */
+/** `keepCase` keeps field names in snake_case, so that they match the JSON routes. */
 const { root } = protobuf.parse(text, { keepCase: true });
 const service = root.lookupService('cluster.services.api.ClusterService');
 service.resolveAll();
 
-const headBytes = 5;
+const prefixBytes = 5;
 
-/** The one message of a call. Throws INVALID_ARGUMENT, METHOD_NOT_ALLOWED (it is compressed). */
+/**
+ * Decodes the request of a unary call.
+ * @throws INVALID_ARGUMENT if it is malformed, or METHOD_NOT_ALLOWED if it is compressed.
+ */
 export function decodeRequest(rpc: string, body: Buffer): object {
   if (body[0] === 1) {
-    throw new MusterError('METHOD_NOT_ALLOWED', 'messages are not taken compressed here');
+    throw new MusterError('METHOD_NOT_ALLOWED', 'compressed gRPC messages are not supported');
   }
-  if (body.length < headBytes || body.readUInt32BE(1) !== body.length - headBytes) {
-    throw new MusterError('INVALID_ARGUMENT', 'this is not one message of gRPC');
+  if (body.length < prefixBytes || body.readUInt32BE(1) !== body.length - prefixBytes) {
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      'the request body must contain exactly one gRPC message',
+    );
   }
   const type = typeOf(rpc, 'resolvedRequestType');
   try {
-    return type.toObject(type.decode(body.subarray(headBytes)), { longs: Number });
+    return type.toObject(type.decode(body.subarray(prefixBytes)), { longs: Number });
   } catch (cause) {
     const { message } = toMusterError(cause);
-    throw new MusterError('INVALID_ARGUMENT', 'this is no message for this call', {
+    throw new MusterError('INVALID_ARGUMENT', 'cannot decode the gRPC request message', {
       details: `${message}: see cluster.proto`,
       cause,
     });
   }
 }
 
-/** @param answer as `cluster.proto` says */
-export function encodeAnswer(rpc: string, answer: object): Buffer {
+/**
+ * Encodes the response of a unary call. `response` must match the method's type in `cluster.proto`.
+ */
+export function encodeAnswer(rpc: string, response: object): Buffer {
   const type = typeOf(rpc, 'resolvedResponseType');
-  const message = type.encode(type.fromObject(answer)).finish();
-  const head = Buffer.alloc(headBytes);
-  head.writeUInt32BE(message.length, 1);
-  return Buffer.concat([head, message]);
+  const message = type.encode(type.fromObject(response)).finish();
+  const prefix = Buffer.alloc(prefixBytes);
+  prefix.writeUInt32BE(message.length, 1);
+  return Buffer.concat([prefix, message]);
 }
 
 function typeOf(rpc: string, side: 'resolvedRequestType' | 'resolvedResponseType'): protobuf.Type {
   const type = service.methods[rpc]?.[side];
-  if (!type) throw new Error(`cluster.proto has no ${rpc}`);
+  if (!type) throw new Error(`cluster.proto has no method ${rpc}`);
   return type;
 }

@@ -1,3 +1,4 @@
+/** Tests of the Hypercore routes: forwarding, malformed gRPC messages and CSRF protection. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect, type IncomingHttpHeaders } from 'node:http2';
@@ -28,13 +29,16 @@ after(async () => {
   await cluster.stop();
 });
 
-/** One call of gRPC with these bytes; resolves with its status and the length of the answer. */
+/**
+ * Makes a gRPC call with a raw body. Resolves with the gRPC status and the response length in
+ * bytes.
+ */
 async function call(
-  door: ApiServer,
+  server: ApiServer,
   name: string,
   body: Buffer,
 ): Promise<readonly [number, number]> {
-  const session = connect(`https://127.0.0.1:${door.port}`, { rejectUnauthorized: false });
+  const session = connect(`https://127.0.0.1:${server.port}`, { rejectUnauthorized: false });
   const stream = session.request({
     ':method': 'POST',
     ':path': `/cluster.services.api.ClusterService/${name}`,
@@ -44,8 +48,8 @@ async function call(
   });
   const trailers = once(stream, 'trailers');
   let bytes = 0;
-  stream.on('data', (piece: Buffer) => {
-    bytes += piece.length;
+  stream.on('data', (chunk: Buffer) => {
+    bytes += chunk.length;
   });
   stream.end(body);
   const [{ 'grpc-status': status }] = (await trailers) as [IncomingHttpHeaders];
@@ -56,35 +60,35 @@ async function call(
 const framed = (message: Buffer, flag = 0) =>
   Buffer.concat([Buffer.from([flag, 0, 0, 0, message.length]), message]);
 
-test('calls of gRPC are answered by every node, whoever is the controller', async () => {
-  for (const door of [cluster.door, forwarding]) {
-    const [status, bytes] = await call(door, 'List', framed(Buffer.alloc(0)));
+test('both the controller and a forwarding node serve gRPC calls', async () => {
+  for (const server of [cluster.door, forwarding]) {
+    const [status, bytes] = await call(server, 'List', framed(Buffer.alloc(0)));
     assert.equal(status, 0);
     assert.ok(bytes > 5);
-    assert.deepEqual(await call(door, 'Stop', framed(Buffer.from('\n\u0003web'))), [5, 0]);
+    assert.deepEqual(await call(server, 'Stop', framed(Buffer.from('\n\u0003web'))), [5, 0]);
   }
 });
 
-test('bytes that are no message, or not one, are refused by what is wrong with them', async () => {
-  const wrong = [
+test('malformed and compressed gRPC messages are rejected with the matching status', async () => {
+  const cases = [
     [Buffer.alloc(0), 3],
     [Buffer.from([0, 0, 0, 0, 9, 1]), 3],
     [framed(Buffer.from([10, 200, 1])), 3],
     [framed(Buffer.alloc(100, 0xff)), 3],
     [framed(Buffer.from('\n\u0003web'), 1), 12],
   ] as const;
-  for (const [body, status] of wrong) {
+  for (const [body, status] of cases) {
     assert.deepEqual(await call(cluster.door, 'Stop', body), [status, 0], body.toString('hex'));
   }
 });
 
-test('another site cannot have a browser stop a workload', async () => {
+test('a cross-site request cannot stop a workload', async () => {
   const holder = { name: 'local', user: null, role: 'admin' } as const;
   const { secret } = await cluster.sessions.createLink(holder, audit);
   const signin = await client.call('GET', `/signin?token=${secret}`);
   const cookie = String(signin.headers['set-cookie']).split(';')[0] ?? '';
   const path = '/stop?id=web';
-  const asked = await client.call('GET', path, { cookie });
-  assert.equal(asked.status, 403);
+  const response = await client.call('GET', path, { cookie });
+  assert.equal(response.status, 403);
   assert.equal((await client.call('GET', path, { key })).status, 404);
 });

@@ -1,3 +1,7 @@
+/**
+ * Hypercore's cluster API (Spawn, Stop, List and Logs) over gRPC and HTTP, implemented with
+ * services.
+ */
 import { randomBytes } from 'node:crypto';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { InputOf, OutputOf, Route } from '../../../api.ts';
@@ -16,14 +20,16 @@ import { lifeOf } from '../../../platform/http/streams.ts';
 import type { ServiceView } from '../../../services/api.ts';
 import { TaskSpec } from '../../../tasks/model/spec.ts';
 
-/** How long it is waited until a workload is ready, ms; then its id is told all the same. */
-const readyMsMax = 90_000;
-/** How often it is looked whether it is, ms. */
-const lookMs = 200;
+/**
+ * How long Spawn waits for a workload to become ready. After the timeout it returns the ID anyway.
+ */
+const readyTimeoutMs = 90_000;
+/** Interval between readiness polls. */
+const pollIntervalMs = 200;
 
 const PortNumber = Type.Integer({ minimum: 1, maximum: 65_535 });
 
-/** `VmSpawnRequest`. What is 0 or empty was not said. */
+/** `VmSpawnRequest`. As in proto3, a zero or empty value means that the field is not set. */
 export const SpawnRequest = Type.Object(
   {
     cores: Type.Optional(Type.Integer({ minimum: 0, maximum: 4096 })),
@@ -31,7 +37,7 @@ export const SpawnRequest = Type.Object(
     image_ref: Type.Unsafe<string>({ ...TaskSpec.properties.image }),
     ...optional({
       ports: Type.Record(Type.String({ pattern: '^[1-9][0-9]{0,4}$' }), PortNumber, {
-        description: 'by the port for visitors, the port in the container',
+        description: 'Maps the published port to the container port',
       }),
       dry_run: Type.Boolean(),
       env: Type.Array(
@@ -54,27 +60,32 @@ interface WorkloadDeps {
   readonly clock: Clock;
 }
 
-/** What Hypercore calls a workload is a service: kept up, found by its name, handled by whoever made it. */
+/**
+ * Implements the four calls for one caller. A Hypercore workload is a Muster service: its ID is the
+ * service name, and the caller owns it.
+ */
 class Workloads {
   readonly #deps: WorkloadDeps;
   readonly #caller: KnownCaller;
-  readonly #life: AbortSignal;
+  readonly #signal: AbortSignal;
 
-  /** @param life aborts when the caller is gone, or this node ends */
-  constructor(deps: WorkloadDeps, caller: KnownCaller, life: AbortSignal) {
+  /** @param signal Aborts when the client disconnects or this node shuts down. */
+  constructor(deps: WorkloadDeps, caller: KnownCaller, signal: AbortSignal) {
     this.#deps = deps;
     this.#caller = caller;
-    this.#life = life;
+    this.#signal = signal;
   }
 
   /**
-   * Rejects with INVALID_ARGUMENT, UNSATISFIABLE (also after a dry run), and CONFLICT: it does not get
-   * ready, or nobody waits any more who would hear of its id. Then nothing of it is left.
+   * Creates a service and waits until it is ready.
+   * @throws INVALID_ARGUMENT or UNSATISFIABLE, also in a dry run.
+   * @throws CONFLICT if the service fails to start, or if the client disconnects before it receives
+   *   the ID. The service is deleted in both cases.
    */
   async spawn(request: SpawnRequest) {
     const { dry_run: dryRun = false } = request;
     const name = newName(request.image_ref);
-    const service = await this.#ask('POST /services', {
+    const service = await this.#call('POST /services', {
       name,
       spec: specOf(request),
       ...(dryRun && { dry_run: true }),
@@ -83,21 +94,24 @@ class Workloads {
     return { id: name, url: url?.replace('https://', '') ?? '' };
   }
 
-  /** Returns the node it ran on; empty: none. */
+  /**
+   * Deletes the service. Returns the node that it ran on, or a node with empty fields if there is
+   * none.
+   */
   async stop({ id }: { readonly id: string }) {
-    const { tasks = [] } = await this.#ask('GET /services/:id', { id });
+    const { tasks = [] } = await this.#call('GET /services/:id', { id });
     const node = tasks.find((task) => task.node !== null)?.node;
-    await this.#ask('DELETE /services/:id', { id });
+    await this.#call('DELETE /services/:id', { id });
     return (await this.#nodes()).find((one) => one.name === node)?.view ?? noNode;
   }
 
-  /** What waits for a node stands with one that has no id. */
+  /** Lists workloads by node. Unscheduled workloads are listed under a node with an empty ID. */
   async list() {
-    const { items } = await this.#ask('GET /services', everything);
+    const { items } = await this.#call('GET /services', unpaged);
     const services = await Promise.all(
-      items.map(({ name: id }) => this.#ask('GET /services/:id', { id }).catch(() => null)),
+      items.map(({ name: id }) => this.#call('GET /services/:id', { id }).catch(() => null)),
     );
-    const workloads = services.filter((service) => service !== null).flatMap(placesOf);
+    const workloads = services.filter((service) => service !== null).flatMap(placementsOf);
     const on = (node: string | null) =>
       workloads.filter((one) => one.node === node).map(({ workload }) => workload);
     const states = (await this.#nodes()).map(({ name, view: node }) => {
@@ -111,65 +125,67 @@ class Workloads {
 
   async logs({ id }: { readonly id: string }): Promise<string> {
     const { logs } = this.#deps.operations;
-    const { tasks = [] } = await this.#ask('GET /services/:id', { id });
-    const begun = tasks.filter(({ node }) => node !== null);
-    const pieces: Buffer[] = [];
-    for (const one of begun) {
-      const wanted = {
+    const { tasks = [] } = await this.#call('GET /services/:id', { id });
+    const started = tasks.filter(({ node }) => node !== null);
+    const chunks: Buffer[] = [];
+    for (const one of started) {
+      const logQuery = {
         taskId: one.id,
         streams: ['stdout', 'stderr'],
         attempt: null,
         follow: false,
-        tailBytes: Math.floor(limits.tailBytesMax / 2 / begun.length),
+        tailBytes: Math.floor(limits.tailBytesMax / 2 / started.length),
         resume: null,
       } as const;
       const task = await logs.find(one.id, this.#caller);
       await logs.read(
         this.#caller,
         task,
-        wanted,
-        async (event) => void (event.kind === 'output' && pieces.push(event.bytes)),
-        this.#life,
+        logQuery,
+        async (event) => void (event.kind === 'output' && chunks.push(event.bytes)),
+        this.#signal,
       );
     }
-    return Buffer.concat(pieces).toString();
+    return Buffer.concat(chunks).toString();
   }
 
   async #ready(service: ServiceView): Promise<ServiceView> {
     const { name: id } = service;
     const { clock } = this.#deps;
-    const untilMs = clock.now() + readyMsMax;
+    const deadlineMs = clock.now() + readyTimeoutMs;
     let now = service;
-    while (now.state === 'starting' && clock.now() < untilMs && !this.#life.aborted) {
-      await new Promise<void>((resolve) => clock.after(lookMs, resolve));
-      now = await this.#ask('GET /services/:id', { id });
+    while (now.state === 'starting' && clock.now() < deadlineMs && !this.#signal.aborted) {
+      await new Promise<void>((resolve) => clock.after(pollIntervalMs, resolve));
+      now = await this.#call('GET /services/:id', { id });
     }
-    if (now.state !== 'failing' && !this.#life.aborted) return now;
-    await this.#ask('DELETE /services/:id', { id });
-    throw new MusterError('CONFLICT', 'the workload does not get ready', {
-      details: now.reason ?? 'nobody waited for it any more',
-      suggestion: 'nothing of it is left: try it with muster run --image',
+    if (now.state !== 'failing' && !this.#signal.aborted) return now;
+    await this.#call('DELETE /services/:id', { id });
+    throw new MusterError('CONFLICT', 'the workload did not become ready', {
+      details: now.reason ?? 'the request was cancelled before the workload was ready',
+      suggestion: 'the workload was removed; test the image with muster run --image',
     });
   }
 
   async #nodes() {
-    const { items } = await this.#ask('GET /nodes', everything);
+    const { items } = await this.#call('GET /nodes', unpaged);
     return items.map(({ id, name, address }) => {
       return { name, view: { id, ip: address ?? '' } };
     });
   }
 
-  #ask<Where extends Route>(at: Where, input: InputOf<Where>): Promise<OutputOf<Where>> {
+  #call<Where extends Route>(at: Where, input: InputOf<Where>): Promise<OutputOf<Where>> {
     const { answers } = this.#deps.operations;
-    return answers.ask(at, input, { caller: this.#caller, life: () => this.#life });
+    return answers.ask(at, input, { caller: this.#caller, life: () => this.#signal });
   }
 }
 
-/** These lists are never longer, and come as a whole. */
-const everything = { page_size: Number.MAX_SAFE_INTEGER };
+/** Disables pagination. The lists that are requested this way are bounded. */
+const unpaged = { page_size: Number.MAX_SAFE_INTEGER };
 const noNode = { id: '', ip: '' };
 
-/** `ghcr.io/me/Web_2:1` → `web-2-` and six random digits: it is also a host name. */
+/**
+ * Generates a name that is a valid host name: `ghcr.io/me/Web_2:1` → `web-2-` and six hex digits.
+ */
 function newName(image: string): string {
   const [, last = ''] = /([^/:@]+)(?:[:@][^/]*)?$/.exec(image) ?? [];
   const words = last.toLowerCase().match(/[a-z0-9]+/g) ?? ['workload'];
@@ -179,9 +195,9 @@ function newName(image: string): string {
 function specOf({ cores = 0, memory = 0, image_ref: image, ports = {}, env = [] }: SpawnRequest) {
   const [number, ...others] = new Set(Object.values(ports));
   if (others.length > 0) {
-    throw new MusterError('INVALID_ARGUMENT', 'a workload has one port for visitors', {
-      details: `these are ${others.length + 1} in the container: ${[number, ...others].join(', ')}`,
-      suggestion: 'spawn it with one, or use muster deploy, which knows several',
+    throw new MusterError('INVALID_ARGUMENT', 'a workload can publish only one container port', {
+      details: `the request has ${others.length + 1} container ports: ${[number, ...others].join(', ')}`,
+      suggestion: 'specify one port, or use muster deploy, which supports several',
     });
   }
   return {
@@ -201,8 +217,11 @@ function splitAt(line: string, at: number): [string, string] {
   return [line.slice(0, at), line.slice(at + 1)];
 }
 
-/** Where its replicas are, and what was asked for: of variables the names alone, whoever asks. */
-function placesOf({ name: id, spec, tasks = [], url }: ServiceView) {
+/**
+ * Returns one entry for each node that runs a replica. Environment variable values are never
+ * included.
+ */
+function placementsOf({ name: id, spec, tasks = [], url }: ServiceView) {
   const { cpus = 0, memory_bytes: memoryBytes = 0 } = spec?.resources ?? {};
   const [port] = Object.values(spec?.ports ?? {});
   const workload = {
@@ -229,8 +248,8 @@ interface Rpc<Request extends TSchema = TSchema> {
   readonly name: string;
   readonly needs: RoleRequirement;
   readonly takes: Request;
-  /** @returns what `/spawn` and the others answer; gRPC has it in a message */
-  answer(workloads: Workloads, request: Static<Request>): Promise<object | string>;
+  /** Returns the `response` field of the HTTP route. The gRPC route encodes it as a message. */
+  handler(workloads: Workloads, request: Static<Request>): Promise<object | string>;
 }
 
 function rpc<Request extends TSchema>(it: Rpc<Request>): Rpc {
@@ -242,45 +261,50 @@ const rpcs: readonly Rpc[] = [
     name: 'Spawn',
     needs: 'submitter',
     takes: SpawnRequest,
-    answer: (workloads, request) => workloads.spawn(request),
+    handler: (workloads, request) => workloads.spawn(request),
   }),
   rpc({
     name: 'Stop',
     needs: 'submitter',
     takes: WorkloadRequest,
-    answer: (workloads, request) => workloads.stop(request),
+    handler: (workloads, request) => workloads.stop(request),
   }),
   rpc({
     name: 'List',
     needs: 'viewer',
     takes: Type.Object({}, closed),
-    answer: (workloads) => workloads.list(),
+    handler: (workloads) => workloads.list(),
   }),
   rpc({
     name: 'Logs',
     needs: 'viewer',
     takes: WorkloadRequest,
-    answer: (workloads, request) => workloads.logs(request),
+    handler: (workloads, request) => workloads.logs(request),
   }),
 ];
 
 type Deps = WorkloadDeps & AppDeps & { readonly stopping: AbortSignal };
 
-/** What clients of Hypercore call, by gRPC and by HTTP. */
+/** Registers the gRPC and HTTP routes of Hypercore's cluster API. */
 export function hypercoreRoutes(app: App, deps: Deps): void {
   app.register(async (scope: App) => httpRoutes(scope, deps));
   for (const one of rpcs) app.register(async (scope: App) => grpcRoute(scope, one, deps));
 }
 
-function answerOf({ answer }: Rpc, deps: Deps, request: FastifyRequest, reply: FastifyReply) {
+function handleCall(
+  { handler }: Rpc,
+  deps: Deps,
+  request: FastifyRequest,
+  reply: FastifyReply,
+) {
   const { body, query, caller } = request;
   const workloads = new Workloads(deps, knownCaller(caller), lifeOf(reply, deps.stopping));
-  return answer(workloads, body ?? query);
+  return handler(workloads, body ?? query);
 }
 
-/** `/spawn` takes its request as JSON, the others in the address. */
+/** Registers the HTTP routes. `/spawn` takes a JSON body; the others take query parameters. */
 function httpRoutes(app: App, deps: Deps): void {
-  app.setErrorHandler(errorHandler(showFields));
+  app.setErrorHandler(errorHandler(sendJsonError));
   for (const one of rpcs) {
     const { name, needs, takes } = one;
     const isSpawn = name === 'Spawn';
@@ -290,9 +314,9 @@ function httpRoutes(app: App, deps: Deps): void {
       url: `/${name.toLowerCase()}`,
       schema: { ...common, ...(isSpawn ? { body: takes } : { querystring: takes }) },
       handler: async (request, reply) => {
-        // One of them stops workloads by GET, which another site could have a browser do.
+        // `/stop` accepts GET, so cookie-authenticated requests need a CSRF check for every method.
         if (request.caller.principal?.kind === 'session') requireOwnPage(request.raw);
-        return { response: await answerOf(one, deps, request, reply) };
+        return { response: await handleCall(one, deps, request, reply) };
       },
     });
   }
@@ -300,7 +324,7 @@ function httpRoutes(app: App, deps: Deps): void {
 
 function grpcRoute(app: App, one: Rpc, deps: Deps): void {
   const { name, needs, takes } = one;
-  app.setErrorHandler(errorHandler(showStatus));
+  app.setErrorHandler(errorHandler(sendGrpcError));
   app.removeAllContentTypeParsers();
   app.addContentTypeParser(
     [grpcType, `${grpcType}+proto`],
@@ -320,36 +344,38 @@ function grpcRoute(app: App, one: Rpc, deps: Deps): void {
     },
     async (request, reply) => {
       const { encodeAnswer } = await import('./grpc.ts');
-      const answer = await answerOf(one, deps, request, reply);
-      const message = encodeAnswer(name, typeof answer === 'string' ? { logs: answer } : answer);
+      const result = await handleCall(one, deps, request, reply);
+      const message = encodeAnswer(name, typeof result === 'string' ? { logs: result } : result);
       return end(reply, 0, {}, message);
     },
   );
 }
 
-const showFields: ShowError = (reply, error) => void reply.send({ error: linesOf(error) });
+const sendJsonError: ShowError = (reply, error) => void reply.send({ error: errorText(error) });
 
-const showStatus: ShowError = (reply, error) => {
+const sendGrpcError: ShowError = (reply, error) => {
   const { grpcStatus } = errorMeanings[error.code];
-  end(reply, grpcStatus, { 'grpc-message': encodeURIComponent(linesOf(error)) });
+  end(reply, grpcStatus, { 'grpc-message': encodeURIComponent(errorText(error)) });
 };
 
-/** What became of the call stands behind its answer; the status of HTTP is that there is one. */
+/**
+ * Ends a gRPC call. The HTTP status is always 200; the `grpc-status` trailer carries the result.
+ */
 function end(
   reply: FastifyReply,
   status: number,
-  more: Readonly<Record<string, string>>,
+  trailers: Readonly<Record<string, string>>,
   message?: Buffer,
 ): FastifyReply {
   reply.hijack();
   const { raw } = reply;
   raw.writeHead(200, { 'content-type': grpcType, trailer: 'grpc-status' }).flushHeaders();
   if (message !== undefined) raw.write(message);
-  raw.addTrailers({ 'grpc-status': String(status), ...more });
+  raw.addTrailers({ 'grpc-status': String(status), ...trailers });
   raw.end();
   return reply;
 }
 
-function linesOf({ message, details, suggestion }: MusterError): string {
+function errorText({ message, details, suggestion }: MusterError): string {
   return [message, details, suggestion].filter((one) => one !== undefined).join('; ');
 }

@@ -1,3 +1,4 @@
+/** Tests of the per-caller quota on event streams. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { limits } from '../../../lib/limits.ts';
@@ -9,23 +10,23 @@ const caller = (actor: string) =>
     source: '192.0.2.1',
   }) as const;
 
-test('one viewer alone keeps nobody from following the events', async () => {
+test('one caller cannot use up all event stream slots', async () => {
   const events = new EventOperations(new Events('abc'));
-  const over = new AbortController();
+  const stopping = new AbortController();
   const follow = (actor: string) =>
     events.follow(
       caller(actor),
       {},
       { begun: () => {}, emit: () => Promise.resolve() },
-      over.signal,
+      stopping.signal,
     );
   const greedy = Array.from({ length: limits.eventFollowersMax }, () => follow('key:greedy'));
-  const answers = Promise.allSettled(greedy);
+  const results = Promise.allSettled(greedy);
   const other = follow('key:other');
-  over.abort();
+  stopping.abort();
   await other;
-  const refused = (await answers).filter(({ status }) => status === 'rejected');
-  assert.equal(refused.length, limits.eventFollowersMax / 2);
+  const rejected = (await results).filter(({ status }) => status === 'rejected');
+  assert.equal(rejected.length, limits.eventFollowersMax / 2);
   const again = new AbortController();
   again.abort();
   await events.follow(

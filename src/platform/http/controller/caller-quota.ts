@@ -1,41 +1,43 @@
+/** A per-caller quota on long-lived operations, such as streams. */
 import { MusterError } from '../../../lib/errors.ts';
 import type { KnownCaller } from '../api/caller.ts';
 
-/** Things that last and are bounded for all callers together: one alone gets no more than half of them. */
+/** Limits each caller to half of a shared limit, so that one caller cannot starve the others. */
 export class CallerQuota {
-  readonly #ownMax: number;
-  /** By who holds them, and where. */
+  readonly #callerMax: number;
+  /** The number of operations in progress, keyed by actor and scope. */
   readonly #held = new Map<string, number>();
 
-  /** @param countMax of all callers together, which somebody else sees to */
+  /** @param countMax The limit for all callers together. It is enforced elsewhere. */
   constructor(countMax: number) {
-    this.#ownMax = Math.ceil(countMax / 2);
+    this.#callerMax = Math.ceil(countMax / 2);
   }
 
   /**
-   * Does what lasts. Rejects with RESOURCE_EXHAUSTED when the caller does too much of it already.
-   * @param where the bound holds for each place by itself
+   * Runs `work` while holding one of the caller's slots.
+   * @param scope The quota applies separately to each scope.
+   * @throws RESOURCE_EXHAUSTED if the caller has reached its quota.
    */
   async during<Result>(
     { principal: { actor } }: KnownCaller,
     work: () => Promise<Result>,
-    where = '',
+    scope = '',
   ): Promise<Result> {
-    const key = `${actor} ${where}`;
-    const own = this.#held.get(key) ?? 0;
-    if (own >= this.#ownMax) {
-      throw new MusterError('RESOURCE_EXHAUSTED', 'you do too much of this at once', {
-        details: `at most ${this.#ownMax} for one caller`,
-        suggestion: 'end some of it',
+    const key = `${actor} ${scope}`;
+    const count = this.#held.get(key) ?? 0;
+    if (count >= this.#callerMax) {
+      throw new MusterError('RESOURCE_EXHAUSTED', 'too many concurrent requests of this kind', {
+        details: `the limit is ${this.#callerMax} per caller`,
+        suggestion: 'close one of your open streams or connections, then try again',
       });
     }
-    this.#held.set(key, own + 1);
+    this.#held.set(key, count + 1);
     try {
       return await work();
     } finally {
-      const left = (this.#held.get(key) ?? 1) - 1;
-      if (left === 0) this.#held.delete(key);
-      else this.#held.set(key, left);
+      const remaining = (this.#held.get(key) ?? 1) - 1;
+      if (remaining === 0) this.#held.delete(key);
+      else this.#held.set(key, remaining);
     }
   }
 }

@@ -1,3 +1,4 @@
+/** Tests of `LiveFeed`: snapshots, updates, resumption and slow followers. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { limits } from '../../../lib/limits.ts';
@@ -10,7 +11,7 @@ interface Row {
   readonly text: string;
 }
 
-/** A feed of one list, whose seconds pass when the test says so. */
+/** Creates a feed with one table and a clock that the test advances. */
 function testFeed() {
   const timers = new Set<() => void>();
   const state = {
@@ -46,7 +47,7 @@ function testFeed() {
     counts,
     state,
     timers,
-    /** The list is this, and a second passes. */
+    /** Sets a row and advances to the next refresh. */
     change: async (text: string, id = 'a') => {
       state.rows = [...state.rows.filter((row) => row.id !== id), { id, text }];
       for (const callback of [...timers]) {
@@ -72,7 +73,7 @@ function testFeed() {
 
 const eventsOf = (frames: readonly Frame[]) => frames.map(({ event }) => event);
 
-test('a follower gets the list, then what changes in it, and nothing where nothing does', async () => {
+test('a follower gets a snapshot, then an update only when something changes', async () => {
   const { feed, follow, change } = testFeed();
   const { frames, stop } = await follow();
   await change('1');
@@ -89,7 +90,7 @@ test('a follower gets the list, then what changes in it, and nothing where nothi
   assert.equal(feed.followers, 0);
 });
 
-test('all followers are handed the same objects', async () => {
+test('all followers receive the same frame objects', async () => {
   const { follow, change } = testFeed();
   const one = await follow();
   const other = await follow();
@@ -99,7 +100,7 @@ test('all followers are handed the same objects', async () => {
   await Promise.all([one.stop(), other.stop()]);
 });
 
-test('while nobody follows nothing is read, and who comes back loses nothing', async () => {
+test('a feed without followers does not poll, and a returning follower misses nothing', async () => {
   const { follow, change, state, timers } = testFeed();
   const { frames, stop } = await follow();
   await change('2');
@@ -114,7 +115,7 @@ test('while nobody follows nothing is read, and who comes back loses nothing', a
   await again.stop();
 });
 
-test('who has missed a few updates gets them one by one', async () => {
+test('a follower that missed a few updates receives them on resuming', async () => {
   const { follow, change } = testFeed();
   const watcher = await follow();
   const { frames, stop } = await follow();
@@ -126,7 +127,7 @@ test('who has missed a few updates gets them one by one', async () => {
   await Promise.all([again.stop(), watcher.stop()]);
 });
 
-test('who comes from another start of the controller, or from nowhere, is told of the gap', async () => {
+test('an event ID from another controller run, or an invalid one, yields a gap', async () => {
   const { follow } = testFeed();
   for (const lastId of ['fff-1', 'abc-99', 'nonsense', '']) {
     const { frames, stop } = await follow(lastId);
@@ -135,22 +136,22 @@ test('who comes from another start of the controller, or from nowhere, is told o
   }
 });
 
-test('a slow follower costs one frame, and gets a new snapshot when it is too far behind', async () => {
+test('a slow follower holds one frame, and gets a new snapshot when it is too far behind', async () => {
   const { feed, counts, change } = testFeed();
   const stopping = new AbortController();
   const seen: Frame[] = [];
-  const isStuck = Promise.withResolvers<void>();
-  const goOn = Promise.withResolvers<void>();
+  const stalled = Promise.withResolvers<void>();
+  const resume = Promise.withResolvers<void>();
   const emit = async (frame: Frame) => {
     seen.push(frame);
     if (seen.length > 1) return;
-    isStuck.resolve();
-    await goOn.promise;
+    stalled.resolve();
+    await resume.promise;
   };
   const done = feed.follow(undefined, { begun: () => {}, emit }, stopping.signal);
-  await isStuck.promise;
+  await stalled.promise;
   for (let at = 0; at < 10; at += 1) await change(String(at).repeat(10_000));
-  goOn.resolve();
+  resume.resolve();
   await new Promise((resolve) => setImmediate(resolve));
   assert.deepEqual(eventsOf(seen), ['snapshot', 'gap', 'snapshot']);
   assert.match(seen.at(-1)?.data ?? '', /9999/);
@@ -159,7 +160,7 @@ test('a slow follower costs one frame, and gets a new snapshot when it is too fa
   await done;
 });
 
-test('what cannot be read is refused at first, and read a second later for who follows already', async () => {
+test('a read error rejects a new follower, and is retried for existing followers', async () => {
   const { feed, follow, change, state } = testFeed();
   const watcher = await follow();
   state.isBroken = true;
@@ -175,7 +176,7 @@ test('what cannot be read is refused at first, and read a second later for who f
   assert.equal(feed.followers, 0);
 });
 
-test('followers are bounded', async () => {
+test('the number of followers is limited', async () => {
   const { feed } = testFeed();
   const stopping = new AbortController();
   const follower = { begun: () => {}, emit: async () => {} };

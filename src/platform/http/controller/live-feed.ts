@@ -1,3 +1,4 @@
+/** Publishes live lists to many followers, as a snapshot followed by incremental updates. */
 import { MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -11,38 +12,38 @@ import type {
   TableUpdate,
 } from '../model/live-table.ts';
 
-/** One list of a feed: the table that its followers know, and how it is read anew. */
+/** One table of a feed. */
 export interface FeedTable {
   snapshot(): TableSnapshot;
-  /** Null: nothing has changed. */
+  /** Reads the rows again and returns the changes, or null if there are none. */
   refresh(): Promise<TableUpdate | null> | TableUpdate | null;
 }
 
-/** What happens on feeds; several may count together. */
+/** Counters for metrics. Several feeds can share them. */
 export interface LiveCounts {
-  /** Who follows now. */
+  /** The current number of followers. */
   readers: number;
-  /** Times that one was told of a gap. */
+  /** The number of `gap` events sent. */
   gaps: number;
 }
 
 export interface LiveFeedDeps {
   readonly clock: Clock;
-  /** Tells the frames of this start of the controller from those of others. */
+  /** Identifies this run of the controller, so that event IDs from other runs are detected. */
   readonly boot: string;
-  /** Name of the event with what has changed. */
+  /** The SSE event type of updates. */
   readonly updateEvent: string;
-  /** By the name under which they travel. */
+  /** The tables, keyed by their names in events. */
   readonly tables: Readonly<Record<string, FeedTable>>;
   readonly counts: LiveCounts;
 }
 
-/** How often what is followed is read anew. */
+/** Refresh interval while the feed has followers. */
 const intervalMs = 1000;
-/** So much of the past stays at least, also where a snapshot is smaller. */
-const pastLengthMin = 64 << 10;
+/** The minimum capacity of the update history, in characters, even if a snapshot is smaller. */
+const historyLengthMin = 64 << 10;
 
-/** A table whose rows come from a function. */
+/** Creates a feed table that reads its rows from a function. */
 export function feedTable<Row extends object>(
   table: LiveTable<Row>,
   read: () => Promise<readonly Row[]> | readonly Row[],
@@ -54,20 +55,21 @@ export function feedTable<Row extends object>(
 }
 
 /**
- * Lists that are followed by many: read once a second while somebody follows, and encoded once for all.
- * The past is kept while it is shorter than a snapshot. Who is further behind, because it was away or
- * reads slowly, is sent a `gap` and a new snapshot: nobody's frames pile up here.
+ * Refreshes its tables once a second while it has followers, and serialises each frame once for all
+ * of them. It retains past updates up to the size of a snapshot. A follower that is further behind,
+ * because it disconnected or reads slowly, gets a `gap` and a new snapshot, so no frames are queued
+ * per follower.
  */
 export class LiveFeed {
   readonly #deps: LiveFeedDeps;
   readonly #wakers = new Set<() => void>();
-  /** Updates, the newest last, whose numbers end with `#sequence`. */
-  #past: Frame[] = [];
-  #pastLength = 0;
+  /** Retained updates, oldest first. The last one has the number `#sequence`. */
+  #history: Frame[] = [];
+  #historyLength = 0;
   #sequence = 0;
-  /** Of the state that `#sequence` stands for; null: nobody has asked. */
+  /** The cached snapshot at `#sequence`, or null until a follower needs one. */
   #snapshot: Frame | null = null;
-  #snapshotLength = pastLengthMin;
+  #snapshotLength = historyLengthMin;
   #refreshing: Promise<void> | null = null;
   #stopTimer: (() => void) | null = null;
 
@@ -75,15 +77,16 @@ export class LiveFeed {
     this.#deps = deps;
   }
 
-  /** How many follow. */
+  /** The current number of followers. */
   get followers(): number {
     return this.#wakers.size;
   }
 
   /**
-   * Emits the lists, then what changes in them, until the signal aborts.
-   * @param lastId id of the last frame that the caller has; undefined: none
-   * Rejects with RESOURCE_EXHAUSTED, and as `emit` and the reading of the lists do.
+   * Emits a snapshot and then updates, until the signal aborts. Errors from `emit` and from the
+   * initial read are propagated.
+   * @param lastId The ID of the last frame that the caller received, if any.
+   * @throws RESOURCE_EXHAUSTED if there are too many followers.
    */
   async follow(
     lastId: string | undefined,
@@ -112,17 +115,17 @@ export class LiveFeed {
       signal.removeEventListener('abort', wake);
       this.#wakers.delete(wake);
       this.#deps.counts.readers -= 1;
-      if (this.#wakers.size === 0) this.#rest();
+      if (this.#wakers.size === 0) this.#pause();
     }
   }
 
-  /** The first follower after a pause wakes the feed. */
+  /** Refreshes the tables and starts the timer, if the feed is idle. */
   async #begin(): Promise<void> {
     if (this.#stopTimer === null) await this.#refresh();
     if (this.#stopTimer === null && this.#wakers.size > 0) this.#refreshLater();
   }
 
-  #rest(): void {
+  #pause(): void {
     this.#stopTimer?.();
     this.#stopTimer = null;
   }
@@ -130,12 +133,12 @@ export class LiveFeed {
   #refreshLater(): void {
     this.#stopTimer = this.#deps.clock.after(intervalMs, () => {
       this.#refreshLater();
-      // What cannot be read now may be readable in a second.
+      // A failed read is retried at the next interval.
       void this.#refresh().catch(() => {});
     });
   }
 
-  /** One at a time. */
+  /** Concurrent calls share one refresh. */
   #refresh(): Promise<void> {
     this.#refreshing ??= this.#read().finally(() => {
       this.#refreshing = null;
@@ -152,40 +155,41 @@ export class LiveFeed {
     if (Object.keys(updates).length === 0) return;
     this.#sequence += 1;
     this.#snapshot = null;
-    this.#keep(this.#frame(this.#deps.updateEvent, updates));
+    this.#retain(this.#frame(this.#deps.updateEvent, updates));
     for (const wake of this.#wakers) wake();
   }
 
-  #keep(frame: Frame): void {
-    this.#past.push(frame);
-    this.#pastLength += frame.data.length;
-    while (this.#pastLength > this.#snapshotLength) {
-      const oldest = this.#past.shift();
+  #retain(frame: Frame): void {
+    this.#history.push(frame);
+    this.#historyLength += frame.data.length;
+    while (this.#historyLength > this.#snapshotLength) {
+      const oldest = this.#history.shift();
       if (oldest === undefined) break;
-      this.#pastLength -= oldest.data.length;
+      this.#historyLength -= oldest.data.length;
     }
   }
 
-  /** What follows on that frame; null: all there is. */
+  /** Returns the frames after a position. A null position gets a snapshot. */
   #after(position: number | null): { readonly frames: readonly Frame[]; readonly next: number } {
     const next = this.#sequence;
-    if (position === null) return { frames: [this.#whole()], next };
+    if (position === null) return { frames: [this.#snapshotFrame()], next };
     const missing = next - position;
-    if (missing > this.#past.length) return { frames: [this.#gap(), this.#whole()], next };
-    return { frames: missing === 0 ? [] : this.#past.slice(-missing), next };
+    if (missing > this.#history.length)
+      return { frames: [this.#gap(), this.#snapshotFrame()], next };
+    return { frames: missing === 0 ? [] : this.#history.slice(-missing), next };
   }
 
-  #whole(): Frame {
+  #snapshotFrame(): Frame {
     if (this.#snapshot === null) {
       const entries = Object.entries(this.#deps.tables);
       const tables = Object.fromEntries(entries.map(([name, table]) => [name, table.snapshot()]));
       this.#snapshot = this.#frame('snapshot', tables);
-      this.#snapshotLength = Math.max(pastLengthMin, this.#snapshot.data.length);
+      this.#snapshotLength = Math.max(historyLengthMin, this.#snapshot.data.length);
     }
     return this.#snapshot;
   }
 
-  /** What changed since the caller was here is not known one by one: a snapshot follows. */
+  /** Returns the frame that signals missed updates. A snapshot always follows it. */
   #gap(): Frame {
     this.#deps.counts.gaps += 1;
     return { event: 'gap', id: '', data: '{}' };
@@ -197,18 +201,18 @@ export class LiveFeed {
     return { event, id, data: JSON.stringify({ at, tables } satisfies LiveListEvent) };
   }
 
-  /** Number of that frame, if what follows on it is still here; null: it is not. */
+  /** Returns the sequence number of a frame ID, or null if the stream cannot resume from it. */
   #positionOf(lastId: string | undefined): number | null {
     const [boot, digits] = /^([0-9a-f]+)-(\d{1,15})$/.exec(lastId ?? '')?.slice(1) ?? [];
     const sequence = Number(digits);
     const isKnown = boot === this.#deps.boot && sequence <= this.#sequence;
-    return isKnown && this.#sequence - sequence <= this.#past.length ? sequence : null;
+    return isKnown && this.#sequence - sequence <= this.#history.length ? sequence : null;
   }
 }
 
 function tooManyFollowers(): MusterError {
-  return new MusterError('RESOURCE_EXHAUSTED', 'too many clients follow this list', {
+  return new MusterError('RESOURCE_EXHAUSTED', 'too many clients are streaming this list', {
     details: `at most ${limits.liveFollowersMax} at once`,
-    suggestion: 'try again later, or read the list itself under /api/v1',
+    suggestion: 'try again later, or poll the list under /api/v1',
   });
 }

@@ -1,3 +1,4 @@
+/** Tests of the delta encoding of live tables. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
@@ -14,13 +15,13 @@ const newTable = () => new LiveTable<Row>(['id', 'load', 'tags'], ({ id }) => id
 const row = (id: string, load: number, tags: readonly string[] = []): Row => ({ id, load, tags });
 const byId = (rows: readonly Row[]) => rows.toSorted((a, b) => (a.id < b.id ? -1 : 1));
 
-test('what has not changed sends nothing, also where it was made anew', () => {
+test('equal rows produce no update, even if they are new objects', () => {
   const table = newTable();
   table.update([row('a', 1, ['x']), row('b', 2)]);
   assert.equal(table.update([row('b', 2), row('a', 1, ['x'])]), null);
 });
 
-test('a few changes name their rows, many send the column whole', () => {
+test('a few changes list their rows, and many changes send the whole column', () => {
   const table = newTable();
   table.update(['a', 'b', 'c'].map((id) => row(id, 1)));
   assert.deepEqual(table.update([row('a', 1), row('b', 5), row('c', 1)]), {
@@ -31,7 +32,7 @@ test('a few changes name their rows, many send the column whole', () => {
   });
 });
 
-test('the number of a row that is gone is free for the next', () => {
+test('the number of a removed row is reused', () => {
   const table = newTable();
   table.update([row('a', 1), row('b', 2)]);
   assert.deepEqual(table.update([row('b', 2)]), { removed: [0] });
@@ -39,7 +40,7 @@ test('the number of a row that is gone is free for the next', () => {
   assert.deepEqual(table.update([row('b', 2), row('c', 3)]), { added: [[0, ['c', 3, []]]] });
 });
 
-test('an update keeps its values, whatever changes before it is read', () => {
+test('an update is not affected by later changes', () => {
   const table = newTable();
   const update = table.update([row('a', 1)]);
   table.update([row('a', 2)]);
@@ -55,14 +56,14 @@ const someRow = fc
   .map(([id, load, tags]) => row(id, load, tags));
 const someList = fc.uniqueArray(someRow, { selector: ({ id }) => id });
 
-test('whoever starts with a snapshot and applies all updates has the list', () => {
+test('applying all updates to a snapshot reproduces the list', () => {
   fc.assert(
     fc.property(fc.array(someList, { maxLength: 8 }), fc.nat(7), (lists, joinedAt) => {
       const table = newTable();
       let mirror: TableMirror<Row> | undefined;
       for (const [at, list] of lists.entries()) {
         const update = table.update(list);
-        // As on the wire.
+        // Round-trip through JSON, as on the wire.
         if (mirror && update) mirror.apply(JSON.parse(JSON.stringify(update)));
         if (at === joinedAt) {
           mirror = new TableMirror<Row>(JSON.parse(JSON.stringify(table.snapshot())));
@@ -73,7 +74,7 @@ test('whoever starts with a snapshot and applies all updates has the list', () =
   );
 });
 
-test('rows that did not change stay the same objects', () => {
+test('unchanged rows keep their object identity', () => {
   const table = newTable();
   table.update([row('a', 1), row('b', 2)]);
   const mirror = new TableMirror<Row>(JSON.parse(JSON.stringify(table.snapshot())));

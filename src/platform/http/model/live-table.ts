@@ -1,49 +1,57 @@
-/** Lists that are followed: their rows are sent once, then only what changes, column by column. */
+/**
+ * Delta encoding for live lists: all rows are sent once, then only the changes, column by column.
+ */
 
-/** All rows of a list, as they travel. */
+/** The wire format of a complete table. */
 export interface TableSnapshot {
-  /** Names of the values of a row, in their order. */
+  /** The column names, in the order of the values in a row. */
   readonly columns: readonly string[];
-  /** A row stands at its number, by which updates name it; null: no row has this number. */
+  /** Indexed by row number, which updates refer to. Null marks an unused number. */
   readonly rows: readonly (readonly unknown[] | null)[];
 }
 
 /** New values of one column. */
 interface ColumnUpdate {
-  /** Numbers of the rows that they are for; absent: for all rows, in the order of their numbers. */
+  /** The row number of each value. If absent, there is a value for every row, in row order. */
   readonly rows?: readonly number[];
   readonly values: readonly unknown[];
 }
 
-/** What has changed, in the order in which it is to be applied. */
+/** Changes to a table. Apply the fields in the order in which they are declared. */
 export interface TableUpdate {
-  /** Numbers of rows that are gone; a later row may get them. */
+  /** The numbers of removed rows. They may be reused. */
   readonly removed?: readonly number[];
-  /** New rows by number, whole. */
+  /** New rows, each with its number and all of its values. */
   readonly added?: readonly (readonly [row: number, values: readonly unknown[]])[];
   readonly changed?: Readonly<Record<string, ColumnUpdate>>;
 }
 
-/** The data of an event of a followed list. */
+/** The payload of a live list event. */
 export interface LiveListEvent<
   Table extends TableSnapshot | TableUpdate = TableSnapshot | TableUpdate,
 > {
   readonly at: string;
-  /** Name of the node that shows what it knows itself; absent: a controller tells. */
+  /**
+   * The name of the node, if it serves its own local view. Absent if a controller sent the event.
+   */
   readonly known_by?: string;
-  /** By name. */
+  /** Keyed by table name. */
   readonly tables: Readonly<Record<string, Table>>;
 }
 
-/** Past this share of rows it is shorter to send a column whole than to name the rows. */
+/**
+ * If this fraction of the rows changed, sending the whole column is shorter than listing the rows.
+ */
 const wholeColumnShare = 0.5;
 
-/** A list as its followers know it. Values are compared as JSON; rows are known by their key. */
+/**
+ * Tracks a table and computes its updates. Rows are identified by key; values are compared as JSON.
+ */
 export class LiveTable<Row extends object> {
   readonly #columns: readonly (keyof Row & string)[];
   readonly #keyOf: (row: Row) => string;
   readonly #numbers = new Map<string, number>();
-  /** By number; null: free. */
+  /** Indexed by row number. Null marks an unused number. */
   readonly #rows: (unknown[] | null)[] = [];
   readonly #free: number[] = [];
 
@@ -56,7 +64,7 @@ export class LiveTable<Row extends object> {
     return { columns: this.#columns, rows: this.#rows };
   }
 
-  /** Takes the list as it is now. Returns what is new in it; null: nothing. */
+  /** Replaces the rows and returns the changes, or null if there are none. */
   update(rows: readonly Row[]): TableUpdate | null {
     const found = new Map(rows.map((row) => [this.#keyOf(row), row]));
     const removed = this.#remove(found);
@@ -94,7 +102,7 @@ export class LiveTable<Row extends object> {
     const values = this.#columns.map((column) => row[column]);
     this.#numbers.set(key, number);
     this.#rows[number] = values;
-    // A copy: the row changes before everybody has read of it.
+    // Copy the values, because the stored row may change before the update has been read.
     return [number, [...values]];
   }
 
@@ -126,19 +134,19 @@ function isSame(left: unknown, right: unknown): boolean {
   return JSON.stringify(left) === JSON.stringify(right);
 }
 
-/** What the followers of live lists are sent: the same object for all of them, so that it is encoded once. */
+/** One event of a live list. All followers receive the same object, so that it is encoded once. */
 export interface Frame {
   readonly event: string;
-  /** For taking up the stream after it; empty: it cannot be taken up there. */
+  /** The event ID for resuming after this frame. Empty if the stream cannot resume here. */
   readonly id: string;
   /** JSON on one line. */
   readonly data: string;
 }
 
-/** Whoever follows a live list. */
+/** A subscriber to a live list. */
 export interface FrameFollower {
-  /** Called once, when nothing stands in the way any more. */
+  /** Called once, when the subscription has been accepted. */
   begun(): void;
-  /** Resolves when there is room for the next. */
+  /** Resolves when the follower is ready for the next frame. */
   emit(frame: Frame): Promise<void>;
 }

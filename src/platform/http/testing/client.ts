@@ -1,3 +1,4 @@
+/** An HTTP client for tests of the API server. */
 import { Agent as HttpAgent, request as httpRequest, type IncomingMessage } from 'node:http';
 import { Agent, request } from 'node:https';
 import { Readable } from 'node:stream';
@@ -19,26 +20,26 @@ export interface TestAnswer {
   readonly status: number;
   readonly headers: Readonly<Record<string, string | string[] | undefined>>;
   readonly text: string;
-  /** The envelope. */
-  // biome-ignore lint: tests look into answers of every shape.
+  /** The parsed JSON envelope. */
+  // biome-ignore lint: tests inspect responses of any shape.
   readonly json: Record<string, never> & { readonly data: never };
 }
 
-/** An answer that has begun. */
+/** A response whose body has not been read yet. */
 export interface OpenAnswer {
   readonly statusCode: number;
   readonly headers: TestAnswer['headers'];
   readonly body: Readable & { text(): Promise<string>; arrayBuffer(): Promise<ArrayBuffer> };
 }
 
-/** Calls one door, over HTTPS or its local socket. */
+/** Sends requests to one API server, over HTTPS or its local socket. */
 export class TestClient {
   readonly #target: ApiServer | string;
   readonly #agent: HttpAgent;
 
   /**
-   * @param target a door (HTTPS), or the path of a local socket
-   * @param credentials shown to the door; absent: none
+   * @param target An API server to call over HTTPS, or the path of a Unix socket.
+   * @param credentials An optional client certificate.
    */
   constructor(target: ApiServer | string, credentials?: TlsCredentials) {
     this.#target = target;
@@ -54,21 +55,21 @@ export class TestClient {
 
   async call(method: string, path: string, options: TestCall = {}): Promise<TestAnswer> {
     const { statusCode: status, headers, body } = await this.open(method, path, options);
-    const answer = await body.text();
+    const content = await body.text();
     const isJson = String(headers['content-type']).startsWith('application/json');
     return {
       status,
       headers,
-      text: answer,
-      json: isJson && answer !== '' ? JSON.parse(answer) : {},
+      text: content,
+      json: isJson && content !== '' ? JSON.parse(content) : {},
     };
   }
 
-  /** The answer as soon as it begins. */
+  /** Resolves as soon as the response headers arrive. */
   open(method: string, path: string, options: TestCall = {}): Promise<OpenAnswer> {
     const { key, cookie, json, headers, signal } = options;
     const body = json === undefined ? options.body : JSON.stringify(json);
-    const isWhole = body !== undefined && !(body instanceof Readable);
+    const isBuffered = body !== undefined && !(body instanceof Readable);
     const common = {
       method,
       path,
@@ -77,13 +78,13 @@ export class TestClient {
         ...(key !== undefined && { authorization: `Bearer ${key}` }),
         ...(cookie !== undefined && { cookie }),
         ...(json !== undefined && { 'content-type': 'application/json' }),
-        ...(isWhole && { 'content-length': String(Buffer.byteLength(body)) }),
+        ...(isBuffered && { 'content-length': String(Buffer.byteLength(body)) }),
         ...headers,
       },
       ...(signal !== undefined && { signal }),
     };
     const { promise, resolve, reject } = Promise.withResolvers<OpenAnswer>();
-    const begun = (response: IncomingMessage) => {
+    const onResponse = (response: IncomingMessage) => {
       const { statusCode = 0 } = response;
       const consumers = { text: () => text(response), arrayBuffer: () => arrayBuffer(response) };
       resolve({ statusCode, headers: response.headers, body: Object.assign(response, consumers) });
@@ -91,16 +92,16 @@ export class TestClient {
     const target = this.#target;
     const sent =
       typeof target === 'string'
-        ? httpRequest({ ...common, socketPath: target }, begun)
-        : request({ ...common, host: '127.0.0.1', port: target.port }, begun);
+        ? httpRequest({ ...common, socketPath: target }, onResponse)
+        : request({ ...common, host: '127.0.0.1', port: target.port }, onResponse);
     sent.on('error', reject);
     if (body instanceof Readable) {
       body.on('error', () => {});
-      // A sender that breaks off is cut off, too.
+      // Abort the request if the body stream closes before its end.
       body.once('close', () => {
         if (!body.readableEnded) sent.destroy();
       });
-      // And so is one to whom nobody listens any more.
+      // Likewise, close the body stream when the request closes.
       sent.once('close', () => body.destroy());
       sent.flushHeaders();
       body.pipe(sent);

@@ -1,3 +1,4 @@
+/** A minimal HTTP/2 client for tests that need to write raw frames. */
 import { once } from 'node:events';
 import { connect, type TLSSocket } from 'node:tls';
 
@@ -5,19 +6,19 @@ const preface = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n';
 const endStream = 1;
 const endHeaders = 4;
 
-/** Types of frames (RFC 9113, 6). */
+/** Frame types (RFC 9113, 6). */
 export const frameTypes = { data: 0, headers: 1, reset: 3, settings: 4, ping: 6 };
 
-/** Frames of HTTP/2 as a client of ill will writes them: Node's own client is too polite. */
+/** Writes frames as a malicious client would. The Node.js client refuses to misbehave. */
 export class RawHttp2 {
   readonly socket: TLSSocket;
-  /** Types of the frames that came. */
+  /** The types of the received frames. */
   readonly seen: number[] = [];
   #rest = Buffer.alloc(0);
 
   constructor(socket: TLSSocket) {
     this.socket = socket;
-    socket.on('data', (bytes: Buffer) => this.#take(bytes));
+    socket.on('data', (bytes: Buffer) => this.#onData(bytes));
     socket.write(preface);
     this.frame(frameTypes.settings, 0, 0);
   }
@@ -44,7 +45,7 @@ export class RawHttp2 {
     this.socket.write(Buffer.concat([head, payload]));
   }
 
-  /** A request without or with a body that is still to come. */
+  /** Sends a HEADERS frame. If `hasBody` is set, the stream stays open for the body. */
   request(streamId: number, headers: Readonly<Record<string, string>>, hasBody = false): void {
     const all = { ':method': 'GET', ':scheme': 'https', ':authority': 'x', ...headers };
     const flags = endHeaders | (hasBody ? 0 : endStream);
@@ -59,7 +60,7 @@ export class RawHttp2 {
     if (!this.socket.closed) await new Promise((resolve) => this.socket.once('close', resolve));
   }
 
-  #take(bytes: Buffer): void {
+  #onData(bytes: Buffer): void {
     this.#rest = Buffer.concat([this.#rest, bytes]);
     while (this.#rest.length >= 9) {
       const end = 9 + this.#rest.readUIntBE(0, 3);
@@ -70,7 +71,7 @@ export class RawHttp2 {
   }
 }
 
-/** Literal fields that nobody is to remember (RFC 7541, 6.2.2); texts of up to 126 bytes. */
+/** Encodes HPACK literal fields without indexing (RFC 7541, 6.2.2). Strings may have 126 bytes. */
 export function packed(headers: Readonly<Record<string, string>>): Buffer {
   const text = (value: string) => Buffer.concat([Buffer.from([value.length]), Buffer.from(value)]);
   const fields = Object.entries(headers).flatMap(([name, value]) => [text(name), text(value)]);

@@ -1,13 +1,14 @@
+/** Lists the routes in the OpenAPI document, for tests. */
 import assert from 'node:assert/strict';
 import type { TestClient } from './client.ts';
 
-/** A route as the OpenAPI document tells people of it. */
+/** A route as the OpenAPI document describes it. */
 export interface DocumentedRoute {
-  /** In capitals. */
+  /** In upper case. */
   readonly method: string;
-  /** With `{name}` for what stands for something. */
+  /** With `{name}` placeholders for path parameters. */
   readonly path: string;
-  /** Begins with who may call it. */
+  /** Starts with the required role. */
   readonly description: string;
 }
 
@@ -17,14 +18,14 @@ interface ApiDocument {
   >;
 }
 
-/** Every route that the document names. */
+/** Returns every route in the OpenAPI document. */
 export async function documentedRoutes(
   client: TestClient,
   key: string,
 ): Promise<readonly DocumentedRoute[]> {
   const { json, status, text } = await client.call('GET', '/api/v1/openapi.json', { key });
   assert.equal(status, 200, text);
-  // `openapi.test.ts` checks that it is one.
+  // `openapi.integration.test.ts` verifies this shape.
   const { paths } = json as unknown as ApiDocument;
   return Object.entries(paths).flatMap(([path, methods]) =>
     Object.entries(methods).map(([method, { description = '' }]) => ({
