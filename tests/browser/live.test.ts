@@ -72,7 +72,7 @@ test('a stream that is refused says why, and is taken up as soon as it is not', 
   const refusal = {
     status: 'error',
     error_code: 'RESOURCE_EXHAUSTED',
-    message: 'too many clients follow this list',
+    message: 'too many clients are streaming this list',
     details: null,
     suggestion: null,
   };
@@ -80,7 +80,7 @@ test('a stream that is refused says why, and is taken up as soon as it is not', 
     route.fulfill({ status: 429, contentType: 'application/json', body: JSON.stringify(refusal) }),
   );
   await page.goto(`${controller.origin}/fleet`);
-  await page.getByText('too many clients follow this list').waitFor();
+  await page.getByText('too many clients are streaming this list').waitFor();
   await page.unroute('**/stream/devices*');
   await page.getByText('2 of 2').waitFor();
 });

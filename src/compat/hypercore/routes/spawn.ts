@@ -291,12 +291,7 @@ export function hypercoreRoutes(app: App, deps: Deps): void {
   for (const one of rpcs) app.register(async (scope: App) => grpcRoute(scope, one, deps));
 }
 
-function handleCall(
-  { handler }: Rpc,
-  deps: Deps,
-  request: FastifyRequest,
-  reply: FastifyReply,
-) {
+function handleCall({ handler }: Rpc, deps: Deps, request: FastifyRequest, reply: FastifyReply) {
   const { body, query, caller } = request;
   const workloads = new Workloads(deps, knownCaller(caller), lifeOf(reply, deps.stopping));
   return handler(workloads, body ?? query);
