@@ -60,7 +60,7 @@ test('a remembered session lasts thirty days', async () => {
   assert.match(String(response.headers['set-cookie']), /Max-Age=2592000;/);
 });
 
-test('a wrong password and an unknown name get the same error, and cross-origin sign-in is rejected', async () => {
+test('wrong passwords and unknown names get the same error, and other origins get 403', async () => {
   const wrong = await signIn({ name: 'alice', password: 'not the password' });
   const unknown = await signIn({ name: 'mallory', password: 'not the password' });
   assert.deepEqual([wrong.status, unknown.status], [401, 401]);
@@ -260,7 +260,7 @@ test('a key or sign-in link does not expose the sessions of the user who created
   assert.deepEqual(others, []);
 });
 
-test('changes and failed sign-ins are audited without passwords, and failure entries are rate-limited', async () => {
+test('changes and failed sign-ins are audited, rate-limited and without passwords', async () => {
   const key = await cluster.key('admin');
   const tries = 90;
   for (let i = 0; i < tries; i++) {

@@ -66,7 +66,7 @@ test('the password of a host account cannot be changed through the API', async (
   assert.match(rejected.text, /passwd/);
 });
 
-test('failed sign-ins are audited with the account name, but not with passwords or unknown names', async () => {
+test('failed sign-ins are audited without passwords or unknown names', async () => {
   const wrong = await signIn('a wrong password');
   const unknown = await signIn('the host password', 'mallory');
   assert.deepEqual([wrong.status, unknown.status], [401, 401]);

@@ -187,7 +187,7 @@ function routesForInvited(app: App, { join }: Operations): void {
           'joining',
           'Get the checksum of the executable for a joining machine',
           'public',
-          'Used by the install script. Returns the SHA-256 and a proof that the holder of the join code can ' +
+          'Used by the install script. Returns the SHA-256 and a proof that the join code holder can ' +
             'verify, `making` while the executable is being prepared, or `cannot:` and the reason.',
         ),
         params: PlatformParams,

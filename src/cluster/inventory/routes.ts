@@ -47,7 +47,7 @@ export function deviceRoutes(app: App, devices: DeviceOperations): void {
           'nodes',
           'List nodes with their GPUs',
           'viewer',
-          'Values are rounded for display. See `/nodes` and `/gpus` for details, `/stream/devices` for updates.',
+          'Values are rounded. See `/nodes` and `/gpus` for details, `/stream/devices` for updates.',
         ),
         querystring: DevicesQuery,
         response: answersPage(refTo(Device)),
@@ -75,7 +75,7 @@ export function deviceStream(app: App, devices: DeviceOperations, stopping: Abor
           'Stream changes to nodes and GPUs',
           'viewer',
           'Server-sent events: one `snapshot` of the `nodes` and `gpus` tables, then at most one ' +
-            '`device_update` per second. Send `Last-Event-ID` to resume. If that is not possible, the server ' +
+            '`device_update` per second. Send `Last-Event-ID` to resume. If that fails, the server ' +
             `sends \`gap\` and a new snapshot. At most ${limits.liveFollowersMax} concurrent readers.`,
         ),
         querystring: LiveQuery,

@@ -80,7 +80,7 @@ for (const transport of ['TLS', 'the local socket'] as const) {
     socket.destroy();
   });
 
-  test(`exceeding the pipelining limit over ${transport} closes the connection without starting queued requests`, async (t) => {
+  test(`exceeding the pipelining limit over ${transport} drops the connection and its queue`, async (t) => {
     const { asked: pending, ways: transports } = await waitingServer(t);
     const socket = transports[transport]()
       .on('error', () => {})
@@ -149,7 +149,7 @@ async function forwarding(t: TestContext, id: string) {
   return { asked: pending, send };
 }
 
-test('the forwarder evicts the oldest request of the busiest client, and finished requests free their slot', async (t) => {
+test('the forwarder evicts the oldest unfinished request of the busiest client', async (t) => {
   const { asked: pending, send } = await forwarding(t, cluster.controller.id);
   const finished = new AbortController();
   const calls = [send('10.0.1.1'), send('10.0.2.1'), send('10.0.2.1', finished)];
@@ -164,7 +164,7 @@ test('the forwarder evicts the oldest request of the busiest client, and finishe
   assert.deepEqual([other, oldest, ...newer], ['done', 'RESOURCE_EXHAUSTED', 'done', 'done']);
 });
 
-test('another node cannot impersonate the controller, even with NODE_TLS_REJECT_UNAUTHORIZED=0', async (t) => {
+test('another node cannot impersonate the controller, even with TLS verification disabled', async (t) => {
   process.env['NODE_TLS_REJECT_UNAUTHORIZED'] = '0';
   t.after(() => delete process.env['NODE_TLS_REJECT_UNAUTHORIZED']);
   const { asked: pending, send } = await forwarding(t, 'f'.repeat(32));

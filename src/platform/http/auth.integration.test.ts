@@ -441,7 +441,7 @@ test('a removed node is rejected even on an existing connection', async () => {
   assert.equal((removed.json.data as { state: string }).state, 'removed');
   const rejected = await node.call('GET', `/api/v1/blobs/${hash}`);
   assert.equal(rejected.status, 401);
-  assert.match(rejected.text, /no member/);
+  assert.match(rejected.text, /not a member of the cluster/);
 });
 
 test('a certificate from another cluster is rejected with the reason', async () => {
@@ -485,7 +485,7 @@ test('the role that a node claims for its local users is capped at its local rol
   assert.deepEqual(await call('admin', 'root'), [401, 401]);
 });
 
-test('a request forwarded for an unauthenticated client does not get the permissions of the node', async () => {
+test('a forwarded anonymous request does not get the permissions of the node', async () => {
   const member = await cluster.join('passer');
   const node = autoClose(new TestClient(cluster.door, member.credentials));
   const headers = { 'x-muster-forwarded-for': '192.0.2.7' };

@@ -500,7 +500,7 @@ test('an unknown path returns 404 without waiting for the body', async () => {
   raw.destroy();
 });
 
-test('a client with too many incomplete bodies loses the oldest, and other clients are unaffected', async () => {
+test('only the client with too many incomplete bodies has a request aborted', async () => {
   const length = limits.requestBytesMax;
   const type = `content-type: application/json\r\ncontent-length: ${length}\r\n\r\n{`;
   const other = (await rawConnection()).resume();

@@ -9,7 +9,7 @@ import { limits } from '../../lib/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { Http2Requests, streamWindowBytes } from './http2-requests.ts';
 
-test('unread bodies are bounded by resetting streams of the client that buffers the most', async (context) => {
+test('unread bodies are bounded by resetting streams of the largest client', async (context) => {
   const requests = new Http2Requests(createSystemClock());
   const server = createServer({ settings: { initialWindowSize: streamWindowBytes } });
   const closedByPath = new Map<string, boolean>();
@@ -44,7 +44,7 @@ test('unread bodies are bounded by resetting streams of the client that buffers 
   assert.ok(left > closedByPath.size / 2, `${left} of ${closedByPath.size} are left`);
 });
 
-test('at the global request limit, the oldest stream of the busiest client is reset with an error', async (context) => {
+test('at the request limit, the oldest stream of the busiest client is reset', async (context) => {
   const requests = new Http2Requests(createSystemClock());
   const server = createServer();
   let sessionCount = 0;

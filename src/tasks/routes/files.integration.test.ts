@@ -289,7 +289,7 @@ test('a complete stdin survives a restart, and a partial one cancels its task', 
   await later.stop();
 });
 
-test('a stdin that was interrupted before its first byte can be sent again, even after a restart', async () => {
+test('a stdin interrupted before its first byte can be sent again, even after a restart', async () => {
   const directory = `${cluster.home}/unbegun`;
   const earlier = new StdinSpool(directory, cluster.queue, createSystemClock(), disk);
   await earlier.start();

@@ -42,7 +42,7 @@ const call = async (method: string, path: string, key = ownerKey) =>
 const isStored = async (sha256: string) =>
   (await call('GET', `blobs/${sha256}`, operator)).status === 200;
 
-test('the owner or an operator can delete a finished task, along with files that no other task uses', async () => {
+test('the owner or an operator can delete a finished task, along with its unshared files', async () => {
   const unshared = await upload('a');
   const shared = await upload('b');
   const other = await submit(otherKey, shared);
@@ -128,7 +128,7 @@ test('pruning can be previewed, and keeps files that are in use or were just upl
   );
 });
 
-test('retained files are available only to the owner and operators, and are deleted with the task', async () => {
+test('retained files are only for the owner and operators, and are deleted with the task', async () => {
   const worker = new TestWorker(cluster, await cluster.join('nas'));
   const submitted = await client.call('POST', '/api/v1/tasks', {
     key: ownerKey,

@@ -87,7 +87,7 @@ test('a task can be found by a unique prefix of its ID', async () => {
   assert.equal((await get(`/tasks/${id.slice(0, 5)}`)).status, 404);
 });
 
-test('a name resolves to the newest task that the operation applies to, preferring those of the caller', async () => {
+test('a name resolves to the newest applicable task, preferring those of the caller', async () => {
   const idOf = async (path: string, apiKey = key): Promise<string | number> => {
     const { json, status } = await client.call('GET', `/api/v1/tasks/${path}`, { key: apiKey });
     return status === 200 ? (json.data as TaskView).id : status;

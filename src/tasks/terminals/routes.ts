@@ -60,7 +60,7 @@ function attachRoute(app: App, { operations, channels, stopping }: TerminalRoute
           'terminals',
           'Open a terminal in a running attempt, or on a node',
           'owner',
-          'A WebSocket. Binary messages carry terminal input and output. Text messages are JSON: the client ' +
+          'A WebSocket. Binary messages carry input and output. Text messages are JSON: the client ' +
             'sends `{"type":"resize","columns":N,"rows":N}`, and the server ends with ' +
             '`{"type":"exit","exit_code":N}` or `{"type":"error",…}`. A terminal on a node requires the ' +
             '`admin` role, and the node must allow shell access.',
@@ -159,7 +159,7 @@ export function connectionRoutes(app: App, deps: ConnectionRoutesDeps): void {
           'tasks',
           'Open a connection to a port of a running task',
           'owner',
-          'A WebSocket. Binary messages carry the data. The text message `end` closes the sender’s direction. ' +
+          'A WebSocket. Binary messages carry the data. The text message `end` signals end of input. ' +
             'Any other text message is the reason why the connection failed.',
         ),
         params: IdParams,
