@@ -1,3 +1,4 @@
+/** End-to-end tests of alert notifications and of reading daemon logs from other nodes. */
 import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
@@ -9,7 +10,7 @@ import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, untilOnline, useTestBed } from './support/test-bed.ts';
 
 const port = 9099;
-/** Writes the body of every request on a line of a file. */
+/** A webhook receiver that appends each request body to a file as one line. */
 const receiver = `
   const { createServer } = require('node:http');
   const { appendFileSync } = require('node:fs');
@@ -22,19 +23,19 @@ const receiver = `
     });
   }).listen(${port}, '127.0.0.1', () => console.log('listening'));`;
 
-describe('alerts and the logs of daemons', () => {
+describe('alerts and daemon logs', () => {
   let bed: TestBed;
   let controller: MusterNode;
   let worker: MusterNode;
   let posted: string;
   let piped: string;
 
-  useTestBed(async (made) => {
-    bed = made;
+  useTestBed(async (testBed) => {
+    bed = testBed;
     const directory = await bed.sharedDirectory('told');
     posted = join(directory, 'posted');
     piped = join(directory, 'piped');
-    // The setting is read when the node starts.
+    // The configuration is read when the node starts.
     const toml = [
       '[alerts]',
       `webhook = "http://127.0.0.1:${port}/hook"`,
@@ -54,54 +55,60 @@ describe('alerts and the logs of daemons', () => {
     const running = controller.machine.start(process.execPath, ['-e', receiver, posted], {
       isLasting: true,
     });
-    await until('the receiver listens', () => running.stdout.includes('listening'));
+    await until('the receiver is listening', () => running.stdout.includes('listening'));
   });
 
-  const told = (path: string): readonly string[] => {
+  const notifications = (path: string): readonly string[] => {
     if (!existsSync(path)) return [];
     const lines = readFileSync(path, 'utf8').trimEnd().split('\n');
-    // What was sent is ours.
+    // The daemon under test wrote these lines, so their shape is known.
     const messages = lines.map((line) => JSON.parse(line) as AlertMessage);
     return messages.flatMap(({ alerts }) =>
       alerts.map(({ rule, node, state }) => `${rule} ${node} ${state}`),
     );
   };
-  /** Everything that fires was told, and that is stored. */
-  const untilTold = () =>
-    until('both are told', async () => {
+  /** Waits until an alert is firing and its delivery on every channel has been stored. */
+  const untilNotified = () =>
+    until('both channels have delivered the alert', async () => {
       const client = await controller.client();
       const channels = await client.request('GET /alerts/channels');
       const { firing } = (await client.request('GET /status')).alerts;
       return firing > 0 && channels.every(({ state, waiting }) => state === 'ok' && waiting === 0);
     });
   const fired = 'node_offline worker firing';
-  const over = 'node_offline worker resolved';
+  const resolved = 'node_offline worker resolved';
 
-  test('a controller that is killed while an alert fires tells it once, and once that it is over', async () => {
+  test('an alert and its resolution are each sent once across a controller kill', async () => {
     await controller.expect('alerts', 'rule', 'node_offline', '--for', '0s');
     await worker.kill();
-    await untilTold();
-    assert.deepEqual([told(posted), told(piped)], [[fired], [fired]]);
+    await untilNotified();
+    assert.deepEqual([notifications(posted), notifications(piped)], [[fired], [fired]]);
     await controller.kill();
     await controller.up({ args: ['--config', join(bed.directory, 'muster.toml')] });
     assert.match(await controller.expect('alerts'), /firing +node_offline +worker/);
     await worker.up();
-    await until('its end is told', () => told(posted).includes(over) && told(piped).includes(over));
-    assert.deepEqual(told(posted), [fired, over]);
-    assert.deepEqual(told(piped), [fired, over]);
+    await until(
+      'the resolution is delivered',
+      () => notifications(posted).includes(resolved) && notifications(piped).includes(resolved),
+    );
+    assert.deepEqual(notifications(posted), [fired, resolved]);
+    assert.deepEqual(notifications(piped), [fired, resolved]);
     assert.match(await controller.expect('alerts', 'list'), /resolved +node_offline +worker/);
   });
 
-  test('the log of a daemon is read and followed from another node, and after its end', async () => {
+  test("a daemon's log can be followed from another node and read after it stops", async () => {
     const up = /the node is up +node=worker/;
     assert.match(await controller.expect('logs', '--node', 'worker'), up);
     assert.match(await worker.expect('logs', '--node', 'controller'), /the node is up +node=contr/);
     assert.match(await worker.expect('logs', '--level', 'debug'), up);
     const following = controller.start(['logs', '--node', 'worker', '-n', '1', '--follow']);
-    await until('it follows', () => following.stdout.includes('\n'));
+    await until('the first log line arrives', () => following.stdout.includes('\n'));
     await worker.down();
     await worker.up();
-    await until('it goes on', () => following.stdout.split('the node is up').length === 2);
+    await until(
+      'following resumes after the restart',
+      () => following.stdout.split('the node is up').length === 2,
+    );
     following.signal('SIGINT');
     await worker.down();
     const last = await worker.muster(['logs', '-n', '1']);
@@ -110,10 +117,10 @@ describe('alerts and the logs of daemons', () => {
     await worker.up();
   });
 
-  test('a trial message goes through every channel, and the secret address is shown nowhere', async () => {
-    const trial = await controller.expect('alerts', 'test');
-    assert.match(trial, /webhook +http:\/\/127\.0\.0\.1:9099 +yes/);
-    assert.match(trial, /command +sh +yes/);
+  test('a test alert is sent on every channel, and the secret webhook URL is never shown', async () => {
+    const testOutput = await controller.expect('alerts', 'test');
+    assert.match(testOutput, /webhook +http:\/\/127\.0\.0\.1:9099 +yes/);
+    assert.match(testOutput, /command +sh +yes/);
     const silence = await controller.expect(
       'alerts',
       'silence',

@@ -1,3 +1,6 @@
+/**
+ * End-to-end tests of malformed and hostile input to the HTTPS API, the control link and the CLI.
+ */
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { readFile, writeFile } from 'node:fs/promises';
@@ -16,15 +19,17 @@ const megabyte = 1 << 20;
 const random = new Random(1);
 const noise = Buffer.from(Array.from({ length: 1000 }, () => random.integer(0, 255)));
 
-describe('a node among strangers and hostile members', () => {
+describe('a node under attack from unauthenticated clients and hostile members', () => {
   let controller: MusterNode;
   let daemonPid: number;
-  /** The doors of the controller, as a machine that is no member reaches them. */
+  /** Tunnels to the controller's listeners from a machine outside the cluster. */
   let https: Tunnel;
   let link: Tunnel;
-  /** What members show at the link. The first may come in, the second was removed. */
+  /**
+   * Client certificates for the control link: one of a current member and one of a removed node.
+   */
   let member: SecureContextOptions & { readonly nodeId: string };
-  let outcast: SecureContextOptions;
+  let removedMember: SecureContextOptions;
   let key: string;
 
   useTestBed(async (bed) => {
@@ -37,56 +42,57 @@ describe('a node among strangers and hostile members', () => {
         .then((client) => client.request('POST /keys', { name: 'attacker', role: 'operator' }))
     ).key;
     member = await credentialsOf(worker);
-    outcast = await credentialsOf(removed);
+    removedMember = await credentialsOf(removed);
     await worker.powerOff();
     await removed.powerOff();
     await controller.expect('nodes', 'remove', 'removed', '--yes');
-    const stranger = await bed.machine('stranger');
+    const outsider = await bed.machine('stranger');
     const address = bed.lan.addressOf(controller.machine);
-    https = await Tunnel.open(stranger, address, 7443);
-    link = await Tunnel.open(stranger, address, 7947);
+    https = await Tunnel.open(outsider, address, 7443);
+    link = await Tunnel.open(outsider, address, 7947);
   });
 
   afterEach(async () => {
-    assert.equal(await controller.pid(), daemonPid, 'the daemon has survived');
+    assert.equal(await controller.pid(), daemonPid, 'the daemon has not restarted');
     const ended = await controller.muster(['run', '--', 'echo', 'still here']);
     assert.deepEqual([ended.exitCode, ended.stdout], [0, 'still here\n'], ended.stderr);
   });
 
-  /** Sends bytes to the HTTPS door; resolves with its answer, which ends with a JSON object. */
-  const request = async (...parts: readonly (string | Buffer)[]): Promise<string> => {
+  /** Sends raw bytes to the HTTPS port and returns the response, which ends with a JSON object. */
+  const request = async (...chunks: readonly (string | Buffer)[]): Promise<string> => {
     const socket = await https.connect();
-    for (const part of parts) socket.write(part);
-    let answer = '';
+    for (const part of chunks) socket.write(part);
+    let response = '';
     for await (const chunk of socket.setEncoding('utf8')) {
-      answer += chunk;
-      if (/\r\n\r\n\{.*\}$/s.test(answer)) break;
+      response += chunk;
+      if (/\r\n\r\n\{.*\}$/s.test(response)) break;
     }
     socket.destroy();
-    return answer;
+    return response;
   };
   const post = (headers: string, ...body: readonly (string | Buffer)[]) =>
     request(
       `POST /api/v1/tasks HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n${headers}\r\n`,
       ...body,
     );
-  /** A connection to the link with this certificate, and the messages that come back. */
+  /** Connects to the control link with the given certificate and collects the messages received. */
   const dialLink = async (credentials: SecureContextOptions = {}) => {
     const socket = await link.connect(credentials);
     const received: string[] = [];
     socket.setEncoding('utf8').on('data', (chunk: string) => received.push(chunk));
     return { socket, messages: () => received.join('').split('\n').filter(Boolean) };
   };
-  const untilHungUp = (socket: TLSSocket) => until('it hangs up', () => socket.destroyed);
+  const untilClosed = (socket: TLSSocket) =>
+    until('the server closes the connection', () => socket.destroyed);
 
-  test('refuses bodies of 10 MB, from strangers and from members', async () => {
+  test('rejects 10 MB bodies from authenticated and unauthenticated clients', async () => {
     const body = Buffer.alloc(10 * megabyte, 'x');
     const length = `Content-Length: ${body.length}\r\n`;
     assert.match(await post(`Authorization: Bearer ${key}\r\n${length}`, body), /^HTTP\/1.1 413 /);
     assert.match(await post(length, body), /^HTTP\/1.1 401 /);
   });
 
-  test('answers others while hundreds of connections dawdle, and cuts those', async () => {
+  test('stays responsive with hundreds of slow connections, and times them out', async () => {
     const slow = await Promise.all(
       Array.from({ length: 300 }, async (_, number) => {
         const socket = (await https.connect()).resume();
@@ -98,39 +104,39 @@ describe('a node among strangers and hostile members', () => {
     const silent = await dialLink(member);
     const ended = await controller.muster(['run', '--', 'echo', 'meanwhile']);
     assert.equal(ended.stdout, 'meanwhile\n', ended.stderr);
-    await until('those that never finish a head are cut off', () =>
+    await until('connections with incomplete headers are closed', () =>
       slow.every((socket, number) => socket.destroyed || number % 2 === 0),
     );
     for (const socket of slow) socket.destroy();
-    // It never said who it is.
-    await untilHungUp(silent.socket);
+    // This connection never identified itself.
+    await untilClosed(silent.socket);
   });
 
-  test('answers what is no HTTP, and paths that climb, with an error', async () => {
-    const key2 = `Authorization: Bearer ${key}\r\n`;
+  test('returns an error for malformed HTTP and for path traversal', async () => {
+    const authHeader = `Authorization: Bearer ${key}\r\n`;
     for (const [head, status] of [
       ['GET / HTTP/9.9\r\n\r\n', /^HTTP\/1.1 (400|505) /],
       ['\0\x01\x02\x03 garbage\r\n\r\n', /^HTTP\/1.1 400 /],
       ['PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n', /^HTTP\/1.1 400 /],
       [`GET / HTTP/1.1\r\nX: ${'y'.repeat(100_000)}\r\n\r\n`, /^HTTP\/1.1 431 /],
       [
-        `GET /api/v1/tasks/../../../etc/passwd HTTP/1.1\r\nHost: x\r\n${key2}\r\n`,
+        `GET /api/v1/tasks/../../../etc/passwd HTTP/1.1\r\nHost: x\r\n${authHeader}\r\n`,
         /^HTTP\/1.1 40[04] /,
       ],
       [
-        `GET /api/v1/tasks/%2e%2e%2f%2e%2e%2fetc HTTP/1.1\r\nHost: x\r\n${key2}\r\n`,
+        `GET /api/v1/tasks/%2e%2e%2f%2e%2e%2fetc HTTP/1.1\r\nHost: x\r\n${authHeader}\r\n`,
         /^HTTP\/1.1 40[04] /,
       ],
-      [`GET /api/v1/tasks/%00 HTTP/1.1\r\nHost: x\r\n${key2}\r\n`, /^HTTP\/1.1 40[04] /],
-      [`GET /%ff%fe HTTP/1.1\r\nHost: x\r\n${key2}\r\n`, /^HTTP\/1.1 40[04] /],
+      [`GET /api/v1/tasks/%00 HTTP/1.1\r\nHost: x\r\n${authHeader}\r\n`, /^HTTP\/1.1 40[04] /],
+      [`GET /%ff%fe HTTP/1.1\r\nHost: x\r\n${authHeader}\r\n`, /^HTTP\/1.1 40[04] /],
     ] as const) {
-      const answer = await request(head);
-      assert.match(answer, status, head.slice(0, 60));
-      assert.match(answer, /"error_code":"[A-Z_]+"/, head.slice(0, 60));
+      const response = await request(head);
+      assert.match(response, status, head.slice(0, 60));
+      assert.match(response, /"error_code":"[A-Z_]+"/, head.slice(0, 60));
     }
   });
 
-  test('refuses every hostile JSON body and says what is wrong with it', async () => {
+  test('rejects every malicious JSON body with an error message', async () => {
     const nested = `${'['.repeat(100_000)}${']'.repeat(100_000)}`;
     for (const body of [
       '',
@@ -156,29 +162,29 @@ describe('a node among strangers and hostile members', () => {
     ]) {
       const bytes = Buffer.from(body);
       const length = `Authorization: Bearer ${key}\r\nContent-Length: ${bytes.length}\r\n`;
-      const answer = await post(length, bytes);
-      assert.match(answer, /^HTTP\/1.1 4\d\d /, body.slice(0, 80));
-      assert.match(answer, /"error_code":"[A-Z_]+","message":".{6,}/, body.slice(0, 80));
+      const response = await post(length, bytes);
+      assert.match(response, /^HTTP\/1.1 4\d\d /, body.slice(0, 80));
+      assert.match(response, /"error_code":"[A-Z_]+","message":".{6,}/, body.slice(0, 80));
     }
   });
 
-  test('lets nobody through the link without a certificate of the cluster', async () => {
+  test('rejects control link connections without a valid cluster certificate', async () => {
     const garbage = await link.connect().catch(() => undefined);
     if (garbage) {
       garbage.write(noise);
-      await untilHungUp(garbage);
+      await untilClosed(garbage);
     }
     const foreign = await forged(member.nodeId);
-    for (const credentials of [undefined, foreign, outcast]) {
+    for (const credentials of [undefined, foreign, removedMember]) {
       const { socket, messages } = await dialLink(credentials);
       socket.write('{}\n');
-      await untilHungUp(socket);
+      await untilClosed(socket);
       assert.deepEqual(messages(), []);
     }
-    await until('it is logged', () => controller.log().includes('a link was refused'));
+    await until('the rejection is logged', () => controller.log().includes('a link was refused'));
   });
 
-  test('answers bad lines of a member with an error, and goes on listening', async () => {
+  test('returns an error for each invalid line from a member and keeps the connection open', async () => {
     const { socket, messages } = await dialLink(member);
     const lines = [
       'this is no JSON',
@@ -195,21 +201,21 @@ describe('a node among strangers and hostile members', () => {
       JSON.stringify({ ...envelope('f'.repeat(32)), message_type: 'heartbeat', data: {} }),
     ];
     for (const line of lines) socket.write(`${line}\n`);
-    await until('every line is answered', () => messages().length === lines.length);
+    await until('every line has a response', () => messages().length === lines.length);
     for (const message of messages()) assert.equal(JSON.parse(message).message_type, 'error');
     assert.ok(!socket.destroyed);
     socket.destroy();
   });
 
-  test('cuts off a member that sends a line of more than 1 MiB', async () => {
+  test('disconnects a member that sends a line longer than 1 MiB', async () => {
     const { socket, messages } = await dialLink(member);
     socket.write(Buffer.alloc(megabyte + 1, 'x'));
-    await untilHungUp(socket);
+    await untilClosed(socket);
     assert.match(messages().at(-1) ?? '', /longer than 1048576 bytes/);
   });
 });
 
-describe('the command line with hostile words', () => {
+describe('the CLI with hostile arguments', () => {
   let node: MusterNode;
   let directory: string;
 
@@ -218,7 +224,7 @@ describe('the command line with hostile words', () => {
     [node] = await bed.cluster(['node']);
   });
 
-  test('refuses every flag whose value makes no sense, before anything is submitted', async () => {
+  test('rejects every invalid flag value before submitting anything', async () => {
     for (const flags of [
       ['--cpus', '-1'],
       ['--cpus', 'NaN'],
@@ -244,26 +250,38 @@ describe('the command line with hostile words', () => {
     assert.equal(await node.expect('tasks', 'list', '--quiet'), '');
   });
 
-  test('passes shell metacharacters on as they are', async () => {
+  test('passes shell metacharacters through unchanged', async () => {
     const trap = join(directory, 'trap');
-    const words = ['$(touch trap)', '`id`', '; exit 3', '"\'\\', '--help', '*', 'ü\n\t'];
+    const metacharacters = ['$(touch trap)', '`id`', '; exit 3', '"\'\\', '--help', '*', 'ü\n\t'];
     const name = `$(touch ${trap}); 'x' "y" \\`;
-    const args = ['--name', name, '--env', `A=$(touch ${trap})`, '--', 'printf', '%s|', ...words];
+    const args = [
+      '--name',
+      name,
+      '--env',
+      `A=$(touch ${trap})`,
+      '--',
+      'printf',
+      '%s|',
+      ...metacharacters,
+    ];
     const ran = await node.muster(['run', ...args]);
-    assert.deepEqual([ran.exitCode, ran.stdout], [0, words.map((word) => `${word}|`).join('')]);
+    assert.deepEqual(
+      [ran.exitCode, ran.stdout],
+      [0, metacharacters.map((word) => `${word}|`).join('')],
+    );
     assert.ok(!existsSync(trap));
     const [task] = await node.json<{ name: string }[]>('tasks', 'list');
     assert.equal(task?.name, name);
   });
 
-  test('shows no control characters of others to a terminal', async () => {
+  test('does not print control characters from task names', async () => {
     const escape = '\x1b[31mred\x1b]0;title\x07';
     await node.expect('run', '--name', escape, '--', 'true');
     const table = await node.expect('tasks', 'list');
     assert.match(table, /^[\P{Cc}\n]*$/u);
   });
 
-  test('names the line of muster.toml that is wrong', async () => {
+  test('reports the number of the invalid line in muster.toml', async () => {
     await node.down();
     await writeFile(join(node.home, 'muster.toml'), 'cluster = "home"\n[ports]\nhttps = "many"\n');
     const { exitCode, stderr } = await node.muster(['up', '--detach']);
@@ -276,7 +294,7 @@ describe('the command line with hostile words', () => {
   });
 });
 
-/** The certificate and the key of a node, as a thief has them. */
+/** Reads a node's certificate and private key, as an attacker who stole them would. */
 async function credentialsOf(node: MusterNode) {
   const read = (file: string) => readFile(join(node.home, 'identity', file), 'utf8');
   const membership = JSON.parse(await read('membership.json'));
@@ -287,7 +305,7 @@ async function credentialsOf(node: MusterNode) {
   };
 }
 
-/** A certificate for the same node, made by the CA of another cluster. */
+/** Creates a certificate for the same node ID, issued by the CA of another cluster. */
 async function forged(nodeId: string): Promise<SecureContextOptions> {
   const { authority } = await testAuthority();
   const key = p256KeyPem();

@@ -1,3 +1,4 @@
+/** End-to-end tests of discovery by beacons, on LANs with and without working multicast. */
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
@@ -13,14 +14,14 @@ import { type TestBed, useTestBed } from './support/test-bed.ts';
 
 const network = (node: MusterNode) =>
   node.client().then((client) => client.request('GET /network'));
-const nodeHeard = async (by: MusterNode, name: string) =>
-  (await network(by)).nodes.find((node) => node.name === name);
-const untilHeard = (by: MusterNode, name: string) =>
-  until(`${by.name} hears ${name}`, () => nodeHeard(by, name));
-const untilNetwork = (node: MusterNode, what: string, isSo: (view: NetworkView) => boolean) =>
-  until(what, async () => isSo(await network(node)));
+const discoveredNode = async (observer: MusterNode, name: string) =>
+  (await network(observer)).nodes.find((node) => node.name === name);
+const untilDiscovered = (observer: MusterNode, name: string) =>
+  until(`${observer.name} receives a beacon from ${name}`, () => discoveredNode(observer, name));
+const untilNetwork = (node: MusterNode, label: string, predicate: (view: NetworkView) => boolean) =>
+  until(label, async () => predicate(await network(node)));
 
-/** A machine that hears and sends datagrams as anybody can. */
+/** An unauthenticated machine on the LAN that captures and sends raw datagrams. */
 class BeaconPeer {
   readonly #program: Running;
 
@@ -33,7 +34,7 @@ class BeaconPeer {
     });
   }
 
-  /** The next beacon of a node. */
+  /** Waits for the next beacon from the named node and returns it in hex. */
   capture(name: string): Promise<string> {
     const before = this.#program.stdout.length;
     return until(`a beacon of ${name} is captured`, () => {
@@ -55,38 +56,41 @@ describe('beacons on a LAN', () => {
   let second: MusterNode;
   let peer: BeaconPeer;
 
-  useTestBed(async (made) => {
-    bed = made;
+  useTestBed(async (testBed) => {
+    bed = testBed;
     [first, second] = await bed.cluster(['first', 'second']);
     const machine = await bed.machine('peer');
     peer = new BeaconPeer(machine, bed.lan.addressOf(machine));
   });
 
-  test('members hear each other by multicast', async () => {
-    // A controller that asks a newcomer by unicast may hear that answer first.
-    const byMulticast = (by: MusterNode, other: MusterNode) =>
-      until(`${by.name} hears ${other.name} by multicast`, async () => {
-        const node = await nodeHeard(by, other.name);
+  test('members discover each other by multicast', async () => {
+    // The controller probes a new node by unicast, so the unicast reply may arrive first.
+    const byMulticast = (observer: MusterNode, other: MusterNode) =>
+      until(`${observer.name} receives a multicast beacon from ${other.name}`, async () => {
+        const node = await discoveredNode(observer, other.name);
         return node?.channel === 'multicast' && node;
       });
-    const heard = await byMulticast(first, second);
+    const discovered = await byMulticast(first, second);
     await byMulticast(second, first);
-    assert.equal(heard.address, `${bed.lan.addressOf(second.machine)}:47101`);
-    // One clock for both, and what the packet took on a busy machine.
-    assert.ok(Math.abs(heard.clock_ahead_ms) < 30_000, `${heard.clock_ahead_ms} ms ahead`);
+    assert.equal(discovered.address, `${bed.lan.addressOf(second.machine)}:47101`);
+    // Both nodes share a clock, so the offset is only the packet delay on a busy machine.
+    assert.ok(
+      Math.abs(discovered.clock_ahead_ms) < 30_000,
+      `${discovered.clock_ahead_ms} ms ahead`,
+    );
   });
 
-  test('a machine joins without an address, and is alive for all soon after its approval', async (t) => {
+  test('a machine joins without an address and is seen as alive soon after approval', async (t) => {
     const node = await bed.node('newcomer');
     const startedMs = performance.now();
     const joining = node.start(['join', '--yes'], { isLasting: true });
-    const request = await until('it asks to be let in', async () => {
+    const request = await until('the join request arrives', async () => {
       const requests = await first.json<JoinRequestView[]>('nodes', 'requests');
       return requests.find(({ name, digits }) => name === 'newcomer' && digits !== null);
     });
-    t.diagnostic(`asks after ${((performance.now() - startedMs) / 1000).toFixed(1)} s`);
+    t.diagnostic(`join request after ${((performance.now() - startedMs) / 1000).toFixed(1)} s`);
     const shown = `${request.digits?.slice(0, 3)} ${request.digits?.slice(3)}`;
-    await until('it shows the same digits', () => joining.stderr.includes(shown));
+    await until('the joining node shows the same digits', () => joining.stderr.includes(shown));
     assert.match(joining.stderr, /found home \([0-9a-f]{8}\) via first at 10\.77\.0\.1:7443/);
     const approvedMs = performance.now();
     await first.expect('nodes', 'approve', 'newcomer', '--digits', request.digits ?? '');
@@ -95,29 +99,31 @@ describe('beacons on a LAN', () => {
         ({ name, status }) => name === 'newcomer' && status === 'alive',
       );
     await until(
-      'it is alive for all',
+      'all members see the new node as alive',
       async () => (await isAlive(first)) && (await isAlive(second)),
     );
     const tookMs = performance.now() - approvedMs;
-    t.diagnostic(`approved to alive for all: ${(tookMs / 1000).toFixed(2)} s (target 5 s)`);
-    await untilHeard(first, 'newcomer');
+    t.diagnostic(
+      `from approval to alive on all members: ${(tookMs / 1000).toFixed(2)} s (target 5 s)`,
+    );
+    await untilDiscovered(first, 'newcomer');
   });
 
-  test('a restart is accepted at once', async () => {
-    const before = await untilHeard(first, 'second');
+  test('beacons from a restarted node are accepted immediately', async () => {
+    const before = await untilDiscovered(first, 'second');
     const { restarted = 0 } = (await network(first)).counters;
     await second.kill();
     await second.up();
     await untilNetwork(
       first,
-      'the new start counts',
+      'the restart is counted',
       ({ counters }) => counters['restarted'] === restarted + 1,
     );
-    const after = await untilHeard(first, 'second');
+    const after = await untilDiscovered(first, 'second');
     assert.equal(after.id, before.id);
   });
 
-  test('a captured beacon that is sent again or changed changes nothing', async () => {
+  test('replayed and modified beacons are ignored', async () => {
     const captured = await peer.capture('second');
     await second.stop();
     const stoppedMs = performance.now();
@@ -125,18 +131,21 @@ describe('beacons on a LAN', () => {
     const counted = (name: string) => async () =>
       ((await network(first)).counters[name] ?? 0) > (before[name] ?? 0);
     peer.send(captured);
-    await until('the repetition is counted', counted('repeated'));
+    await until('the replay is counted', counted('repeated'));
     const text = Buffer.from(captured, 'hex').toString();
     peer.send(Buffer.from(text.replace(/"seq":(\d)/, '"seq":9$1')));
     await until('the forgery is counted', counted('forged'));
-    const askedMs = performance.now();
-    const heard = await nodeHeard(first, 'second');
-    assert.ok(heard === undefined || askedMs - heard.age_ms < stoppedMs, 'not heard since');
+    const queriedMs = performance.now();
+    const discovered = await discoveredNode(first, 'second');
+    assert.ok(
+      discovered === undefined || queriedMs - discovered.age_ms < stoppedMs,
+      'no beacon was accepted after the node stopped',
+    );
     await second.up();
-    await untilHeard(first, 'second');
+    await untilDiscovered(first, 'second');
   });
 
-  test('what is not signed, CoreLink or not, is shown apart', async () => {
+  test('unsigned beacons, such as CoreLink heartbeats, are listed as unknown peers', async () => {
     const heartbeat = {
       type: 'heartbeat',
       node_id: 'rig',
@@ -146,58 +155,62 @@ describe('beacons on a LAN', () => {
       net_kbps: 1.5,
     };
     peer.send(Buffer.from(JSON.stringify(heartbeat)));
-    await untilNetwork(first, 'it is shown', ({ unknown_peers: peers }) =>
+    await untilNetwork(first, 'the peer is listed', ({ unknown_peers: peers }) =>
       peers.some(({ kind, name, gpus }) => kind === 'unsigned' && name === 'rig' && gpus === 1),
     );
     assert.equal((await first.nodes()).length, 3);
     assert.match(await first.expect('network'), /rig +CoreLink, unsigned/);
   });
 
-  test('10,000 packets of garbage per second leave a node responsive', async (t) => {
+  test('a node stays responsive under 10,000 garbage packets per second', async (t) => {
     peer.send(Buffer.alloc(1000, '{"type":"heartbeat",'), 30_000, 10_000);
-    await untilNetwork(first, 'they come', ({ counters }) => (counters['throttled'] ?? 0) > 1000);
+    await untilNetwork(
+      first,
+      'packets are throttled',
+      ({ counters }) => (counters['throttled'] ?? 0) > 1000,
+    );
     const startedMs = performance.now();
     await first.status();
     const tookMs = performance.now() - startedMs;
-    t.diagnostic(`status under garbage: ${tookMs.toFixed(0)} ms`);
-    assert.equal((await untilHeard(first, 'second')).state, 'online');
+    t.diagnostic(`status latency during the flood: ${tookMs.toFixed(0)} ms`);
+    assert.equal((await untilDiscovered(first, 'second')).state, 'online');
   });
 
-  test('an interface that goes and comes back is used again', async () => {
+  test('an interface that is removed and re-added is used again', async () => {
     await second.machine.expect('ip', 'link', 'delete', 'eth0');
     const isUsed = ({ interfaces }: NetworkView) =>
       interfaces.some(({ name, used }) => name === 'eth0' && used);
-    await untilNetwork(second, 'it is gone', (view) => !isUsed(view));
+    await untilNetwork(second, 'the interface is unused', (view) => !isUsed(view));
     await bed.lan.plugIn(second.machine);
-    await untilNetwork(second, 'it is back', isUsed);
+    await untilNetwork(second, 'the interface is used again', isUsed);
     const { received = 0 } = (await network(second)).counters;
     await untilNetwork(
       second,
-      'it hears',
+      'the second node receives beacons',
       ({ counters }) => (counters['received'] ?? 0) > received,
     );
     await until(
-      'it is heard',
-      async () => ((await nodeHeard(first, 'second'))?.age_ms ?? 9e9) < 1000,
+      'the first node receives beacons from the second',
+      async () => ((await discoveredNode(first, 'second'))?.age_ms ?? 9e9) < 1000,
     );
   });
 
-  test('a machine that gets another address is heard from there', async () => {
+  test('beacons from a machine whose address changes arrive from the new address', async () => {
     const old = `${bed.lan.addressOf(second.machine)}/24`;
     await second.machine.expect('ip', 'address', 'delete', old, 'dev', 'eth0');
     await second.machine.expect('ip', 'address', 'add', '10.77.0.77/24', 'dev', 'eth0');
-    await until('it is heard from there', async () =>
-      (await nodeHeard(first, 'second'))?.address.startsWith('10.77.0.77:'),
+    await until('a beacon arrives from the new address', async () =>
+      (await discoveredNode(first, 'second'))?.address.startsWith('10.77.0.77:'),
     );
   });
 
-  test('a node that is removed cannot prove any more that it is a member', async () => {
-    await untilHeard(first, 'second');
+  test('a removed node can no longer prove its membership', async () => {
+    await untilDiscovered(first, 'second');
     await first.expect('nodes', 'remove', 'second', '--yes');
-    await untilNetwork(first, 'it is shown apart', ({ unknown_peers: peers }) =>
+    await untilNetwork(first, 'the node is listed as an unknown peer', ({ unknown_peers: peers }) =>
       peers.some(({ kind, name }) => kind === 'unproven' && name === 'second'),
     );
-    assert.equal((await untilHeard(first, 'newcomer')).state, 'online');
+    assert.equal((await untilDiscovered(first, 'newcomer')).state, 'online');
   });
 });
 
@@ -206,13 +219,13 @@ describe('two clusters on one LAN', () => {
   let home: MusterNode;
   let lab: MusterNode;
 
-  useTestBed(async (made) => {
-    bed = made;
+  useTestBed(async (testBed) => {
+    bed = testBed;
     [home] = await bed.cluster(['nas']);
     [lab] = await bed.cluster(['rig'], { env: { MUSTER_CLUSTER: 'lab' } });
   });
 
-  test('each shows the other as another cluster', async () => {
+  test('each cluster lists the other as foreign', async () => {
     for (const [node, other, cluster] of [
       [home, 'rig', 'lab'],
       [lab, 'nas', 'home'],
@@ -226,7 +239,7 @@ describe('two clusters on one LAN', () => {
     }
   });
 
-  test('who joins without a choice is told of both', async () => {
+  test('muster join without a chosen cluster fails and lists both', async () => {
     const node = await bed.node('undecided');
     const { exitCode, stderr } = await node.muster(['join', '--yes']);
     assert.equal(exitCode, 1);
@@ -235,11 +248,11 @@ describe('two clusters on one LAN', () => {
     await node.powerOff();
   });
 
-  test('who joins at a terminal chooses one of them', async () => {
+  test('muster join in a terminal prompts for a cluster', async () => {
     const node = await bed.node('laptop');
     let terminal = node.startAtTerminal(['join']);
-    await until('it asks which one', () => {
-      // It listens for little longer than one beacon takes to come, and may have missed that.
+    await until('the cluster prompt appears', () => {
+      // Discovery lasts little longer than one beacon interval, so it may miss one of the clusters.
       if (/Request to join .*\? \[y\/N\]/.test(terminal.stdout)) {
         terminal.child.stdin?.write('n\r');
         terminal = node.startAtTerminal(['join']);
@@ -249,7 +262,7 @@ describe('two clusters on one LAN', () => {
     assert.match(terminal.stdout, /1 {2}home \([0-9a-f]{8}\) via nas at/);
     assert.match(terminal.stdout, /2 {2}lab \([0-9a-f]{8}\) via rig at/);
     terminal.child.stdin?.write('2\r');
-    await until('lab is asked', async () => {
+    await until('lab receives the join request', async () => {
       const [request] = await lab.json<JoinRequestView[]>('nodes', 'requests');
       return request?.name === 'laptop' && request.digits !== null;
     });
@@ -260,11 +273,13 @@ describe('two clusters on one LAN', () => {
     await node.powerOff();
   });
 
-  test('who joins at a terminal is asked before the only cluster is, and may say no', async () => {
+  test('muster join in a terminal asks for confirmation before contacting the only cluster', async () => {
     await home.stop();
     const node = await bed.node('tablet');
     const terminal = node.startAtTerminal(['join']);
-    await until('it asks', () => /Request to join lab .*\? \[y\/N\]/.test(terminal.stdout));
+    await until('the confirmation prompt appears', () =>
+      /Request to join lab .*\? \[y\/N\]/.test(terminal.stdout),
+    );
     terminal.child.stdin?.write('n\r');
     const { exitCode, stdout } = await terminal.ended;
     assert.equal(exitCode, 1, stdout);
@@ -273,27 +288,27 @@ describe('two clusters on one LAN', () => {
   });
 });
 
-describe('a LAN that lets no multicast of IPv4 through', () => {
+describe('a LAN that blocks IPv4 multicast', () => {
   let bed: TestBed;
   let first: MusterNode;
   let second: MusterNode;
 
-  useTestBed(async (made) => {
-    bed = made;
+  useTestBed(async (testBed) => {
+    bed = testBed;
     await bed.lan.dropMulticast(['239.77.77.77']);
     [first, second] = await bed.cluster(['first', 'second']);
   });
 
-  test('members hear each other by IPv6', async () => {
-    const isByIpv6 = async (by: MusterNode, name: string) => {
-      const heard = await nodeHeard(by, name);
-      return heard?.channel === 'multicast' && heard.address.startsWith('[fe80:');
+  test('members discover each other over IPv6', async () => {
+    const isByIpv6 = async (observer: MusterNode, name: string) => {
+      const discovered = await discoveredNode(observer, name);
+      return discovered?.channel === 'multicast' && discovered.address.startsWith('[fe80:');
     };
-    await until('the second is heard', () => isByIpv6(first, 'second'));
-    await until('the first is heard', () => isByIpv6(second, 'first'));
+    await until('the second node is discovered', () => isByIpv6(first, 'second'));
+    await until('the first node is discovered', () => isByIpv6(second, 'first'));
   });
 
-  test('machines that all get other addresses while they are down find each other, with gossip and links', async () => {
+  test('gossip and control links recover when all addresses change while the nodes are down', async () => {
     await bed.lan.passMulticast();
     const nodes = [first, second];
     for (const node of nodes) await node.stop();
@@ -302,10 +317,10 @@ describe('a LAN that lets no multicast of IPv4 through', () => {
       await machine.expect('ip', 'address', 'add', `10.77.0.${100 + i}/24`, 'dev', 'eth0');
     }
     for (const node of nodes) await node.up();
-    await until('all are online', async () =>
+    await until('all nodes are online', async () =>
       (await first.nodes()).every(({ state }) => state === 'online'),
     );
-    await until('gossip has all at their new addresses', async () => {
+    await until('gossip lists all members at their new addresses', async () => {
       const members = await first.json<MemberView[]>('members');
       return members.every(
         ({ status, address }) => status === 'alive' && /^10\.77\.0\.10[01]:/.test(address),
@@ -316,21 +331,21 @@ describe('a LAN that lets no multicast of IPv4 through', () => {
   });
 });
 
-describe('a LAN that lets no multicast through', () => {
+describe('a LAN that blocks all multicast', () => {
   let bed: TestBed;
   let first: MusterNode;
-  /** Somebody looks at the terminal in which the first node runs. */
+  /** The foreground `muster up` process of the first node. The tests read its output. */
   let up: Running;
 
-  useTestBed(async (made) => {
-    bed = made;
+  useTestBed(async (testBed) => {
+    bed = testBed;
     await bed.lan.dropMulticast(['239.77.77.77', 'ff12::4d75:7374']);
     first = await bed.node('first');
     up = first.start(['up'], { isLasting: true });
-    await until('it is up', () => up.stdout.includes('Node first of cluster home is up.'));
+    await until('the node is up', () => up.stdout.includes('Node first of cluster home is up.'));
   });
 
-  test('nothing is heard, and muster join says where it listened', async () => {
+  test('muster join finds no cluster and reports where it listened', async () => {
     const node = await bed.node('deaf');
     const { exitCode, stderr } = await node.muster(['join', '--yes']);
     assert.equal(exitCode, 6);
@@ -338,22 +353,22 @@ describe('a LAN that lets no multicast through', () => {
     assert.match(stderr, /muster join ADDRESS\|CODE/);
   });
 
-  test('a typed address works: the terminal of the other says who asks, and beacons go to and fro', async () => {
+  test('joining by address works: the controller prints the request, and beacons use unicast', async () => {
     const node = bed.nodes.find(({ name }) => name === 'deaf');
     assert.ok(node);
     const start = node.begin({ join: bed.lan.addressOf(first.machine) });
-    const { digits } = await until('it shows digits', () =>
+    const { digits } = await until('the joining node shows its digits', () =>
       start.reports.find((report) => 'digits' in report),
     );
     const shown = `${digits.slice(0, 3)} ${digits.slice(3)}`;
     const at = bed.lan.addressOf(node.machine);
-    await until('the first says so', () =>
+    await until('the first node prints the request', () =>
       up.stderr.includes(`deaf at ${at} requests to join, with verification digits ${shown}`),
     );
     await first.expect('nodes', 'approve', 'deaf');
     await start.ready;
-    assert.equal((await untilHeard(first, 'deaf')).channel, 'unicast');
-    assert.equal((await untilHeard(node, 'first')).channel, 'unicast');
+    assert.equal((await untilDiscovered(first, 'deaf')).channel, 'unicast');
+    assert.equal((await untilDiscovered(node, 'first')).channel, 'unicast');
     up.signal('SIGINT');
     await up.ended;
   });

@@ -1,3 +1,4 @@
+/** End-to-end tests of CA rotation, both planned and after a compromise. */
 import assert from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -9,7 +10,7 @@ import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, untilOnline, useTestBed } from './support/test-bed.ts';
 import { Witness } from './support/witness.ts';
 
-describe('replacing the CA of a running cluster', () => {
+describe('rotating the CA of a running cluster', () => {
   let bed: TestBed;
   let directory: string;
   let controller: MusterNode;
@@ -17,18 +18,18 @@ describe('replacing the CA of a running cluster', () => {
   let away: MusterNode;
 
   const ca = async () => await (await controller.client()).request('GET /ca');
-  const untilCa = async (what: string, isSo: (ca: CaView) => boolean) => {
+  const untilCa = async (label: string, predicate: (ca: CaView) => boolean) => {
     let last: CaView | undefined;
     try {
-      await until(what, async () => isSo((last = await ca())));
+      await until(label, async () => predicate((last = await ca())));
     } catch (error) {
-      throw new Error(`${what}: ${JSON.stringify(last)}`, { cause: error });
+      throw new Error(`${label}: ${JSON.stringify(last)}`, { cause: error });
     }
   };
   const newKey = async (name: string) =>
     (await controller.json<CreatedKeyView>('keys', 'create', '--name', name, '--role', 'viewer'))
       .key;
-  /** What a program without a node of its own gets from any node, with nothing but a key. */
+  /** Lists the nodes through the API server of `node`, authenticating with only an API key. */
   const withKey = async (key: string, node: MusterNode) => {
     const server = `https://${bed.lan.addressOf(node.machine)}:7443`;
     return await worker.muster(['nodes', 'list', '--quiet'], {
@@ -36,35 +37,38 @@ describe('replacing the CA of a running cluster', () => {
     });
   };
 
-  useTestBed(async (made) => {
-    bed = made;
+  useTestBed(async (testBed) => {
+    bed = testBed;
     directory = await bed.sharedDirectory('traces');
     [controller, worker, away] = await bed.cluster(['controller', 'worker', 'away']);
   });
 
-  test('nothing stops, nobody is locked out, and an old API key goes on working', async () => {
+  test('rotation stops no task, locks out no node, and keeps existing API keys valid', async () => {
     const key = await newKey('old');
     const { fingerprint } = await ca();
     const witness = new Witness(directory, 'through');
     const flags = ['--isolation', 'limits', '--cpus', '0.1', '--on', worker.name];
     const id = await controller.submit(flags, ...witness.command);
-    await until('it runs', () => witness.trace(1) !== undefined);
+    await until('the task is running', () => witness.trace(1) !== undefined);
     await away.down();
 
     await controller.expect('ca', 'regen', '--yes');
-    // The store knows how far it is, whatever had no time to happen.
+    // Rotation progress is stored, so it resumes wherever the kill interrupts it.
     await controller.kill();
     await controller.up();
     assert.notEqual((await ca()).fingerprint, fingerprint);
-    await untilCa('all but one have moved on', ({ nodes_pending: behind }) => {
-      return behind.map(({ name }) => name).join() === away.name;
+    await untilCa('all nodes but one use the new CA', ({ nodes_pending: pending }) => {
+      return pending.map(({ name }) => name).join() === away.name;
     });
     const again = await controller.muster(['ca', 'regen', '--yes']);
     assert.match(again.stderr, /rotation is already in progress/);
     for (const node of [controller, worker]) assert.equal((await withKey(key, node)).exitCode, 0);
 
     await away.up();
-    await untilCa('the last has moved on', ({ nodes_pending: behind }) => behind.length === 0);
+    await untilCa(
+      'the last node uses the new CA',
+      ({ nodes_pending: pending }) => pending.length === 0,
+    );
     const backup = join(controller.machine.directory, 'backup');
     await controller.expect('backup', backup);
     await controller.expect('ca', 'retire', '--yes');
@@ -89,12 +93,12 @@ describe('replacing the CA of a running cluster', () => {
     );
   });
 
-  test('a stolen CA counts for nothing soon, and who was away has to join again', async () => {
+  test('a compromised CA is soon distrusted, and nodes that were offline must rejoin', async () => {
     const key = await newKey('stolen');
     await away.down();
     const { stderr } = await controller.muster(['ca', 'regen', '--compromised', '--yes']);
     assert.match(stderr, /MUST JOIN AGAIN: away/);
-    await untilCa('it is over', ({ phase }) => phase === 'settled');
+    await untilCa('the rotation has finished', ({ phase }) => phase === 'settled');
     await untilOnline(controller, 2);
     assert.match(
       (await withKey(key, controller)).stderr,
@@ -103,11 +107,13 @@ describe('replacing the CA of a running cluster', () => {
     assert.equal((await withKey(await newKey('new'), worker)).exitCode, 0);
 
     await away.up();
-    const why = /does not belong to this cluster.*muster leave --force/s;
-    await until('it says so', async () => why.test((await away.muster(['nodes', 'list'])).stderr));
+    const expectedError = /does not belong to this cluster.*muster leave --force/s;
+    await until('the node reports that it must rejoin', async () =>
+      expectedError.test((await away.muster(['nodes', 'list'])).stderr),
+    );
     await controller.expect('nodes', 'remove', away.name, '--yes');
     await away.expect('leave', '--force');
-    await until('it has left', () => !away.isRunning);
+    await until('the node has left', () => !away.isRunning);
     await away.up({ join: (await (await controller.client()).request('POST /join/codes')).code });
     await untilOnline(controller, 3);
     assert.deepEqual((await ca()).nodes_pending, []);

@@ -1,3 +1,4 @@
+/** End-to-end tests of recovery from node certificates that are expired or not yet valid. */
 import assert from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -7,7 +8,7 @@ import { fakeClock } from './support/fake-clock.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { untilOnline, useTestBed } from './support/test-bed.ts';
 
-describe('a certificate that does not hold', () => {
+describe('invalid node certificates', () => {
   let first: MusterNode;
   let nas: MusterNode;
 
@@ -15,8 +16,8 @@ describe('a certificate that does not hold', () => {
     [first, nas] = await bed.cluster(['first', 'nas']);
   });
 
-  /** Both stop, and start with another time. */
-  const startAgain = async (env: Record<string, string>) => {
+  /** Restarts both nodes with the given environment, which sets their clocks. */
+  const restartBoth = async (env: Record<string, string>) => {
     for (const node of [nas, first]) await node.down();
     await first.up({ env });
     await nas.up({ env });
@@ -24,17 +25,17 @@ describe('a certificate that does not hold', () => {
     assert.deepEqual((await first.nodes()).map(({ name }) => name).toSorted(), ['first', 'nas']);
   };
 
-  test('a node that was off until its own expired comes back by itself', async (t) => {
+  test('a node whose certificate expired while it was off recovers automatically', async (t) => {
     const env = await fakeClock('+100d');
     if (env === undefined) return t.skip('libfaketime is not installed');
-    await startAgain(env);
+    await restartBoth(env);
   });
 
-  test('a cluster whose clocks were months ahead works once they are right', async () => {
-    await startAgain({});
+  test('a cluster whose clocks were months ahead works after they are corrected', async () => {
+    await restartBoth({});
   });
 
-  test('a member that has no need to is not let in again, unless its membership is damaged', async () => {
+  test('a member cannot join again unless its membership file is corrupt', async () => {
     await nas.down();
     const { code } = await first.json<JoinCodeView>('nodes', 'invite');
     await assert.rejects(nas.up({ join: code }), { code: 'CONFLICT', message: /a member/ });

@@ -1,3 +1,7 @@
+/**
+ * Chaos test: submits many tasks while faults are injected, then checks that each task ended
+ * exactly once with the expected result.
+ */
 import assert from 'node:assert/strict';
 import { readdirSync, statSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
@@ -19,27 +23,30 @@ import { type TestBed, untilOnline, useTestBed } from './support/test-bed.ts';
 
 const taskCount = isSoak ? 10_000 : 240;
 const batchSize = isSoak ? 50 : 24;
-/** The faults last about as long as the submissions. */
+/** Paces the submissions. Faults are injected for about as long as the submissions last. */
 const batchEveryMs = 1500;
-/** One machine is cut off for longer than a lease, once. */
+/** Duration of the single network partition that outlasts a lease. */
 const longCutMs = 33_000;
 
-describe(`${taskCount} tasks on three nodes while daemons, supervisors and links die`, () => {
+describe(`${taskCount} tasks on three nodes while daemons, supervisors and links fail`, () => {
   let bed: TestBed;
   let controller: MusterNode;
   let directory: string;
-  /** Number of the task, by the id that was acknowledged. */
+  /** Maps each acknowledged task ID to the task's number. */
   const acknowledged = new Map<string, number>();
-  /** Tasks whose stdin was stored as a whole. */
-  const fed = new Set<string>();
-  const feedings: Promise<unknown>[] = [];
+  /** IDs of tasks whose stdin was stored completely. */
+  const stdinUploaded = new Set<string>();
+  const uploads: Promise<unknown>[] = [];
 
-  useTestBed(async (made) => {
-    bed = made;
+  useTestBed(async (testBed) => {
+    bed = testBed;
     directory = await bed.sharedDirectory('begun');
   });
 
-  /** Submits until it is acknowledged: an answer that got lost leaves tasks nobody knows the ids of. */
+  /**
+   * Retries until the batch is acknowledged. A lost response leaves tasks whose IDs the test never
+   * learns.
+   */
   const submit = async (numbers: readonly number[]): Promise<void> => {
     const chores = numbers.map((number) => choreOf(number, directory));
     const specs = chores.map(({ spec }) => spec);
@@ -50,26 +57,29 @@ describe(`${taskCount} tasks on three nodes while daemons, supervisors and links
       acknowledged.set(id, numbers[at] ?? Number.NaN);
       const stdin = chores[at]?.stdin;
       if (typeof stdin !== 'string') continue;
-      const feeding = feed(id, stdin);
-      // Who waits for the end of the tasks hears of it.
-      feeding.catch(() => {});
-      feedings.push(feeding);
+      const upload = uploadStdin(id, stdin);
+      // `untilAllHaveEnded` awaits this promise and reports its failure.
+      upload.catch(() => {});
+      uploads.push(upload);
     }
   };
-  /** A stream that was cut cannot be sent again, and ends its task. */
-  const feed = (id: string, content: string) =>
-    until(`${id} has its stdin`, async () => {
+  /** Uploads a task's stdin. An interrupted upload cannot be retried, and it ends the task. */
+  const uploadStdin = (id: string, content: string) =>
+    until(`the stdin of ${id} is uploaded`, async () => {
       try {
         await (await controller.client()).sendStdin(id, Readable.from([Buffer.from(content)]));
-        fed.add(id);
+        stdinUploaded.add(id);
       } catch (error) {
         if (!(error instanceof MusterError) || error.code !== 'CONFLICT') throw error;
       }
       return true;
     });
 
-  /** Their acknowledgement was lost, so nobody feeds them: they wait, and back off after each fault. */
-  const cancelUnfed = async (client: MusterClient): Promise<void> => {
+  /**
+   * Cancels unacknowledged tasks that wait for stdin. They never receive it, and they back off
+   * after each fault.
+   */
+  const cancelTasksAwaitingStdin = async (client: MusterClient): Promise<void> => {
     for (const { id } of await client.all('GET /tasks')) {
       if (acknowledged.has(id)) continue;
       const { state, spec } = await client.request('GET /tasks/:id', { id });
@@ -78,11 +88,14 @@ describe(`${taskCount} tasks on three nodes while daemons, supervisors and links
     }
   };
 
-  /** Waits for as long as tasks go on ending, however many a slow machine has left. Resolves with all. */
+  /**
+   * Waits until all tasks have ended and returns them. The timeout restarts whenever a task ends,
+   * to allow for slow machines.
+   */
   const untilAllHaveEnded = async (): Promise<readonly TaskView[]> => {
     const client = await controller.client();
-    await Promise.all(feedings);
-    await cancelUnfed(client);
+    await Promise.all(uploads);
+    await cancelTasksAwaitingStdin(client);
     for (let left = Number.POSITIVE_INFINITY; left > 0; ) {
       const before = left;
       left = await until('another task has ended', async () => {
@@ -95,7 +108,7 @@ describe(`${taskCount} tasks on three nodes while daemons, supervisors and links
     return await client.all('GET /tasks');
   };
 
-  test(`every submission is acknowledged in the end, whatever dies (MUSTER_TEST_SEED=${seed})`, async (t) => {
+  test(`every submission is eventually acknowledged despite faults (MUSTER_TEST_SEED=${seed})`, async (t) => {
     const storeDisk = join(bed.directory, 'store');
     const [first, left, right] = await bed.cluster(['controller', 'left', 'right'], {}, (node) =>
       keepStoreOn(node, storeDisk),
@@ -124,7 +137,7 @@ describe(`${taskCount} tasks on three nodes while daemons, supervisors and links
     assert.equal(acknowledged.size, taskCount);
   });
 
-  test('every acknowledged task has ended exactly once, as it should', async (t) => {
+  test('every acknowledged task ends exactly once with the expected result', async (t) => {
     await untilOnline(controller, 3);
     const startedMs = performance.now();
     const tasks = await untilAllHaveEnded();
@@ -151,41 +164,45 @@ describe(`${taskCount} tasks on three nodes while daemons, supervisors and links
     t.diagnostic(`${replaced.length} attempts were replaced:`);
     for (const line of countEach(replaced)) t.diagnostic(line);
     for (const problem of problems.slice(0, 10)) console.log(problem);
-    assert.equal(problems.length, 0, 'tasks ended as they should not');
+    assert.equal(problems.length, 0, 'some tasks ended with an unexpected result');
   });
 
-  /** One task: its end, its attempts, what it printed and made. */
+  /** Checks one task's final state, attempts, stdout and output file. */
   const check = async (task: TaskView): Promise<void> => {
     const chore = choreOf(acknowledged.get(task.id) ?? Number.NaN, directory);
-    const about = `${task.id} ${task.name} ${JSON.stringify(task.attempts)}`;
+    const description = `${task.id} ${task.name} ${JSON.stringify(task.attempts)}`;
     const wasCut = task.state === 'cancelled' && /its stdin was cut off/.test(task.reason ?? '');
-    if (chore.stdin !== null && !fed.has(task.id) && wasCut) return;
-    assert.deepEqual([task.state, task.exit_code], [chore.state, chore.exitCode], about);
+    if (chore.stdin !== null && !stdinUploaded.has(task.id) && wasCut) return;
+    assert.deepEqual([task.state, task.exit_code], [chore.state, chore.exitCode], description);
     const ends = task.attempts?.filter(({ state }) => state !== 'lost' && state !== 'rejected');
     assert.deepEqual(
       ends?.map(({ attempt }) => attempt),
       [task.attempt],
-      about,
+      description,
     );
     const client = await controller.client();
     assert.equal(
       await text(await client.readLog(task.id, { stream: 'stdout' })),
       chore.stdout,
-      about,
+      description,
     );
     if (chore.result === null) return;
-    assert.equal(await text(await client.readOutput(task.id, 'out/result')), chore.result, about);
+    assert.equal(
+      await text(await client.readOutput(task.id, 'out/result')),
+      chore.result,
+      description,
+    );
   };
 
-  test('no attempt was begun twice', () => {
-    const begun = readdirSync(directory);
-    assert.ok(begun.length >= taskCount / 4);
-    // One that was killed on its way to its first line has none.
-    const twice = begun.filter((name) => statSync(join(directory, name)).size > 1);
+  test('no attempt started twice', () => {
+    const started = readdirSync(directory);
+    assert.ok(started.length >= taskCount / 4);
+    // An attempt that was killed before its first write leaves an empty file.
+    const twice = started.filter((name) => statSync(join(directory, name)).size > 1);
     assert.deepEqual(twice, []);
   });
 
-  test('nothing is left: no process, no reservation', async () => {
+  test('no processes or reservations remain', async () => {
     const nodes = await controller.nodes();
     assert.deepEqual(
       nodes.map(({ cpus_reserved, tasks_running }) => [cpus_reserved, tasks_running]),
@@ -197,7 +214,7 @@ describe(`${taskCount} tasks on three nodes while daemons, supervisors and links
   });
 });
 
-/** Gives the store of a controller a small disk of its own. */
+/** Puts the controller's store on a small dedicated file system. */
 async function keepStoreOn({ name, machine, home }: MusterNode, disk: string): Promise<void> {
   if (name !== 'controller') return;
   await machine.expect('mkdir', '-p', disk, home);
@@ -205,14 +222,14 @@ async function keepStoreOn({ name, machine, home }: MusterNode, disk: string): P
   await writeFile(join(home, 'muster.toml'), `store = "sqlite:${join(disk, 'store.sqlite')}"\n`);
 }
 
-/** Each different line with how often it is there, the most frequent first. */
+/** Formats each distinct line with its count, most frequent first. */
 function countEach(lines: readonly string[]): readonly string[] {
   return [...Map.groupBy(lines, (line) => line)]
     .toSorted(([, one], [, other]) => other.length - one.length)
     .map(([line, all]) => `${String(all.length).padStart(5)} × ${line}`);
 }
 
-/** For who has to find out why they do not end. */
+/** Describes up to ten unfinished tasks, for the timeout message. */
 async function describeUnfinished(client: MusterClient): Promise<string> {
   const lines = [];
   for (const state of ['pending', 'queued', 'assigned', 'running'] as const) {

@@ -1,3 +1,4 @@
+/** End-to-end tests of the Python, TypeScript, Go, C and Rust client libraries. */
 import assert from 'node:assert/strict';
 import { readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -14,7 +15,9 @@ const clients = join(import.meta.dirname, '../../clients');
 const python = join(clients, 'python');
 const lend = { env: { MUSTER_MEMORY_LEND: '200m' } };
 
-/** Classes of the program travel with all that can be in them. */
+/**
+ * Python program that sends user-defined classes, with every kind of member, to remote functions.
+ */
 const classes = `import collections, functools, muster, typing
 class Full:
     def __init__(self, x): self._x = x
@@ -47,7 +50,7 @@ with muster.connect() as c:
     print(made.x, *others, c.run(Pair, 1), c.run(Row.both, Row(1)), c.run(Box, 3).value, c.run(fib, 50))
 `;
 
-/** Functions and arguments that do not travel. */
+/** TypeScript program that calls functions and passes arguments that cannot be serialised. */
 const unsendable = `const cluster = await connect();
 const outside = 5;
 const calls = [
@@ -60,7 +63,7 @@ console.log(await cluster.run((x) => x, 1));
 await cluster.close();
 `;
 
-/** What the tour of every client prints. */
+/** Expected output of the Python example, examples/tour.py. */
 const tour = `b'hello' b'\\x00\\x00\\x00'
 5 3 3 9
 OVERFLOW
@@ -74,7 +77,7 @@ NOTFOUND NOTFOUND
 [1, RemoteError('call 1 has ended its worker 3 times: failed, exit code 1'), 3]
 `;
 
-/** Squares, on a machine that never answers and on one that does. */
+/** Python program that computes squares on two nodes. Calls on the node "nas" never return. */
 const squares = `import muster, os, time
 def where(_):
     time.sleep(0.1)
@@ -84,14 +87,14 @@ def square(x):
     return x * x
 with muster.connect() as c:
     while len(set(c.map(where, range(8), workers=4))) < 2: pass
-    told = lambda done: print(done, flush=True)
-    found = list(c.map(square, range(100_000), workers=4, progress=told))
+    report = lambda done: print(done, flush=True)
+    found = list(c.map(square, range(100_000), workers=4, progress=report))
     print(found == [x * x for x in range(100_000)])
 `;
 
-/** Large answers stay where there is room: what travels is their handle. */
+/** Python program whose functions leave large results in remote memory and return only handles. */
 const references = `import muster, os
-who = {name: os.environ[name] for name in ("MUSTER_SERVER", "MUSTER_API_KEY")}
+credentials = {name: os.environ[name] for name in ("MUSTER_SERVER", "MUSTER_API_KEY")}
 def make(size):
     with muster.connect() as there:
         handle = there.rmalloc(size, seconds=600)
@@ -101,11 +104,11 @@ def count(handle):
     with muster.connect() as there:
         return there.rread(handle).count(b"x")
 with muster.connect() as c:
-    handles = list(c.map(make, [3 << 20, 5 << 20], network=True, env=who))
-    print(list(c.map(count, handles, network=True, env=who)), c.rread(handles[0], 3))
+    handles = list(c.map(make, [3 << 20, 5 << 20], network=True, env=credentials))
+    print(list(c.map(count, handles, network=True, env=credentials)), c.rread(handles[0], 3))
 `;
 
-/** The same of the one in C. */
+/** Expected output of the C example. */
 const tourInC = `0 0 hello
 3 3
 -4
@@ -117,7 +120,7 @@ GeForce GTX 1070 61 8 45
 -7
 `;
 
-/** The same of the one in Go. */
+/** Expected output of the Go example. */
 const tourInGo = `<nil> <nil> hello
 3 3
 OVERFLOW
@@ -128,7 +131,7 @@ true 20971520 tour
 `;
 
 const goEnvironment = {
-  // What it has compiled stays, since that takes most of the time.
+  // Keep the build cache between runs, because compiling takes most of the time.
   GOCACHE: join(clients, '../node_modules/.cache/go'),
   GOPROXY: 'off',
   GOFLAGS: '-mod=mod',
@@ -139,20 +142,20 @@ const rustProgram = (example: string) => [
   ...['--manifest-path', join(clients, 'rust/Cargo.toml')],
 ];
 
-/** A program that makes one call of its client for each line, and prints what that gives. */
+/** Drives a program that makes one client call per input line and prints each result. */
 class Calls {
   readonly #program: Running;
-  #asked = 0;
+  #callCount = 0;
 
   constructor(program: Running) {
     this.#program = program;
   }
 
-  async ask(line: string): Promise<string> {
+  async call(line: string): Promise<string> {
     const program = this.#program;
     program.child.stdin?.write(`${line}\n`);
-    const at = this.#asked++;
-    await until(`an answer to ${line}`, () => {
+    const at = this.#callCount++;
+    await until(`the response to ${line} arrives`, () => {
       if (program.child.exitCode !== null) assert.fail(program.stderr);
       return program.stdout.split('\n').length > at + 1;
     });
@@ -166,8 +169,11 @@ class Calls {
 }
 
 /**
- * Connections with the memory of a node that are open now end at their next request; new ones can be made.
- * A late ACK passes: by that a client would learn of the end before it asks, and rightly connect anew.
+ * Resets each open connection to a node's memory server at its next request. New connections still
+ * work.
+ *
+ * Bare ACKs are let through. Rejecting a delayed ACK would reveal the reset before the next
+ * request, and the client would correctly reconnect first.
  */
 async function cutConnections({ machine }: MusterNode): Promise<void> {
   const open = await machine.expect('ss', '-Htn', 'state', 'established', 'sport = :9999');
@@ -178,7 +184,7 @@ async function cutConnections({ machine }: MusterNode): Promise<void> {
   await machine.expect('nft', `add table inet cut; delete table inet cut; ${table}`);
 }
 
-/** The same of the one in Rust. */
+/** Expected output of the Rust example. */
 const tourInRust = `hello
 3 3
 Err(Overflow)
@@ -187,7 +193,7 @@ Ok(()) Err(NotFound)
 Some(3) yes
 `;
 
-describe('programs that use the cluster', () => {
+describe('client libraries', () => {
   let first: MusterNode;
   let nas: MusterNode;
   let server = '';
@@ -208,20 +214,20 @@ describe('programs that use the cluster', () => {
     server = `https://${bed.lan.addressOf(first.machine)}:7443`;
   });
 
-  const takeTour = async (node: MusterNode, env: Readonly<Record<string, string>>) =>
+  const runTour = async (node: MusterNode, env: Readonly<Record<string, string>>) =>
     await node.machine.execute('python3', ['-B', join(python, 'examples/tour.py')], {
       env: { PYTHONPATH: python, ...env },
     });
 
-  test('in Python: memory and processes, on the machine itself and with a key from elsewhere', async () => {
-    const local = await takeTour(nas, { MUSTER_HOME: nas.home });
+  test('Python: memory and processes work locally and remotely with an API key', async () => {
+    const local = await runTour(nas, { MUSTER_HOME: nas.home });
     assert.equal(local.stdout, tour, local.stderr);
     const key = await first.expect('keys', 'create', '--role', 'submitter', '--name', 'py', '-q');
-    const distant = await takeTour(nas, { MUSTER_SERVER: server, MUSTER_API_KEY: key.trim() });
-    assert.equal(distant.stdout, tour, distant.stderr);
+    const remote = await runTour(nas, { MUSTER_SERVER: server, MUSTER_API_KEY: key.trim() });
+    assert.equal(remote.stdout, tour, remote.stderr);
   });
 
-  test('in Python and on the command line: memory of a GPU, wherever there is one', async (t) => {
+  test('Python and CLI: GPU memory is allocated on whichever node has a GPU', async (t) => {
     if (cudaFails === null) return t.skip('needs gcc');
     const env = { PYTHONPATH: python, MUSTER_HOME: nas.home };
     const onGpu = `import muster
@@ -238,31 +244,34 @@ with muster.connect() as c:
     const { stderr } = await nas.muster(['mem', 'read', handle.stdout]);
     assert.match(stderr, /was reset or removed, and the content is lost/);
     await nas.expect('mem', 'free', handle.stdout);
-    const refused = await nas.muster(['mem', 'alloc', '1m', '--gpu', '--node', 'nas']);
-    assert.match(refused.stderr, /no node lends 1 MiB of GPU memory/);
+    const rejected = await nas.muster(['mem', 'alloc', '1m', '--gpu', '--node', 'nas']);
+    assert.match(rejected.stderr, /no node lends 1 MiB of GPU memory/);
   });
 
-  test('in Python: functions whose answers stay in the memory of the cluster', async () => {
+  test('Python: functions can leave their results in remote memory', async () => {
     const key = await first.expect('keys', 'create', '--role', 'submitter', '--name', 'ref', '-q');
     const env = { PYTHONPATH: python, MUSTER_SERVER: server, MUSTER_API_KEY: key.trim() };
     const done = await nas.machine.execute('python3', ['-B', '-c', references], { env });
     assert.equal(done.stdout, "[3145728, 5242880] b'xxx'\n", done.stderr);
   });
 
-  test('in TypeScript: all that the page about it says', async () => {
+  test('TypeScript: the examples in the client guide print the documented output', async () => {
     const page = await readFile(join(clients, '../docs/guides/clients.md'), 'utf8');
     const program = [...page.matchAll(/```ts\n(.*?)```/gs)].map(([, text]) => text).join('');
-    const said = [...program.matchAll(/console\.log\(.*\); \/\/ (.*)|^.*\)\); \/\/ (.*)/gm)];
+    const expected = [...program.matchAll(/console\.log\(.*\); \/\/ (.*)|^.*\)\); \/\/ (.*)/gm)];
     const path = join(nas.machine.directory, 'tour.ts');
     const library = join(clients, '../src/client/client.ts');
     await writeFile(path, program.replace("'musterd'", JSON.stringify(library)));
     const env = { MUSTER_HOME: nas.home };
     const { stdout, stderr } = await nas.machine.execute(process.execPath, [path], { env });
     const words = (text: string) => text.split(/\s+/).filter(Boolean);
-    assert.deepEqual(words(stdout), words(said.map(([, a, b]) => a ?? b).join(' ')), stderr);
+    assert.deepEqual(words(stdout), words(expected.map(([, a, b]) => a ?? b).join(' ')), stderr);
   });
 
-  /** A worker that nobody needs any more was not cancelled: it is done. */
+  /**
+   * Waits for the latest worker task to end. A worker that is no longer needed must complete, not
+   * be cancelled.
+   */
   const untilLastIsDone = async () => {
     let state = 'running';
     await until('the worker has ended', async () => {
@@ -273,7 +282,7 @@ with muster.connect() as c:
     assert.equal(state, 'completed');
   };
 
-  test('in Python: functions with classes of the program, whatever is in these', async () => {
+  test('Python: functions can use user-defined classes with any kind of member', async () => {
     const env = { PYTHONPATH: python, MUSTER_HOME: nas.home };
     const program = join(nas.machine.directory, 'classes.py');
     await writeFile(program, classes);
@@ -282,7 +291,7 @@ with muster.connect() as c:
     await untilLastIsDone();
   });
 
-  test('in TypeScript: what cannot be sent says so, and the next call works', async () => {
+  test('TypeScript: a call that cannot be serialised throws, and the next call works', async () => {
     const path = join(nas.machine.directory, 'unsendable.ts');
     const library = JSON.stringify(join(clients, '../src/client/client.ts'));
     await writeFile(path, `import { connect } from ${library};\n${unsendable}`);
@@ -296,7 +305,7 @@ with muster.connect() as c:
     await untilLastIsDone();
   });
 
-  test('in Go, with its standard library', async (t) => {
+  test('Go: the example runs with only the standard library', async (t) => {
     if ((await nas.machine.execute('go', ['version'])).exitCode !== 0) return t.skip('needs go');
     const env = { ...goEnvironment, MUSTER_HOME: nas.home };
     const script = 'cd "$0" && go run ./examples/tour';
@@ -305,16 +314,16 @@ with muster.connect() as c:
     assert.equal(stdout, `${tourInGo}\n`, stderr);
   });
 
-  test('in C, with nothing but a header', async () => {
+  test('C: the example runs with only the header file', async () => {
     const program = join(nas.machine.directory, 'tour');
     const flags = ['-D_GNU_SOURCE', '-Wall', '-Wextra', '-Werror', '-o', program];
     await nas.machine.expect('gcc', ...flags, join(clients, 'c/examples/tour.c'));
     const key = await first.expect('keys', 'create', '--role', 'submitter', '--name', 'c', '-q');
-    const taken = await nas.machine.execute(program, [], { env: { MUSTER_API_KEY: key.trim() } });
-    assert.equal(taken.stdout, tourInC, taken.stderr);
+    const result = await nas.machine.execute(program, [], { env: { MUSTER_API_KEY: key.trim() } });
+    assert.equal(result.stdout, tourInC, result.stderr);
   });
 
-  test('in Rust, with its standard library', async (t) => {
+  test('Rust: the example runs with only the standard library', async (t) => {
     const { machine } = nas;
     if ((await machine.execute('cargo', ['version'])).exitCode !== 0) return t.skip('needs cargo');
     const key = await first.expect('keys', 'create', '--role', 'submitter', '--name', 'rs', '-q');
@@ -323,7 +332,7 @@ with muster.connect() as c:
     assert.equal(stdout, tourInRust, stderr);
   });
 
-  test('a memory server that cuts connections, hangs, or dies and comes back is no end of any client', async () => {
+  test('every client survives a memory server that resets connections, hangs or restarts', async () => {
     const key = await first.expect('keys', 'create', '--role', 'submitter', '--name', 'all', '-q');
     const directory = join(import.meta.dirname, 'clients');
     const inC = join(nas.machine.directory, 'calls');
@@ -338,34 +347,34 @@ with muster.connect() as c:
           env: { MUSTER_HOME: node.home, ...env },
         }),
       );
-    const anywhere = [
+    const clusterClients = [
       start(first, 'python3', ['-B', 'calls.py'], { PYTHONPATH: python }),
       start(first, process.execPath, ['calls.ts', join(first.home, 'muster.sock')]),
     ];
-    // These talk with one machine, which asks others for them.
-    const there = [start(nas, inC, [], { MUSTER_API_KEY: key.trim() })];
-    const isGoThere = (await first.machine.execute('go', ['version'])).exitCode === 0;
-    if (isGoThere) anywhere.push(start(first, 'go', ['run', 'calls.go'], goEnvironment));
+    // These clients connect to a single node, which forwards their requests to other nodes.
+    const singleNodeClients = [start(nas, inC, [], { MUSTER_API_KEY: key.trim() })];
+    const hasGo = (await first.machine.execute('go', ['version'])).exitCode === 0;
+    if (hasGo) clusterClients.push(start(first, 'go', ['run', 'calls.go'], goEnvironment));
     if ((await nas.machine.execute('cargo', ['version'])).exitCode === 0) {
       const env = { ...rustEnvironment, MUSTER_API_KEY: key.trim() };
-      there.push(start(nas, 'cargo', rustProgram('calls'), env));
+      singleNodeClients.push(start(nas, 'cargo', rustProgram('calls'), env));
     }
-    const programs = [...anywhere, ...there];
-    const all = async (line: string) => await Promise.all(programs.map((it) => it.ask(line)));
-    const each = (said: string) => programs.map(() => said);
-    const untilEach = (said: string, ...lines: readonly string[]) =>
+    const programs = [...clusterClients, ...singleNodeClients];
+    const all = async (line: string) => await Promise.all(programs.map((it) => it.call(line)));
+    const each = (expected: string) => programs.map(() => expected);
+    const untilEach = (expected: string, ...lines: readonly string[]) =>
       Promise.all(
         programs.map((client) =>
-          until(`${said} after ${lines.join()}`, async () => {
+          until(`${expected} after ${lines.join()}`, async () => {
             let last = '';
-            for (const line of lines) last = await client.ask(line);
-            return last === said;
+            for (const line of lines) last = await client.call(line);
+            return last === expected;
           }),
         ),
       );
     const signal = async (name: string) => {
       const files = (await readdir(nas.home)).filter((it) => it.startsWith('mem-'));
-      // One that was killed has left its file.
+      // A killed server leaves its file behind, so use the highest PID.
       const pids = files.map((file) => Number(file.slice('mem-'.length)));
       await nas.machine.expect('kill', name, String(Math.max(...pids)));
     };
@@ -374,19 +383,23 @@ with muster.connect() as c:
       await rm(cudaFails, { force: true });
       await untilEach('ok', 'gpu');
       assert.deepEqual(await all('write cards'), each('ok'));
-      assert.deepEqual(await all('read'), each('cards'), 'the GPU is in another machine than some');
+      assert.deepEqual(
+        await all('read'),
+        each('cards'),
+        'the GPU is remote for some of the clients',
+      );
     }
     assert.deepEqual(await all('alloc'), each('ok'));
     assert.deepEqual(await all('write hello'), each('ok'));
     assert.deepEqual(await all('add'), each('1'));
 
     await cutConnections(nas);
-    assert.deepEqual(await all('read'), each('hello'), 'what does no harm is asked again');
+    assert.deepEqual(await all('read'), each('hello'), 'idempotent requests are retried');
     await cutConnections(nas);
-    assert.deepEqual(await all('add'), each('NETWORK'), 'what may have happened is not');
+    assert.deepEqual(await all('add'), each('NETWORK'), 'non-idempotent requests are not retried');
     assert.deepEqual(await all('add'), each('2'));
 
-    // Its daemon would let it go on.
+    // Pause the daemon first, because it would resume the stopped memory server.
     await nas.pause();
     await signal('-STOP');
     assert.deepEqual(await all('read'), each('TIMEOUT'));
@@ -394,7 +407,7 @@ with muster.connect() as c:
     await nas.resume();
     await untilEach('hello', 'read');
 
-    // Its regions survive a reboot, and so also this.
+    // Regions survive a reboot, so they also survive a killed server.
     assert.deepEqual(await all('write stays'), each('ok'));
     await signal('-KILL');
     await untilEach('stays', 'read');
@@ -406,10 +419,10 @@ with muster.connect() as c:
     for (const client of programs) await client.end();
   });
 
-  test('in Python: functions, of which every answer comes once and in order, whatever machine is lost', async () => {
+  test('Python: map returns every result once and in order when a node is lost', async () => {
     const env = { PYTHONPATH: python, MUSTER_HOME: first.home };
     const program = first.machine.start('python3', ['-B', '-c', squares], { env });
-    await until('the other one has answered some', () => /^\d{4}$/m.test(program.stdout));
+    await until('the other node has returned some results', () => /^\d{4}$/m.test(program.stdout));
     await nas.powerOff();
     const { stdout, stderr } = await program.ended;
     assert.match(stdout, /^100000\nTrue\n$/m, stderr);

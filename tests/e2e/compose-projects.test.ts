@@ -1,3 +1,4 @@
+/** End-to-end tests of how Compose projects own services, volumes and secrets. */
 import assert from 'node:assert/strict';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,3 +1,4 @@
+/** End-to-end tests of deploying a Compose file. */
 import assert from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -21,7 +22,7 @@ volumes: { data: }
 secrets: { page: { file: page.txt } }
 `;
 
-describe('a Compose file', () => {
+describe('deploying a Compose file', () => {
   let controller: MusterNode;
   let directory: string;
 
@@ -33,7 +34,7 @@ describe('a Compose file', () => {
     await writeFile(join(directory, 'page.txt'), 'a page');
   });
 
-  test('becomes services, each after those that it needs', async () => {
+  test('starts each service after its dependencies', async () => {
     const path = join(directory, 'compose.yaml');
     const services = await controller.json<ServiceView[]>('deploy', '-f', path);
     const states = services.map(({ name, state, ready }) => [name, state, ready]);
@@ -46,7 +47,7 @@ describe('a Compose file', () => {
     assert.equal(await controller.expect('run', ...flags), 'hello\n');
   });
 
-  test('with a line that cannot be done changes nothing', async () => {
+  test('changes nothing if the file has an unsupported key', async () => {
     const path = join(directory, 'wrong.yaml');
     await writeFile(path, `${compose}configs: {}\nmodels: {}\n`);
     const { exitCode, stderr } = await controller.muster(['deploy', '--file', path]);

@@ -1,3 +1,4 @@
+/** End-to-end tests of the `--on-disconnect` policies during network partitions. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { TaskView } from '../../src/tasks/api/tasks.ts';
@@ -8,9 +9,12 @@ import { secondsSinceBoot, Witness } from './support/witness.ts';
 
 const leaseS = 30;
 const heartbeatS = 5;
-/** What a slow machine takes to end an attempt: far less than the margin that its controller waits. */
+/** Time allowed for a slow machine to stop an attempt. Far below the controller's safety margin. */
 const slowS = 3;
-/** Three heartbeats: from then on gossip may have work given up whose node it calls dead. */
+/**
+ * Three heartbeat intervals. After this silence, work may be rescheduled if gossip reports its node
+ * dead.
+ */
 const silentS = 15;
 
 type Policy = 'reschedule' | 'exclusive' | 'wait';
@@ -24,12 +28,13 @@ const isRunningAgain = ({ state, attempt }: TaskView) => state === 'running' && 
 const hasEnded = ({ ended_at }: TaskView) => ended_at !== null;
 
 /**
- * One long silence for all of it, because nothing happens before a lease ends: one machine loses its
- * cable, one only hears (what it sends is lost), one only speaks.
+ * All tests share one long partition, because nothing happens until a lease expires. The node "cut"
+ * is fully disconnected. Packets from "mute" to the controller are dropped, and so are packets from
+ * the controller to "deaf".
  */
-describe('when machines are cut off', () => {
+describe('network partitions', () => {
   let controller: MusterNode;
-  /** Seconds since boot. */
+  /** Start of the partition, in seconds since boot. */
   let cutAt: number;
   let heal: () => Promise<void>;
   const watched = new Map<string, Watched>();
@@ -39,15 +44,15 @@ describe('when machines are cut off', () => {
     assert.ok(found);
     return found;
   };
-  /** It can run on that node and on the controller, which takes nothing before the cut. */
+  /** Starts a task that may run on `node` or on the controller, which is drained during setup. */
   const start = async (directory: string, node: string, policy: Policy) => {
     const witness = new Witness(directory, `${node}-${policy}`);
     const flags = ['--isolation', 'limits', '--cpus', '0.05', '--on-disconnect', policy];
     const id = await controller.submit([...flags, '--tag', node], ...witness.command);
-    await until(`${node} runs it`, () => witness.trace(1) !== undefined);
+    await until(`${node} is running the task`, () => witness.trace(1) !== undefined);
     watched.set(`${node} ${policy}`, { witness, id });
   };
-  /** What the task wrote, and how it ended after its witness was told to stop. */
+  /** Stops the witness and returns the task's result and output. */
   const finish = async ({ witness, id }: Watched) => {
     witness.stop();
     const { state, attempt, exit_code } = await controller.untilTask(id, 'has ended', hasEnded);
@@ -92,26 +97,26 @@ describe('when machines are cut off', () => {
   });
 
   for (const node of ['cut', 'mute', 'deaf']) {
-    test(`a task of ${node} that may be rescheduled runs elsewhere, at the end of the lease at last`, async (t) => {
+    test(`a reschedule task on ${node} moves to another node by lease expiry`, async (t) => {
       const { witness, id } = find(node, 'reschedule');
       await controller.untilTask(id, 'runs again', isRunningAgain);
-      const [first, second] = await until('it shows', () => {
+      const [first, second] = await until('the second attempt leaves a trace', () => {
         const traces = witness.traces();
         return traces.length === 2 && traces;
       });
       assert.ok(first && second);
       const afterS = second.firstSeen - cutAt;
       t.diagnostic(`started elsewhere ${afterS.toFixed(1)} s after the cut`);
-      // Only the one that nobody hears can gossip call dead.
+      // Gossip can declare a node dead only if no member can reach it.
       const earliestS = node === 'cut' ? silentS : leaseS;
-      assert.ok(afterS > earliestS - heartbeatS - 1, 'not before it was silent for long enough');
+      assert.ok(afterS > earliestS - heartbeatS - 1, 'the task is not rescheduled too early');
       assert.equal(second.node, 'controller');
     });
 
-    test(`an exclusive task of ${node} is never at two places at once`, async (t) => {
+    test(`an exclusive task on ${node} never runs on two nodes at once`, async (t) => {
       const { witness, id } = find(node, 'exclusive');
       await controller.untilTask(id, 'runs again', isRunningAgain);
-      const [first, second] = await until('it shows', () => {
+      const [first, second] = await until('the second attempt leaves a trace', () => {
         const traces = witness.traces();
         return traces.length === 2 && traces;
       });
@@ -121,11 +126,14 @@ describe('when machines are cut off', () => {
         `ended ${(first.lastSeen - cutAt).toFixed(1)} s after the cut, elsewhere ${gapS.toFixed(1)} s later`,
       );
       assert.ok(gapS > 0);
-      assert.ok(first.lastSeen - cutAt < leaseS + slowS, 'ended by its own node');
+      assert.ok(
+        first.lastSeen - cutAt < leaseS + slowS,
+        'the partitioned node stops the attempt itself',
+      );
     });
   }
 
-  test('a task that waits goes on where it is', async () => {
+  test('a task with the wait policy keeps running on its node', async () => {
     const { witness, id } = find('cut', 'wait');
     const { state, attempt, node } = await controller.task(id);
     assert.deepEqual([state, attempt, node], ['running', 1, 'cut']);
@@ -133,18 +141,18 @@ describe('when machines are cut off', () => {
     assert.ok(secondsSinceBoot() - (witness.trace(1)?.lastSeen ?? 0) < 2);
     const states = new Map((await controller.nodes()).map(({ name, state: now }) => [name, now]));
     assert.deepEqual([states.get('controller'), states.get('cut')], ['online', 'offline']);
-    // Gossip may still hear these two, by way of each other.
+    // Gossip may still reach these two nodes indirectly, through each other.
     for (const name of ['deaf', 'mute']) assert.match(states.get(name) ?? '', /offline|suspect/);
   });
 
-  test('when the network is back, what was replaced is ended, and one end counts', async () => {
+  test('after the partition heals, replaced attempts are stopped and each task has one result', async () => {
     await heal();
     const nodes = ['cut', 'mute', 'deaf'];
-    await until('all are online', async () => (await controller.status()).nodes.online === 4);
+    await until('all nodes are online', async () => (await controller.status()).nodes.online === 4);
     for (const node of nodes) {
       const { witness } = find(node, 'reschedule');
-      const isGone = () => secondsSinceBoot() - (witness.trace(1)?.lastSeen ?? 0) > 1;
-      await until(`the first attempt on ${node} is ended`, isGone);
+      const hasStopped = () => secondsSinceBoot() - (witness.trace(1)?.lastSeen ?? 0) > 1;
+      await until(`the first attempt on ${node} has stopped`, hasStopped);
       assert.deepEqual(await finish(find(node, 'reschedule')), ended(2));
       assert.deepEqual(await finish(find(node, 'exclusive')), ended(2));
     }

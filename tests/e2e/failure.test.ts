@@ -1,3 +1,6 @@
+/**
+ * End-to-end tests of recovery from killed daemons and supervisors, lost machines and full disks.
+ */
 import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
@@ -13,7 +16,7 @@ import { Witness } from './support/witness.ts';
 const isRunning = ({ state }: TaskView) => state === 'running';
 const hasEnded = ({ ended_at }: TaskView) => ended_at !== null;
 
-describe('when something dies', () => {
+describe('process and machine failures', () => {
   let bed: TestBed;
   let directory: string;
   let controller: MusterNode;
@@ -27,28 +30,28 @@ describe('when something dies', () => {
         state
       );
     });
-  /** A witness that runs on a node; not bound to it when it may go on elsewhere. */
+  /** Starts a witness task that is pinned to the node `on`, and waits until it is running. */
   const start = async (name: string, on: MusterNode, flags: readonly string[] = []) => {
     const witness = new Witness(directory, name);
     const id = await controller.submit(
       ['--isolation', 'limits', '--cpus', '0.1', '--on', on.name, ...flags],
       ...witness.command,
     );
-    await until(`${name} runs`, () => witness.trace(1) !== undefined);
+    await until(`${name} is running`, () => witness.trace(1) !== undefined);
     return { witness, id };
   };
-  /** Tells a witness to stop; resolves with the task. */
+  /** Stops a witness and returns its task once it has ended. */
   const finish = async ({ witness, id }: { witness: Witness; id: string }) => {
     witness.stop();
     return controller.untilTask(id, 'has ended', hasEnded);
   };
 
-  useTestBed(async (made) => {
-    bed = made;
+  useTestBed(async (testBed) => {
+    bed = testBed;
     directory = await bed.sharedDirectory('traces');
     [controller, worker, spare] = await bed.cluster(['controller', 'worker', 'spare']);
   });
-  // A test that failed may have left one of them dead.
+  // A failed test may have left a node down.
   beforeEach(async () => {
     for (const node of [controller, worker, spare]) {
       if (!node.isRunning) await node.up();
@@ -56,12 +59,12 @@ describe('when something dies', () => {
     }
   });
 
-  test('a worker whose daemon is killed is suspect at once and gets no new work', async (t) => {
+  test('a worker whose daemon is killed becomes suspect immediately and gets no new work', async (t) => {
     const killedMs = performance.now();
     await worker.kill();
     await untilState(worker, 'suspect');
     const tookMs = performance.now() - killedMs;
-    t.diagnostic(`killed to suspect: ${tookMs.toFixed(0)} ms (target 200 ms)`);
+    t.diagnostic(`from kill to suspect: ${tookMs.toFixed(0)} ms (target 200 ms)`);
     const waiting = await controller.submit(['--on', worker.name], 'true');
     assert.equal((await controller.task(waiting)).state, 'queued');
     assert.match(await controller.expect('why', waiting), /worker +no +online: its link is down/);
@@ -69,7 +72,7 @@ describe('when something dies', () => {
     await controller.untilTask(waiting, 'runs when the daemon is back', hasEnded);
   });
 
-  test('a restarted daemon takes its attempts up again: nothing runs twice, no output is lost', async () => {
+  test('a restarted daemon adopts its attempts without rerunning them or losing output', async () => {
     const running = await start('adopted', worker);
     await worker.kill();
     await untilState(worker, 'suspect');
@@ -84,25 +87,28 @@ describe('when something dies', () => {
     assert.equal(await controller.expect('tasks', 'logs', running.id), 'begin 1\nend 1\n');
   });
 
-  test('an attempt that ends while its daemon is dead is reported with its exit code', async () => {
+  test('an attempt that ends while its daemon is down is reported with its exit code', async () => {
     const running = await start('unseen', worker);
     await worker.kill();
     running.witness.stop();
-    await until('its process is gone', () => worker.machine.busyRunners().length === 0);
+    await until(
+      "the attempt's process has exited",
+      () => worker.machine.busyRunners().length === 0,
+    );
     await worker.up();
     const task = await controller.untilTask(running.id, 'has ended', hasEnded);
     assert.deepEqual([task.state, task.attempt, task.exit_code], ['failed', 1, 5]);
     assert.equal(await controller.expect('tasks', 'logs', running.id), 'begin 1\nend 1\n');
   });
 
-  test('a task whose supervisor is killed is lost, leaves nothing behind and runs again', async () => {
+  test('an attempt whose supervisor is killed is marked lost, cleaned up and retried', async () => {
     const running = await start('orphan', worker);
     const [runner] = worker.machine.busyRunners();
     assert.ok(runner);
     process.kill(runner.pid, 'SIGKILL');
     await until('the second attempt runs', () => running.witness.trace(2) !== undefined);
     const [first, second] = running.witness.traces();
-    assert.ok(first && second && first.lastSeen <= second.firstSeen, 'never two at once');
+    assert.ok(first && second && first.lastSeen <= second.firstSeen, 'the attempts do not overlap');
     const task = await finish(running);
     assert.deepEqual([task.state, task.attempt, task.exit_code], ['failed', 2, 5]);
     const { attempts = [] } = await controller.task(running.id);
@@ -110,13 +116,13 @@ describe('when something dies', () => {
     assert.match(attempts[0]?.reason ?? '', /supervisor/);
   });
 
-  test('a controller that is killed loses no acknowledged task and restarts none that runs', async () => {
-    const here = await start('on-controller', controller);
-    const there = await start('on-worker', worker);
-    const mark = join(directory, 'batch');
+  test('a killed controller loses no acknowledged task and restarts no running task', async () => {
+    const onController = await start('on-controller', controller);
+    const onWorker = await start('on-worker', worker);
+    const markerPrefix = join(directory, 'batch');
     const script = `: >"$1.$MUSTER_TASK.$MUSTER_ATTEMPT_NUMBER"; echo "$2"`;
     const specs = Array.from({ length: 60 }, (_, number) => ({
-      command: ['sh', '-c', script, 'sh', mark, String(number)],
+      command: ['sh', '-c', script, 'sh', markerPrefix, String(number)],
       isolation: 'limits' as const,
       resources: { cpus: 0.1 },
     }));
@@ -126,11 +132,11 @@ describe('when something dies', () => {
     for (const [number, id] of ids.entries()) {
       const task = await controller.untilTask(id, 'has ended', hasEnded);
       assert.deepEqual([task.state, task.stdout_bytes], ['completed', `${number}\n`.length]);
-      // The first attempt may have been on its way to its node when the controller died.
+      // The first attempt may have been in transit to its node when the controller was killed.
       const ran = readdirSync(directory).filter((name) => name.startsWith(`batch.${id}.`));
       assert.deepEqual(ran, [`batch.${id}.${task.attempt}`]);
     }
-    for (const running of [here, there]) {
+    for (const running of [onController, onWorker]) {
       const task = await finish(running);
       assert.deepEqual([task.state, task.attempt, task.exit_code], ['failed', 1, 5]);
       assert.deepEqual(
@@ -140,18 +146,18 @@ describe('when something dies', () => {
     }
   });
 
-  test('who follows a task sees all of it, though the controller and the node restart meanwhile', async () => {
+  test('a client following a task receives all output across controller and worker restarts', async () => {
     const script = 'for i in 1 2 3 4 5 6 7 8 9; do echo $i; sleep 0.5; done; exit 3';
     const followers = [controller, spare].map((node) =>
       node.start(['run', '--on', worker.name, '--', 'sh', '-c', script]),
     );
     for (const follower of followers) {
-      await until('it shows something', () => follower.stdout.startsWith('1\n'));
+      await until('the first output arrives', () => follower.stdout.startsWith('1\n'));
     }
     await controller.kill();
-    const alone = await spare.muster(['nodes', 'list']);
-    assert.deepEqual([alone.exitCode, alone.stdout], [4, '']);
-    assert.match(alone.stderr, /^ERROR: no controller .*\nCode: UNAVAILABLE/);
+    const withoutController = await spare.muster(['nodes', 'list']);
+    assert.deepEqual([withoutController.exitCode, withoutController.stdout], [4, '']);
+    assert.match(withoutController.stderr, /^ERROR: no controller .*\nCode: UNAVAILABLE/);
     await controller.up();
     await worker.kill();
     await worker.up();
@@ -161,9 +167,9 @@ describe('when something dies', () => {
     }
   });
 
-  test('when a machine dies its tasks go elsewhere, as soon as they asked for', async (t) => {
+  test('tasks on a failed machine are rescheduled after their --replace-after delay', async (t) => {
     const witness = new Witness(directory, 'moved');
-    // The controller has no room, so it starts on one of the others.
+    // Drain the controller so that the task starts on one of the workers.
     await controller.expect('nodes', 'drain', 'controller');
     const id = await controller.submit(
       ['--isolation', 'limits', '--replace-after', '1s'],
@@ -176,7 +182,9 @@ describe('when something dies', () => {
     const killedMs = performance.now();
     await until('the second attempt runs', () => witness.trace(2) !== undefined);
     const tookMs = performance.now() - killedMs;
-    t.diagnostic(`machine gone to running elsewhere: ${tookMs.toFixed(0)} ms (asked for 1000)`);
+    t.diagnostic(
+      `from power-off to running elsewhere: ${tookMs.toFixed(0)} ms (--replace-after 1000 ms)`,
+    );
     assert.notEqual(witness.trace(2)?.node, host.name);
     const task = await finish({ witness, id });
     assert.deepEqual([task.state, task.attempt, task.exit_code], ['failed', 2, 5]);
@@ -187,7 +195,7 @@ describe('when something dies', () => {
     assert.equal(witness.traces().length, 2);
   });
 
-  test('memory, output and time beyond the limits end a task, with the reason', async () => {
+  test('exceeding the memory, output, time or process limit ends a task with a reason', async () => {
     const client = await controller.client();
     const specs = [
       { command: ['tail', '/dev/zero'], resources: { memory_bytes: 64 << 20 } },
@@ -211,7 +219,7 @@ describe('when something dies', () => {
   });
 });
 
-/** A node whose home is on a disk of its own, of 24 MB. */
+/** Creates a node whose data directory is on its own 24 MB file system. */
 async function nodeWithSmallDisk(bed: TestBed): Promise<MusterNode> {
   const node = await bed.node('small');
   await node.machine.expect('mkdir', '-p', node.home);
@@ -220,13 +228,13 @@ async function nodeWithSmallDisk(bed: TestBed): Promise<MusterNode> {
   return node;
 }
 
-describe('when the disk of a worker is full', () => {
+describe('a worker with a full disk', () => {
   let bed: TestBed;
   let controller: MusterNode;
   let small: MusterNode;
 
-  useTestBed(async (made) => {
-    bed = made;
+  useTestBed(async (testBed) => {
+    bed = testBed;
     [controller] = await bed.cluster(['controller']);
     small = await nodeWithSmallDisk(bed);
     const { code } = await (await controller.client()).request('POST /join/codes');
@@ -234,11 +242,11 @@ describe('when the disk of a worker is full', () => {
     await untilOnline(controller, 2);
   });
 
-  test('a task that has no room there runs on another node, at no cost to it', async () => {
+  test('a task whose inputs do not fit moves to another node without using a retry', async () => {
     const large = join(await bed.sharedDirectory('inputs'), 'large');
     await writeFile(large, Buffer.alloc(30 * 2 ** 20));
     const client = await controller.client();
-    // At first it can go nowhere else.
+    // Force the first attempt onto the small node.
     await client.request('POST /nodes/:id/drain', { id: 'controller', enabled: true });
     const id = await controller.submit(['--input', large], 'true');
     await controller.untilTask(
@@ -252,15 +260,15 @@ describe('when the disk of a worker is full', () => {
     assert.match(task.attempts?.[0]?.reason ?? '', /the disk is full/);
   });
 
-  test('it gets no task, and `why` says so', async () => {
+  test('the worker gets no tasks, and `why` reports the disk rule', async () => {
     const fill = join(small.home, 'fill');
     await small.machine.execute('dd', ['if=/dev/zero', `of=${fill}`, 'bs=4k']);
     const id = await controller.submit(['--on', 'small'], 'true');
-    const why = await until('the disk is why', async () => {
+    const why = await until('the disk rule fails', async () => {
       const { nodes } = await (await controller.client()).request('GET /tasks/:id/why', { id });
       return nodes.flatMap(({ rules }) => rules).find(({ rule, pass }) => rule === 'disk' && !pass);
     });
-    // It may have been measured while it was being filled.
+    // Free space may have been measured while the disk was still filling up.
     assert.match(why.detail ?? '', /^needs 8 MiB of disk, [0-7] MiB were free$/);
     await small.machine.expect('rm', fill);
     const task = await controller.untilTask(id, 'has ended', hasEnded);
@@ -268,15 +276,15 @@ describe('when the disk of a worker is full', () => {
   });
 });
 
-describe('when the disk is full while an attempt ends without a daemon', () => {
+describe('an attempt that ends while the disk is full and the daemon is down', () => {
   let directory: string;
   let node: MusterNode;
 
-  // Its socket is on the disk that only its machine sees.
-  const untilSo = (what: string, id: string, isSo: (task: TaskView) => boolean) =>
-    until(what, async () => {
+  // Polls through the CLI, because the node's socket is on a mount that only its machine can see.
+  const untilTaskViaCli = (label: string, id: string, predicate: (task: TaskView) => boolean) =>
+    until(label, async () => {
       const task = await node.task(id);
-      return isSo(task) && task;
+      return predicate(task) && task;
     });
 
   useTestBed(async (bed) => {
@@ -285,27 +293,27 @@ describe('when the disk is full while an attempt ends without a daemon', () => {
     await node.up();
   });
 
-  test('its end is known to the next daemon, and it does not run again', async () => {
-    const sign = join(directory, 'go');
-    const wait = `until [ -e ${sign} ]; do sleep 0.2; done; exit 3`;
+  test('the next daemon recovers the result and does not rerun the attempt', async () => {
+    const triggerFile = join(directory, 'go');
+    const wait = `until [ -e ${triggerFile} ]; do sleep 0.2; done; exit 3`;
     const id = await node.submit(['--isolation', 'limits'], 'sh', '-c', wait);
-    await untilSo('it runs', id, isRunning);
+    await untilTaskViaCli('the task is running', id, isRunning);
     await node.kill();
     const fill = join(node.home, 'fill');
     await node.machine.execute('dd', ['if=/dev/zero', `of=${fill}`, 'bs=4k']);
-    await writeFile(sign, '');
+    await writeFile(triggerFile, '');
     const status = join(node.home, 'attempts', 'active', `${id}.1`, 'runner', 'status');
-    await until('its end is written', async () => {
+    await until('the exit status is written', async () => {
       return (await node.machine.execute('grep', ['exit 3', status])).exitCode === 0;
     });
     await node.machine.expect('rm', fill);
     await node.up();
-    const { state, attempt, exit_code } = await untilSo('it has ended', id, hasEnded);
+    const { state, attempt, exit_code } = await untilTaskViaCli('the task has ended', id, hasEnded);
     assert.deepEqual([state, attempt, exit_code], ['failed', 1, 3]);
   });
 });
 
-describe('when the disk of the controller is full', () => {
+describe('a controller with a full disk', () => {
   let node: MusterNode;
 
   useTestBed(async (bed) => {
@@ -313,36 +321,36 @@ describe('when the disk of the controller is full', () => {
     await node.up();
   });
 
-  test('a submission is refused with the reason, the rest works, and space heals it', async () => {
+  test('submissions are rejected until space is freed, and other operations work', async () => {
     assert.equal(await node.expect('run', '--', 'echo', 'before'), 'before\n');
     const fill = join(node.home, 'fill');
     await node.machine.execute('dd', ['if=/dev/zero', `of=${fill}`, 'bs=4k']);
     const accepted: string[] = [];
-    const refused = await until('a submission is refused', async () => {
+    const rejected = await until('a submission is rejected', async () => {
       const ended = await node.muster(['run', '--detach', '--', 'true']);
       if (ended.exitCode === 0) accepted.push(ended.stdout.trim());
       return ended.exitCode !== 0 && ended;
     });
-    assert.equal(refused.exitCode, 1);
-    assert.match(refused.stderr, /disk is full/);
-    assert.match(refused.stderr, /STORAGE_FULL/);
-    assert.match(refused.stderr, /free some space/);
+    assert.equal(rejected.exitCode, 1);
+    assert.match(rejected.stderr, /disk is full/);
+    assert.match(rejected.stderr, /STORAGE_FULL/);
+    assert.match(rejected.stderr, /free some space/);
     const [self] = await node.nodes();
     assert.equal(self?.state, 'online');
-    // It stops, starts and removes things with the space that it has kept for that.
+    // The disk reserve lets the daemon stop, start and delete records.
     await node.expect('keys', 'create', '--name', 'visitor', '--role', 'viewer');
     await node.down();
     await node.machine.execute('dd', ['if=/dev/zero', `of=${fill}-more`, 'bs=1k']);
     await node.up();
     await node.expect('keys', 'remove', 'visitor');
     await node.machine.expect('rm', fill, `${fill}-more`);
-    const again = await until('it works again', async () => {
+    const again = await until('submissions succeed again', async () => {
       const ended = await node.muster(['run', '--', 'echo', 'after']);
       return ended.exitCode === 0 && ended.stdout;
     });
     assert.equal(again, 'after\n');
     for (const id of accepted) {
-      const task = await until('it has ended', async () => {
+      const task = await until('the task has ended', async () => {
         const found = await node.task(id);
         return hasEnded(found) && found;
       });

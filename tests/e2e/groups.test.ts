@@ -1,3 +1,4 @@
+/** End-to-end tests of job arrays: `muster run --array`, `muster run --each` and `muster map`. */
 import assert from 'node:assert/strict';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -7,23 +8,23 @@ import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, useTestBed } from './support/test-bed.ts';
 
-describe('groups of tasks', () => {
+describe('job arrays', () => {
   let bed: TestBed;
   let controller: MusterNode;
 
-  useTestBed(async (made) => {
-    bed = made;
+  useTestBed(async (testBed) => {
+    bed = testBed;
     [controller] = await bed.cluster(['controller', 'other']);
   });
 
   const group = async (id: string) => await controller.json<GroupView>('groups', 'show', id);
 
-  test('an array goes on when its shell is gone and its controller is killed, and each element ends once', async () => {
+  test('a detached array survives a controller kill, and each element ends once', async () => {
     const script = 'echo $MUSTER_INDEX; test $MUSTER_INDEX != 30';
     const id = (
       await controller.expect('run', '--detach', '--array', '10-200:10', '--', 'sh', '-c', script)
     ).trim();
-    await until('some have ended', async () => (await group(id)).done > 2);
+    await until('some elements have ended', async () => (await group(id)).done > 2);
     await controller.kill();
     await controller.up();
     const { exitCode, stdout } = await controller.muster(['tasks', 'logs', id, '--follow']);
@@ -38,15 +39,15 @@ describe('groups of tasks', () => {
     assert.equal((await controller.json<unknown[]>('tasks', 'list', '--group', id)).length, 21);
   });
 
-  test('a list is mapped in its order, with the files of each sent along and fetched', async () => {
+  test("map keeps the input order, and uploads and fetches each element's files", async () => {
     const directory = await bed.sharedDirectory('map');
     const file = (name: string) => join(directory, name);
     await writeFile(file('a b.txt'), '1\n');
     await writeFile(file('c.txt'), '2\n');
-    const places = ['--input', '{}:{/}', '--output', 'out/{/.}', '--output-dir', directory];
+    const fileFlags = ['--input', '{}:{/}', '--output', 'out/{/.}', '--output-dir', directory];
     const script = 'mkdir out; cat {/} {/} > "out/{/.}"; echo {#} {/.}';
     const { exitCode, stdout, stderr } = await controller.muster(
-      ['map', '--keep-order', ...places, script],
+      ['map', '--keep-order', ...fileFlags, script],
       { stdin: `${file('a b.txt')}\n${file('c.txt')}\n` },
     );
     assert.equal(exitCode, 0, stderr);
@@ -54,12 +55,12 @@ describe('groups of tasks', () => {
     assert.equal(await readFile(file('out/a b'), 'utf8'), '1\n1\n');
   });
 
-  test('each machine runs it once, and says which it is', async () => {
+  test('--each runs once per node and prefixes output with the node name', async () => {
     const { stdout } = await controller.muster(['run', '--each', '--', 'sh', '-c', 'echo here']);
     assert.deepEqual(stdout.trim().split('\n').toSorted(), ['controller: here', 'other: here']);
   });
 
-  test('numbers are mapped without a list, and who fetches what nobody made is told so', async () => {
+  test('map accepts an index range, and fetch fails when no outputs were declared', async () => {
     const count = ['--array', '1-3', '--keep-order', 'echo "n$MUSTER_INDEX"'];
     const { stdout } = await controller.muster(['map', ...count]);
     assert.equal(stdout, 'n1\nn2\nn3\n');
@@ -67,10 +68,13 @@ describe('groups of tasks', () => {
     assert.deepEqual([exitCode, /without \{\} placeholders/.test(stderr)], [2, true]);
     const [newest] = await controller.json<GroupView[]>('groups', 'list');
     const id = newest?.id ?? '';
-    const nothing = await controller.muster(['fetch', id]);
-    assert.deepEqual([nothing.exitCode, /only files declared/.test(nothing.stderr)], [6, true]);
+    const fetched = await controller.muster(['fetch', id]);
+    assert.deepEqual([fetched.exitCode, /only files declared/.test(fetched.stderr)], [6, true]);
     assert.equal((await controller.muster(['tasks', 'logs', id, '-n', '2'])).exitCode, 2);
-    const nowhere = await controller.muster(['run', '--tag', 'none', '--', 'true']);
-    assert.match(nowhere.stderr, /(controller, other|other, controller): tags – has no tag none$/m);
+    const unsatisfiable = await controller.muster(['run', '--tag', 'none', '--', 'true']);
+    assert.match(
+      unsatisfiable.stderr,
+      /(controller, other|other, controller): tags – has no tag none$/m,
+    );
   });
 });

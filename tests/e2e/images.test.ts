@@ -1,3 +1,4 @@
+/** End-to-end tests of running container images from archives, registries and other nodes. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { request } from 'node:https';
@@ -7,14 +8,14 @@ import { type MusterHome, startMuster } from '../browser/muster-home.ts';
 import { makeImage, needsBusybox } from '../support/images.ts';
 import { startRegistry } from '../support/test-registry.ts';
 
-describe('an image', () => {
+describe('container images', () => {
   let home: MusterHome;
   before(async () => {
     home = await startMuster('127.0.27.11');
   });
   after(() => home.stop());
 
-  test('in a file runs as a task, and as a service that answers', async (t) => {
+  test('an image archive runs as a task and as a service', async (t) => {
     if (!needsBusybox(t)) return;
     const archive = await makeImage(t, { files: { 'www/index.html': 'from the image' } });
     const run = ['run', '--image', archive] as const;
@@ -25,24 +26,28 @@ describe('an image', () => {
     const options = ['--image', archive, '--port', 'http'];
     await home.muster('deploy', 'site', ...options, '--', 'sh', '-c', server);
     const [site] = JSON.parse(await home.muster('services', 'list', '--format', 'json'));
-    // Its port is in a network of its own: the way in is the gateway.
+    // The replica's port is in its own network namespace, so it is reachable only through the
+    // gateway.
     const port = Number(new URL(site.url).port || 443);
-    const place = { host: '127.0.27.11', port, servername: 'site.local', path: '/index.html' };
+    const target = { host: '127.0.27.11', port, servername: 'site.local', path: '/index.html' };
     const headers = { host: 'site.local' };
-    const [answer] = await once(
-      request({ ...place, headers, rejectUnauthorized: false }).end(),
+    const [response] = await once(
+      request({ ...target, headers, rejectUnauthorized: false }).end(),
       'response',
     );
-    assert.equal(await text(answer), 'from the image');
+    assert.equal(await text(response), 'from the image');
 
-    // What no node can bring or run is said, and takes nothing away from who uses the service.
+    // An update to an image that no node can pull or run fails, and the service stays available.
     const other = await makeImage(t, { architecture: 's390x' });
     const cases = [
       ['127.0.0.1:9/none:1', /the registry 127\.0\.0\.1:9 cannot be reached/],
       [other, /is for linux\/s390x/],
     ] as const;
-    for (const [image, why] of cases) {
-      await assert.rejects(home.muster('services', 'update', 'site', '--image', image), why);
+    for (const [image, expectedError] of cases) {
+      await assert.rejects(
+        home.muster('services', 'update', 'site', '--image', image),
+        expectedError,
+      );
     }
     const [{ state, ready }] = JSON.parse(
       await home.muster('services', 'list', '--format', 'json'),
@@ -50,12 +55,12 @@ describe('an image', () => {
     assert.deepEqual([state, ready], ['running', 1]);
   });
 
-  test('runs on a machine that reaches no registry, when another has it', async (t) => {
+  test('a node that cannot pull from the registry gets the image from another node', async (t) => {
     if (!needsBusybox(t)) return;
     const { code } = JSON.parse(await home.muster('nodes', 'invite', '--format', 'json'));
-    const guest = await startMuster('127.0.27.12', code);
-    t.after(() => guest.stop());
-    await guest.started();
+    const worker = await startMuster('127.0.27.12', code);
+    t.after(() => worker.stop());
+    await worker.started();
     const nodes: readonly { name: string; address: string }[] = JSON.parse(
       await home.muster('nodes', 'list', '--format', 'json'),
     );
@@ -66,7 +71,8 @@ describe('an image', () => {
       home.muster('run', '--on', nameAt(address), '--image', image);
     assert.equal(await runAt('127.0.27.12', name), 'its own\n');
     registry.fault = 'empty';
-    // What a digest names may come from anybody; what a tag means, a guest says to its own people alone.
+    // Content pinned by digest is accepted from any node. A worker's tag resolution is trusted only
+    // on that worker.
     const hint = new RegExp(`to use that image, pin its digest: --image ${name}@${digest}`);
     await assert.rejects(runAt('127.0.27.11', name), hint);
     assert.equal(await runAt('127.0.27.11', `${name}@${digest}`), 'its own\n');

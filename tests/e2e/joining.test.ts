@@ -1,3 +1,6 @@
+/**
+ * End-to-end tests of joining a cluster, removing a node and starting from a copied data directory.
+ */
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { describe, test } from 'node:test';
@@ -12,8 +15,8 @@ import { type TestBed, useTestBed } from './support/test-bed.ts';
 describe('joining a cluster', () => {
   let bed: TestBed;
   let first: MusterNode;
-  /** The code that let the first one in. */
-  let used: string;
+  /** The join code that the first test used up. */
+  let usedCode: string;
 
   const invite = async (...flags: readonly string[]) =>
     (await first.json<JoinCodeView>('nodes', 'invite', ...flags)).code;
@@ -21,24 +24,24 @@ describe('joining a cluster', () => {
     (await first.nodes()).find((node) => node.name === name);
   const untilState = (name: string, state: NodeView['state']) =>
     until(`${name} is ${state}`, async () => (await nodeOf(name))?.state === state);
-  /** A node that joined with a code. */
-  const joined = async (name: string, options = {}): Promise<MusterNode> => {
+  /** Creates a node, joins it with a new code and waits until it is online. */
+  const joinNode = async (name: string, options = {}): Promise<MusterNode> => {
     const node = await bed.node(name);
     await node.up({ ...options, join: await invite() });
     await untilState(name, 'online');
     return node;
   };
 
-  useTestBed(async (made) => {
-    bed = made;
+  useTestBed(async (testBed) => {
+    bed = testBed;
     [first] = await bed.cluster(['first']);
   });
 
-  test('a code from one machine lets another in, which then runs a task', async (t) => {
+  test('a node joins with a code and then runs a task', async (t) => {
     const node = await bed.node('coded');
-    used = await invite();
+    usedCode = await invite();
     const startedMs = performance.now();
-    await node.up({ join: used });
+    await node.up({ join: usedCode });
     const id = await first.submit(['--on', 'coded'], 'hostname');
     await first.untilTask(id, 'has run', ({ state }) => state === 'completed');
     const tookMs = performance.now() - startedMs;
@@ -48,7 +51,7 @@ describe('joining a cluster', () => {
     await node.powerOff();
   });
 
-  test('a container joins by a variable at its first start, and stays a member with it', async () => {
+  test('a container joins through MUSTER_JOIN and restarts with the variable still set', async () => {
     const node = await bed.node('contained');
     const env = { MUSTER_JOIN: await invite() };
     await node.up({ env });
@@ -60,16 +63,16 @@ describe('joining a cluster', () => {
     await node.powerOff();
   });
 
-  test('a code that was used, has expired or has a mistake is refused with the reason', async () => {
+  test('a used, expired or mistyped code is rejected with the reason', async () => {
     const node = await bed.node('refused');
-    // The last one: each new code clears away those that have expired.
+    // Create this code last, because creating a code deletes the expired ones.
     const { code: expired, expires_at } = await (await first.client()).request('POST /join/codes', {
       ttl_ms: 1000,
     });
-    const mistyped = `${used.slice(0, -1)}${used.endsWith('0') ? '1' : '0'}`;
+    const mistyped = `${usedCode.slice(0, -1)}${usedCode.endsWith('0') ? '1' : '0'}`;
     await until('the code has expired', () => Date.now() > Date.parse(expires_at));
     for (const [code, message] of [
-      [used, /used/],
+      [usedCode, /used/],
       [expired, /expired/],
       [mistyped, /typing mistake/],
       ['muster1-', /incomplete/],
@@ -79,7 +82,7 @@ describe('joining a cluster', () => {
     assert.equal(await nodeOf('refused'), undefined);
   });
 
-  test('a code whose machine cannot be reached is refused in time', async () => {
+  test('joining fails promptly when the address in the code is unreachable', async () => {
     const code = await invite();
     const node = await bed.node('lonely');
     await bed.lan.cut(node.machine);
@@ -89,10 +92,10 @@ describe('joining a cluster', () => {
     await untilState('lonely', 'online');
   });
 
-  test('a person lets a machine in after comparing six digits that both sides show', async () => {
+  test('an admin approves a join request after comparing the six digits on both sides', async () => {
     const node = await bed.node('asking');
     const start = node.begin({ join: bed.lan.addressOf(first.machine) });
-    const report = await until('it shows digits', () =>
+    const report = await until('the joining node shows its digits', () =>
       start.reports.find((line) => 'digits' in line),
     );
     const [request] = await first.json<JoinRequestView[]>('nodes', 'requests');
@@ -103,23 +106,25 @@ describe('joining a cluster', () => {
     );
     assert.match(report.digits, /^[0-9]{6}$/);
     const wrong = report.digits === '000000' ? '000001' : '000000';
-    const refused = await first.muster(['nodes', 'approve', 'asking', '--digits', wrong]);
-    assert.notEqual(refused.exitCode, 0);
+    const rejected = await first.muster(['nodes', 'approve', 'asking', '--digits', wrong]);
+    assert.notEqual(rejected.exitCode, 0);
     await first.expect('nodes', 'approve', 'asking', '--digits', report.digits);
     await start.ready;
     await untilState('asking', 'online');
   });
 
-  test('a machine that is denied is told so', async () => {
+  test('a denied join request fails with PERMISSION_DENIED', async () => {
     const node = await bed.node('denied');
     const start = node.begin({ join: bed.lan.addressOf(first.machine) });
-    await until('it shows digits', () => start.reports.some((line) => 'digits' in line));
+    await until('the joining node shows its digits', () =>
+      start.reports.some((line) => 'digits' in line),
+    );
     await first.expect('nodes', 'deny', 'denied');
     await assert.rejects(start.ready, { code: 'PERMISSION_DENIED' });
   });
 
-  test('a taken name gets a number, and keeps it', async () => {
-    const twin = await joined('twin');
+  test('a duplicate name gets a numeric suffix that persists across restarts', async () => {
+    const twin = await joinNode('twin');
     const other = await bed.node('twin2');
     await other.up({ join: await invite(), args: ['--name', 'twin'] });
     await untilState('twin-2', 'online');
@@ -131,13 +136,13 @@ describe('joining a cluster', () => {
     await other.powerOff();
   });
 
-  test('a removed node is refused everywhere, and its tasks go elsewhere', async () => {
+  test('a removed node is rejected everywhere, and its tasks are rescheduled', async () => {
     const node = bed.nodes.find(({ name }) => name === 'lonely');
     assert.ok(node);
     const others = (await first.nodes()).filter(({ name }) => name !== 'lonely');
     for (const { name } of others) await first.expect('nodes', 'drain', name);
     const id = await first.submit(['--isolation', 'limits'], 'sleep', '1000');
-    await first.untilTask(id, 'runs on the outcast', (task) => {
+    await first.untilTask(id, 'runs on the node to be removed', (task) => {
       return task.state === 'running' && task.node === 'lonely';
     });
     await first.expect('nodes', 'remove', 'lonely', '--yes');
@@ -146,17 +151,21 @@ describe('joining a cluster', () => {
       return task.state === 'running' && task.node !== 'lonely';
     });
     assert.equal(await nodeOf('lonely'), undefined);
-    const isRefused = async () => {
+    const assertRejected = async () => {
       const { exitCode, stderr } = await node.muster(['nodes', 'list']);
       assert.equal(exitCode, 5);
       assert.match(stderr, /not a member of the cluster.*muster join --new-identity/s);
     };
-    await isRefused();
+    await assertRejected();
     await node.kill();
     await node.up();
-    await until('its link is refused', () => first.log().includes('a link was refused'));
-    await until('it says so', () => node.log().includes('closed the link at once'));
-    await isRefused();
+    await until('the controller logs the rejected link', () =>
+      first.log().includes('a link was refused'),
+    );
+    await until('the removed node logs the rejection', () =>
+      node.log().includes('closed the link at once'),
+    );
+    await assertRejected();
     const { exitCode, stdout } = await node.muster(['doctor']);
     assert.equal(exitCode, 1);
     assert.match(stdout, /not a member of the cluster.*muster join --new-identity/s);
@@ -164,7 +173,7 @@ describe('joining a cluster', () => {
     await first.expect('tasks', 'cancel', id);
   });
 
-  test('a data folder that was copied to another machine does not pass for the first one', async () => {
+  test('a data directory copied to another machine gets a new node identity', async () => {
     const original = bed.nodes.find(({ name }) => name === 'asking');
     assert.ok(original);
     const copy = await bed.node('copy');
@@ -174,7 +183,7 @@ describe('joining a cluster', () => {
     assert.deepEqual(
       (await copy.nodes()).map(({ name }) => name),
       ['copy'],
-      'it is no member of the cluster',
+      'the copy is not a member of the cluster',
     );
     assert.equal(await nodeOf('copy'), undefined);
     assert.equal((await nodeOf('asking'))?.state, 'online');
@@ -186,21 +195,21 @@ describe('joining a cluster', () => {
     await original.powerOff();
   });
 
-  test('a copied controller refuses to start: two of them with one store lose work', async () => {
+  test('a copied controller refuses to start, because two controllers would lose work', async () => {
     const copy = await bed.node('second');
     await copyHome(first, copy);
     await assert.rejects(copy.up(), {
       code: 'INVALID_CONFIG',
       message: /belongs to another machine/,
     });
-    // As on the same machine, or on a clone of it.
+    // --moved skips the machine check, as if the copy were on the same machine or on a clone.
     await assert.rejects(copy.up({ args: ['--moved'] }), {
       code: 'CONFLICT',
       message: /another daemon with the identity of this node is running/,
     });
   });
 
-  test('a controller that comes back beside a copy of its data lets that go on', async () => {
+  test('a controller that restarts while its moved copy is running yields to the copy', async () => {
     const old = await bed.node('old');
     const copy = await bed.node('young');
     await old.up();
@@ -208,12 +217,12 @@ describe('joining a cluster', () => {
     await old.stop();
     await copyHome(old, copy);
     await copy.up({ args: ['--moved'] });
-    // It is refused at once, or stops as soon as it hears of the other one.
+    // The old controller either refuses to start or stops as soon as it detects the copy.
     await old.up().catch(() => {});
-    await until('the second one stops', () => !old.isRunning);
+    await until('the old controller stops', () => !old.isRunning);
     await assert.rejects(old.up(), { code: 'CONFLICT', message: /another daemon/ });
     assert.match(await copy.expect('events'), /a copy of this controller was started/);
-    await until('there is an alert', async () => {
+    await until('an alert fires', async () => {
       return /copy of the controller.*ca regen --compromised/s.test(await copy.expect('alerts'));
     });
     assert.equal((await copy.task(id)).state, 'queued');
@@ -222,20 +231,23 @@ describe('joining a cluster', () => {
     await old.stop();
   });
 
-  for (const [name, offset, how] of [
+  for (const [name, offset, description] of [
     ['behind', '-3540s', 'almost an hour behind'],
     ['ahead', '+3600s', 'an hour ahead'],
   ] as const) {
-    test(`a machine whose clock is ${how} joins and works`, async (t) => {
+    test(`a machine whose clock is ${description} joins and works`, async (t) => {
       const env = await fakeClock(offset);
       if (env === undefined) return t.skip('libfaketime is not installed');
-      const node = await joined(name, { env });
+      const node = await joinNode(name, { env });
       const log = JSON.parse((await readFile(node.logPath, 'utf8')).split('\n', 1)[0] ?? '{}');
-      assert.ok(Math.abs(Date.parse(log.time) - Date.now()) > 3500_000, 'its clock is off');
+      assert.ok(
+        Math.abs(Date.parse(log.time) - Date.now()) > 3500_000,
+        "the node's clock is skewed",
+      );
       const ran = await first.muster(['run', '--on', name, '--', 'echo', 'on time']);
       assert.deepEqual([ran.exitCode, ran.stdout], [0, 'on time\n'], ran.stderr);
-      const there = await node.muster(['run', '--on', 'first', '--', 'echo', 'and back']);
-      assert.deepEqual([there.exitCode, there.stdout], [0, 'and back\n'], there.stderr);
+      const reverse = await node.muster(['run', '--on', 'first', '--', 'echo', 'and back']);
+      assert.deepEqual([reverse.exitCode, reverse.stdout], [0, 'and back\n'], reverse.stderr);
       await node.powerOff();
     });
   }

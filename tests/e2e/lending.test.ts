@@ -1,3 +1,4 @@
+/** End-to-end tests of the lending rules with which an owner limits the use of a machine. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { LendingView, NodeDetailView } from '../../src/cluster/nodes/api.ts';
@@ -6,13 +7,13 @@ import type { MusterNode } from './support/muster-node.ts';
 import { untilOnline, useTestBed } from './support/test-bed.ts';
 import { secondsSinceBoot } from './support/witness.ts';
 
-/** Two minutes a week, which are not now. */
+/** Returns a weekly two-minute window that does not include the current time. */
 function otherHours(): string {
   const day = ['sun', 'mon', 'tue', 'wed', 'thu', 'fri', 'sat'][(new Date().getDay() + 3) % 7];
   return `${day} 03:00-03:02`;
 }
 
-describe('machines that are lent', () => {
+describe('lending', () => {
   let controller: MusterNode;
   let laptop: MusterNode;
 
@@ -23,7 +24,7 @@ describe('machines that are lent', () => {
   const isLent = async (node: MusterNode) => (await node.json<LendingView>('lend')).is_open;
   const reasonOf = async (id: string) => (await controller.task(id)).reason ?? '';
 
-  test('a task waits while the owner does not lend its machine, and everybody sees why', async () => {
+  test('a task waits outside lending hours, and the reason is visible', async () => {
     await laptop.expect('lend', 'set', '--hours', otherHours());
     const id = await controller.submit(['--node', 'laptop'], 'true');
     const why = await controller.expect('why', id);
@@ -39,9 +40,9 @@ describe('machines that are lent', () => {
     await controller.untilTask(id, 'has run', ({ state }) => state === 'completed');
   });
 
-  test('what runs stands still while the owner wants the machine, also over a restart', async () => {
+  test('--when-closed pause suspends tasks while lending is off, even across a restart', async () => {
     await laptop.expect('lend', 'set', '--when-closed', 'pause');
-    // Each line says when it was written: one that was late on its way tells nothing.
+    // Each line holds the time at which it was written, because its arrival may be delayed.
     const script = 'for i in $(seq 50); do sleep 0.2; read -r up _ </proc/uptime; echo $up; done';
     const id = await controller.submit(
       ['--node', 'laptop', '--timeout', '30s'],
@@ -51,7 +52,9 @@ describe('machines that are lent', () => {
     );
     await controller.untilTask(id, 'runs', ({ state }) => state === 'running');
     await laptop.expect('lend', 'off');
-    await until('it says so', async () => (await reasonOf(id)).startsWith('paused: its owner'));
+    await until('the task is reported as paused', async () =>
+      (await reasonOf(id)).startsWith('paused: its owner'),
+    );
     const pausedS = secondsSinceBoot();
     await laptop.stop();
     await laptop.up();
@@ -73,7 +76,7 @@ describe('machines that are lent', () => {
     );
   });
 
-  test('what runs goes elsewhere when the owner wants the machine back', async () => {
+  test('--when-closed return reschedules tasks when lending is turned off', async () => {
     await laptop.expect('lend', 'set', '--when-closed', 'return');
     await controller.expect('lend', 'off');
     const id = await controller.submit([], 'sh', '-c', 'echo $MUSTER_NODE; sleep 600');
@@ -82,7 +85,7 @@ describe('machines that are lent', () => {
     await laptop.expect('lend', 'off', '--for', '1h');
     const moved = await controller.untilTask(
       id,
-      'runs on the other',
+      'runs on the controller',
       ({ node, state }) => node === 'controller' && state === 'running',
     );
     assert.deepEqual([moved.attempt, moved.retries], [2, 0]);
@@ -91,7 +94,7 @@ describe('machines that are lent', () => {
     await laptop.expect('lend', 'on');
   });
 
-  test('what ran on a node that is stopped for good goes elsewhere at once, and not back to it', async () => {
+  test('tasks of a node stopped with --kill-tasks move immediately to another node', async () => {
     const busy = await controller.submit(['--cpus', '0.2', '--node', 'controller'], 'sleep', '600');
     const id = await controller.submit(['--cpus', '0.1'], 'sleep', '600');
     await controller.untilTask(id, 'runs', ({ node, state }) => {
@@ -110,12 +113,12 @@ describe('machines that are lent', () => {
     await untilOnline(controller, 2);
   });
 
-  test('admins of the cluster change the rules where the owner allows it, and only there', async () => {
+  test('cluster admins can change lending rules only if the owner allows it', async () => {
     const lend = (...args: readonly string[]) =>
       controller.muster(['lend', ...args, '--node', 'laptop']);
-    const refused = await lend('off');
-    assert.equal(refused.exitCode, 7);
-    assert.match(refused.stderr, /on that machine: muster lend set --admins on/);
+    const rejected = await lend('off');
+    assert.equal(rejected.exitCode, 7);
+    assert.match(rejected.stderr, /on that machine: muster lend set --admins on/);
     await laptop.expect('lend', 'set', '--admins', 'on');
     assert.equal((await lend('set', '--cpus', '0.5')).exitCode, 0);
     assert.equal((await laptop.json<LendingView>('lend')).cpus, 0.5);
@@ -123,7 +126,7 @@ describe('machines that are lent', () => {
     assert.equal((await lend('set', '--cpus', 'all')).exitCode, 0);
   });
 
-  test('the rules hold when no controller can be reached', async () => {
+  test('lending rules apply while the controller is unreachable', async () => {
     await controller.stop();
     await laptop.expect('lend', 'off');
     await laptop.stop();

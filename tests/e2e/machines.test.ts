@@ -1,3 +1,4 @@
+/** End-to-end tests of machine information, metrics and GPU scheduling, using fake GPUs. */
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -15,21 +16,24 @@ describe('machines and their GPUs', () => {
   let shared: string;
 
   const table = () => rig.json<GpuView[]>('gpus');
-  /** Who asks in this way looks, so that the node measures itself every second. */
-  const untilGpus = (what: string, isSo: (all: readonly GpuView[]) => boolean) =>
-    until(what, async () => isSo((await rig.json<NodeMetricsView>('metrics', 'rig')).gpus));
-  /** What a task on the rig prints. */
-  const printed = (flags: readonly string[], script: string) =>
+  /** Polls the metrics endpoint, which also makes the node sample its metrics every second. */
+  const untilGpus = (label: string, predicate: (all: readonly GpuView[]) => boolean) =>
+    until(label, async () => predicate((await rig.json<NodeMetricsView>('metrics', 'rig')).gpus));
+  /** Runs a shell script as a task and returns its stdout. */
+  const stdoutOf = (flags: readonly string[], script: string) =>
     rig.expect('run', ...flags, '--', 'sh', '-c', script);
-  /** A task that holds what it asked for until it is cancelled; resolves when it runs. */
-  const holding = async (...flags: readonly string[]) => {
+  /**
+   * Starts a task that holds the requested resources until it is cancelled, and returns its ID once
+   * it is running.
+   */
+  const startHolder = async (...flags: readonly string[]) => {
     const id = await rig.submit(flags, 'sleep', '600');
     await rig.untilTask(id, 'runs', ({ state }) => state === 'running');
     return id;
   };
   const cancel = async (id: string) => {
     await rig.expect('tasks', 'cancel', id);
-    await rig.untilTask(id, 'is gone', ({ state }) => state === 'cancelled');
+    await rig.untilTask(id, 'is cancelled', ({ state }) => state === 'cancelled');
   };
 
   useTestBed(async (bed) => {
@@ -37,12 +41,12 @@ describe('machines and their GPUs', () => {
     gpus = await FakeGpus.plugIn(rig.machine);
     shared = await bed.sharedDirectory('shared');
     await rig.up({ env: { PATH: gpus.path } });
-    await until('it is online', async () => (await rig.status()).nodes.online === 1);
+    await until('the node is online', async () => (await rig.status()).nodes.online === 1);
   });
 
-  test('a node tells what its machine is, and how it is doing', async () => {
+  test('a node reports its hardware and metrics', async () => {
     await until(
-      'it is measured',
+      'the first metrics arrive',
       async () => 'uptime' in (await rig.json<NodeDetailView>('nodes', 'show', 'rig')).metrics,
     );
     const { machine, metrics, tags } = await rig.json<NodeDetailView>('nodes', 'show', 'rig');
@@ -59,15 +63,15 @@ describe('machines and their GPUs', () => {
     assert.match(text, /^GPUS +0: GeForce RTX 3090/m);
   });
 
-  test('who looks at a node sees it every second', async () => {
+  test('a node samples every second while a client is watching its metrics', async () => {
     const points = async () =>
       (await rig.json<NodeMetricsView>('metrics', 'rig')).recent.at_ms.length;
     const before = await points();
-    // At the pace of a node that nobody looks at, it would be three.
+    // At the sampling rate of an unwatched node, only three points would arrive before the timeout.
     await until('there are five more points', async () => (await points()) >= before + 5);
   });
 
-  test('both GPUs are in the table and in the status', async () => {
+  test('both GPUs appear in the GPU list and the status', async () => {
     const all = await table();
     assert.deepEqual(
       all.map(({ id, model, uuid, state }) => [id, model, uuid, state]),
@@ -79,18 +83,18 @@ describe('machines and their GPUs', () => {
     assert.match(await rig.expect('status'), /^GPUS +0 of 2 reserved$/m);
   });
 
-  test('a task sees the GPU that is its own, and one without a GPU sees none', async () => {
+  test('a task sees only its assigned GPU, and a task without a GPU sees none', async () => {
     const script = 'echo "$CUDA_VISIBLE_DEVICES,$NVIDIA_VISIBLE_DEVICES"; ls /dev | grep nvidia';
-    const own = `0,${rtx3090}\nnvidia-uvm\nnvidiactl\n`;
-    assert.equal(await printed(['--gpus', '1'], script), own);
-    assert.equal(await printed([], `${script}; true`), ',void\n');
-    // Not for the task to say.
+    const expected = `0,${rtx3090}\nnvidia-uvm\nnvidiactl\n`;
+    assert.equal(await stdoutOf(['--gpus', '1'], script), expected);
+    assert.equal(await stdoutOf([], `${script}; true`), ',void\n');
+    // A task cannot override this variable.
     const env = ['--env', `CUDA_VISIBLE_DEVICES=${rtx3090}`];
-    assert.equal(await printed(env, 'echo "$CUDA_VISIBLE_DEVICES"'), '\n');
+    assert.equal(await stdoutOf(env, 'echo "$CUDA_VISIBLE_DEVICES"'), '\n');
   });
 
-  test('a held GPU is waited for, and why says by whom', async () => {
-    const holder = await holding('--gpus', '2');
+  test('a task waits for a reserved GPU, and `why` reports the reservation', async () => {
+    const holder = await startHolder('--gpus', '2');
     const waiting = await rig.submit(['--gpus', '1'], 'true');
     const { nodes } = await rig.json<ExplanationView>('why', waiting);
     const rule = nodes[0]?.rules.find(({ rule: name }) => name === 'gpus');
@@ -100,21 +104,24 @@ describe('machines and their GPUs', () => {
     await rig.untilTask(waiting, 'has run', ({ state }) => state === 'completed');
   });
 
-  test('tasks share a GPU by memory, and a process on it is known as theirs', async () => {
-    const ask = ['--gpu-memory', '10g', '--isolation', 'none'];
+  test('tasks share a GPU by memory, and GPU processes are attributed to their task', async () => {
+    const gpuFlags = ['--gpu-memory', '10g', '--isolation', 'none'];
     const pidFile = join(shared, 'pid');
     const script = `echo $$ >${pidFile}; exec sleep 600`;
-    const first = await rig.submit(ask, 'sh', '-c', script);
+    const first = await rig.submit(gpuFlags, 'sh', '-c', script);
     await rig.untilTask(first, 'runs', ({ state }) => state === 'running');
-    const second = await holding(...ask);
-    const third = await rig.submit(ask, 'true');
-    // The file is there a moment before its content.
+    const second = await startHolder(...gpuFlags);
+    const third = await rig.submit(gpuFlags, 'true');
+    // The file exists briefly before its content is written.
     const pid = await until(
-      'its pid is known',
+      'the PID is written',
       async () => Number(await readFile(pidFile, 'utf8')) || undefined,
     );
     await gpus.runs([pid]);
-    await untilGpus('its process is seen', ([gpu]) => gpu?.processes?.[0]?.task_id === first);
+    await untilGpus(
+      'the process is attributed to the task',
+      ([gpu]) => gpu?.processes?.[0]?.task_id === first,
+    );
     const [gpu] = await table();
     assert.deepEqual(gpu?.reserved_by.map(({ task_id: id }) => id).sort(), [first, second].sort());
     assert.equal((await rig.task(third)).state, 'queued');
@@ -123,33 +130,33 @@ describe('machines and their GPUs', () => {
     await rig.untilTask(third, 'has run', ({ state }) => state === 'completed');
   });
 
-  test('memory that another program uses is not given away, until it is free', async () => {
+  test('GPU memory used by another program is not allocated until it is freed', async () => {
     await gpus.show(['3090', '1070'], 2000);
-    await untilGpus('it is full', ([gpu]) => (gpu?.memory_free_bytes ?? 0) < 2 ** 31);
+    await untilGpus('the GPU memory is full', ([gpu]) => (gpu?.memory_free_bytes ?? 0) < 2 ** 31);
     const waiting = await rig.submit(['--gpu-memory', '12g'], 'true');
     assert.equal((await rig.task(waiting)).state, 'queued');
     await gpus.show(['3090', '1070']);
     await rig.untilTask(waiting, 'has run', ({ state }) => state === 'completed');
   });
 
-  test('a daemon that is killed comes back with its tasks on their GPUs', async () => {
-    const holder = await holding('--gpus', '1');
+  test('a killed daemon restores the GPU reservations of its tasks', async () => {
+    const holder = await startHolder('--gpus', '1');
     await rig.kill();
     await rig.up({ env: { PATH: gpus.path } });
     await rig.untilTask(holder, 'still runs', ({ state }) => state === 'running');
-    await untilGpus('it holds its GPU', ([gpu]) => gpu?.reserved_by[0]?.task_id === holder);
-    assert.equal(await printed(['--gpus', '1'], 'echo $NVIDIA_VISIBLE_DEVICES'), `${gtx1070}\n`);
+    await untilGpus('the task holds its GPU', ([gpu]) => gpu?.reserved_by[0]?.task_id === holder);
+    assert.equal(await stdoutOf(['--gpus', '1'], 'echo $NVIDIA_VISIBLE_DEVICES'), `${gtx1070}\n`);
     await cancel(holder);
   });
 
   test('a GPU that falls off the bus is shown as lost and gets no work', async () => {
     await gpus.show(['3090']);
-    await untilGpus('it is lost', ([, gpu]) => gpu?.state === 'lost');
+    await untilGpus('the GPU is lost', ([, gpu]) => gpu?.state === 'lost');
     assert.match(await rig.expect('status'), /^GPUS +0 of 1 reserved$/m);
     const { exitCode, stderr } = await rig.muster(['run', '--gpus', '2', '--', 'true']);
     assert.equal(exitCode, 1);
     assert.match(stderr, /gpu-kind – needs 2 GPUs alone; it lends 1/);
     await gpus.show(['3090', '1070']);
-    await untilGpus('it is back', ([, gpu]) => gpu?.state === 'ok');
+    await untilGpus('the GPU is back', ([, gpu]) => gpu?.state === 'ok');
   });
 });

@@ -1,3 +1,4 @@
+/** End-to-end tests of gossip membership: failure detection, leaving, removal and Serf agents. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -8,7 +9,10 @@ import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, untilOnline, useTestBed } from './support/test-bed.ts';
 
-/** What gossip says at a node, as `name status`, in order; without the agent of Serf that was there. */
+/**
+ * Formats a node's gossip member list as ordered `name status` pairs. Omits the Serf agent "real"
+ * once it is no longer alive.
+ */
 async function membersAt(node: MusterNode): Promise<string> {
   const members = await node.json<MemberView[]>('members');
   const shown = members.filter(({ name, status }) => name !== 'real' || status === 'alive');
@@ -29,7 +33,7 @@ function gossipKeyOf(node: MusterNode): string {
   return (JSON.parse(readFileSync(path, 'utf8')) as { gossip_key: string }).gossip_key;
 }
 
-describe('membership in the daemon', () => {
+describe('gossip membership', () => {
   let bed: TestBed;
   let first: MusterNode;
   let second: MusterNode;
@@ -46,12 +50,12 @@ describe('membership in the daemon', () => {
       ({ node }) => node === name,
     );
 
-  useTestBed(async (made) => {
-    bed = made;
+  useTestBed(async (testBed) => {
+    bed = testBed;
     [first, second, third] = await bed.cluster(['first', 'second', 'third']);
   });
 
-  test('all see all within seconds, with who they are and how far away', async () => {
+  test('all nodes see each other within seconds, with identities and round-trip times', async () => {
     await untilMembers([first, second, third], allAlive);
     const members = await second.json<MemberView[]>('members');
     const nodes = await first.nodes();
@@ -66,11 +70,11 @@ describe('membership in the daemon', () => {
     );
   });
 
-  test('a killed daemon is suspect when its link closes, offline when gossip says so', async (t) => {
+  test('a killed daemon is suspect on link close and offline on gossip failure', async (t) => {
     const client = await first.client();
     const before = (await client.request('GET /events', { limit: 1, kind: 'node' })).at(-1);
     assert.ok(before);
-    // From a known event on: the connection may be there later than what happens.
+    // Follow from a known event, because the stream may connect only after the kill.
     const followed = client.followEvents({ kind: 'node', since: before.id });
     const seen = new Map<string, number>();
     const following = (async () => {
@@ -90,8 +94,8 @@ describe('membership in the daemon', () => {
     await following;
     const afterMs = (type: string) => (seen.get(type) ?? Number.NaN) - killedAt;
     const suspectMs = afterMs('node.suspect');
-    t.diagnostic(`kill -9 to suspect ${suspectMs} ms (target 200)`);
-    t.diagnostic(`to offline ${afterMs('node.offline')} ms`);
+    t.diagnostic(`from kill -9 to suspect: ${suspectMs} ms (target 200)`);
+    t.diagnostic(`from kill -9 to offline: ${afterMs('node.offline')} ms`);
     await third.up();
     await untilState(third, 'online');
     await untilMembers([first, second, third], allAlive);
@@ -99,7 +103,7 @@ describe('membership in the daemon', () => {
     assert.ok(causes.includes('node.online'));
   });
 
-  test('who follows events again gets what it missed', async () => {
+  test('a client that resumes the event stream receives the events it missed', async () => {
     const all = await (await first.client()).request('GET /events', { limit: 1000, kind: 'node' });
     const [since] = all;
     assert.ok(since);
@@ -115,7 +119,7 @@ describe('membership in the daemon', () => {
     );
   });
 
-  test('a node that is cut off is given up by the others, and found again', async () => {
+  test('a partitioned node is marked failed, and rejoins when the partition heals', async () => {
     await bed.lan.cut(third.machine);
     await untilMembers([first, second], 'first alive, second alive, third failed');
     await untilMembers([third], 'first failed, second failed, third alive');
@@ -125,7 +129,7 @@ describe('membership in the daemon', () => {
     await untilState(third, 'online');
   });
 
-  test('a node that goes on purpose has left, and no controller is needed to see who is there', async () => {
+  test('a graceful shutdown is reported as left, and listing members needs no controller', async () => {
     await third.down();
     assert.equal((await untilState(third, 'left')).cause, 'shut down gracefully');
     await untilMembers([first, second], 'first alive, second alive, third left');
@@ -137,7 +141,7 @@ describe('membership in the daemon', () => {
     await untilMembers([first, second, third], allAlive);
   });
 
-  test('a controller that stood still accuses no one', async () => {
+  test('a stalled controller marks no node offline when it resumes', async () => {
     const [before] = (
       await (await first.client()).request('GET /events', { limit: 1, kind: 'node' })
     ).slice(-1);
@@ -150,20 +154,20 @@ describe('membership in the daemon', () => {
       limit: 1000,
       kind: 'node',
     });
-    const news = after.slice(after.findIndex(({ id }) => id === before?.id) + 1);
-    // A link that was given up meanwhile is dialled again at once.
+    const newEvents = after.slice(after.findIndex(({ id }) => id === before?.id) + 1);
+    // Links that timed out during the stall reconnect immediately.
     assert.deepEqual(
-      news.filter(({ type }) => type === 'node.offline'),
+      newEvents.filter(({ type }) => type === 'node.offline'),
       [],
     );
   });
 
-  test('a controller that gets another address is found there', async () => {
+  test('nodes find a controller whose address has changed', async () => {
     const old = bed.lan.addressOf(first.machine);
     await first.machine.expect('ip', 'address', 'add', '10.77.0.200/24', 'dev', 'eth0');
     await first.machine.expect('ip', 'address', 'delete', `${old}/24`, 'dev', 'eth0');
     await first.machine.execute('ip', ['address', 'add', '10.77.0.200/24', 'dev', 'eth0']);
-    await until('the others see it there', async () => {
+    await until('gossip reports the new address', async () => {
       const members = await second.json<MemberView[]>('members');
       return members.some(
         ({ address, status }) => address === '10.77.0.200:7946' && status === 'alive',
@@ -172,14 +176,14 @@ describe('membership in the daemon', () => {
     const id = await first.submit(['--on', 'second'], 'true');
     await first.untilTask(id, 'has run', ({ state }) => state === 'completed');
     await untilOnline(first, 3);
-    // Calls that go through another node find it, too.
+    // Requests forwarded by another node also reach the new address.
     await second.expect('nodes', 'list');
     await second.kill();
     await second.up();
     await untilOnline(first, 3);
   });
 
-  test('a real Serf agent with the key of the cluster is a member, but no node', async (t) => {
+  test('a real Serf agent with the cluster key becomes a gossip member but not a node', async (t) => {
     const machine = await bed.machine('agent');
     if ((await machine.execute('serf', ['version'])).exitCode !== 0) return t.skip('needs serf');
     const address = bed.lan.addressOf(machine);
@@ -199,7 +203,7 @@ describe('membership in the daemon', () => {
     const real = (await second.json<MemberView[]>('members')).find(({ name }) => name === 'real');
     assert.equal(real?.node_id, null);
     assert.equal((await first.nodes()).length, 3);
-    const seen = await until('the agent sees all', async () => {
+    const seen = await until('the agent sees all members', async () => {
       const { stdout } = await machine.execute('serf', ['members']);
       return ['first', 'second', 'third', 'real'].every((name) =>
         new RegExp(`^${name} .*alive`, 'm').test(stdout),
@@ -210,7 +214,7 @@ describe('membership in the daemon', () => {
     await agent.ended;
   });
 
-  test('after a removal the removed node is out of gossip, and who was away comes back', async () => {
+  test('removing a node rotates the gossip key, and an offline node gets the new key later', async () => {
     const oldKey = gossipKeyOf(first);
     await second.kill();
     await first.expect('nodes', 'remove', 'third', '--yes');
@@ -222,22 +226,22 @@ describe('membership in the daemon', () => {
       return (await membersAt(first)) === 'first alive, second failed';
     });
     await second.up();
-    await until('it has the new key', () => gossipKeyOf(second) === newKey);
+    await until('the second node has the new key', () => gossipKeyOf(second) === newKey);
     await untilMembers([first, second], 'first alive, second alive');
     assert.equal(gossipKeyOf(third), oldKey);
     const types = (await eventsOf('third')).map(({ type }) => type);
     assert.equal(types.at(-1), 'node.removed');
   });
 
-  test('a machine leaves its cluster when nothing runs there, and can join again', async () => {
+  test('a node leaves only when idle or forced, and can join again', async () => {
     const id = await first.submit(['--on', 'second'], 'sleep', '1000');
     await first.untilTask(id, 'runs', ({ state }) => state === 'running');
-    const refused = await second.muster(['leave', '--yes']);
-    assert.equal(refused.exitCode, 1);
-    assert.match(refused.stderr, /tasks run on this node/);
+    const rejected = await second.muster(['leave', '--yes']);
+    assert.equal(rejected.exitCode, 1);
+    assert.match(rejected.stderr, /tasks run on this node/);
     const left = await second.muster(['leave', '--yes', '--force']);
     assert.equal(left.exitCode, 0, left.stderr);
-    await first.untilTask(id, 'waits again', ({ state }) => state === 'queued');
+    await first.untilTask(id, 'is queued again', ({ state }) => state === 'queued');
     assert.deepEqual(
       (await first.nodes()).map(({ name }) => name),
       ['first'],

@@ -1,3 +1,4 @@
+/** End-to-end tests of remote memory: persistence, replication, access control and quotas. */
 import assert from 'node:assert/strict';
 import { createHash, randomBytes } from 'node:crypto';
 import { readdir, writeFile } from 'node:fs/promises';
@@ -11,19 +12,25 @@ import { type TestBed, untilOnline, useTestBed } from './support/test-bed.ts';
 const lend = { env: { MUSTER_MEMORY_LEND: '200m' } };
 const hash = (bytes: Buffer) => createHash('sha256').update(bytes).digest('hex');
 
-/** A client of Ether: asks for 1024 bytes, without TLS, then keeps the connection and reads them again. */
+/**
+ * Ether client that allocates 1024 bytes without TLS and writes to them. After input on stdin, it
+ * reads them back over the same connection.
+ */
 const ether = `import socket, sys
 s = socket.create_connection(("127.0.0.1", 9999))
-def ask(command, handle, size, payload=b""):
+def call(command, handle, size, payload=b""):
     s.sendall(bytes.fromhex("e7e7e7e701") + bytes([command, 0, 0]) + handle + size.to_bytes(4, "big") + bytes(4) + payload)
     head = s.recv(24, socket.MSG_WAITALL)
     return head[5], head[8:16], s.recv(int.from_bytes(head[16:20], "big"), socket.MSG_WAITALL)
-code, handle, _ = ask(0x10, bytes(8), 1024)
-print(code, ask(0x20, handle, 5, b"hello")[0], flush=True)
+code, handle, _ = call(0x10, bytes(8), 1024)
+print(code, call(0x20, handle, 5, b"hello")[0], flush=True)
 sys.stdin.read(1)
-print(ask(0x21, handle, 5)[2].decode(), flush=True)`;
+print(call(0x21, handle, 5)[2].decode(), flush=True)`;
 
-/** Starts a program over TLS with a key, follows it over a restart of Muster, and prints how it went. */
+/**
+ * Client that starts a process over TLS with an API key, follows it across a daemon restart, and
+ * prints its state, exit code and output size.
+ */
 const spawn = `import socket, ssl, struct, sys
 host, key, ca = sys.argv[1:]
 tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -31,53 +38,56 @@ tls.check_hostname = False
 tls.load_verify_locations(ca)
 s = tls.wrap_socket(socket.create_connection((host, 9999)))
 stream = s.makefile("rb")
-def ask(command, handle=0, payload=b""):
+def call(command, handle=0, payload=b""):
     s.sendall(struct.pack(">IBBHQII", 0xe7e7e7e7, 2, command, 0, handle, len(payload), 1) + payload)
     head = struct.unpack(">IBBHQII", stream.read(24))
     return head[2], head[4], stream.read(head[5])
-assert ask(0x0f, 0, key.encode())[0] == 0xf0
+assert call(0x0f, 0, key.encode())[0] == 0xf0
 command = [b"sh", b"-c", b"echo begun; until [ -e go ]; do sleep 0.1; [ $((n += 1)) -lt 50 ] || break; done; head -c 3000000 /dev/zero; exit 3"]
-code, handle, _ = ask(0x30, 0, bytes(16) + b"".join(each + b"\\0" for each in command))
+code, handle, _ = call(0x30, 0, bytes(16) + b"".join(each + b"\\0" for each in command))
 print(hex(code), flush=True)
 sys.stdin.read(1)
 state = (0, 0)
 while state[0] < 2:
-    code, _, answer = ask(0x35, handle, struct.pack(">I", 10000))
-    if code == 0xf0: state = struct.unpack(">B3xi", answer)
+    code, _, response = call(0x35, handle, struct.pack(">I", 10000))
+    if code == 0xf0: state = struct.unpack(">B3xi", response)
 size = 0
 while True:
-    code, _, answer = ask(0x33, handle, struct.pack(">QI", size, 1 << 20))
-    size += len(answer) - 1 if code == 0xf0 else 0
-    if code == 0xf0 and answer[0] == 0: break
+    code, _, response = call(0x33, handle, struct.pack(">QI", size, 1 << 20))
+    size += len(response) - 1 if code == 0xf0 else 0
+    if code == 0xf0 and response[0] == 0: break
 print(*state, size, flush=True)`;
 
-/** Counts in a region until it is told to stop, and prints what it was told last, and how often it asked. */
+/**
+ * Client that increments a counter in a region until it gets input on stdin, then prints the last
+ * value and the region size.
+ */
 const count = `import sys, threading, muster
 home, handle = sys.argv[1], int(sys.argv[2], 16)
-told = asked = failed = 0
-is_over = threading.Event()
-threading.Thread(target=lambda: (sys.stdin.read(1), is_over.set()), daemon=True).start()
+last = requests = failed = 0
+stop = threading.Event()
+threading.Thread(target=lambda: (sys.stdin.read(1), stop.set()), daemon=True).start()
 with muster.connect(home=home) as c:
-    while not is_over.wait(0.005):
-        asked += 1
+    while not stop.wait(0.005):
+        requests += 1
         try:
             now = c.radd(handle, 0)
-            assert told < now <= asked, (told, now, asked)
-            told = now
-            if failed == 1 or told == 1: print("counts", flush=True)
+            assert last < now <= requests, (last, now, requests)
+            last = now
+            if failed == 1 or last == 1: print("counts", flush=True)
             if failed == 1: failed = 2
         except muster.MusterError as error:
             print(error, file=sys.stderr)
             failed = failed or 1
-    print(told, c.rstat(handle).size, flush=True)`;
+    print(last, c.rstat(handle).size, flush=True)`;
 
-describe('memory of other machines, for programs', () => {
+describe('remote memory', () => {
   let bed: TestBed;
   let first: MusterNode;
   let nas: MusterNode;
 
-  useTestBed(async (made) => {
-    bed = made;
+  useTestBed(async (testBed) => {
+    bed = testBed;
     [first, nas] = await bed.cluster(['first', 'nas'], lend);
   });
 
@@ -89,13 +99,13 @@ describe('memory of other machines, for programs', () => {
     return stdoutBytes;
   };
 
-  test('what was written is there after a restart of Muster, for every node', async () => {
+  test('data survives a daemon restart and is readable from another node', async () => {
     const handle = await allocate('32m', '--node', 'nas', '--lease', '1h', '--label', 'model');
     const data = randomBytes(32 << 20);
     const written = await first.muster(['mem', 'write', handle], { stdin: data });
     assert.equal(written.exitCode, 0, written.stderr);
     const program = nas.machine.start('python3', ['-c', ether], { stdin: '', keepStdinOpen: true });
-    await until('it has memory', () => program.stdout === '240 240\n');
+    await until('the Ether client has written its region', () => program.stdout === '240 240\n');
     await nas.down();
     await nas.up(lend);
     await untilOnline(first, 2);
@@ -115,7 +125,7 @@ describe('memory of other machines, for programs', () => {
     assert.match(stderr, /was freed/);
   });
 
-  test('who wants it has it again after a power cut, with the same handle', async () => {
+  test('a persistent region survives a power failure with the same handle', async () => {
     const flags = ['--node', 'nas', '--persist', '--label', 'ledger'];
     const handle = await allocate('24m', ...flags);
     const plain = await allocate('1m', '--node', 'nas');
@@ -132,14 +142,14 @@ describe('memory of other machines, for programs', () => {
     await first.expect('mem', 'free', handle);
   });
 
-  test('on two machines, it outlives the memory of each, and is lost with both', async () => {
-    const isLasting = await first.muster(['mem', 'alloc', '1m', '--replicas', '2', '--persist']);
-    assert.match(isLasting.stderr, /cannot be both persistent and replicated/);
+  test('a replicated region survives the loss of either replica, but not of both', async () => {
+    const invalid = await first.muster(['mem', 'alloc', '1m', '--replicas', '2', '--persist']);
+    assert.match(invalid.stderr, /cannot be both persistent and replicated/);
     const handle = await allocate('8m', '--node', 'nas', '--replicas', '2', '--label', 'sum');
     const data = randomBytes(8 << 20).fill(0, 0, 8);
     const written = await first.muster(['mem', 'write', handle], { stdin: data });
     assert.equal(written.exitCode, 0, written.stderr);
-    const isWhole = async () => {
+    const isInSync = async () => {
       const regions = await first.json<{ handle: string; replicas_in_sync: number }[]>(
         'mem',
         'list',
@@ -149,35 +159,35 @@ describe('memory of other machines, for programs', () => {
     await bed.lan.cut(nas.machine);
     assert.equal(hash(await read(first, handle)), hash(data));
     await bed.lan.heal(nas.machine);
-    await until('the one that was cut off has it again', isWhole);
+    await until('the partitioned replica is in sync again', isInSync);
     const killMemoryOf = async ({ machine, home }: MusterNode) => {
       const names = (await readdir(home)).filter((name) => name.startsWith('mem-'));
-      // Those that were killed before have left theirs.
+      // Servers that were killed earlier have left their files behind.
       const pids = names.map((name) => Number(name.slice('mem-'.length)));
       await machine.expect('kill', '-9', String(Math.max(...pids)));
     };
     const env = { PYTHONPATH: fileURLToPath(new URL('../../clients/python', import.meta.url)) };
     const options = { stdin: '', keepStdinOpen: true, env };
     const program = first.machine.start('python3', ['-c', count, first.home, handle], options);
-    await until('it counts', () => program.stdout === 'counts\n');
+    await until('the client starts counting', () => program.stdout === 'counts\n');
     await killMemoryOf(first);
-    await until('it goes on', () => program.stdout === 'counts\ncounts\n');
-    await until('both have it again', isWhole);
+    await until('the client resumes counting', () => program.stdout === 'counts\ncounts\n');
+    await until('both replicas are in sync again', isInSync);
     program.child.stdin?.end('x');
     const { stdout, stderr } = await program.ended;
     assert.match(stdout, /^counts\ncounts\n\d+ 8388608\n$/, stderr);
-    const told = Number(stdout.split('\n')[2]?.split(' ')[0]);
+    const lastValue = Number(stdout.split('\n')[2]?.split(' ')[0]);
     const found = await read(first, handle);
-    assert.ok(found.readBigUInt64BE(0) >= told);
+    assert.ok(found.readBigUInt64BE(0) >= lastValue);
     assert.equal(hash(found.subarray(8)), hash(data.subarray(8)));
     await Promise.all([first, nas].map(killMemoryOf));
     const { stderr: lost } = await first.muster(['mem', 'read', handle]);
     assert.match(lost, /the region is (lost|unavailable until its nodes come back)/);
   });
 
-  test('nobody else has what is yours, unless you say so', async () => {
+  test('a region is private until its owner grants access', async () => {
     const key = async (name: string) => {
-      const made = await first.expect(
+      const created = await first.expect(
         'keys',
         'create',
         '--role',
@@ -188,7 +198,7 @@ describe('memory of other machines, for programs', () => {
       );
       const env = {
         MUSTER_SERVER: `https://${bed.lan.addressOf(first.machine)}:7443`,
-        MUSTER_API_KEY: made.trim(),
+        MUSTER_API_KEY: created.trim(),
       };
       return async (...args: readonly string[]) => await nas.muster(['mem', ...args], { env });
     };
@@ -203,14 +213,14 @@ describe('memory of other machines, for programs', () => {
     assert.ok(!listed.stdout.includes(handle) && listed.stdout.includes('key:anna'));
   });
 
-  test('more than is lent is refused, and what is used is not there for tasks', async () => {
+  test('allocations above the lent amount are rejected, and used memory is withheld from tasks', async () => {
     const lentBefore = (await first.nodes()).find(({ name }) => name === 'nas')?.memory_bytes ?? 0;
     const handle = await allocate('150m', '--node', 'nas');
     const { stderr } = await first.muster(['mem', 'alloc', '150m', '--node', 'nas']);
     assert.match(stderr, /not enough lendable memory/);
     const more = await first.muster(['mem', 'alloc', '5g']);
     assert.match(more.stderr, /no node lends 5 GiB of memory/);
-    await until('tasks have less', async () => {
+    await until('less memory is available to tasks', async () => {
       const node = (await first.nodes()).find(({ name }) => name === 'nas');
       return node !== undefined && lentBefore - node.memory_bytes >= 100 << 20;
     });
@@ -218,21 +228,21 @@ describe('memory of other machines, for programs', () => {
     await first.expect('mem', 'free', await allocate('150m', '--node', 'nas'));
   });
 
-  test('a task leaves a file there, and another finds it, whatever machines they run on', async () => {
+  test('tasks on different nodes pass a file through remote memory', async () => {
     const run = async (...args: readonly string[]) => await first.muster(['run', ...args]);
     const script = 'head -c 5000000 /dev/zero > out/x && echo made';
-    const made = await run(
+    const producer = await run(
       ...['--node', 'nas', '--output', 'mem:out/x', '--', 'sh', '-c', `mkdir out; ${script}`],
     );
-    assert.equal(made.exitCode, 0, made.stderr);
+    assert.equal(producer.exitCode, 0, producer.stderr);
     const [, handle = ''] =
-      /out\/x is kept in remote memory .* ([0-9a-f]{16})$/m.exec(made.stderr) ?? [];
+      /out\/x is kept in remote memory .* ([0-9a-f]{16})$/m.exec(producer.stderr) ?? [];
     const found = await run(
       ...['--node', 'first', '--input', `mem:${handle}:in/x`, '--', 'sh', '-c', 'wc -c < in/x'],
     );
-    assert.equal(found.stdout.trim(), '5000000', found.stderr + made.stderr);
-    const unheld = `${handle.slice(0, 15)}${handle.endsWith('0') ? '1' : '0'}`;
-    const foreign = await run('--input', `mem:${unheld}:x`, '--', 'true');
+    assert.equal(found.stdout.trim(), '5000000', found.stderr + producer.stderr);
+    const unknownHandle = `${handle.slice(0, 15)}${handle.endsWith('0') ? '1' : '0'}`;
+    const foreign = await run('--input', `mem:${unknownHandle}:x`, '--', 'true');
     assert.notEqual(foreign.exitCode, 0);
     assert.match(foreign.stderr, /region not found/);
     const client = await first.client();
@@ -246,14 +256,14 @@ describe('memory of other machines, for programs', () => {
     assert.match(other.stderr, /ask the region.s owner for a grant/);
   });
 
-  test('a program that was started over it is followed over the death of the daemon', async () => {
+  test('a process started through the memory protocol can be followed across a daemon kill', async () => {
     const apiKey = await first.expect('keys', 'create', '--role', 'submitter', '--name', 'c', '-q');
     const caPath = join(bed.directory, 'ca.pem');
     await writeFile(caPath, await first.expect('ca', 'show', '--pem'));
     const options = { stdin: '', keepStdinOpen: true };
     const args = ['-c', spawn, bed.lan.addressOf(nas.machine), apiKey.trim(), caPath];
     const program = first.machine.start('python3', args, options);
-    await until('it was started', () => program.stdout === '0xf0\n');
+    await until('the process has started', () => program.stdout === '0xf0\n');
     await nas.kill();
     await nas.up(lend);
     program.child.stdin?.end('x');

@@ -1,3 +1,4 @@
+/** End-to-end walk-through of a new user's first steps with `./muster` in a fresh clone. */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
@@ -16,7 +17,7 @@ import { useTestBed } from './support/test-bed.ts';
 
 const noEngines = { MUSTER_WORKER_ISOLATION_MAX: 'sandbox' };
 
-describe('a newcomer with a fresh clone', () => {
+describe('a new user with a fresh clone', () => {
   let clone: string;
   let directory: string;
   let shared: string;
@@ -24,9 +25,9 @@ describe('a newcomer with a fresh clone', () => {
   let phone: Machine;
   let firstCommand: Ended;
 
-  /** `./muster …` in the folder of the clone, as a person types it. */
+  /** Runs `./muster` in the clone's directory, as a user would. */
   const start = (args: readonly string[], options: ExecuteOptions = {}, on = laptop): Running => {
-    // One node tries the container engines of its machine; for each of the others that takes as long again.
+    // Probing container engines is slow, so only the first node does it.
     const isFirst = args[0] === 'up' && options.env === undefined;
     const home = { MUSTER_HOME: join(on.directory, 'home'), ...(isFirst ? {} : noEngines) };
     return on.start('./muster', args, { cwd: clone, ...options, env: { ...home, ...options.env } });
@@ -44,13 +45,13 @@ describe('a newcomer with a fresh clone', () => {
   const submit = async (...args: readonly string[]) =>
     (await expect('run', '--detach', ...args)).trim();
   const task = (id: string): Promise<TaskView> => json('tasks', 'show', id);
-  /** Of the node that was brought back from a backup. */
+  /** Environment that selects the data directory restored from the backup. */
   const restoredHome = () => ({ MUSTER_HOME: join(directory, 'restored') });
-  /** Every machine has a first process, and that one a child. */
+  /** Waits until only the machine's init process and its `sleep` child remain. */
   const untilNothingRuns = () =>
-    until('nothing of it is left', () => laptop.processes().length === 2);
+    until('no Muster process remains', () => laptop.processes().length === 2);
   const untilRunning = (id: string) =>
-    until('it runs', async () => (await task(id)).state === 'running');
+    until('the task is running', async () => (await task(id)).state === 'running');
 
   useTestBed(async (bed) => {
     directory = bed.directory;
@@ -61,7 +62,7 @@ describe('a newcomer with a fresh clone', () => {
     phone = await bed.machine('phone');
   });
 
-  test('sees the version from the first command, which installs what is missing', async () => {
+  test('the first command installs the dependencies and prints the version', async () => {
     const { version } = JSON.parse(await readFile(join(clone, 'package.json'), 'utf8'));
     assert.deepEqual(
       [firstCommand.exitCode, firstCommand.stdout],
@@ -70,18 +71,18 @@ describe('a newcomer with a fresh clone', () => {
     );
   });
 
-  test('needs the Node of the machine for the first command only', async () => {
+  test("only the first command needs the system's Node.js", async () => {
     const target = await readlink(join(clone, 'node_modules', '.cache', 'muster', 'bun'));
     assert.match(target, /@oven\/bun-linux-\w+\/bin\/bun$/);
   });
 
-  test('is told to start a node where none runs, with the exit code of the network', async () => {
+  test('without a running node, commands suggest `muster up` and exit with 4', async () => {
     const { exitCode, stderr } = await muster(['status']);
     assert.equal(exitCode, 4);
     assert.match(stderr, /start one with: muster up/);
   });
 
-  test('starts a node and is shown the sign-in link, the join command and what to try', async () => {
+  test('muster up prints the sign-in link, the join command and an example', async () => {
     const stdout = await expect('up', '--detach');
     assert.match(stdout, /Console +https:\/\/10\.77\.0\.\d+:7443\/signin\?token=\S+/);
     assert.match(stdout, /Join +.*muster join muster1-\S+/);
@@ -89,28 +90,28 @@ describe('a newcomer with a fresh clone', () => {
     assert.match(stdout, /Stop +\.\/muster down/);
   });
 
-  test('starts it only once', async () => {
+  test('a second muster up reports that the node is already running', async () => {
     const { exitCode, stderr } = await muster(['up', '--detach']);
     assert.equal(exitCode, 0);
     assert.match(stderr, /is already running/);
   });
 
-  test('runs a command and sees what it prints', async () => {
+  test("muster run prints the command's output", async () => {
     const { exitCode, stdout, stderr } = await run('--', 'uname', '-n');
     assert.deepEqual([exitCode, stdout, stderr], [0, 'laptop\n', '']);
   });
 
-  test('gets the exit code of the command, and 128 and the signal that ended it', async () => {
+  test("muster run exits with the command's exit code, or 128 plus the signal number", async () => {
     assert.equal((await run('--', 'sh', '-c', 'exit 7')).exitCode, 7);
     assert.equal((await run('--', 'sh', '-c', 'kill -TERM $$')).exitCode, 143);
   });
 
-  test('gets stdout and stderr apart', async () => {
+  test('stdout and stderr stay separate', async () => {
     const { stdout, stderr } = await run('--', 'sh', '-c', 'echo out; echo err >&2');
     assert.deepEqual([stdout, stderr], ['out\n', 'err\n']);
   });
 
-  test('pipes through a command, byte for byte', async () => {
+  test('binary data passes through stdin and stdout unchanged', async () => {
     assert.equal(
       (await muster(['run', '--', 'tr', 'a-z', 'A-Z'], { stdin: 'hello\n' })).stdout,
       'HELLO\n',
@@ -121,7 +122,7 @@ describe('a newcomer with a fresh clone', () => {
     assert.ok(stdoutBytes.equals(bytes), `${stdoutBytes.length} of ${bytes.length} bytes`);
   });
 
-  test('does not wait for a writer that never closes its pipe', async () => {
+  test('muster run exits with the task even if its stdin stays open', async () => {
     const { exitCode, stdout } = await muster(['run', '--', 'head', '-1'], {
       stdin: 'first\n',
       keepStdinOpen: true,
@@ -129,14 +130,14 @@ describe('a newcomer with a fresh clone', () => {
     assert.deepEqual([exitCode, stdout], [0, 'first\n']);
   });
 
-  test('sees output while the task runs', async () => {
+  test('output is streamed while the task runs', async () => {
     const running = start(['run', '--', 'sh', '-c', 'echo early; exec sleep 60']);
-    await until('the first line is there', () => running.stdout === 'early\n');
+    await until('the first line arrives', () => running.stdout === 'early\n');
     running.signal('SIGINT');
     await running.ended;
   });
 
-  test('sends files and folders along and fetches what was made of them', async () => {
+  test('input files and directories are uploaded, and outputs are fetched', async () => {
     const files = join(directory, 'files');
     await mkdir(join(files, 'in', 'deep'), { recursive: true });
     const bytes = randomBytes(100_000);
@@ -157,13 +158,13 @@ describe('a newcomer with a fresh clone', () => {
     assert.equal(await readFile(join(files, 'back', 'out', 'deep', 'ü.txt'), 'utf8'), 'umlaut\n');
   });
 
-  test('has a task ended that takes too long', async () => {
+  test('a task is stopped when it exceeds its timeout', async () => {
     const { exitCode, stderr } = await run('--timeout', '300ms', '--', 'sleep', '60');
     assert.equal(exitCode, 8);
     assert.match(stderr, /timed out after 300ms/);
   });
 
-  test('cancels a task with Ctrl-C, the whole tree of it', async () => {
+  test('Ctrl-C cancels the task and kills its whole process tree', async () => {
     const marker = randomBytes(4).readUInt32LE() + 1_000_000;
     const running = start([
       'run',
@@ -174,16 +175,16 @@ describe('a newcomer with a fresh clone', () => {
       '-c',
       `sleep ${marker} & wait`,
     ]);
-    const isThere = () =>
+    const isChildRunning = () =>
       laptop.processes().some(({ commandLine }) => commandLine === `sleep ${marker} `);
-    await until('its child runs', isThere);
+    await until('the child process is running', isChildRunning);
     running.signal('SIGINT');
     assert.equal((await running.ended).exitCode, 130);
     assert.equal((await json('tasks', 'list'))[0].state, 'cancelled');
-    assert.ok(!isThere());
+    assert.ok(!isChildRunning());
   });
 
-  test('sees nodes and tasks in every format', async () => {
+  test('nodes and tasks can be listed in every format', async () => {
     const nodes: NodeView[] = await json('nodes', 'list');
     assert.deepEqual(
       nodes.map(({ name, state, address }) => [name, state, address]),
@@ -209,44 +210,44 @@ describe('a newcomer with a fresh clone', () => {
     assert.equal(csv.length, tasks.length + 1);
   });
 
-  test('sees how the cluster is', async () => {
+  test('muster status reports cluster health', async () => {
     const status: StatusView = await json('status');
     assert.equal(status.nodes.online, 1);
     assert.deepEqual(status.store, { healthy: true, message: null });
     assert.match(await expect('status'), /NODES +1 of 1 online/);
   });
 
-  test('works from a machine that is no member, with a key and nothing else', async () => {
+  test('the CLI works from a machine outside the cluster with only an API key', async () => {
     const key = (
       await expect('keys', 'create', '--role', 'operator', '--name', 'ci', '--quiet')
     ).trim();
     const env = { MUSTER_SERVER: 'https://10.77.0.1:7443', MUSTER_API_KEY: key };
     const ran = await start(['run', '--', 'hostname'], { env }, phone).ended;
     assert.deepEqual([ran.exitCode, ran.stdout], [0, 'laptop\n'], ran.stderr);
-    const refused = await start(['keys', 'list'], { env }, phone).ended;
-    assert.equal(refused.exitCode, 7);
+    const rejected = await start(['keys', 'list'], { env }, phone).ended;
+    assert.equal(rejected.exitCode, 7);
     const wrong = { ...env, MUSTER_API_KEY: `${key.slice(0, -1)}${key.endsWith('0') ? '1' : '0'}` };
     assert.equal((await start(['status'], { env: wrong }, phone).ended).exitCode, 5);
   });
 
-  test('restarts the node while a task runs, which notices nothing', async () => {
-    // However slow this machine is, it still runs when the node stops and when it is up again.
-    const isUp = join(shared, 'up');
-    const script = `for i in 1 2 3; do echo $i; done; until [ -e ${isUp} ]; do sleep 0.1; done; echo 4; exit 3`;
+  test('a running task is unaffected by a node restart', async () => {
+    // The task waits for this file, so it outlasts the restart even on a slow machine.
+    const marker = join(shared, 'up');
+    const script = `for i in 1 2 3; do echo $i; done; until [ -e ${marker} ]; do sleep 0.1; done; echo 4; exit 3`;
     const id = await submit('--isolation', 'limits', '--', 'sh', '-c', script);
     await untilRunning(id);
     const stopped = await muster(['down']);
     assert.match(stopped.stdout + stopped.stderr, /1 tasks? keeps? running/);
     const { exitCode: started, stderr } = await muster(['up', '--detach'], { env: noEngines });
     assert.equal(started, 0, stderr);
-    await writeFile(isUp, '');
+    await writeFile(marker, '');
     const { exitCode } = await muster(['tasks', 'wait', '--exit-code', id]);
     assert.equal(exitCode, 3);
     assert.equal(await expect('tasks', 'logs', id), '1\n2\n3\n4\n');
     assert.equal((await task(id)).attempt, 1);
   });
 
-  test('backs the cluster up and brings it back into another folder', async () => {
+  test('a backup can be restored into another data directory', async () => {
     const before = await expect('tasks', 'list', '--quiet');
     await expect('backup', join(directory, 'backup'));
     await expect('down');
@@ -259,8 +260,8 @@ describe('a newcomer with a fresh clone', () => {
     assert.equal((await muster(['run', '--', 'echo', 'back'], { env })).stdout, 'back\n');
   });
 
-  test('tries three nodes in a lab beside its node, which Ctrl-C ends without a trace', async () => {
-    const beside = restoredHome();
+  test('muster lab runs three nodes beside the local node and cleans up on Ctrl-C', async () => {
+    const localNodeEnv = restoredHome();
     const lab = start(['lab', '--nodes', '3'], { isLasting: true });
     const home = await until(
       'the lab is ready',
@@ -272,15 +273,15 @@ describe('a newcomer with a fresh clone', () => {
     assert.deepEqual([ran.exitCode, ran.stdout], [0, 'third\n'], ran.stderr);
     lab.signal('SIGINT');
     assert.equal((await lab.ended).exitCode, 0);
-    const own = await muster(['nodes', 'list', '--quiet'], { env: beside });
-    assert.equal(own.stdout.trim().split('\n').length, 1, own.stdout);
-    assert.equal((await muster(['down'], { env: beside })).exitCode, 0);
+    const localNodes = await muster(['nodes', 'list', '--quiet'], { env: localNodeEnv });
+    assert.equal(localNodes.stdout.trim().split('\n').length, 1, localNodes.stdout);
+    assert.equal((await muster(['down'], { env: localNodeEnv })).exitCode, 0);
     await untilNothingRuns();
     await assert.rejects(readFile(join(home, 'muster.pid')), { code: 'ENOENT' });
-    assert.equal(existsSync(attemptsElsewhere(home)), false, 'nothing of it is left elsewhere');
+    assert.equal(existsSync(attemptsElsewhere(home)), false, 'no attempt directories remain');
   });
 
-  test('runs two nodes side by side on the default ports, each on its own address', async () => {
+  test('two nodes run on the default ports when bound to different addresses', async () => {
     const homes = ['127.0.0.51', '127.0.0.52'].map((address) => ({
       address,
       env: { MUSTER_HOME: join(directory, address) },
@@ -295,10 +296,10 @@ describe('a newcomer with a fresh clone', () => {
     for (const { env } of homes) assert.equal((await muster(['down'], { env })).exitCode, 0);
   });
 
-  test('starts with `npm start` and stops with Ctrl-C', async () => {
+  test('`npm start` starts a node and Ctrl-C stops it', async () => {
     const env = { MUSTER_HOME: join(directory, 'npm-start'), ...noEngines };
     const npm = laptop.start('npm', ['start'], { cwd: clone, env });
-    await until('it is up', () => /Try +\.\/muster run -- uname -a/.test(npm.stdout));
+    await until('the node is up', () => /Try +\.\/muster run -- uname -a/.test(npm.stdout));
     assert.match(npm.stdout, /Console +https:/);
     assert.match(npm.stdout, /muster join muster1-/);
     assert.equal((await muster(['run', '--', 'echo', 'yes'], { env })).stdout, 'yes\n');

@@ -1,3 +1,7 @@
+/**
+ * End-to-end tests that private service ports are reachable through links but not through the
+ * gateway.
+ */
 import assert from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,3 +1,4 @@
+/** End-to-end tests of secrets: delivery to tasks, confidentiality, permissions and backup. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { readdir, readFile, rename } from 'node:fs/promises';
@@ -8,7 +9,7 @@ import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, useTestBed } from './support/test-bed.ts';
 
 const run = promisify(execFile);
-// Put together, so that this file is not what is found.
+// Built from parts, so that searching for the value does not match this file.
 const value = ['correct', 'horse', 'battery'].join('-');
 const command = (script: string) => ['--', 'sh', '-c', script];
 
@@ -16,8 +17,8 @@ describe('secrets', () => {
   let bed: TestBed;
   let controller: MusterNode;
 
-  useTestBed(async (made) => {
-    bed = made;
+  useTestBed(async (testBed) => {
+    bed = testBed;
     [controller] = await bed.cluster(['controller', 'other']);
   });
 
@@ -26,7 +27,7 @@ describe('secrets', () => {
     assert.equal(exitCode, 0, stderr);
   };
 
-  test('a program on another machine finds it as a variable and as a file', async () => {
+  test('a task on another node receives secrets as an environment variable and as a file', async () => {
     await set('DB_PASSWORD', `${value}\n`);
     await set('tls.key', 'line 1\nline 2\n');
     const script = 'printf %s "$DB_PASSWORD" | md5sum; wc -l </run/secrets/key; ls -l /run/secrets';
@@ -39,10 +40,10 @@ describe('secrets', () => {
     assert.match(stdout, /^-r-------- .* key$/m);
   });
 
-  test('it stands in no file, no log, no answer and no command line while it is used', async () => {
+  test('a secret in use appears in no file, log, API response or command line', async () => {
     const flags = ['--replicas', '2', '--secret', 'DB_PASSWORD'];
     await controller.expect('deploy', 'db', ...flags, ...command('sleep 1000'));
-    // 1: nothing was found.
+    // grep exits with 1 when nothing matches.
     await assert.rejects(run('grep', ['-rlaF', value, bed.directory]), { code: 1, stdout: '' });
     const pids = (await readdir('/proc')).filter((name) => /^\d+$/.test(name));
     const lines = await Promise.all(
@@ -58,9 +59,9 @@ describe('secrets', () => {
     }
   });
 
-  test('what uses it keeps it from being removed, and gets a new value with its next start', async () => {
-    const refused = await controller.muster(['secrets', 'remove', 'DB_PASSWORD']);
-    assert.match(refused.stderr, /the secret DB_PASSWORD is in use\n.*\n.*by db$/m);
+  test('a secret in use cannot be removed, and a new value applies at the next start', async () => {
+    const rejected = await controller.muster(['secrets', 'remove', 'DB_PASSWORD']);
+    assert.match(rejected.stderr, /the secret DB_PASSWORD is in use\n.*\n.*by db$/m);
     await controller.expect('services', 'remove', 'db', '--yes');
     await set('DB_PASSWORD', 'new');
     const { stdout } = await controller.muster([
@@ -71,15 +72,15 @@ describe('secrets', () => {
     assert.deepEqual([secret?.name, secret?.used_by], ['DB_PASSWORD', []]);
   });
 
-  test('only its owner and operators may use it', async () => {
-    const made = ['keys', 'create', '--name', 'guest', '--role', 'submitter', '--quiet'];
-    const { stdout: key } = await controller.muster(made);
+  test('only the owner and operators may use a secret', async () => {
+    const createKey = ['keys', 'create', '--name', 'guest', '--role', 'submitter', '--quiet'];
+    const { stdout: key } = await controller.muster(createKey);
     const server = `https://${bed.lan.addressOf(controller.machine)}:7443`;
     const env = { MUSTER_API_KEY: key.trim(), MUSTER_SERVER: server };
     const flags = ['run', '--secret', 'DB_PASSWORD', ...command('env')];
-    const refused = await controller.muster(flags, { env });
-    assert.match(refused.stderr, /operator/);
-    assert.notEqual(refused.exitCode, 0);
+    const rejected = await controller.muster(flags, { env });
+    assert.match(rejected.stderr, /operator/);
+    assert.notEqual(rejected.exitCode, 0);
     const overwritten = await controller.muster(['secrets', 'set', 'DB_PASSWORD'], {
       env,
       stdin: 'mine',
@@ -87,7 +88,7 @@ describe('secrets', () => {
     assert.match(overwritten.stderr, /operator/);
   });
 
-  test('a backup brings them back', async () => {
+  test('secrets are restored from a backup', async () => {
     const directory = `${bed.directory}/backup`;
     await set('DB_PASSWORD', value);
     await controller.expect('backup', directory);

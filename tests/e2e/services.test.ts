@@ -1,3 +1,6 @@
+/**
+ * End-to-end tests of services: placement, health checks, rollback, ports, draining and removal.
+ */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { ServiceView } from '../../src/services/api.ts';
@@ -5,7 +8,7 @@ import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { useTestBed } from './support/test-bed.ts';
 
-/** Answers with the name of its node, and what it was told in cookies. */
+/** Python HTTP server that responds with a greeting, its node's name and the request's cookies. */
 const server = (greeting: string) =>
   `import http.server as s
 class H(s.BaseHTTPRequestHandler):
@@ -26,10 +29,10 @@ describe('services', () => {
   const show = (name: string) => controller.json<ServiceView>('services', 'show', name);
   const untilService = async (
     name: string,
-    what: string,
-    isIt: (service: ServiceView) => boolean,
+    label: string,
+    predicate: (service: ServiceView) => boolean,
   ): Promise<ServiceView> => {
-    await until(what, async () => isIt(await show(name)));
+    await until(label, async () => predicate(await show(name)));
     return await show(name);
   };
   const nodesOf = ({ tasks = [] }: ServiceView) => tasks.map(({ node }) => node).toSorted();
@@ -39,39 +42,39 @@ describe('services', () => {
       ...['--', 'python3', '-c', script, '$PORT'],
     ]);
 
-  test('replicas stand on different machines, and each answers before it counts', async () => {
+  test('replicas are spread across nodes and count as ready only after a health check', async () => {
     const { exitCode, stderr } = await deploy(server('one'), '--replicas', '2');
     assert.equal(exitCode, 0, stderr);
     const web = await show('web');
     assert.deepEqual([web.state, web.ready, nodesOf(web)], ['running', 2, ['controller', 'other']]);
   });
 
-  test('a proxy for the internet is told where its nodes are', async () => {
+  test('services export generates a reverse proxy configuration with the node addresses', async () => {
     const options = ['--format', 'caddy', '--domain', 'example.org'];
     const text = await controller.expect('services', 'export', 'web', ...options);
     assert.match(text, /^web\.example\.org \{\n\treverse_proxy( https:\/\/[\d.]+:\d+){2} \{$/m);
   });
 
-  test('a port of it can be opened on the machine of whoever may handle it', async () => {
+  test('muster forward opens a local port to the service and redacts the session cookie', async () => {
     const forward = controller.start(['forward', 'web', '4444'], { isLasting: true });
-    await until('it listens', () => forward.stdout.includes('127.0.0.1:4444'));
-    // Browsers send it there when somebody is signed in at this machine.
+    await until('the local port is listening', () => forward.stdout.includes('127.0.0.1:4444'));
+    // A browser sends this cookie to the forwarded port if the user is signed in on this machine.
     const session = ['--cookie', '__Host-muster_session=abc'];
-    const ask = () => controller.machine.expect('curl', '-s', ...session, 'http://127.0.0.1:4444/');
-    const answers = await until('both were there while it was used', async () => {
-      const pair = [await ask(), await ask()].toSorted();
-      // On a busy machine the link to the other one may break: then it leads to this one alone.
+    const get = () => controller.machine.expect('curl', '-s', ...session, 'http://127.0.0.1:4444/');
+    const responses = await until('both replicas are ready during the requests', async () => {
+      const pair = [await get(), await get()].toSorted();
+      // On a busy machine the other node's link may drop, and both requests then reach this node.
       return (await show('web')).ready === 2 && pair;
     });
-    const heard = ['controller', 'other'].map(
+    const expected = ['controller', 'other'].map(
       (name) => `one from ${name}__Host-muster_session=xxx`,
     );
-    assert.deepEqual(answers, heard);
+    assert.deepEqual(responses, expected);
     forward.signal('SIGINT');
     await forward.ended;
   });
 
-  test('a change that does not work is taken back by itself, and says why', async () => {
+  test('a failed update is rolled back automatically with the reason', async () => {
     const { exitCode, stderr } = await deploy('print("no such table"); exit(3)');
     assert.equal(exitCode, 1);
     assert.match(stderr, /rolled back: it exited with status 3: no such table/);
@@ -79,7 +82,7 @@ describe('services', () => {
     assert.deepEqual([web.state, web.ready, web.version], ['running', 2, 1]);
   });
 
-  test('a change of what listens nowhere is taken back, too, when it ends at once', async () => {
+  test('an update to a service without ports is rolled back if the replica exits immediately', async () => {
     const bot = (script: string) => controller.muster(['deploy', 'bot', '--', 'sh', '-c', script]);
     assert.equal((await bot('exec sleep 10000')).exitCode, 0);
     const { exitCode, stderr } = await bot('echo no token; exit 3');
@@ -90,7 +93,7 @@ describe('services', () => {
     await controller.expect('services', 'remove', 'bot', '--yes');
   });
 
-  test('a command beside it says whether it can be used', async () => {
+  test('a command health check determines readiness', async () => {
     const script = 'echo up >state; exec python3 -m http.server "$PORT"';
     const deployed = await controller.muster([
       ...['deploy', 'asked', '--port', 'http', '--health', 'cmd:grep up state'],
@@ -98,38 +101,50 @@ describe('services', () => {
     ]);
     assert.equal(deployed.exitCode, 0, deployed.stderr);
     await controller.expect('services', 'update', 'asked', '--env', 'A=1');
-    const worse = ['--health', 'cmd:echo no luck; exit 3', '--health-start', '1s'];
-    const { exitCode, stderr } = await controller.muster(['services', 'update', 'asked', ...worse]);
+    const failingCheck = ['--health', 'cmd:echo no luck; exit 3', '--health-start', '1s'];
+    const { exitCode, stderr } = await controller.muster([
+      'services',
+      'update',
+      'asked',
+      ...failingCheck,
+    ]);
     assert.equal(exitCode, 1);
     assert.match(stderr, /its check exited with status 3: no luck/);
-    // That was no version that worked: what was before the last one is what a rollback leads to.
+    // The failed version is skipped: the rollback goes to the one before the last working version.
     await controller.expect('services', 'rollback', 'asked');
-    const asked = await show('asked');
-    assert.deepEqual([asked.state, asked.version, asked.spec?.env], ['running', 4, undefined]);
+    const rolledBack = await show('asked');
     assert.deepEqual(
-      asked.previous_versions?.map(({ version }) => version),
+      [rolledBack.state, rolledBack.version, rolledBack.spec?.env],
+      ['running', 4, undefined],
+    );
+    assert.deepEqual(
+      rolledBack.previous_versions?.map(({ version }) => version),
       [2],
     );
     await controller.expect('services', 'remove', 'asked', '--yes');
   });
 
-  test('one on each machine: a machine that is drained loses it, and gets it back', async () => {
+  test('with --replicas each, a drained node loses its replica and regains it when undrained', async () => {
     const { exitCode, stderr } = await controller.muster([
       ...['deploy', 'agent', '--replicas', 'each', '--', 'sleep', '10000'],
     ]);
     assert.equal(exitCode, 0, stderr);
     assert.deepEqual(nodesOf(await show('agent')), ['controller', 'other']);
     await controller.expect('nodes', 'drain', 'other');
-    await untilService('agent', 'it has left', (it) => nodesOf(it).join() === 'controller');
+    await untilService(
+      'agent',
+      'the replica has left the drained node',
+      (it) => nodesOf(it).join() === 'controller',
+    );
     await controller.expect('nodes', 'undrain', 'other');
-    const all = await untilService('agent', 'it is back', ({ ready }) => ready === 2);
+    const all = await untilService('agent', 'the replica is back', ({ ready }) => ready === 2);
     assert.deepEqual([all.replicas, all.state, all.version], [2, 'running', 1]);
     await controller.expect('services', 'scale', 'agent', '1');
-    await untilService('agent', 'one is left', ({ tasks = [] }) => tasks.length === 1);
+    await untilService('agent', 'one replica remains', ({ tasks = [] }) => tasks.length === 1);
     await controller.expect('services', 'remove', 'agent', '--yes');
   });
 
-  test('whoever names it reaches it by its name, wherever it runs, and nothing else', async () => {
+  test('a linked task reaches the service by name from any node, and nothing else', async () => {
     const { exitCode, stderr } = await controller.muster([
       ...['deploy', 'db', '--port', '5432', '--on', 'other'],
       ...['--', 'python3', '-m', 'http.server', '5432'],
@@ -144,24 +159,24 @@ describe('services', () => {
     await controller.expect('services', 'remove', 'db', '--yes');
   });
 
-  test('a published port leads to it from every machine, and to nothing else', async () => {
+  test('a published port reaches the service on every node, and port conflicts are reported', async () => {
     const publish = ['--publish', '5432:tcp'];
     const python = ['--', 'python3', '-m', 'http.server', '5432'];
     const { exitCode, stderr } = await controller.muster(['deploy', 'db', ...publish, ...python]);
     assert.equal(exitCode, 0, stderr);
     for (const node of [controller, other]) {
-      const ask = ['-s', '-o', '/dev/null', '-w', '%{http_code}', 'http://127.0.0.1:5432/'];
-      const isAnswered = () =>
-        node.machine.expect('curl', ...ask).then(
+      const curlArgs = ['-s', '-o', '/dev/null', '-w', '%{http_code}', 'http://127.0.0.1:5432/'];
+      const isResponding = () =>
+        node.machine.expect('curl', ...curlArgs).then(
           (status) => status === '200',
           () => false,
         );
-      await until('it is open there', isAnswered);
+      await until('the published port responds', isResponding);
     }
     const second = await controller.muster(['deploy', 'db2', ...publish, ...python]);
     assert.match(second.stderr, /port 5432 is already published/);
-    const own = ['--publish', '7443:tcp', ...python.slice(0, -1), '7443'];
-    const { stdout } = await controller.muster(['deploy', 'own', ...own]);
+    const reservedPort = ['--publish', '7443:tcp', ...python.slice(0, -1), '7443'];
+    const { stdout } = await controller.muster(['deploy', 'own', ...reservedPort]);
     assert.match(
       stdout,
       /running[^]*cannot publish port 7443 on node \w+: the port is reserved for Muster/,
@@ -170,36 +185,40 @@ describe('services', () => {
     await controller.expect('services', 'remove', 'db', '--yes');
   });
 
-  test('a restart of Muster restarts no replica', async () => {
+  test('restarting the daemons restarts no replica', async () => {
     const { tasks: before } = await show('web');
     for (const node of [controller, other]) {
       await node.stop();
       await node.up();
     }
-    const { tasks: after } = await untilService('web', 'all are there', ({ ready }) => ready === 2);
+    const { tasks: after } = await untilService(
+      'web',
+      'all replicas are ready',
+      ({ ready }) => ready === 2,
+    );
     assert.deepEqual(after, before);
   });
 
-  test('who leaves a drained node is replaced before', async () => {
+  test('a replica on a drained node is replaced before it is stopped', async () => {
     await controller.expect('nodes', 'drain', 'other');
     const isMoved = (web: ServiceView) => nodesOf(web).join() === 'controller,controller';
-    const web = await untilService('web', 'both are elsewhere', isMoved);
+    const web = await untilService('web', 'both replicas are on the controller', isMoved);
     assert.equal(web.ready, 2);
     await controller.expect('nodes', 'undrain', 'other');
   });
 
-  test('one that was scaled to none starts with one', async () => {
+  test('starting a service that was scaled to zero runs one replica', async () => {
     await controller.expect('services', 'scale', 'web', '0');
     await controller.expect('services', 'start', 'web');
     const { state, replicas } = await show('web');
     assert.deepEqual([state, replicas], ['running', 1]);
   });
 
-  test('it ends with its removal, and another may have the name', async () => {
+  test('removing a service cancels its replicas and frees its name', async () => {
     const { tasks = [] } = await show('web');
     await controller.expect('services', 'remove', 'web', '--yes');
     for (const { id } of tasks) {
-      await controller.untilTask(id, 'is over', ({ state }) => state === 'cancelled');
+      await controller.untilTask(id, 'is cancelled', ({ state }) => state === 'cancelled');
     }
     assert.deepEqual(await controller.json('services', 'list'), []);
     const { exitCode, stderr } = await deploy(server('two'));

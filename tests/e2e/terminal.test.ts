@@ -1,3 +1,7 @@
+/**
+ * End-to-end tests of interactive terminals (`attach`, `run -it` and `shell`), with a real
+ * controller and worker on loopback addresses.
+ */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import type { NodeView } from '../../src/cluster/nodes/api.ts';
@@ -6,10 +10,11 @@ import { pidsWith, uniqueSeconds } from '../conformance/driver-world.ts';
 import { openScreen, type Screen } from '../conformance/screen.ts';
 import { until } from '../support/until.ts';
 
-/** A controller and a worker, both real daemons on loopback, and a person at a terminal. */
 let controller: MusterHome;
 let worker: MusterHome;
-/** Who sits at the worker looks into the tasks of others, too. */
+/**
+ * Gives local users of the worker the operator role, so that they can attach to other users' tasks.
+ */
 const invite = ['nodes', 'invite', '--local-role', 'operator', '--format', 'json'];
 
 before(async () => {
@@ -25,8 +30,8 @@ after(async () => {
   await controller?.stop();
 });
 
-/** `muster …` at a terminal of its own. */
-async function sitDown(
+/** Runs `muster` with these arguments in a new pseudo-terminal. */
+async function runInTerminal(
   t: Parameters<typeof openScreen>[0],
   home: MusterHome,
   ...args: readonly string[]
@@ -39,7 +44,7 @@ async function runningTask(command: string): Promise<string> {
     await controller.muster('run', '--detach', '-q', '--on', 'far', '--', 'sh', '-c', command)
   ).trim();
   await until(
-    'it runs',
+    'the task is running',
     async () =>
       JSON.parse(await controller.muster('tasks', 'show', id, '--format', 'json')).state ===
       'running',
@@ -47,14 +52,14 @@ async function runningTask(command: string): Promise<string> {
   return id;
 }
 
-test('muster attach: a shell in an attempt on another node, with sizes, Ctrl-C and exit code', async (t) => {
+test('muster attach to a remote attempt forwards resizes, Ctrl-C and the exit code', async (t) => {
   const id = await runningTask('echo mine >file; sleep 600');
-  const screen = await sitDown(t, controller, 'attach', id);
+  const screen = await runInTerminal(t, controller, 'attach', id);
   await screen.see(/\$ $/);
   screen.type('tty; stty size; cat file; test -w "$(tty)" && echo its own\r');
   await screen.see(/\/dev\/pts\/\d+\s+30 90\s+mine\s+its own/);
   screen.pty.resize({ columns: 111, rows: 33 });
-  // It speaks from the foreground: before that, Ctrl-C would meet the shell.
+  // Wait for output from the foreground process. An earlier Ctrl-C would go to the shell.
   screen.type('sh -c "echo up$((40+2)); exec sleep 100"\r');
   await screen.see(/up42/);
   screen.type('\x03');
@@ -64,22 +69,22 @@ test('muster attach: a shell in an attempt on another node, with sizes, Ctrl-C a
   assert.equal((await screen.ended).exitCode, 9);
 });
 
-test('muster run -it: a program at a terminal, which goes on when the connection is lost', async (t) => {
+test('muster run -it keeps the program running when the connection is lost', async (t) => {
   const run = ['run', '-it', '--name', 'talk', '--on', 'far', '--'] as const;
   const script = 'while read -r line; do echo "$((++n)) $line"; stty size; done; exit 6';
-  const first = await sitDown(t, controller, ...run, 'bash', '-c', script);
+  const first = await runInTerminal(t, controller, ...run, 'bash', '-c', script);
   first.type('one\r');
   await first.see(/1 one\s+30 90/);
   await first.pty.close();
-  const again = await sitDown(t, controller, 'attach', 'talk');
+  const again = await runInTerminal(t, controller, 'attach', 'talk');
   await again.see(/1 one/);
   again.pty.resize({ columns: 111, rows: 33 });
   again.type('two\r');
   await again.see(/2 two/);
   again.type('\x04');
   assert.equal((await again.ended).exitCode, 6);
-  // What follows the task ends as it does.
-  const short = await sitDown(t, controller, 'run', '-t', '--', 'sh', '-c', 'tty; exit 9');
+  // The client exits with the task's exit code.
+  const short = await runInTerminal(t, controller, 'run', '-t', '--', 'sh', '-c', 'tty; exit 9');
   assert.equal((await short.ended).exitCode, 9);
   assert.match(short.text, /^\/dev\/pts\/\d/m);
   await assert.rejects(
@@ -88,9 +93,9 @@ test('muster run -it: a program at a terminal, which goes on when the connection
   );
 });
 
-test('Ctrl-C at a group asks, and whoever says no leaves it running', async (t) => {
+test('Ctrl-C on a job array asks for confirmation, and declining leaves it running', async (t) => {
   const array = ['run', '--array', '1-2', '--', 'sh', '-c', 'echo go; sleep 600'] as const;
-  const screen = await sitDown(t, controller, ...array);
+  const screen = await runInTerminal(t, controller, ...array);
   await screen.see(/has 2 tasks/);
   screen.type('\x03');
   await screen.see(/cancel all tasks of g\d+\?/);
@@ -102,29 +107,47 @@ test('Ctrl-C at a group asks, and whoever says no leaves it running', async (t) 
   await controller.muster('tasks', 'cancel', id);
 });
 
-test('the same from the worker, whose node passes it on', async (t) => {
+test('muster attach works from a worker, which forwards the session', async (t) => {
   const id = await runningTask('sleep 600');
-  const screen = await sitDown(t, worker, 'attach', id, '--', 'sh', '-c', 'echo here; exit 3');
+  const screen = await runInTerminal(
+    t,
+    worker,
+    'attach',
+    id,
+    '--',
+    'sh',
+    '-c',
+    'echo here; exit 3',
+  );
   assert.equal((await screen.ended).exitCode, 3);
   assert.match(screen.text, /here/);
 });
 
-test('muster shell: on a node whose owner allows it, and on no other', async (t) => {
-  const allowed = await sitDown(t, controller, 'shell', 'far', '--', 'sh', '-c', 'echo up; exit 5');
+test('muster shell works only on nodes whose owner has enabled it', async (t) => {
+  const allowed = await runInTerminal(
+    t,
+    controller,
+    'shell',
+    'far',
+    '--',
+    'sh',
+    '-c',
+    'echo up; exit 5',
+  );
   assert.equal((await allowed.ended).exitCode, 5);
-  // The controller's own answer follows its schema.
+  // The controller's response conforms to its schema.
   const nodes = JSON.parse(
     await controller.muster('nodes', 'list', '--format', 'json'),
   ) as NodeView[];
-  const near = nodes.find(({ name }) => name !== 'far');
-  const refused = await sitDown(t, controller, 'shell', near?.name ?? '');
-  assert.equal((await refused.ended).exitCode, 7);
-  assert.match(refused.text, /shell access is disabled on this node/);
+  const controllerNode = nodes.find(({ name }) => name !== 'far');
+  const rejected = await runInTerminal(t, controller, 'shell', controllerNode?.name ?? '');
+  assert.equal((await rejected.ended).exitCode, 7);
+  assert.match(rejected.text, /shell access is disabled on this node/);
 });
 
-test('when the person’s command line dies, so does all that ran on the terminal', async (t) => {
+test('when the CLI dies, all processes on its terminal are killed', async (t) => {
   const seconds = uniqueSeconds();
-  const screen = await sitDown(
+  const screen = await runInTerminal(
     t,
     controller,
     'shell',
@@ -134,7 +157,10 @@ test('when the person’s command line dies, so does all that ran on the termina
     '-c',
     `setsid sleep ${seconds} & sleep ${seconds}`,
   );
-  await until('they run', async () => (await pidsWith(`sleep ${seconds}`)).length > 0);
+  await until(
+    'the processes are running',
+    async () => (await pidsWith(`sleep ${seconds}`)).length > 0,
+  );
   await screen.pty.close();
-  await until('nothing is left', async () => (await pidsWith(seconds)).length === 0);
+  await until('no process remains', async () => (await pidsWith(seconds)).length === 0);
 });

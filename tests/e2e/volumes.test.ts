@@ -1,3 +1,4 @@
+/** End-to-end tests of volumes and caches. */
 import assert from 'node:assert/strict';
 import { stat } from 'node:fs/promises';
 import { describe, test } from 'node:test';
@@ -14,8 +15,8 @@ describe('volumes', () => {
   let controller: MusterNode;
   let other: MusterNode;
 
-  useTestBed(async (made) => {
-    bed = made;
+  useTestBed(async (testBed) => {
+    bed = testBed;
     [controller, other] = await bed.cluster(['controller', 'other']);
   });
 
@@ -27,10 +28,10 @@ describe('volumes', () => {
   };
   const list = () => controller.json<VolumeView[]>('volumes', 'list');
 
-  test('a later task finds the files, and may change them, where the first one was', async () => {
+  test("a later task runs on the volume's node and can modify its files", async () => {
     const { uid } = await stat('/etc/hostname');
     await run('mkdir -m 700 a && echo 1 >a/b && ln -s /etc/hostname link', '--on', 'other');
-    // From its next start on, a node uses other uids.
+    // A node uses different UIDs after each restart.
     await other.stop();
     await other.up();
     await untilOnline(controller, 2);
@@ -40,7 +41,7 @@ describe('volumes', () => {
     assert.deepEqual([data?.name, data?.node, data?.used_by], ['data', 'other', []]);
   });
 
-  test('a cache is listed while a task may find it again, and deleted when somebody wants that', async () => {
+  test('a cache is listed, reused by later tasks and can be removed', async () => {
     const cached = (script: string) => {
       const flags = ['--cache', 'pip', '--on', 'other'];
       return controller.expect('run', ...flags, '--', 'sh', '-c', `cd ~/.cache/pip && ${script}`);
@@ -55,14 +56,14 @@ describe('volumes', () => {
     await controller.expect('volumes', 'remove', 'local/pip@other', '--yes');
   });
 
-  test('a service is replaced by one that starts after it, with the same files', async () => {
+  test('a service update stops the old replica first and keeps the volume', async () => {
     const deploy = (text: string) => {
       const script = `echo ${text} >>/var/lib/data/log; exec sleep 1000`;
       return controller.expect('deploy', 'db', ...volume, '--', 'sh', '-c', script);
     };
     await deploy('one');
     await deploy('two');
-    // Each replica has files of its own, and finds them again.
+    // Each replica has its own volume, which survives updates.
     await controller.expect('services', 'scale', 'db', '2');
     await deploy('three');
     const second = ['run', '--volume', 'data.2:/data', '--', 'cat', '/data/log'];
@@ -73,18 +74,18 @@ describe('volumes', () => {
     assert.equal(await run('cat log'), 'one\ntwo\nthree\n');
   });
 
-  test('while its machine is away, that is the reason, and nothing is deleted', async () => {
+  test("while a volume's node is offline, the service reports that and the volume is retained", async () => {
     await other.powerOff();
     const client = await controller.client();
     await client.request('POST /services/:id/start', { id: 'db' });
-    const why = /^other has volume data but cannot run the task now: its link is down/;
-    const isTold = ({ reason }: ServiceView) => why.test(reason ?? '');
+    const expectedReason = /^other has volume data but cannot run the task now: its link is down/;
+    const hasExpectedReason = ({ reason }: ServiceView) => expectedReason.test(reason ?? '');
     const show = () => client.request('GET /services/:id', { id: 'db' });
-    await until('the reason is told', async () => isTold(await show()));
+    await until('the reason is reported', async () => hasExpectedReason(await show()));
     assert.equal((await list())[0]?.is_reachable, false);
   });
 
-  test('it goes with its files', async () => {
+  test('removing an unused volume deletes its files', async () => {
     await bed.powerOn(other);
     await other.up();
     await untilOnline(controller, 2);
@@ -92,7 +93,7 @@ describe('volumes', () => {
     assert.match(used.stderr, /the volume data is in use/);
     await controller.expect('services', 'remove', 'db', '--yes');
     const remove = () => controller.muster(['volumes', 'remove', 'data', '--yes']);
-    await until('it is free', async () => (await remove()).exitCode === 0);
+    await until('the volume can be removed', async () => (await remove()).exitCode === 0);
     assert.deepEqual(await list(), []);
     assert.equal(await run('ls', '--on', 'other'), '');
   });

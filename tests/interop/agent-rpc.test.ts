@@ -1,3 +1,4 @@
+/** Tests the real `serf` CLI against Muster's implementation of the Serf agent RPC. */
 import assert from 'node:assert/strict';
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
@@ -18,7 +19,7 @@ const theirHost = '127.0.3.2';
 const authKey = randomBytes(16).toString('hex');
 const firstKey = randomBytes(32).toString('base64');
 
-describe("serf's own tools run against a node of ours", () => {
+describe('the serf CLI against a Muster gossip node', () => {
   const events: string[] = [];
   const left = Promise.withResolvers<void>();
   let node: ClusterNode;
@@ -30,21 +31,21 @@ describe("serf's own tools run against a node of ours", () => {
     SERF_RPC_ADDR: `${ourHost}:${node.agentPort}`,
     SERF_RPC_AUTH: key,
   });
-  /** The tool, with our node as its agent. */
+  /** Runs the `serf` CLI with the Muster node as its agent. */
   const serf = async (...args: string[]): Promise<string> =>
     (await run('serf', args, { env: environment(authKey), timeout: timeoutMs })).stdout;
-  /** What the tool says when it fails. */
-  const complaint = async (args: readonly string[], key = authKey): Promise<string> => {
+  /** Runs the `serf` CLI, asserts that it exits with 1 and returns its output. */
+  const serfError = async (args: readonly string[], key = authKey): Promise<string> => {
     const tool = spawn('serf', args, { env: environment(key), timeout: timeoutMs });
-    let said = '';
+    let output = '';
     for (const stream of [tool.stdout, tool.stderr]) {
       stream.on('data', (chunk) => {
-        said += String(chunk);
+        output += String(chunk);
       });
     }
     const [code] = await once(tool, 'close');
-    assert.equal(code, 1, said);
-    return said;
+    assert.equal(code, 1, output);
+    return output;
   };
 
   before(async () => {
@@ -67,7 +68,7 @@ describe("serf's own tools run against a node of ours", () => {
       stdio: 'ignore',
     });
     agentEnded = once(agent, 'exit');
-    await until('the agent answers', async () =>
+    await until('the agent responds', async () =>
       run('serf', ['info', rpc]).then(
         () => true,
         () => false,
@@ -80,9 +81,9 @@ describe("serf's own tools run against a node of ours", () => {
     await agentEnded;
   });
 
-  it('join and members: both are alive, and filters choose', async () => {
+  it('join succeeds, and members lists both nodes and applies filters', async () => {
     assert.match(await serf('join', theirHost), /contacting 1 nodes/);
-    assert.match(await complaint(['join', '127.0.3.99']), /no node of the cluster could be joined/);
+    assert.match(await serfError(['join', '127.0.3.99']), /no node of the cluster could be joined/);
     assert.match(await serf('members'), /ours +127\.0\.3\.1:7946 +alive +role=web/);
     assert.match(await serf('members', '-status', 'alive', '-name', 'th.*'), /^theirs /);
     assert.match(await serf('members', '-tag', 'role=web', '-detailed'), /^ours .*Protocol/);
@@ -92,27 +93,27 @@ describe("serf's own tools run against a node of ours", () => {
 
   it('tags are set and deleted', async () => {
     await serf('tags', '-set', 'zone=a');
-    // serf prints tags in the order of a Go map, which is a random one: JSON has no order to be wrong.
-    const told: { members: { tags: Record<string, string> }[] } = JSON.parse(
+    // Use JSON, because serf prints tags in random Go map order.
+    const listing: { members: { tags: Record<string, string> }[] } = JSON.parse(
       await serf('members', '-name', 'ours', '-format=json'),
     );
-    assert.deepEqual(told.members[0]?.tags, { role: 'web', zone: 'a' });
+    assert.deepEqual(listing.members[0]?.tags, { role: 'web', zone: 'a' });
     await serf('tags', '-delete', 'zone');
     assert.doesNotMatch(await serf('members'), /zone/);
   });
 
-  it('events are sent, queries acknowledged and answered, reachability tested', async () => {
+  it('event, query and reachability work', async () => {
     assert.match(await serf('event', 'deploy', 'now'), /dispatched/);
-    await until('we hear the event ourselves', () => events.includes('deploy:now'));
-    const answered: { Acks: string[]; Responses: Record<string, string> } = JSON.parse(
+    await until('the local node receives the event', () => events.includes('deploy:now'));
+    const result: { Acks: string[]; Responses: Record<string, string> } = JSON.parse(
       await serf('query', '-timeout=2s', '-format=json', 'question', 'abc'),
     );
-    assert.deepEqual(answered.Acks.toSorted(), ['ours', 'theirs']);
-    assert.deepEqual(answered.Responses, { ours: 'heard abc' });
+    assert.deepEqual(result.Acks.toSorted(), ['ours', 'theirs']);
+    assert.deepEqual(result.Responses, { ours: 'heard abc' });
     assert.match(await serf('reachability'), /Successfully contacted all live nodes/);
-    assert.match(await complaint(['query', '_serf_list-keys']), /may not begin with _serf_/);
-    assert.match(await complaint(['query', 'big', 'x'.repeat(2000)]), /too large/);
-    assert.match(await complaint(['event', 'big', 'x'.repeat(2000)]), /too large/);
+    assert.match(await serfError(['query', '_serf_list-keys']), /may not begin with _serf_/);
+    assert.match(await serfError(['query', 'big', 'x'.repeat(2000)]), /too large/);
+    assert.match(await serfError(['event', 'big', 'x'.repeat(2000)]), /too large/);
   });
 
   it('monitor shows the log and every event', async () => {
@@ -121,8 +122,10 @@ describe("serf's own tools run against a node of ours", () => {
     monitor.stdout.on('data', (chunk) => {
       shown += String(chunk);
     });
-    await until('the past is shown', () => shown.includes('[INFO] muster: gossip member event'));
-    // The monitor asks for events after it asked for the log: so until one arrives, we send them.
+    await until('earlier log lines are shown', () =>
+      shown.includes('[INFO] muster: gossip member event'),
+    );
+    // The monitor subscribes to events after the log, so keep sending until an event arrives.
     await until('an event is shown', async () => {
       await serf('event', 'seen', 'payload');
       return shown.includes('Name: "seen"');
@@ -132,7 +135,7 @@ describe("serf's own tools run against a node of ours", () => {
   });
 
   it('rtt is estimated from network coordinates', async () => {
-    await until('the other one was pinged', async () =>
+    await until('the other node has been probed', async () =>
       serf('rtt', 'theirs').then(
         (text) => /rtt: [\d.]+ ms/.test(text),
         () => false,
@@ -148,18 +151,18 @@ describe("serf's own tools run against a node of ours", () => {
     await serf('keys', '-remove', firstKey);
     const listed = await serf('keys', '-list');
     assert.ok(listed.includes(`${secondKey}  [2/2]`) && !listed.includes(firstKey));
-    assert.match(await complaint(['keys', '-remove', secondKey]), /2\/2 nodes reported failure/);
+    assert.match(await serfError(['keys', '-remove', secondKey]), /2\/2 nodes reported failure/);
   });
 
-  it('info tells of the node, and who has no key or a wrong one learns nothing', async () => {
+  it('info describes the node, and a missing or wrong auth key is rejected', async () => {
     assert.match(await serf('info'), /name = ours[\s\S]*members = 2[\s\S]*role = web/);
-    assert.match(await complaint(['members'], ''), /Authentication required/);
-    assert.match(await complaint(['members'], 'guess'), /Invalid authentication token/);
+    assert.match(await serfError(['members'], ''), /Authentication required/);
+    assert.match(await serfError(['members'], 'guess'), /Invalid authentication token/);
   });
 
-  it('force-leave sends a dead member away, and leave ends the node', async () => {
+  it('force-leave marks a failed member as left, and leave stops the node', async () => {
     agent.kill('SIGKILL');
-    await until('the other one is seen as failed', async () =>
+    await until('the other node is marked failed', async () =>
       (await serf('members', '-status', 'failed')).startsWith('theirs'),
     );
     await serf('force-leave', 'theirs');
@@ -169,7 +172,7 @@ describe("serf's own tools run against a node of ours", () => {
   });
 });
 
-describe("serf's own tools run against the daemon", () => {
+describe('the serf CLI against the daemon', () => {
   const home = mkdtempSync(join(tmpdir(), 'muster-rpc-'));
   let daemon: ChildProcess;
   let ended: Promise<unknown>;
@@ -199,7 +202,7 @@ describe("serf's own tools run against the daemon", () => {
       log += String(chunk);
       port = Number(/"port":(\d+),"msg":"agent RPC listening"/.exec(log)?.[1] ?? 0);
     });
-    await until('the agent RPC is open', () => port !== 0);
+    await until('the agent RPC is listening', () => port !== 0);
   });
   after(async () => {
     daemon.kill('SIGKILL');
@@ -207,7 +210,7 @@ describe("serf's own tools run against the daemon", () => {
     rmSync(home, { recursive: true, force: true });
   });
 
-  it('its key is private, its own tags are its own, and leave stops it', async () => {
+  it('the key file is private, reserved tags cannot be set, and leave stops the daemon', async () => {
     assert.equal(statSync(join(home, 'agent-rpc.key')).mode & 0o777, 0o600);
     assert.match(await serf('members'), /^nas +127\.0\.3\.4:\d+ +alive .*roles=controller/);
     await serf('tags', '-set', 'rack=7');

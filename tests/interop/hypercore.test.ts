@@ -1,3 +1,4 @@
+/** Tests the Hypercore-compatible gRPC and HTTP APIs with a standard gRPC client. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { request } from 'node:https';
@@ -42,29 +43,29 @@ type Rpc = keyof typeof rpcs;
 const ClusterService = makeClientConstructor(
   Object.fromEntries(
     Object.entries(rpcs).map(([name, types]) => {
-      const [takes, gives] = types.map((type) => root.lookupType(type));
+      const [requestType, responseType] = types.map((type) => root.lookupType(type));
       const codec = (type: protobuf.Type | undefined) => ({
         serialize: (value: object) => Buffer.from(type?.encode(value).finish() ?? []),
         deserialize: (bytes: Buffer) => type?.toObject(type.decode(bytes), { arrays: true }) ?? {},
       });
-      const asked = codec(takes);
-      const answered = codec(gives);
-      const about = {
+      const requestCodec = codec(requestType);
+      const responseCodec = codec(responseType);
+      const definition = {
         path: `/cluster.services.api.ClusterService/${name}`,
         requestStream: false,
         responseStream: false,
-        requestSerialize: asked.serialize,
-        requestDeserialize: asked.deserialize,
-        responseSerialize: answered.serialize,
-        responseDeserialize: answered.deserialize,
+        requestSerialize: requestCodec.serialize,
+        requestDeserialize: requestCodec.deserialize,
+        responseSerialize: responseCodec.serialize,
+        responseDeserialize: responseCodec.deserialize,
       };
-      return [name, about];
+      return [name, definition];
     }),
   ),
   'ClusterService',
 );
 
-test('a client of Hypercore spawns, opens, reads and stops a workload', async (t) => {
+test('a Hypercore client spawns a workload, reaches it, reads its logs and stops it', async (t) => {
   if (!needsBusybox(t)) return;
   const address = '127.0.27.21';
   const home = await startMuster(address);
@@ -79,36 +80,41 @@ test('a client of Hypercore spawns, opens, reads and stops a workload', async (t
     }),
   );
   const ca = Buffer.from(await home.muster('ca', 'show', '--pem'));
-  const made = await home.muster(
+  const createdKey = await home.muster(
     ...['keys', 'create', '--name', 'old', '--role', 'submitter', '--format', 'json'],
   );
-  const { key } = JSON.parse(made) as { readonly key: string };
+  const { key } = JSON.parse(createdKey) as { readonly key: string };
 
   const client = new ClusterService(`${address}:7443`, credentials.createSsl(ca), {
     'grpc.ssl_target_name_override': 'localhost',
   });
   t.after(() => client.close());
-  const call = <Answer>(rpc: Rpc, input: object, withKey = true): Promise<Answer> =>
+  const call = <Result>(rpc: Rpc, input: object, withKey = true): Promise<Result> =>
     new Promise((resolve, reject) => {
       const metadata = new Metadata();
       if (withKey) metadata.set('authorization', `Bearer ${key}`);
-      // The client has a method for each of them.
-      const ask = client[rpc] as (...args: unknown[]) => GrpcObject;
-      ask.call(client, input, metadata, (error: ServiceError | null, answer: Answer) =>
-        error ? reject(error) : resolve(answer),
+      // The generated client has a method for each RPC.
+      const method = client[rpc] as (...args: unknown[]) => GrpcObject;
+      method.call(client, input, metadata, (error: ServiceError | null, response: Result) =>
+        error ? reject(error) : resolve(response),
       );
     });
 
-  const wanted = { image_ref: image.name, ports: { 443: 8080 }, env: ['WORD=you'], memory: 64 };
-  await assert.rejects(call('Spawn', wanted, false), { code: status.UNAUTHENTICATED });
+  const spawnRequest = {
+    image_ref: image.name,
+    ports: { 443: 8080 },
+    env: ['WORD=you'],
+    memory: 64,
+  };
+  await assert.rejects(call('Spawn', spawnRequest, false), { code: status.UNAUTHENTICATED });
   await assert.rejects(call('Spawn', { image_ref: 'a b' }), { code: status.INVALID_ARGUMENT });
   await assert.rejects(call('Logs', { id: '../../etc/passwd' }), { code: status.NOT_FOUND });
-  const tooMuch = { ...wanted, cores: 4000, dry_run: true };
+  const tooMuch = { ...spawnRequest, cores: 4000, dry_run: true };
   await assert.rejects(call('Spawn', tooMuch), { code: status.FAILED_PRECONDITION });
-  await call('Spawn', { ...wanted, dry_run: true });
+  await call('Spawn', { ...spawnRequest, dry_run: true });
   assert.equal(await home.muster('services', 'list', '--format', 'json'), '[]\n');
 
-  const { id, url } = await call<{ id: string; url: string }>('Spawn', wanted);
+  const { id, url } = await call<{ id: string; url: string }>('Spawn', spawnRequest);
   assert.match(id, /^image-[0-9a-f]{6}$/);
   const { hostname, port } = new URL(`https://${url}`);
   const page = request({
@@ -119,8 +125,8 @@ test('a client of Hypercore spawns, opens, reads and stops a workload', async (t
     headers: { host: url },
   });
   page.end();
-  const [answer] = await once(page, 'response');
-  assert.equal(await text(answer), 'from the workload');
+  const [response] = await once(page, 'response');
+  assert.equal(await text(response), 'from the workload');
 
   assert.deepEqual(await call('Logs', { id }), { logs: 'hello you\n' });
   const [task] = JSON.parse(await home.muster('services', 'show', id, '--format', 'json')).tasks;
@@ -137,9 +143,9 @@ test('a client of Hypercore spawns, opens, reads and stops a workload', async (t
 
   const http = async (path: string, withKey = true) => {
     const headers = withKey ? { authorization: `Bearer ${key}` } : {};
-    const asked = request(`https://${address}:7443${path}`, { ca, headers });
-    asked.end();
-    const [reply] = await once(asked, 'response');
+    const httpRequest = request(`https://${address}:7443${path}`, { ca, headers });
+    httpRequest.end();
+    const [reply] = await once(httpRequest, 'response');
     return [reply.statusCode, JSON.parse(await text(reply))] as const;
   };
   assert.deepEqual(await http(`/logs?id=${id}`), [200, { response: 'hello you\n' }]);

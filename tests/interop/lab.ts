@@ -1,3 +1,4 @@
+/** Fixture for Serf interoperability tests: a LAN with real Serf agents and Muster gossip nodes. */
 import { type ChildProcess, execFile, type StdioOptions, spawn } from 'node:child_process';
 import { closeSync, existsSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -10,24 +11,25 @@ import { until } from '../support/until.ts';
 import type { Call, Told } from './node-process.ts';
 
 const run = promisify(execFile);
-/** The tool of the agents waits for ever for one that has just ended. */
-const toolMsMax = 30_000;
+/** Timeout for the `serf` CLI, which hangs forever if its agent has just exited. */
+const cliTimeoutMs = 30_000;
 const nodeProcess = fileURLToPath(new URL('./node-process.ts', import.meta.url));
-const isHere = (program: string) =>
+const isInstalled = (program: string) =>
   ['/usr/bin', '/usr/sbin', '/sbin', '/bin'].some((directory) =>
     existsSync(join(directory, program)),
   );
 
-/** Why the lab cannot be built here; false when it can. */
+/** Returns the reason to skip the tests on this machine, or false if they can run. */
 export function whyNoLab(): string | false {
   if (process.getuid?.() !== 0) return 'needs root, for network namespaces';
-  if (!['ip', 'nft', 'nsenter'].every(isHere)) return 'needs iproute2, nftables and util-linux';
-  return isHere('serf') ? false : 'needs the serf agent: apt-get install serf';
+  if (!['ip', 'nft', 'nsenter'].every(isInstalled))
+    return 'needs iproute2, nftables and util-linux';
+  return isInstalled('serf') ? false : 'needs the serf agent: apt-get install serf';
 }
 
 export type Members = ReadonlyMap<string, { status: string; tags: Record<string, string> }>;
 
-/** One host of the lab with one member of the cluster: a real agent, or a node of ours. */
+/** A cluster member on one host of the lab: either a real Serf agent or a Muster gossip node. */
 export interface LabMember {
   readonly name: string;
   readonly address: string;
@@ -36,7 +38,7 @@ export interface LabMember {
   join(address: string): Promise<void>;
   setTag(name: string, value: string): Promise<void>;
   sendEvent(name: string, payload: string): Promise<void>;
-  /** Acks and responses by node. */
+  /** Sends a query and returns the acks and responses by node name. */
   query(name: string, payload: string, extra?: QueryExtra): Promise<QueryAnswers>;
   leave(): Promise<void>;
   signal(signal: 'SIGKILL' | 'SIGSTOP' | 'SIGCONT'): Promise<void>;
@@ -54,7 +56,7 @@ export interface QueryAnswers {
   readonly responses: ReadonlyMap<string, string>;
 }
 
-/** A LAN with a machine for each member, 10.77.0.1 and up. */
+/** A LAN with one machine per member, at addresses from 10.77.0.1. */
 export class Lab {
   readonly #bed: TestBed;
   readonly #hosts: readonly Machine[];
@@ -89,13 +91,16 @@ export class Lab {
     return machine;
   }
 
-  /** Puts these hosts on a network of their own, or back. */
-  async separate(hosts: readonly number[], isApart: boolean): Promise<void> {
+  /** Partitions these hosts from the rest, or heals that partition. */
+  async separate(hosts: readonly number[], isPartitioned: boolean): Promise<void> {
     const machines = hosts.map((host) => this.#host(host));
-    await (isApart ? this.#bed.lan.separate(machines) : this.#bed.lan.reunite(machines));
+    await (isPartitioned ? this.#bed.lan.separate(machines) : this.#bed.lan.reunite(machines));
   }
 
-  /** In the network of a host, but a child of this process, which can pause and kill it. */
+  /**
+   * Enters only the host's network namespace, so the command stays a direct child that can be
+   * signalled.
+   */
   #command(host: number, ...command: readonly string[]): [string, readonly string[]] {
     return ['nsenter', [`--target=${this.#host(host).firstPid}`, '--net', '--', ...command]];
   }
@@ -107,7 +112,7 @@ export class Lab {
     return child;
   }
 
-  /** Starts a node of ours. */
+  /** Starts a Muster gossip node. */
   async ours(host: number, options: Partial<NodeOptions> = {}): Promise<OurMember> {
     const name = options.name ?? `our${host}`;
     const address = this.#bed.lan.addressOf(this.#host(host));
@@ -118,11 +123,11 @@ export class Lab {
     );
     const member = new OurMember(child, name, address);
     child.send({ ...options, name, host: address });
-    await member.happening(`${name} starts`, ([what]) => what === 'started');
+    await member.happening(`${name} starts`, ([label]) => label === 'started');
     return member;
   }
 
-  /** Starts a real agent. */
+  /** Starts a real Serf agent. */
   async real(
     host: number,
     options: { name?: string; encrypt?: string; join?: string; args?: readonly string[] } = {},
@@ -140,7 +145,7 @@ export class Lab {
     if (peer !== undefined) command.push(`-join=${peer}`);
     const serf = async (...more: string[]) => {
       const inside = this.#command(host, 'serf', ...more);
-      return (await run(...inside, { timeout: toolMsMax })).stdout;
+      return (await run(...inside, { timeout: cliTimeoutMs })).stdout;
     };
     const log = openSync(join(this.directory, `${name}.log`), 'a+');
     const start = () => {
@@ -150,23 +155,23 @@ export class Lab {
         member: new RealMember(child, name, this.#bed.lan.addressOf(this.#host(host)), serf),
       };
     };
-    let begun = start();
+    let started = start();
     await until(`${name} starts`, async () => {
-      // Beside other tests there may be no thread left for it: then it ends at once.
-      if (begun.child.exitCode !== null || begun.child.signalCode !== null) begun = start();
+      // Under load from other tests the agent may fail to create a thread and exit, so restart it.
+      if (started.child.exitCode !== null || started.child.signalCode !== null) started = start();
       try {
         await serf('info');
         return true;
       } catch (error) {
-        // One that is there and says nothing for so long never will.
+        // An agent that has not responded within the timeout is hung.
         if (error instanceof Error && 'killed' in error && error.killed)
-          begun.child.kill('SIGKILL');
-        const said = readFileSync(join(this.directory, `${name}.log`), 'utf8').slice(-2000);
-        throw new Error(`${String(error)}\n${said}`, { cause: error });
+          started.child.kill('SIGKILL');
+        const logTail = readFileSync(join(this.directory, `${name}.log`), 'utf8').slice(-2000);
+        throw new Error(`${String(error)}\n${logTail}`, { cause: error });
       }
     });
     closeSync(log);
-    return begun.member;
+    return started.member;
   }
 }
 
@@ -175,15 +180,15 @@ function exited(child: ChildProcess): Promise<void> {
   return new Promise((resolve) => child.once('exit', () => resolve()));
 }
 
-/** A node of this project. */
+/** A Muster gossip node in a child process. */
 export class OurMember implements LabMember {
   readonly name: string;
   readonly address: string;
   readonly isOurs = true;
   readonly ended: Promise<void>;
   readonly #child: ChildProcess;
-  readonly #calls = new Map<number, (told: { value?: unknown; problem?: string }) => void>();
-  /** All that happened: what, and its particulars. */
+  readonly #calls = new Map<number, (message: { value?: unknown; problem?: string }) => void>();
+  /** Every event that the node has reported, as its type followed by its arguments. */
   readonly happened: (readonly unknown[])[] = [];
   #lastCall = 0;
 
@@ -192,9 +197,9 @@ export class OurMember implements LabMember {
     this.name = name;
     this.address = address;
     this.ended = exited(child);
-    child.on('message', (told: Told) => {
-      if ('happened' in told) this.happened.push([told.happened, ...told.args]);
-      else this.#calls.get(told.id)?.(told);
+    child.on('message', (message: Told) => {
+      if ('happened' in message) this.happened.push([message.happened, ...message.args]);
+      else this.#calls.get(message.id)?.(message);
     });
   }
 
@@ -211,8 +216,11 @@ export class OurMember implements LabMember {
     });
   }
 
-  async happening(what: string, matches: (happened: readonly unknown[]) => boolean): Promise<void> {
-    await until(what, () => this.happened.some(matches));
+  async happening(
+    label: string,
+    matches: (happened: readonly unknown[]) => boolean,
+  ): Promise<void> {
+    await until(label, () => this.happened.some(matches));
   }
 
   async members(): Promise<Members> {
@@ -225,8 +233,8 @@ export class OurMember implements LabMember {
   }
 
   async setTag(name: string, value: string): Promise<void> {
-    const own = (await this.members()).get(this.name)?.tags;
-    await this.call('setTags', { ...own, [name]: value });
+    const currentTags = (await this.members()).get(this.name)?.tags;
+    await this.call('setTags', { ...currentTags, [name]: value });
   }
 
   async sendEvent(name: string, payload: string): Promise<void> {
@@ -253,14 +261,14 @@ export class OurMember implements LabMember {
   }
 }
 
-/** An agent of HashiCorp. */
+/** A HashiCorp Serf agent. */
 export class RealMember implements LabMember {
   readonly name: string;
   readonly address: string;
   readonly isOurs = false;
   readonly ended: Promise<void>;
   readonly #child: ChildProcess;
-  /** The command line tool, on the agent's host. */
+  /** Runs the `serf` CLI on the agent's host. */
   readonly serf: (...args: string[]) => Promise<string>;
 
   constructor(
@@ -301,10 +309,10 @@ export class RealMember implements LabMember {
     for (const [tag, expression] of Object.entries(extra.tags ?? {})) {
       args.push('-tag', `${tag}=${expression}`);
     }
-    const answer: { Acks?: string[]; Responses?: Record<string, string> } = JSON.parse(
+    const result: { Acks?: string[]; Responses?: Record<string, string> } = JSON.parse(
       await this.serf('query', ...args, name, payload),
     );
-    return { acks: answer.Acks ?? [], responses: new Map(Object.entries(answer.Responses ?? {})) };
+    return { acks: result.Acks ?? [], responses: new Map(Object.entries(result.Responses ?? {})) };
   }
 
   async leave(): Promise<void> {

@@ -1,22 +1,23 @@
+/**
+ * Runs one Muster gossip node in its own process, so that tests can put it in a network namespace
+ * and kill it. The parent calls methods and receives events over IPC.
+ */
 import { type NodeOptions, startNode } from '../../src/cluster/gossip/memberlist.ts';
 
-/**
- * One node of ours in a process of its own, so that it can stand in a network namespace and be killed.
- * Its parent calls methods over IPC and hears of what happens.
- */
+/** A method call from the parent process. */
 export interface Call {
   readonly id: number;
   readonly method: string;
   readonly args: readonly unknown[];
 }
 
-/** What the process tells: an answer to a call, or something that happened. */
+/** A message to the parent process: either the response to a call or an event. */
 export type Told =
   | { readonly id: number; readonly value?: unknown; readonly problem?: string }
   | { readonly happened: string; readonly args: readonly unknown[] };
 
-const tell = (told: Told): void => {
-  process.send?.(told);
+const sendToParent = (message: Told): void => {
+  process.send?.(message);
 };
 const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString();
 
@@ -28,13 +29,13 @@ async function run(options: NodeOptions): Promise<void> {
   const node = await startNode({
     ...options,
     on: {
-      member: (change, member) => tell({ happened: 'member', args: [change, member.name] }),
-      event: (name, payload) => tell({ happened: 'event', args: [name, text(payload)] }),
+      member: (change, member) => sendToParent({ happened: 'member', args: [change, member.name] }),
+      event: (name, payload) => sendToParent({ happened: 'event', args: [name, text(payload)] }),
       query: (query) => {
-        tell({ happened: 'query', args: [query.name, text(query.payload), query.from] });
+        sendToParent({ happened: 'query', args: [query.name, text(query.payload), query.from] });
         query.respond(`${options.name} heard ${text(query.payload)}`);
       },
-      nameLost: () => tell({ happened: 'nameLost', args: [] }),
+      nameLost: () => sendToParent({ happened: 'nameLost', args: [] }),
     },
   });
   const plainMembers = () =>
@@ -60,8 +61,8 @@ async function run(options: NodeOptions): Promise<void> {
   process.on('message', ({ id, method, args }: Call) => {
     Promise.resolve()
       .then(() => methods[method]?.(...(args as never[])))
-      .then((value) => tell({ id, value }))
-      .catch((error: unknown) => tell({ id, problem: String(error) }));
+      .then((value) => sendToParent({ id, value }))
+      .catch((error: unknown) => sendToParent({ id, problem: String(error) }));
   });
-  tell({ happened: 'started', args: [] });
+  sendToParent({ happened: 'started', args: [] });
 }

@@ -1,3 +1,6 @@
+/**
+ * Tests a mixed gossip cluster of real Serf agents and Muster nodes, with and without encryption.
+ */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
@@ -22,24 +25,29 @@ const suspicionMs = 4000;
 
 for (const key of [undefined, randomBytes(32).toString('base64')]) {
   const title = key === undefined ? 'without encryption' : 'with encryption';
-  describe(`five serf agents and five nodes of ours in one cluster, ${title}`, { skip }, () => {
+  describe(`five Serf agents and five Muster nodes in one cluster, ${title}`, { skip }, () => {
     let lab: Lab;
     const real: RealMember[] = [];
     const ours: OurMember[] = [];
-    /** Ours first: to ask an agent takes the start of its tool, and so it is asked when it probably knows. */
+    /**
+     * Lists Muster nodes first. Polling an agent starts its CLI, so agents are checked once gossip
+     * has probably reached them.
+     */
     const all = (): LabMember[] => [...ours, ...real];
     let keys = key === undefined ? {} : { keys: [key] };
     const encrypt = key === undefined ? {} : { encrypt: key };
 
-    /** Everybody (or those given) sees these members with this status; undefined: not at all. */
-    async function seen(
+    /**
+     * Waits until each of `by` sees the named members with this status. Undefined means not listed.
+     */
+    async function untilSeen(
       name: string | readonly string[],
       status: string | undefined,
       by: readonly LabMember[] = all(),
     ): Promise<void> {
       for (const member of by) {
         await until(`${member.name} sees ${name} as ${status}`, async () => {
-          // Once for all names.
+          // Fetch the member list once for all names.
           const members = await member.members();
           return [name].flat().every((one) => members.get(one)?.status === status);
         });
@@ -57,7 +65,7 @@ for (const key of [undefined, randomBytes(32).toString('base64')]) {
     });
     after(() => lab?.destroy());
 
-    it('joins happen both ways, and all see all alive', async () => {
+    it('joins work in both directions, and all members see each other alive', async () => {
       await nth(ours, 0).join(nth(real, 0).address);
       await nth(real, 1).join(nth(ours, 0).address);
       await nth(ours, 1).join(nth(real, 1).address);
@@ -67,12 +75,12 @@ for (const key of [undefined, randomBytes(32).toString('base64')]) {
       await nth(ours, 3).join(nth(real, 3).address);
       await nth(real, 4).join(nth(ours, 3).address);
       await nth(ours, 4).join(nth(real, 2).address);
-      // Whom gossip misses learns of it when two nodes compare all they know: every 30 s, with any other.
-      await seen(namesOf(all()), 'alive');
+      // A member that gossip misses catches up through push/pull with a random peer, every 30 s.
+      await untilSeen(namesOf(all()), 'alive');
       for (const member of all()) assert.equal((await member.members()).size, 10);
     });
 
-    it('tags and their updates are seen both ways', async () => {
+    it('tag updates propagate in both directions', async () => {
       await nth(real, 0).setTag('zone', 'a');
       await nth(ours, 0).setTag('zone', 'b');
       for (const member of all()) {
@@ -85,7 +93,7 @@ for (const key of [undefined, randomBytes(32).toString('base64')]) {
       }
     });
 
-    it('user events of each side reach everybody', async () => {
+    it('user events from either implementation reach all members', async () => {
       await nth(real, 1).sendEvent('from-real', 'one');
       await nth(ours, 1).sendEvent('from-ours', 'two');
       for (const member of ours) {
@@ -93,7 +101,7 @@ for (const key of [undefined, randomBytes(32).toString('base64')]) {
           ['from-real', 'one'],
           ['from-ours', 'two'],
         ]) {
-          await member.happening(`${member.name} hears ${name}`, (happened) =>
+          await member.happening(`${member.name} receives ${name}`, (happened) =>
             ['event', name, payload].every((part, i) => happened[i] === part),
           );
         }
@@ -101,39 +109,40 @@ for (const key of [undefined, randomBytes(32).toString('base64')]) {
       for (const member of real) {
         for (const event of ['from-real', 'from-ours']) {
           const file = join(lab.directory, `${member.name}-${event}`);
-          await until(`${member.name} hears ${event}`, () => contentOf(file) !== '');
+          await until(`${member.name} receives ${event}`, () => contentOf(file) !== '');
         }
       }
     });
 
-    it('queries of each side are acknowledged and answered by everybody', async () => {
+    it('queries from either implementation get acks and responses from all members', async () => {
       const names = namesOf(all());
-      for (const asker of [nth(real, 2), nth(ours, 2)]) {
-        const { acks, responses } = await answered(asker, 'abc', {}, names);
+      for (const sender of [nth(real, 2), nth(ours, 2)]) {
+        const { acks, responses } = await queryWithRetries(sender, 'abc', {}, names);
         assert.deepEqual(acks.toSorted(), names.toSorted());
         for (const name of names) assert.equal(responses.get(name), `${name} heard abc`);
       }
     });
 
-    it('queries are answered only by those for whom they are, with copies relayed', async () => {
-      for (const asker of [nth(real, 2), nth(ours, 2)]) {
+    it("only members that match a query's filter respond, also with relaying", async () => {
+      for (const sender of [nth(real, 2), nth(ours, 2)]) {
         const pair = ['our7', 'real2'];
-        const byName = await answered(asker, 'x', { nodes: pair }, pair);
+        const byName = await queryWithRetries(sender, 'x', { nodes: pair }, pair);
         assert.deepEqual([...byName.responses.keys()].toSorted(), pair);
         const extra = { tags: { role: '^(our8|real.)$' }, relayFactor: 2 };
         const expected = ['our8', 'real1', 'real2', 'real3', 'real4', 'real5'];
-        const { responses } = await answered(asker, 'x', extra, expected);
+        const { responses } = await queryWithRetries(sender, 'x', extra, expected);
         assert.deepEqual([...responses.keys()].toSorted(), expected);
       }
     });
 
-    it('round-trip times are known without asking', async () => {
+    it('round-trip times are estimated from network coordinates', async () => {
       await until('a round-trip time is known', async () => {
         const ms = await nth(ours, 0).call<number | undefined>('roundTripMs', 'our6', 'real1');
         return ms !== undefined && ms > 0 && ms < 100;
       });
-      // An agent learns where a node is when it probes it, one node a second.
-      await until('the agent knows one, too', async () =>
+      // An agent learns a node's coordinate when it probes that node, and it probes one node per
+      // second.
+      await until('the agent has an estimate too', async () =>
         nth(real, 0)
           .serf('rtt', 'our6')
           .then(
@@ -144,7 +153,7 @@ for (const key of [undefined, randomBytes(32).toString('base64')]) {
     });
 
     if (key !== undefined) {
-      it('keys are rotated by serf keys, and by us', async () => {
+      it('keys can be rotated from a Serf agent and from a Muster node', async () => {
         const second = randomBytes(32).toString('base64');
         await nth(real, 0).serf('keys', '-install', second);
         await nth(real, 0).serf('keys', '-use', second);
@@ -158,13 +167,13 @@ for (const key of [undefined, randomBytes(32).toString('base64')]) {
         assert.equal(await nth(ours, 0).call('removeKey', second), 0);
         assert.deepEqual(await nth(ours, 0).call('listKeys'), [[third, 10]]);
         const names = namesOf(all());
-        const { acks } = await answered(nth(real, 3), 'after', {}, names);
+        const { acks } = await queryWithRetries(nth(real, 3), 'after', {}, names);
         assert.equal(acks.length, 10);
         keys = { keys: [third] };
       });
     }
 
-    it('a paused node contradicts the suspicion and stays, and accuses no one', async () => {
+    it('a paused node refutes the suspicion and marks no other member failed', async () => {
       const missed = new Set<unknown>();
       for (const paused of [nth(ours, 4), nth(real, 4)]) {
         const pausedMs = performance.now();
@@ -173,9 +182,10 @@ for (const key of [undefined, randomBytes(32).toString('base64')]) {
           setTimeout(resolve, pauseMs);
         });
         await paused.signal('SIGCONT');
-        // On a busy machine a pause may last until the others are right to miss it.
+        // On a busy machine the pause may exceed the suspicion timeout, so a failure report is
+        // correct.
         if (performance.now() - pausedMs > suspicionMs) missed.add(paused.name);
-        await seen(paused.name, 'alive');
+        await untilSeen(paused.name, 'alive');
       }
       for (const member of all()) {
         for (const [name, { status }] of await member.members()) {
@@ -188,77 +198,77 @@ for (const key of [undefined, randomBytes(32).toString('base64')]) {
       assert.deepEqual(failures, []);
     });
 
-    it('a partition is noticed on both sides, and heals', async () => {
-      const apart = [4, 5, 9, 10];
-      await lab.separate(apart, true);
-      const here = [nth(ours, 0), nth(real, 0)];
-      const there = [nth(ours, 4), nth(real, 4)];
-      await seen(['our10', 'real5'], 'failed', here);
-      await seen(['our6', 'real1'], 'failed', there);
-      await lab.separate(apart, false);
-      await seen(namesOf(all()), 'alive');
+    it('both sides detect a partition, and it heals', async () => {
+      const partitionedHosts = [4, 5, 9, 10];
+      await lab.separate(partitionedHosts, true);
+      const majoritySide = [nth(ours, 0), nth(real, 0)];
+      const minoritySide = [nth(ours, 4), nth(real, 4)];
+      await untilSeen(['our10', 'real5'], 'failed', majoritySide);
+      await untilSeen(['our6', 'real1'], 'failed', minoritySide);
+      await lab.separate(partitionedHosts, false);
+      await untilSeen(namesOf(all()), 'alive');
     });
 
-    it('two nodes with one name are told apart, and the minority goes', async () => {
+    it('a name conflict is resolved by majority vote, and the loser shuts down', async () => {
       const impostor = await lab.ours(1, { ...keys, name: 'our7', port: 7950 });
       await impostor.join(nth(real, 0).address);
-      await impostor.happening('the impostor gives up', ([what]) => what === 'nameLost');
-      await seen('our7', 'alive');
-      assert.ok(!nth(ours, 1).happened.some(([what]) => what === 'nameLost'));
+      await impostor.happening('the impostor loses the name', ([type]) => type === 'nameLost');
+      await untilSeen('our7', 'alive');
+      assert.ok(!nth(ours, 1).happened.some(([type]) => type === 'nameLost'));
       await impostor.signal('SIGKILL');
     });
 
-    it('graceful leaves of both sides are told from failures', async () => {
-      const leaver = last(ours);
-      const realLeaver = last(real);
+    it('a graceful leave is reported as left for both implementations', async () => {
+      const leaver = takeLast(ours);
+      const realLeaver = takeLast(real);
       await Promise.all([leaver.leave(), realLeaver.leave()]);
-      await seen(namesOf([leaver, realLeaver]), 'left');
+      await untilSeen(namesOf([leaver, realLeaver]), 'left');
     });
 
-    it('a node finds back by its snapshot after a crash, though nobody tells it where', async () => {
+    it('a crashed node rejoins from its snapshot without a join address', async () => {
       const snapshot = join(lab.directory, 'snapshot');
       const first = await lab.ours(10, { ...keys, name: 'comeback', snapshot });
       await first.join(nth(real, 0).address);
-      await seen('comeback', 'alive');
-      await until('the snapshot knows others', () =>
+      await untilSeen('comeback', 'alive');
+      await until('the snapshot lists other members', () =>
         contentOf(snapshot).includes('alive: real1 10.77.0.1:7946'),
       );
       await first.signal('SIGKILL');
-      await seen('comeback', 'failed', all());
+      await untilSeen('comeback', 'failed', all());
       const second = await lab.ours(10, { ...keys, name: 'comeback', snapshot });
-      await seen('comeback', 'alive', [...all(), second]);
+      await untilSeen('comeback', 'alive', [...all(), second]);
       await second.leave();
-      await seen('comeback', 'left');
+      await untilSeen('comeback', 'left');
     });
 
-    it('crashes of both sides are told as failed, and removal as left or forgotten', async () => {
-      const ourVictim = last(ours);
-      const realVictim = last(real);
+    it('crashed members are marked failed, and removal marks them left or prunes them', async () => {
+      const ourVictim = takeLast(ours);
+      const realVictim = takeLast(real);
       await Promise.all([ourVictim.signal('SIGKILL'), realVictim.signal('SIGKILL')]);
-      await seen(namesOf([ourVictim, realVictim]), 'failed');
+      await untilSeen(namesOf([ourVictim, realVictim]), 'failed');
       await nth(real, 0).serf('force-leave', ourVictim.name);
-      await seen(ourVictim.name, 'left');
+      await untilSeen(ourVictim.name, 'left');
       await nth(ours, 0).call('removeMember', realVictim.name, true);
-      await seen(realVictim.name, undefined);
+      await untilSeen(realVictim.name, undefined);
     });
   });
 }
 
 /**
- * The answers to a query once these nodes have answered and acknowledged it: it travels by datagrams, so
- * that one of them may be lost, and is asked again then. The last answers in any case.
+ * Sends a query and retries until all of `by` have acknowledged and responded, because datagrams
+ * may be lost. Returns the result of the last try, even if it is incomplete.
  */
-async function answered(
-  asker: LabMember,
+async function queryWithRetries(
+  sender: LabMember,
   payload: string,
   extra: QueryExtra,
   by: readonly string[],
 ): Promise<QueryAnswers> {
   for (let tries = 1; ; tries++) {
-    const answers = await asker.query('question', payload, extra);
-    const { acks, responses } = answers;
-    const isWhole = by.every((name) => acks.includes(name) && responses.has(name));
-    if (isWhole || tries === queryTries) return answers;
+    const result = await sender.query('question', payload, extra);
+    const { acks, responses } = result;
+    const isComplete = by.every((name) => acks.includes(name) && responses.has(name));
+    if (isComplete || tries === queryTries) return result;
   }
 }
 
@@ -266,7 +276,7 @@ function namesOf(members: readonly LabMember[]): readonly string[] {
   return members.map(({ name }) => name);
 }
 
-/** Empty while there is no such file. */
+/** Returns the file's content, or an empty string if it does not exist. */
 function contentOf(file: string): string {
   return existsSync(file) ? readFileSync(file, 'utf8') : '';
 }
@@ -277,8 +287,8 @@ function nth<Member>(members: readonly Member[], index: number): Member {
   return member;
 }
 
-/** Takes the last one away. */
-function last<Member>(members: Member[]): Member {
+/** Removes and returns the last member. */
+function takeLast<Member>(members: Member[]): Member {
   const member = nth(members, members.length - 1);
   members.pop();
   return member;

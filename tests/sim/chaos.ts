@@ -1,3 +1,4 @@
+/** Schedules random faults in the simulation. */
 import type { GossipVerdict } from '../../src/cluster/nodes/model/liveness.ts';
 import type { Controller } from './controller.ts';
 import { type Faults, noFaults } from './faults.ts';
@@ -6,22 +7,22 @@ import type { SimStore } from './store.ts';
 import type { World } from './world.ts';
 
 const verdicts = ['unknown', 'alive', 'failed', 'unsure', 'left'] as const;
-/** Nodes at most. */
+/** Maximum number of nodes in a run. */
 const nodesMax = 8;
 
-/** Makes everything go wrong that `Faults` names, and puts it right again at the end. */
+/** Injects the faults configured in `Faults`, and reverts them at the end of the run. */
 export class Chaos {
   readonly machines: Machine[] = [];
-  /** Never comes back. */
+  /** The machine that is lost permanently, if any. */
   gone: Machine | null = null;
   readonly #world: World;
   readonly #surroundings: Surroundings;
   readonly #controller: Controller;
   readonly #store: SimStore;
   readonly #newMachine: (index: number) => Machine;
-  /** What undoes the faults that last. */
+  /** Callbacks that revert the active faults. */
   readonly #undo = new Set<() => void>();
-  #isOver = false;
+  #hasEnded = false;
   readonly #verdicts = new Map<string, GossipVerdict>();
 
   constructor(deps: {
@@ -46,8 +47,8 @@ export class Chaos {
 
   start(): void {
     const { faults } = this.#surroundings;
-    this.#every(faults.daemonCrashMs, () => this.#daemonEnds('crash'));
-    this.#every(faults.daemonStopMs, () => this.#daemonEnds('stop'));
+    this.#every(faults.daemonCrashMs, () => this.#terminateDaemon('crash'));
+    this.#every(faults.daemonStopMs, () => this.#terminateDaemon('stop'));
     this.#every(faults.daemonStallMs, () => this.#stallDaemon());
     this.#every(faults.supervisorKillMs, () => this.#killSupervisor());
     this.#every(faults.machineCrashMs, () => this.#crashMachine());
@@ -58,7 +59,7 @@ export class Chaos {
     this.#every(faults.controllerCrashMs, () => this.#crashController());
     this.#every(faults.controllerStallMs, () => this.#stallController());
     this.#every(faults.diskFullMs, () => this.#fillDisk());
-    this.#every(faults.wallJumpMs, () => this.#jump());
+    this.#every(faults.wallJumpMs, () => this.#jumpWallClock());
     this.#every(faults.drainMs, () => this.#drain());
     this.#every(faults.removeMs, () => this.#remove());
     this.#every(faults.gossipMs, () => this.#gossip());
@@ -67,9 +68,9 @@ export class Chaos {
     });
   }
 
-  /** From here on nothing goes wrong, and everything that did is repaired, but for what is gone. */
+  /** Stops injecting faults and reverts all active ones, except for a permanently lost machine. */
   end(): void {
-    this.#isOver = true;
+    this.#hasEnded = true;
     const { goneForever } = this.#surroundings.faults;
     const last = this.machines.at(-1);
     if (last && this.machines.length > 1 && this.#world.random.chance(goneForever)) {
@@ -97,12 +98,12 @@ export class Chaos {
     this.#controller.gossip(new Map(this.#verdicts));
   }
 
-  #every(meanMs: keyof Faults extends never ? never : number, act: () => void): void {
+  #every(meanMs: keyof Faults extends never ? never : number, inject: () => void): void {
     if (!Number.isFinite(meanMs)) return;
     this.#world.after(this.#world.random.exponential(meanMs), () => {
-      if (this.#isOver) return;
-      act();
-      this.#every(meanMs, act);
+      if (this.#hasEnded) return;
+      inject();
+      this.#every(meanMs, inject);
     });
   }
 
@@ -110,7 +111,7 @@ export class Chaos {
     return this.#world.random.pick(this.machines);
   }
 
-  /** Does it after a while, or at the end of all faults if that is sooner. */
+  /** Calls `undo` after the delay, or in `end` if that comes first. */
   #undoAfter(delayMs: number, undo: () => void): void {
     const once = () => {
       if (this.#undo.delete(once)) undo();
@@ -123,7 +124,7 @@ export class Chaos {
     return this.#world.random.logarithmic(100, 400_000);
   }
 
-  #daemonEnds(how: 'crash' | 'stop'): void {
+  #terminateDaemon(how: 'crash' | 'stop'): void {
     const machine = this.#machine();
     if (machine.isAsleep || !machine.daemon) return;
     if (how === 'crash') machine.crashDaemon();
@@ -134,7 +135,7 @@ export class Chaos {
   #stallDaemon(): void {
     const { daemon } = this.#machine();
     if (!daemon) return;
-    this.#world.note(daemon.machine.id, 'daemon stands still');
+    this.#world.note(daemon.machine.id, 'daemon stalls');
     daemon.pause();
     this.#undoAfter(this.#pauseMs(), () => daemon.resume(0));
   }
@@ -190,7 +191,7 @@ export class Chaos {
   #stallController(): void {
     const { host } = this.#controller;
     if (!host) return;
-    this.#world.note('controller', 'stands still');
+    this.#world.note('controller', 'stalls');
     host.pause();
     this.#undoAfter(this.#pauseMs() / 4, () => host.resume(0));
   }
@@ -199,12 +200,12 @@ export class Chaos {
     this.#world.note('controller', 'disk is full');
     this.#controller.isDiskFull = true;
     this.#undoAfter(this.#pauseMs(), () => {
-      this.#world.note('controller', 'disk has room');
+      this.#world.note('controller', 'disk has free space');
       this.#controller.isDiskFull = false;
     });
   }
 
-  #jump(): void {
+  #jumpWallClock(): void {
     const { random } = this.#world;
     const clock = random.chance(0.5) ? this.#controller.clock : this.#machine().clock;
     clock.wallErrorMs = random.integer(-7_200_000, 7_200_000);
@@ -216,7 +217,7 @@ export class Chaos {
     if (member && this.#controller.isUp) this.#controller.drain(id, !member.draining);
   }
 
-  /** The first node stays, so that there is always one. A removed one may come back as it was. */
+  /** Removes a random node, or readmits it if it was removed. The first node is never removed. */
   #remove(): void {
     const { random } = this.#world;
     const machine = this.#machine();

@@ -1,3 +1,4 @@
+/** The simulated controller, which wraps the production dispatcher. */
 import type { GossipVerdict } from '../../src/cluster/nodes/model/liveness.ts';
 import type { LinkMessage } from '../../src/platform/link/model/messages.ts';
 import type { TaskRecord } from '../../src/tasks/model/records.ts';
@@ -15,9 +16,9 @@ import { Session } from './session.ts';
 import type { SimStore, StoredMember } from './store.ts';
 import type { Timer, World } from './world.ts';
 
-/** How long after a failed commit it is tried again when nothing else asks for one. */
+/** Delay before a failed commit is retried, unless new input triggers a commit sooner. */
 const commitRetryMs = 1000;
-/** How late a message of an old session may come again. */
+/** Maximum delay after which a message from an old session is replayed. */
 const replayMsMax = 60_000;
 
 interface Waiter {
@@ -25,7 +26,7 @@ interface Waiter {
   refused(): void;
 }
 
-/** One start of the controller: all of this is gone when it crashes. */
+/** In-memory state of one controller process. A crash discards all of it. */
 interface Life {
   readonly host: Host;
   readonly startMs: number;
@@ -36,7 +37,7 @@ interface Life {
   readonly links: Set<Session>;
 }
 
-/** The controller: the production dispatcher, driven as `controller/queue.ts` drives it. */
+/** Drives the production dispatcher in the same way as src/tasks/controller/queue.ts. */
 export class Controller {
   readonly clock: Clock;
   faults: Faults;
@@ -49,14 +50,14 @@ export class Controller {
   #sessionCount = 0;
   #waiters: Waiter[] = [];
   #committing: Batch | null = null;
-  /** Lets out what the last commit has stored. */
+  /** Sends the acknowledgements and messages that were waiting for the last commit. */
   #release = () => {};
   #isDue = false;
   #isRunning = false;
   #hasFailed = false;
   #tick: Timer = { cancelled: false };
   #ticksInARow = 0;
-  /** When the next tick is meant to be; null: none is. */
+  /** Time at which the next tick is due, or null if none is scheduled. */
   #dueMs: number | null = null;
   #activeMs = 0;
 
@@ -110,7 +111,10 @@ export class Controller {
     this.#schedule();
   }
 
-  /** Killed: what was not stored is lost; a commit under way may have got to the disk or not. */
+  /**
+   * Kills the controller. Uncommitted state is lost, and a commit in progress may or may not
+   * persist.
+   */
   crash(): void {
     const life = this.#life;
     if (!life) return;
@@ -133,13 +137,16 @@ export class Controller {
     this.#dueMs = null;
   }
 
-  /** A daemon dials. Null: nobody answers, or it is no member. */
+  /**
+   * Accepts a connection from a daemon. Returns null if the controller is down or the node is not a
+   * member.
+   */
   accept(machine: Machine, worker: Receiver): Session | null {
     const life = this.#life;
     if (!life || !this.#store.members.has(machine.id)) return null;
     this.#sessionCount += 1;
     const { host } = life;
-    const message = (received: LinkMessage) => this.#take(session, received);
+    const message = (received: LinkMessage) => this.#receive(session, received);
     const closed = () => this.#closed(session);
     const controller = { host, message, closed };
     const session: Session = new Session(this.#sessionCount, machine, { controller, worker });
@@ -149,7 +156,7 @@ export class Controller {
 
   submit(records: readonly TaskRecord[]): void {
     const ids = records.map(({ id }) => id);
-    this.#stored(
+    this.#inputAndAwaitCommit(
       { type: 'submit', tasks: records },
       {
         stored: () => this.#oracle.submissionAcknowledged(ids),
@@ -161,7 +168,10 @@ export class Controller {
   cancel(taskId: string): void {
     this.#oracle.cancelAsked(taskId);
     const stored = () => this.#oracle.cancelAcknowledged(taskId);
-    this.#stored({ type: 'cancel', taskId, reason: 'by a client' }, { stored, refused: () => {} });
+    this.#inputAndAwaitCommit(
+      { type: 'cancel', taskId, reason: 'by a client' },
+      { stored, refused: () => {} },
+    );
   }
 
   drain(nodeId: string, enabled: boolean): void {
@@ -192,7 +202,7 @@ export class Controller {
     return { nowMs: this.clock.now() - startMs, wallMs: this.clock.wallNow() };
   }
 
-  #take(session: Session, message: LinkMessage): void {
+  #receive(session: Session, message: LinkMessage): void {
     const life = this.#life;
     if (!life) return;
     const nodeId = session.machine.id;
@@ -222,7 +232,7 @@ export class Controller {
     this.#input({ type: 'disconnect', nodeId, session: session.id });
   }
 
-  #stored(input: DispatcherInput, waiter: Waiter): void {
+  #inputAndAwaitCommit(input: DispatcherInput, waiter: Waiter): void {
     if (!this.#life) return;
     this.#waiters.push(waiter);
     this.#input(input);
@@ -243,13 +253,13 @@ export class Controller {
   }
 
   #handle({ mirror, dispatcher }: Life, moment: Moment, input: DispatcherInput): void {
-    // A stall is no time that passed for the nodes.
+    // Time spent in a controller stall does not count against the nodes.
     if (input.type !== 'stalled') mirror.before(moment.nowMs);
     dispatcher.handle(moment, input);
     mirror.after(moment.nowMs, input);
   }
 
-  /** What gossip says, rightly or wrongly. */
+  /** Passes gossip verdicts to the dispatcher. They may be wrong. */
   gossip(verdicts: ReadonlyMap<string, GossipVerdict>): void {
     this.#input({ type: 'gossip', verdicts });
   }
@@ -274,12 +284,12 @@ export class Controller {
     const waiters = this.#waiters;
     this.#waiters = [];
     this.#sendAll(life, batch.promptSends);
-    // As in production the next commit is under way by then.
+    // As in production, the previous batch is released only when the next commit starts.
     this.#release();
     this.#release = () => {};
     const { inserts, updates, attempts } = batch;
     if (inserts.length + updates.length + attempts.length === 0) {
-      return this.#stores(life, batch, waiters);
+      return this.#onCommitted(life, batch, waiters);
     }
     this.#committing = batch;
     const { random } = this.#world;
@@ -289,10 +299,10 @@ export class Controller {
     life.host.after(commitMs, () => {
       this.#committing = null;
       if (this.isDiskFull || random.chance(this.faults.commitFails)) {
-        return this.#fails(life, batch, waiters);
+        return this.#onCommitFailed(life, batch, waiters);
       }
       this.#apply(batch);
-      this.#stores(life, batch, waiters);
+      this.#onCommitted(life, batch, waiters);
     });
   }
 
@@ -301,7 +311,7 @@ export class Controller {
     this.#store.apply(batch);
   }
 
-  #stores(life: Life, batch: Batch, waiters: readonly Waiter[]): void {
+  #onCommitted(life: Life, batch: Batch, waiters: readonly Waiter[]): void {
     for (const { id, state, attempt, nodeId } of [...batch.inserts, ...batch.updates]) {
       this.#world.note('controller', `stored: ${id}/${attempt} ${state} ${nodeId ?? ''}`);
     }
@@ -313,26 +323,26 @@ export class Controller {
     if (this.#isDue) return this.#run();
     this.#release();
     this.#release = () => {};
-    this.#rest(life);
+    this.#scheduleTick(life);
   }
 
-  #fails(life: Life, batch: Batch, waiters: readonly Waiter[]): void {
+  #onCommitFailed(life: Life, batch: Batch, waiters: readonly Waiter[]): void {
     this.#world.note('controller', 'a commit fails');
     life.dispatcher.undrain(batch);
     for (const waiter of waiters) waiter.refused();
     this.#isDue = false;
     this.#hasFailed = true;
-    this.#rest(life);
+    this.#scheduleTick(life);
   }
 
-  #rest(life: Life): void {
+  #scheduleTick(life: Life): void {
     this.#isRunning = false;
     const nowMs = this.#moment().nowMs;
     const wakeAt = this.#hasFailed ? nowMs + commitRetryMs : life.dispatcher.wakeAt();
     if (wakeAt === null) return;
     this.#dueMs = Math.max(wakeAt, nowMs);
     this.#ticksInARow = wakeAt <= nowMs ? this.#ticksInARow + 1 : 0;
-    if (this.#ticksInARow > 100) this.#world.fail('the dispatcher never rests');
+    if (this.#ticksInARow > 100) this.#world.fail('the dispatcher never becomes idle');
     this.#tick = life.host.after(Math.max(0, wakeAt - nowMs), () => this.#input({ type: 'tick' }));
   }
 

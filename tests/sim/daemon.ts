@@ -1,3 +1,4 @@
+/** The simulated worker daemon, which wraps the production executor. */
 import type {
   DataOf,
   LinkMessage,
@@ -16,12 +17,12 @@ import type { Session } from './session.ts';
 import { type AttemptKey, keyOf } from './store.ts';
 import type { Timer, World } from './world.ts';
 
-/** Back-off between attempts to connect. */
+/** Bounds of the reconnection backoff. */
 const backOffMinMs = 500;
 const backOffMaxMs = 30_000;
 
-/** An attempt between its assignment and its retirement. */
-interface Ongoing {
+/** State of an attempt from its assignment until it is retired. */
+interface TrackedAttempt {
   readonly assignment: Assignment;
   directory: Directory | null;
   isAborted: boolean;
@@ -29,20 +30,22 @@ interface Ongoing {
 }
 
 /**
- * The worker's daemon: the production executor, driven as `node/tasks/worker.ts` and
- * `node/link-client.ts` drive it.
+ * Drives the production executor in the same way as the real worker and its control link client.
  */
 export class Daemon {
   readonly machine: Machine;
   readonly host: Host;
   readonly executor: Executor;
   readonly #world: World;
-  readonly #ongoing = new Map<string, Ongoing>();
-  /** Registers and heartbeats under way: message id → when it left. */
+  readonly #ongoing = new Map<string, TrackedAttempt>();
   readonly #rejected = new Set<string>();
-  readonly #unanswered = new Map<string, number>();
+  /** Send time of each unacknowledged registration and heartbeat, by message ID. */
+  readonly #unacknowledged = new Map<string, number>();
   link: Session | null = null;
-  /** Since when it could have ended what its lease no longer covers; Infinity: it had no lease yet. */
+  /**
+   * Time since which the daemon has been able to enforce lease expiry. Infinity until it first has
+   * a lease.
+   */
   watchesSinceMs = Number.POSITIVE_INFINITY;
   #failures = 0;
   #timer: Timer = { cancelled: false };
@@ -66,7 +69,7 @@ export class Daemon {
   start(): void {
     for (const directory of this.machine.directories.values()) this.#adopt(directory);
     this.#dial();
-    this.#beat();
+    this.#scheduleHeartbeat();
   }
 
   pause(): void {
@@ -90,16 +93,16 @@ export class Daemon {
   }
 
   processStarts(process: Process): void {
-    if (this.#ongoing.has(process.key)) this.#hear(1, () => this.#started(process));
+    if (this.#ongoing.has(process.key)) this.#deliverInput(1, () => this.#started(process));
   }
 
   processIsOver(process: Process): void {
     if (!this.#ongoing.has(process.key)) return;
-    this.#hear(this.#world.random.integer(1, noticeMsMax), () => this.#exited(process));
+    this.#deliverInput(this.#world.random.integer(1, noticeMsMax), () => this.#exited(process));
   }
 
-  /** News of a process come from outside, not from a timer. */
-  #hear(delayMs: number, run: () => void): void {
+  /** Delivers a process event as external input, not as a timer of the daemon. */
+  #deliverInput(delayMs: number, run: () => void): void {
     this.#world.after(delayMs, () => this.host.whenAwake(run));
   }
 
@@ -115,7 +118,8 @@ export class Daemon {
     if (wakeAt === null) return;
     const delayMs = wakeAt - this.machine.clock.now();
     this.#ticksInARow = delayMs <= 0 ? this.#ticksInARow + 1 : 0;
-    if (this.#ticksInARow > 100) this.#world.fail(`the executor of ${this.machine.id} never rests`);
+    if (this.#ticksInARow > 100)
+      this.#world.fail(`the executor of ${this.machine.id} never becomes idle`);
     this.#timer = this.host.after(Math.max(0, delayMs), () => this.#handle({ type: 'tick' }));
   }
 
@@ -133,16 +137,18 @@ export class Daemon {
         return this.#retire(command);
       case 'pause':
       case 'resume':
-        return this.#world.fail(`${this.machine.id} has no owner who would want that`);
+        return this.#world.fail(
+          `${this.machine.id} got a pause or resume command, but lending is not simulated`,
+        );
     }
   }
 
   #send(draft: OutgoingMessage): void {
-    if (draft.message_type === 'task_rejected') this.#rejects(draft.data);
+    if (draft.message_type === 'task_rejected') this.#reportRejection(draft.data);
     this.link?.toController(draft);
   }
 
-  #rejects(data: DataOf<'task_rejected'>): void {
+  #reportRejection(data: DataOf<'task_rejected'>): void {
     const key = `${data.task_id}/${data.attempt}`;
     if (this.#rejected.has(key) || !/^not enough free |in use$/.test(data.reason)) return;
     this.#rejected.add(key);
@@ -151,8 +157,8 @@ export class Daemon {
     this.machine.surroundings.oracle.rejects(this.machine, data, specs);
   }
 
-  #track(assignment: Assignment): Ongoing {
-    const ongoing: Ongoing = {
+  #track(assignment: Assignment): TrackedAttempt {
+    const ongoing: TrackedAttempt = {
       assignment,
       directory: null,
       isAborted: false,
@@ -191,7 +197,7 @@ export class Daemon {
 
   #unprepared({ taskId, attempt }: Assignment, lost: boolean): void {
     const reason = 'it could not be prepared';
-    this.#over({ taskId, attempt });
+    this.#markEnded({ taskId, attempt });
     this.#handle({ type: 'unprepared', taskId, attempt, reason, lost });
   }
 
@@ -212,7 +218,7 @@ export class Daemon {
     this.host.after(this.#filesMs(), () => this.#ended(process));
   }
 
-  /** How long it takes to bring inputs, or to store outputs. */
+  /** Returns a random duration for fetching inputs or storing outputs. */
   #filesMs(): number {
     const { random } = this.#world;
     const { filesMs } = this.machine.surroundings.faults;
@@ -229,11 +235,11 @@ export class Daemon {
       execution_ms: exit?.runMs ?? 0,
       ...(interrupted ? { reason } : {}),
     };
-    this.#over({ taskId, attempt });
+    this.#markEnded({ taskId, attempt });
     this.#handle({ type: 'ended', taskId, attempt, outcome, interrupted });
   }
 
-  #over(key: AttemptKey): void {
+  #markEnded(key: AttemptKey): void {
     const ongoing = this.#ongoing.get(keyOf(key));
     if (ongoing) ongoing.isOver = true;
   }
@@ -247,7 +253,8 @@ export class Daemon {
 
   #renew(command: Extract<ExecutorCommand, { type: 'renew' }>): void {
     const process = this.#ongoing.get(keyOf(command))?.directory?.process;
-    if (!process) this.#world.fail(`${keyOf(command)} gets a lease before it is started`);
+    if (!process)
+      this.#world.fail(`the lease of ${keyOf(command)} is renewed before its process exists`);
     process.renewLease(this.machine.clock.now() + command.remainingMs);
   }
 
@@ -270,7 +277,7 @@ export class Daemon {
       if (isBlocked > world.nowMs) return this.#retry();
       const session = controller.accept(this.machine, {
         host: this.host,
-        message: (message) => this.#take(session, message),
+        message: (message) => this.#receive(session, message),
         closed: () => this.#closed(session),
       });
       if (!session) return this.#retry();
@@ -281,7 +288,7 @@ export class Daemon {
   #opened(session: Session): void {
     this.#world.note(this.machine.id, `link ${session.id} is open`);
     this.link = session;
-    this.#unanswered.clear();
+    this.#unacknowledged.clear();
     const { tags, capacity, surroundings } = this.machine;
     const sentMs = this.machine.clock.now();
     const messageId = session.toController({
@@ -310,7 +317,7 @@ export class Daemon {
         https_port: 0,
       },
     });
-    this.#unanswered.set(messageId, sentMs);
+    this.#unacknowledged.set(messageId, sentMs);
   }
 
   #closed(session: Session | null): void {
@@ -329,10 +336,10 @@ export class Daemon {
     );
   }
 
-  #beat(): void {
+  #scheduleHeartbeat(): void {
     this.host.after(this.machine.surroundings.timing.heartbeatMs, () => {
       this.#heartbeat('online');
-      this.#beat();
+      this.#scheduleHeartbeat();
     });
   }
 
@@ -347,16 +354,16 @@ export class Daemon {
         last_activity: null,
       },
     });
-    if (messageId !== undefined) this.#unanswered.set(messageId, sentMs);
+    if (messageId !== undefined) this.#unacknowledged.set(messageId, sentMs);
   }
 
-  /** What comes over an abandoned link is not looked at. */
-  #take(session: Session | null, message: LinkMessage): void {
+  /** Handles a message from the controller. Messages from an abandoned session are ignored. */
+  #receive(session: Session | null, message: LinkMessage): void {
     if (!session || session !== this.link) return;
     if (message.message_type === 'ack') {
-      const sentMs = this.#unanswered.get(message.data.original_message_id);
+      const sentMs = this.#unacknowledged.get(message.data.original_message_id);
       if (sentMs !== undefined) {
-        this.#unanswered.delete(message.data.original_message_id);
+        this.#unacknowledged.delete(message.data.original_message_id);
         this.#failures = 0;
         this.watchesSinceMs = Math.min(this.watchesSinceMs, this.#world.nowMs);
         this.#handle({ type: 'lease', sentMs });

@@ -1,57 +1,66 @@
+/** Fault configuration for one simulation run. */
 import type { Random } from '../../src/lib/testing/random.ts';
 
-/** What goes wrong in one simulation, and how often. Times are mean times between, in ms. */
+/**
+ * The faults of one run and their rates. The fields up to `gossipMs` are mean times between faults
+ * in ms, where Infinity disables the fault.
+ */
 export interface Faults {
-  /** The daemon is killed and comes back. */
+  /** The daemon is killed and restarts. */
   readonly daemonCrashMs: number;
-  /** The daemon stops on purpose, says so and comes back. */
+  /** The daemon shuts down gracefully, notifies the controller and restarts. */
   readonly daemonStopMs: number;
-  /** The daemon stands still for a while; supervisors and processes do not. */
+  /** The daemon stalls while its supervisors and processes keep running. */
   readonly daemonStallMs: number;
-  /** A supervisor is killed, and its process with it. */
+  /** A supervisor is killed together with its process. */
   readonly supervisorKillMs: number;
-  /** A machine loses power and boots again. */
+  /** A machine loses power and reboots. */
   readonly machineCrashMs: number;
-  /** A machine sleeps. */
+  /** A machine is suspended. */
   readonly machineSleepMs: number;
-  /** A link breaks: what is under way is lost, and each end notices in its own time. */
+  /** A link breaks. Messages in flight are lost, and each side detects it after its own delay. */
   readonly linkCutMs: number;
-  /** Nothing gets through to or from a node, in one direction or both; it comes late. */
+  /**
+   * A node is partitioned in one or both directions. Messages are delayed until the partition ends.
+   */
   readonly partitionMs: number;
-  /** Messages of a node take up to half a minute for a while, in one direction or both. */
+  /** A node's messages are temporarily delayed by up to 30 s, in one or both directions. */
   readonly slownessMs: number;
   readonly controllerCrashMs: number;
   readonly controllerStallMs: number;
-  /** The controller's disk is full for a while: every commit fails. */
+  /** The controller's disk is temporarily full, so every commit fails. */
   readonly diskFullMs: number;
   /** A wall clock jumps by up to two hours. */
   readonly wallJumpMs: number;
   readonly drainMs: number;
   readonly removeMs: number;
   readonly joinMs: number;
-  /** Gossip changes its mind about a node, rightly or wrongly. */
+  /** The gossip verdict for a node changes at random. It may be wrong. */
   readonly gossipMs: number;
-  /** Probability that one commit fails although the disk is not full. */
+  /** Probability that a commit fails although the disk is not full. */
   readonly commitFails: number;
-  /** Longest commit. */
+  /** Maximum duration of a commit. */
   readonly commitMs: number;
-  /** Longest one-way delay of the slowest node. */
+  /** Upper bound of a node's mean one-way network delay. */
   readonly delayMs: number;
-  /** Probability that a cut link is noticed late by an end. */
+  /** Probability that one side is slow to detect a broken link. */
   readonly halfOpen: number;
-  /** Probability that a message of an old session comes again. */
+  /** Probability that a message from an old session is delivered again. */
   readonly replay: number;
-  /** Probability that inputs cannot be brought. */
+  /** Probability that fetching an attempt's inputs fails. */
   readonly unprepared: number;
-  /** Longest time for which a node brings inputs or stores outputs. */
+  /** Maximum time to fetch inputs or store outputs. */
   readonly filesMs: number;
-  /** Probability that a machine never comes back. */
+  /** Probability that one machine is lost permanently. */
   readonly goneForever: number;
-  /** Clocks run wrong by up to this share. */
+  /** Maximum clock drift, as a fraction. */
   readonly clockError: number;
 }
 
-/** Half of the faults, each as often as chance will have it: together they hide one another. */
+/**
+ * Enables about half of the faults, at random rates. If all were enabled, they would mask each
+ * other.
+ */
 export function randomFaults(random: Random): Faults {
   const meanMs = (min: number, max: number) =>
     random.chance(0.5) ? Math.round(random.logarithmic(min, max)) : Number.POSITIVE_INFINITY;
@@ -87,7 +96,7 @@ export function randomFaults(random: Random): Faults {
   };
 }
 
-/** Nothing goes wrong: what the end of every simulation is. */
+/** The fault-free configuration with which every run ends. */
 export const noFaults: Faults = {
   daemonCrashMs: Number.POSITIVE_INFINITY,
   daemonStopMs: Number.POSITIVE_INFINITY,

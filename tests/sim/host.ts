@@ -1,14 +1,18 @@
+/** Simulated clocks and event loops. */
 import type { Timer, World } from './world.ts';
 
-/** Wall time at the start of every simulation. */
+/** Wall-clock time at the start of every simulation. */
 const startWallMs = Date.UTC(2026, 0, 1);
 
-/** The clocks of one machine. They run a little fast or slow, and count through sleep. */
+/**
+ * The monotonic and wall clocks of one machine. They keep counting during suspend, and the
+ * monotonic clock drifts.
+ */
 export class Clock {
   readonly #world: World;
-  /** Local ms per true ms. */
+  /** Local milliseconds per true millisecond. */
   readonly rate: number;
-  /** How far the wall clock is wrong. */
+  /** Offset of the wall clock from true time. */
   wallErrorMs = 0;
 
   constructor(world: World, rate: number) {
@@ -26,9 +30,9 @@ export class Clock {
 }
 
 /**
- * What timers and inputs of one process, or of one machine's kernel, hang on. While it is paused
- * nothing of it happens. A timer is late by the time its machine slept, as with the timers of Node,
- * but not by the time its process was merely stopped.
+ * The event loop of one process, or of one machine's kernel. No timer or input runs while it is
+ * paused. As in Node.js, timers are delayed by time spent in suspend, but not by time for which the
+ * process was only stopped.
  */
 export class Host {
   readonly clock: Clock;
@@ -52,7 +56,7 @@ export class Host {
     return this.#pauses > 0;
   }
 
-  /** Nothing that was planned happens any more. */
+  /** Discards all pending timers and inputs permanently. */
   kill(): void {
     this.#isDead = true;
     this.#waitingTimers = [];
@@ -67,7 +71,7 @@ export class Host {
     this.#sleptMs += sleptMs;
     this.#pauses -= 1;
     if (this.#pauses > 0) return;
-    // As an event loop does: first every timer that is due, then what has come in.
+    // Like a real event loop, run due timers before pending I/O.
     const timers = this.#waitingTimers;
     const inputs = this.#waitingInputs;
     this.#waitingTimers = [];
@@ -76,7 +80,7 @@ export class Host {
     for (const run of inputs) this.#whenAwake(this.#waitingInputs, run);
   }
 
-  /** Something comes in from outside: it is looked at now, or after the pause. */
+  /** Handles external input now, or after the current pause. */
   whenAwake(run: () => void): void {
     this.#whenAwake(this.#waitingInputs, run);
   }
@@ -87,7 +91,9 @@ export class Host {
     else run();
   }
 
-  /** @param delayMs by this machine's clock; rounded up to whole ms, as by Node */
+  /**
+   * @param delayMs Delay on this machine's clock. Rounded up to whole milliseconds, as in Node.js.
+   */
   after(delayMs: number, run: () => void): Timer {
     const timer: Timer = { cancelled: false };
     const armedMs = this.#world.nowMs - this.#sleptMs;
@@ -97,7 +103,7 @@ export class Host {
         this.#whenAwake(this.#waitingTimers, () => {
           if (timer.cancelled) return;
           const leftMs = armedMs + waitMs - (this.#world.nowMs - this.#sleptMs);
-          // Less than this is what is lost in rounding.
+          // Anything smaller is floating-point error.
           if (leftMs > 0.001) arm(leftMs);
           else run();
         });

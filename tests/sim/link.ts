@@ -1,15 +1,16 @@
+/** The simulated transport of the control link. */
 import { decodeLine, encodeLine } from '../../src/platform/link/model/line-codec.ts';
 import type { LinkMessage, OutgoingMessage } from '../../src/platform/link/model/messages.ts';
 import type { Host } from './host.ts';
 import type { World } from './world.ts';
 
-/** How often a message that cannot get through is tried again. */
+/** Retry interval for a message that is blocked by a partition. */
 const stallCheckMs = 1000;
 
-/** The network of one node: how long a message takes each way, and until when none gets through. */
+/** One direction of a node's network: its latency and the time until which it is partitioned. */
 export interface Lane {
   readonly delayMs: () => number;
-  /** On top of the delay, for a while. */
+  /** Temporary additional latency. */
   extraMs: number;
   stalledUntilMs: number;
 }
@@ -20,7 +21,7 @@ export interface Receiver {
   closed(): void;
 }
 
-/** One direction of a link: ordered and reliable until it breaks. Carries encoded lines. */
+/** One direction of a link. It carries encoded lines, reliably and in order, until it breaks. */
 export class Wire {
   readonly #world: World;
   readonly #lane: Lane;
@@ -47,19 +48,21 @@ export class Wire {
       ...(reply_to === undefined ? {} : { reply_to }),
       timestamp: '2026-01-01T00:00:00Z',
       data,
-      // Type and data come from one draft, so that they belong together.
+      // The type and the data come from the same draft, so they match.
     } as LinkMessage;
-    this.#put(encodeLine(message).slice(0, -1));
+    this.#enqueue(encodeLine(message).slice(0, -1));
     return message.message_id;
   }
 
-  /** The sender closes: the receiver learns of it behind everything that was sent. */
+  /** Closes the sending side. The receiver sees the close after all earlier messages. */
   end(): void {
-    this.#put(null);
+    this.#enqueue(null);
     this.#isEnded = true;
   }
 
-  /** What is under way is lost, and nothing follows. The receiver notices after `noticeMs`. */
+  /**
+   * Drops all messages in flight and all later ones. The receiver detects this after `noticeMs`.
+   */
   break(noticeMs: number): void {
     if (this.#isBroken) return;
     this.#isBroken = true;
@@ -67,7 +70,7 @@ export class Wire {
     this.#world.after(noticeMs, () => this.#receiver.host.whenAwake(() => this.#receiver.closed()));
   }
 
-  #put(line: string | null): void {
+  #enqueue(line: string | null): void {
     if (this.#isBroken || this.#isEnded) return;
     const lastMs = this.#queue.at(-1)?.readyMs ?? 0;
     const readyMs = Math.max(lastMs, this.#world.nowMs + this.#lane.delayMs() + this.#lane.extraMs);
@@ -81,7 +84,7 @@ export class Wire {
     if (!head || head.readyMs > nowMs) return;
     const stalledMs = this.#lane.stalledUntilMs - nowMs;
     if (stalledMs > 0) {
-      // The network may be repaired before its time.
+      // Poll, because the partition may be healed early.
       this.#world.after(Math.min(stalledMs, stallCheckMs), () => this.#pump());
       return;
     }
@@ -91,15 +94,16 @@ export class Wire {
   #deliver(): void {
     for (let head = this.#queue[0]; head && head.readyMs <= this.#world.nowMs; ) {
       this.#queue.shift();
-      this.#take(head.line);
+      this.#receive(head.line);
       head = this.#queue[0];
     }
   }
 
-  #take(line: string | null): void {
+  #receive(line: string | null): void {
     if (line === null) return this.#receiver.closed();
     const decoded = decodeLine(line);
-    if (!decoded.ok) this.#world.fail(`a core sent what its peer refuses: ${decoded.detail}`);
+    if (!decoded.ok)
+      this.#world.fail(`a state machine sent a message that its peer rejects: ${decoded.detail}`);
     this.#receiver.message(decoded.message);
   }
 }

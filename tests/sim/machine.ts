@@ -1,3 +1,4 @@
+/** A simulated worker machine. */
 import type { Assignment } from '../../src/tasks/model/executor.ts';
 import type { Resources } from '../../src/tasks/model/placement/demand.ts';
 import type { Timing } from '../../src/tasks/model/timing.ts';
@@ -11,10 +12,10 @@ import { Process } from './process.ts';
 import { keyOf } from './store.ts';
 import type { World } from './world.ts';
 
-/** What is left of an attempt on the disk. */
+/** The on-disk state of an attempt. */
 export interface Directory {
   readonly assignment: Assignment;
-  /** Its supervisor, once there was one. Its exit stands in the folder as well. */
+  /** The attempt's process, or null until it is launched. Its exit status is stored on disk too. */
   process: Process | null;
 }
 
@@ -26,7 +27,7 @@ export interface Surroundings {
   faults: Faults;
 }
 
-/** One machine: clocks, disk, processes, network, and a daemon that comes and goes. */
+/** A machine with clocks, a disk, processes, a network and a daemon that may be restarted. */
 export class Machine {
   readonly id: string;
   readonly capacity: Resources;
@@ -39,7 +40,7 @@ export class Machine {
   kernel: Host;
   daemon: Daemon | null = null;
   isOn = true;
-  /** True time until which it may still act as if it had not slept. */
+  /** True time at which the machine last resumed from suspend. */
   wokeMs = Number.NEGATIVE_INFINITY;
   readonly #processes = new Set<Process>();
 
@@ -76,7 +77,7 @@ export class Machine {
     this.daemon.start();
   }
 
-  /** Killed: whoever talked to it learns of it at once. */
+  /** Kills the daemon. Its connection closes, so the controller detects this immediately. */
   crashDaemon(): void {
     if (!this.daemon) return;
     this.surroundings.world.note(this.id, 'daemon is killed');
@@ -86,15 +87,15 @@ export class Machine {
 
   stopDaemon(): void {
     if (!this.daemon) return;
-    this.surroundings.world.note(this.id, 'daemon stops on purpose');
+    this.surroundings.world.note(this.id, 'daemon stops gracefully');
     this.daemon.stop();
     this.daemon = null;
   }
 
-  /** Power is lost: nobody is told. */
+  /** Simulates a power failure. Connections are dropped without being closed. */
   crash(): void {
     if (!this.isOn) return;
-    this.surroundings.world.note(this.id, 'power is lost');
+    this.surroundings.world.note(this.id, 'loses power');
     this.isOn = false;
     this.daemon?.link?.cut(true);
     this.daemon?.kill();
@@ -111,23 +112,25 @@ export class Machine {
     this.startDaemon();
   }
 
-  /** @returns how to wake it */
+  /** Suspends the machine and returns a function that resumes it. */
   sleep(): () => void {
     const { world } = this.surroundings;
     const { kernel, daemon } = this;
     const sinceMs = world.nowMs;
-    world.note(this.id, 'falls asleep');
+    world.note(this.id, 'is suspended');
     kernel.pause();
     daemon?.pause();
     return () => {
-      world.note(this.id, 'wakes up');
+      world.note(this.id, 'resumes from suspend');
       this.wokeMs = world.nowMs;
       kernel.resume(world.nowMs - sinceMs);
       daemon?.resume(world.nowMs - sinceMs);
     };
   }
 
-  /** The driver's start: from here on the process does not need the daemon. */
+  /**
+   * Starts a process as the driver would. From then on, the process is independent of the daemon.
+   */
   launch(assignment: Assignment, leaseMs: number): Process {
     this.surroundings.oracle.launches(this, keyOf(assignment));
     const process = new Process(this.surroundings.world, this, assignment, leaseMs);

@@ -1,3 +1,4 @@
+/** A simulated network of gossip nodes for the membership tests. */
 import { Serf } from '../../src/cluster/gossip/model/serf/serf.ts';
 import type {
   MemberChange,
@@ -20,7 +21,7 @@ export const wire: WireSettings = {
   makeNonce: () => new Uint8Array(12),
 };
 
-/** Pseudo-random numbers (mulberry32) that a seed replays. */
+/** A deterministic pseudo-random number generator (mulberry32). */
 export class SeededRandom implements SwimRandom {
   #state: number;
 
@@ -41,7 +42,7 @@ export class SeededRandom implements SwimRandom {
   }
 }
 
-/** A change of a member that some node told of. */
+/** A membership change that the node `by` reported for the member `about`. */
 export interface Sighting {
   readonly at: number;
   readonly by: string;
@@ -55,31 +56,34 @@ interface SimNode {
   readonly random: SeededRandom;
   isUp: boolean;
   pausedUntil: number;
-  /** What the network brought while the process stood still. */
+  /** Input that arrived while the process was paused. */
   waiting: SwimInput[];
   wakeAt: number;
   group: number;
   sentBytes: number;
 }
 
-interface Happening {
+interface ScheduledEvent {
   readonly at: number;
   readonly order: number;
   readonly run: () => void;
 }
 
-/** The production machines under a virtual clock and a faulty network. Everything follows from the seed. */
+/**
+ * Runs the production gossip state machines on a virtual clock and a faulty network. The seed
+ * determines the whole run.
+ */
 export class MembershipNetwork {
   readonly seed: number;
   readonly nodes = new Map<string, SimNode>();
   readonly sightings: Sighting[] = [];
-  /** User events as they were told: by whom, and which. */
+  /** Delivered user events, each as "NODE received EVENT". */
   readonly events: string[] = [];
-  /** Part of the packets that get lost, 0…1. */
+  /** Fraction of packets that are lost, from 0 to 1. */
   lossShare = 0;
   readonly #random: SeededRandom;
   readonly #byHost = new Map<string, SimNode>();
-  readonly #happenings = new Heap<Happening>(
+  readonly #schedule = new Heap<ScheduledEvent>(
     (a, b) => a.at < b.at || (a.at === b.at && a.order < b.order),
   );
   #now = 0;
@@ -129,7 +133,7 @@ export class MembershipNetwork {
 
   get(name: string): SimNode {
     const node = this.nodes.get(name);
-    if (node === undefined) throw new Error(`there is no ${name}`);
+    if (node === undefined) throw new Error(`unknown node ${name}`);
     return node;
   }
 
@@ -144,14 +148,14 @@ export class MembershipNetwork {
     this.get(name).isUp = false;
   }
 
-  /** The process stands still; what comes for it waits in its sockets. */
+  /** Stalls a node's process. Incoming data is buffered until it resumes. */
   pause(name: string, forMs: number): void {
     const node = this.get(name);
     node.pausedUntil = this.#now + forMs;
     this.after(forMs, () => {
       const { waiting } = node;
       node.waiting = [];
-      // As in Node: overdue timers run before the sockets are read.
+      // As in Node.js, overdue timers run before sockets are read.
       this.feed(node, { type: 'wake' });
       for (const input of waiting) this.feed(node, input);
     });
@@ -159,10 +163,10 @@ export class MembershipNetwork {
 
   after(delayMs: number, run: () => void): void {
     this.#order += 1;
-    this.#happenings.push({ at: this.#now + delayMs, order: this.#order, run });
+    this.#schedule.push({ at: this.#now + delayMs, order: this.#order, run });
   }
 
-  /** Lets time pass; ends early when the condition holds. Returns the ms that passed. */
+  /** Advances time by `forMs`, or until the condition holds. Returns the elapsed milliseconds. */
   run(forMs: number, condition: () => boolean = () => false): number {
     const startedAt = this.#now;
     const endsAt = startedAt + forMs;
@@ -172,18 +176,18 @@ export class MembershipNetwork {
         if (condition()) return this.#now - startedAt;
         checkAt = this.#now + 20;
       }
-      const next = this.#happenings.peek();
+      const next = this.#schedule.peek();
       if (next === undefined || next.at > endsAt) {
         this.#now = endsAt;
         return forMs;
       }
-      this.#happenings.pop();
+      this.#schedule.pop();
       this.#now = next.at;
       next.run();
     }
   }
 
-  /** Do all nodes that are up see this many alive? */
+  /** Returns whether every running node sees exactly this many alive members. */
   allSee(aliveCount: number): boolean {
     return [...this.nodes.values()].every(
       ({ serf, isUp }) =>
@@ -202,7 +206,7 @@ export class MembershipNetwork {
   }
 
   settle(node: SimNode): void {
-    for (const output of node.serf.drain()) this.#carryOut(node, output);
+    for (const output of node.serf.drain()) this.#perform(node, output);
     const wakeAt = node.serf.wakeAt();
     if (wakeAt === node.wakeAt || wakeAt === Infinity) return;
     node.wakeAt = wakeAt;
@@ -221,47 +225,47 @@ export class MembershipNetwork {
     return to !== undefined && to.isUp && from.group === to.group;
   }
 
-  #carryOut(node: SimNode, output: SerfOutput): void {
+  #perform(node: SimNode, output: SerfOutput): void {
     if (output.type === 'packet') {
       node.sentBytes += output.bytes.length;
       const to = this.#byHost.get(output.to.host);
       if (!this.#reaches(node, to) || this.#random.fraction() < this.lossShare) return;
       const packet: SwimInput = { type: 'packet', from: node.address, bytes: output.bytes };
       this.after(this.#delayMs(), () => this.feed(to, packet));
-    } else if (output.type === 'ask') this.#ask(node, output);
-    else if (output.type === 'answer') this.#answers.get(output.exchange)?.(output.bytes);
+    } else if (output.type === 'ask') this.#sendRequest(node, output);
+    else if (output.type === 'answer') this.#responseHandlers.get(output.exchange)?.(output.bytes);
     else if (output.type === 'member') {
       const { change, member } = output;
       this.sightings.push({ at: this.#now, by: node.serf.name, change, about: member.name });
     } else if (output.type === 'userEvent') {
-      this.events.push(`${node.serf.name} heard ${output.name}`);
+      this.events.push(`${node.serf.name} received ${output.name}`);
     }
   }
 
-  readonly #answers = new Map<number, (bytes: Uint8Array | undefined) => void>();
+  readonly #responseHandlers = new Map<number, (bytes: Uint8Array | undefined) => void>();
 
-  /** Streams lose nothing: TCP sends again, which takes longer when packets get lost. */
-  #ask(
+  /** Simulates a TCP request. Packet loss causes retransmission delays but loses no data. */
+  #sendRequest(
     node: SimNode,
     { exchange, to, bytes, timeoutMs }: Extract<SerfOutput, { type: 'ask' }>,
   ): void {
     node.sentBytes += bytes.length;
-    let isOver = false;
+    let isSettled = false;
     const end = (input: SwimInput): void => {
-      if (isOver) return;
-      isOver = true;
+      if (isSettled) return;
+      isSettled = true;
       this.feed(node, input);
     };
-    this.after(timeoutMs, () => end({ type: 'failed', exchange, reason: 'it took too long' }));
+    this.after(timeoutMs, () => end({ type: 'failed', exchange, reason: 'timed out' }));
     const target = this.#byHost.get(to.host);
     if (!this.#reaches(node, target)) return;
     this.#requests -= 1;
     const request = this.#requests;
-    this.#answers.set(request, (answer) => {
-      this.#answers.delete(request);
-      if (answer === undefined || !this.#reaches(target, node)) return;
-      target.sentBytes += answer.length;
-      const message = new StreamDecoder(wire).push(answer);
+    this.#responseHandlers.set(request, (response) => {
+      this.#responseHandlers.delete(request);
+      if (response === undefined || !this.#reaches(target, node)) return;
+      target.sentBytes += response.length;
+      const message = new StreamDecoder(wire).push(response);
       if (message === undefined) return;
       this.after(this.#streamDelayMs(), () => end({ type: 'answered', exchange, message }));
     });

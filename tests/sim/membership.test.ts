@@ -1,3 +1,7 @@
+/**
+ * Simulation tests of gossip membership under crashes, packet loss, stalls, partitions and forged
+ * messages.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
@@ -23,7 +27,7 @@ import { MembershipNetwork, wire } from './membership-network.ts';
 const minute = 60_000;
 const seeds = seedsOr([1, 7, 42, 356_368, 1_633_355_044, 1_917_388_074], 100);
 
-/** A cluster in which all see all. */
+/** Creates a cluster and runs it until all members see each other. */
 function cluster(seed: number, size: number): MembershipNetwork {
   const network = new MembershipNetwork(seed);
   for (let i = 0; i < size; i++) network.addNode(`n${i}`);
@@ -45,17 +49,18 @@ for (const seed of seeds) {
     assert.ok(network.now < 2000, `it took ${network.now} ms`);
   });
 
-  test(`a crash is known everywhere in the time that the protocol promises (MUSTER_TEST_SEED=${seed})`, () => {
+  test(`all nodes detect a crash within the protocol's time bound (MUSTER_TEST_SEED=${seed})`, () => {
     const network = cluster(seed, 20);
     network.run(10_000);
     network.crash('n5');
     const tookMs = network.run(minute, () => network.allSee(19));
-    // A round of probes, two intervals to judge, and the suspicion of 4 × log10(20) s at least.
+    // The bound covers one probe round, two probe intervals and a suspicion timeout of at least 4 ×
+    // log10(20) s.
     assert.ok(tookMs < 20_000, `it took ${tookMs} ms`);
     assert.ok(failuresOf(network).every((failure) => failure.endsWith('failed n5')));
   });
 
-  test(`10 minutes at 20 % loss, and nobody is called failed (MUSTER_TEST_SEED=${seed})`, () => {
+  test(`no node is marked failed in 10 minutes at 20% loss (MUSTER_TEST_SEED=${seed})`, () => {
     const network = cluster(seed, 20);
     network.lossShare = 0.2;
     network.run(10 * minute);
@@ -63,7 +68,7 @@ for (const seed of seeds) {
     assert.ok(network.allSee(20));
   });
 
-  test(`nodes that stand still again and again accuse no other (MUSTER_TEST_SEED=${seed})`, () => {
+  test(`repeatedly stalled nodes do not mark healthy nodes failed (MUSTER_TEST_SEED=${seed})`, () => {
     const network = cluster(seed, 20);
     const stalled = ['n1', 'n2', 'n3'];
     for (let round = 0; round < 8; round++) {
@@ -78,7 +83,7 @@ for (const seed of seeds) {
     assert.ok(network.allSee(20));
   });
 
-  test(`a node that stood still doubts nobody: not one probe of its own fails (MUSTER_TEST_SEED=${seed})`, () => {
+  test(`a stalled node has no failed probes and suspects no other node (MUSTER_TEST_SEED=${seed})`, () => {
     const network = cluster(seed, 20);
     for (let round = 1; round <= 20; round++) {
       network.pause('n1', 400 * round);
@@ -86,14 +91,15 @@ for (const seed of seeds) {
     }
     assert.equal(network.get('n1').serf.stats().failedProbes, 0);
     for (const [name, { serf }] of network.nodes) {
-      if (name !== 'n1') assert.equal(serf.stats().refutations, 0, `${name} was accused`);
+      if (name !== 'n1') assert.equal(serf.stats().refutations, 0, `${name} was suspected`);
     }
   });
 
-  test(`a partition is noticed on both sides and heals by itself (MUSTER_TEST_SEED=${seed})`, () => {
+  test(`both sides detect a partition, and it heals automatically (MUSTER_TEST_SEED=${seed})`, () => {
     const network = cluster(seed, 20);
     for (let i = 0; i < 8; i++) network.get(`n${i}`).group = 1;
-    // Whom a node probes next is chance: one in some hundred partitions takes a minute to be seen by all.
+    // Probe targets are random, so one partition in a few hundred takes a minute to be detected by
+    // all nodes.
     network.run(2 * minute);
     for (const [name, { serf }] of network.nodes) {
       const alive = serf.members().filter(({ status }) => status === 'alive');
@@ -101,22 +107,22 @@ for (const seed of seeds) {
     }
     for (const node of network.nodes.values()) node.group = 0;
     const tookMs = network.run(5 * minute, () => network.allSee(20));
-    assert.ok(tookMs < 5 * minute, 'it never healed');
+    assert.ok(tookMs < 5 * minute, 'the partition did not heal');
   });
 }
 
-test('the same seed gives the same story', () => {
-  const tell = () => {
+test('the same seed produces the same membership changes', () => {
+  const runOnce = () => {
     const network = cluster(3, 10);
     network.lossShare = 0.3;
     network.crash('n4');
     network.run(minute);
     return network.sightings;
   };
-  assert.deepEqual(tell(), tell());
+  assert.deepEqual(runOnce(), runOnce());
 });
 
-test('a node that leaves while it is still joining somebody has left, for all and for itself', () => {
+test('a node that leaves during a join is seen as left by all nodes, including itself', () => {
   for (const seed of seeds) {
     const network = cluster(seed, 10);
     network.run(10_000);
@@ -135,7 +141,7 @@ test('a node that leaves while it is still joining somebody has left, for all an
   }
 });
 
-test('a node that came back after leaving contradicts who has not heard of it yet', () => {
+test('a live node refutes a stale state that lists it as left', () => {
   const network = cluster(1, 5);
   network.run(10_000);
   const lTime = network.get('n0').serf.stats()['member_time'] ?? 0;
@@ -150,12 +156,12 @@ test('a node that came back after leaving contradicts who has not heard of it ye
   const state = { join: false, nodes: [], userState };
   const message = { type: 'pushPull', state } as const;
   network.feed(network.get('n0'), { type: 'request', exchange: 0, message });
-  assert.ok(!network.allSee(5), 'it is believed at first');
+  assert.ok(!network.allSee(5), 'the stale state is accepted at first');
   network.run(minute);
   assert.ok(network.allSee(5));
 });
 
-test('a member contradicts again for those who have missed it, and is not called failed', () => {
+test('a member repeats its refutation for nodes that missed it, and is not marked failed', () => {
   const network = cluster(1, 5);
   network.run(10_000);
   const n1 = network.get('n1');
@@ -164,7 +170,7 @@ test('a member contradicts again for those who have missed it, and is not called
   const bytes = makePacket(encodeMessage(messageTypes.suspect, accusation, accused), wire, false);
   for (const node of [n1, n3]) network.feed(node, { type: 'packet', from: n1.address, bytes });
   assert.equal(n3.serf.stats().refutations, 1);
-  // It is said for as long, and no longer.
+  // Isolate n1 for as long as the refutation is being gossiped.
   n1.group = 1;
   network.run(1000);
   n1.group = 0;
@@ -172,7 +178,7 @@ test('a member contradicts again for those who have missed it, and is not called
   assert.deepEqual(failuresOf(network), []);
 });
 
-test('who hears only of an old suspicion, and from many, asks the suspect before calling it failed', () => {
+test('a node that receives a stale suspicion from many peers probes the suspect before failing it', () => {
   for (const seed of seeds) {
     const network = cluster(seed, 20);
     network.run(10_000);
@@ -200,8 +206,11 @@ test('who hears only of an old suspicion, and from many, asks the suspect before
   }
 });
 
-/** Everything that carries a time or an incarnation, with the one given, about the member given. */
-function liesOf(time: number, node: string): readonly (readonly [string, SwimInput])[] {
+/**
+ * Builds one forged message of each kind that carries a Lamport time or an incarnation, with the
+ * given value and member.
+ */
+function forgedMessages(time: number, node: string): readonly (readonly [string, SwimInput])[] {
   const none = new Uint8Array(0);
   const packet = (message: Uint8Array): SwimInput => ({
     type: 'packet',
@@ -218,7 +227,7 @@ function liesOf(time: number, node: string): readonly (readonly [string, SwimInp
     events: [],
     queryLTime: time,
   });
-  const asked = { id: 1, addr: none, port: 1, sourceNode: 'liar', filters: [], flags: 0 };
+  const queryHeader = { id: 1, addr: none, port: 1, sourceNode: 'liar', filters: [], flags: 0 };
   const rest = { relayFactor: 0, timeout: 1e9, name: 'q', payload: none };
   const event = { lTime: time, name: 'e', payload: none, canCoalesce: false };
   const incarnation = Math.min(time, 2 ** 32 - 1);
@@ -233,7 +242,10 @@ function liesOf(time: number, node: string): readonly (readonly [string, SwimInp
       user(encodeMessage(serfTypes.leave, leaveIntent, { lTime: time, node, prune: false })),
     ],
     ['event', user(encodeMessage(serfTypes.userEvent, userEvent, event))],
-    ['query', user(encodeMessage(serfTypes.query, query, { lTime: time, ...asked, ...rest }))],
+    [
+      'query',
+      user(encodeMessage(serfTypes.query, query, { lTime: time, ...queryHeader, ...rest })),
+    ],
     ['state', { type: 'request', exchange: 0, message: { type: 'pushPull', state } }],
     ['suspect', packet(encodeMessage(messageTypes.suspect, accusation, accused))],
     ['dead', packet(encodeMessage(messageTypes.dead, accusation, accused))],
@@ -244,28 +256,29 @@ function liesOf(time: number, node: string): readonly (readonly [string, SwimInp
   ];
 }
 
-for (const [kind] of liesOf(0, '')) {
-  test(`a member that lied about times (${kind}) has silenced nobody once it is quiet`, () => {
+for (const [kind] of forgedMessages(0, '')) {
+  test(`the cluster recovers after a member stops sending forged times (${kind})`, () => {
     const network = cluster(1, 6);
     network.addNode('late');
     const names = [...network.nodes.keys()];
     for (const time of [2 ** 53 - 2, 2 ** 32 - 1, 2 ** 63]) {
-      // Again and again, since who is let go a little further each time comes to the end, too.
+      // Repeat, because a counter that advances by a bounded step per message could still be
+      // exhausted.
       for (let count = 0; count < 1000; count++) {
-        for (const [name, lie] of liesOf(time, 'n3')) {
-          if (name === kind) for (const node of network.nodes.values()) network.feed(node, lie);
+        for (const [name, forged] of forgedMessages(time, 'n3')) {
+          if (name === kind) for (const node of network.nodes.values()) network.feed(node, forged);
         }
         network.run(10);
       }
     }
     network.join('late', 'n0');
     network.run(1000);
-    assert.ok(network.get('late').serf.members().length > 1, 'a newcomer is let in at once');
+    assert.ok(network.get('late').serf.members().length > 1, 'a new node can join immediately');
     network.run(3 * minute);
-    assert.ok(network.allSee(names.length), 'all are there');
+    assert.ok(network.allSee(names.length), 'all members are alive');
     const { serf } = network.get('n3');
     serf.setTags(new Map([['role', 'new']]), () => {});
-    // More than are remembered of one moment.
+    // More rounds than the number of messages that are remembered for one Lamport time.
     const rounds = 70;
     const acked: string[] = [];
     for (let round = 0; round < rounds; round++) {
@@ -274,11 +287,11 @@ for (const [kind] of liesOf(0, '')) {
       network.settle(network.get('n3'));
       network.run(1000);
     }
-    // Now and then gossip misses somebody, for a while.
+    // Gossip occasionally misses a member.
     const most = 0.97 * rounds * names.length;
-    assert.ok(acked.length > most, `${acked.length} answers to its questions`);
-    const heard = network.events.filter((event) => event.includes('heard honest'));
-    assert.ok(heard.length > most, `its events were heard ${heard.length} times`);
+    assert.ok(acked.length > most, `${acked.length} query acks`);
+    const received = network.events.filter((event) => event.includes('received honest'));
+    assert.ok(received.length > most, `events were received ${received.length} times`);
     for (const node of network.nodes.values()) {
       const seen = node.serf.members().find(({ name }) => name === 'n3');
       assert.equal(seen?.tags.get('role'), 'new', `${node.serf.name} sees its new tags`);
@@ -287,7 +300,7 @@ for (const [kind] of liesOf(0, '')) {
     serf.leave();
     network.settle(network.get('n3'));
     network.run(minute);
-    // Whom the news misses takes it for failed until a state is exchanged.
+    // A node that misses the leave reports a failure until the next push/pull.
     const last = new Map(network.sightings.slice(before).map(({ by, change }) => [by, change]));
     assert.deepEqual(
       [...last.values()],

@@ -1,38 +1,50 @@
+/** An independent model of node liveness, against which the referee checks the dispatcher. */
 import type { GossipVerdict } from '../../src/cluster/nodes/model/liveness.ts';
 import type { TaskRecord } from '../../src/tasks/model/records.ts';
 import type { DispatcherInput } from '../../src/tasks/model/scheduler/dispatcher.ts';
 import type { Timing } from '../../src/tasks/model/timing.ts';
 
-/** What one start of the controller can know of a node, kept apart from the dispatcher's own view. */
+/**
+ * What one controller process can know about a node, tracked separately from the dispatcher's
+ * state.
+ */
 export interface Sight {
   session: number | null;
   draining: boolean;
   removed: boolean;
-  /** At any time since the last drain. */
+  /** Whether the node was removed at any time since the last drain. */
   wasRemoved: boolean;
   stopping: boolean;
-  /** When it was heard last, or when the controller started. */
+  /** Time of the last heartbeat or registration, or of the controller's start if there was none. */
   heardMs: number;
   wasHeard: boolean;
-  /** When its last link closed; Infinity: it had none. */
+  /** Time at which the last link closed. Infinity if no link has closed yet. */
   closedMs: number;
-  /** At any time since the last drain: was its lease over, and had it been waited for, if it stopped? */
+  /**
+   * Whether, at any time since the last drain, the lease had expired and no shutdown grace period
+   * applied.
+   */
   isOver: boolean;
   gossip: GossipVerdict;
-  /** When gossip began to say so. */
+  /** Time at which gossip changed to the current verdict. */
   gossipMs: number;
-  /** At any time since the last drain: did gossip and its silence tell that it is dead? */
+  /**
+   * Whether gossip and link silence together marked the node dead at any time since the last drain.
+   */
   wasDead: boolean;
-  /** The longest its lease was over since the last drain. */
+  /** Longest time past lease expiry since the last drain. */
   overdueMs: number;
-  /** The longest it was without a link since the last drain, unless it stopped on purpose. */
+  /** Longest time without a link since the last drain, except during a shutdown grace period. */
   awayMs: number;
 }
 
-/** What is lost when times are added. */
+/** Tolerance for floating-point error in sums of times. */
 const roundingMs = 0.001;
 
-/** Follows the controller's inputs by the letter of the design, to judge what the dispatcher does. */
+/**
+ * Applies the specified liveness rules directly to the controller's inputs, so that the
+ * dispatcher's decisions can be checked.
+ */
 export class Mirror {
   readonly sights = new Map<string, Sight>();
   readonly #timing: Timing;
@@ -67,15 +79,18 @@ export class Mirror {
       const laterMs = nowMs + roundingMs;
       const overdueMs = laterMs - sight.heardMs - (sight.wasHeard ? leaseMs : reconnectMs);
       const awayMs = sight.session === null ? laterMs - sight.closedMs : 0;
-      const isWaitedFor = sight.stopping && sight.session === null && awayMs < stoppingMs;
+      const isInGracePeriod = sight.stopping && sight.session === null && awayMs < stoppingMs;
       sight.overdueMs = Math.max(sight.overdueMs, overdueMs);
-      sight.isOver ||= overdueMs >= 0 && !isWaitedFor;
-      if (!isWaitedFor) sight.awayMs = Math.max(sight.awayMs, awayMs);
+      sight.isOver ||= overdueMs >= 0 && !isInGracePeriod;
+      if (!isInGracePeriod) sight.awayMs = Math.max(sight.awayMs, awayMs);
       sight.wasDead ||= this.#deadMs(sight) <= laterMs;
     }
   }
 
-  /** When gossip and the silence of its link together say that it is dead; Infinity: they do not. */
+  /**
+   * Returns the time at which gossip and link silence mark the node dead, or Infinity if they do
+   * not.
+   */
   #deadMs({ session, stopping, gossip, gossipMs, heardMs }: Sight): number {
     if (session !== null) {
       if (gossip !== 'failed') return Number.POSITIVE_INFINITY;
@@ -86,14 +101,14 @@ export class Mirror {
   }
 
   after(nowMs: number, input: DispatcherInput): void {
-    this.#take(nowMs, input);
-    // What gossip says, and that a link closed, has its effect at once.
+    this.#apply(nowMs, input);
+    // Gossip verdicts and closed links take effect immediately.
     for (const sight of this.sights.values()) {
       sight.wasDead ||= this.#deadMs(sight) <= nowMs + roundingMs;
     }
   }
 
-  #take(nowMs: number, input: DispatcherInput): void {
+  #apply(nowMs: number, input: DispatcherInput): void {
     if (input.type === 'stalled') {
       for (const sight of this.sights.values()) {
         sight.heardMs += input.ms;
@@ -103,8 +118,8 @@ export class Mirror {
     }
     if (input.type === 'gossip') {
       for (const [nodeId, sight] of this.sights) {
-        const said = input.verdicts.get(nodeId) ?? 'unknown';
-        const gossip = sight.gossip === 'left' && said === 'unknown' ? 'left' : said;
+        const verdict = input.verdicts.get(nodeId) ?? 'unknown';
+        const gossip = sight.gossip === 'left' && verdict === 'unknown' ? 'left' : verdict;
         if (gossip !== sight.gossip) Object.assign(sight, { gossip, gossipMs: nowMs });
       }
       return;
@@ -135,7 +150,9 @@ export class Mirror {
     if (input.message.data.status === 'stopping') sight.stopping = true;
   }
 
-  /** When an attempt there must have been given up if nothing is heard any more. */
+  /**
+   * Returns the time by which an attempt on this node must be marked lost if the node stays silent.
+   */
   dueMs(sight: Sight, { spec, cancelReason }: Readonly<TaskRecord>): number {
     const { leaseMs, reconnectMs, exclusiveMarginMs, stoppingMs } = this.#timing;
     const leaseEndMs = sight.heardMs + (sight.wasHeard ? leaseMs : reconnectMs);
@@ -148,7 +165,7 @@ export class Mirror {
     return Math.min(deadMs, sight.closedMs + (spec.replace_after_ms ?? Number.POSITIVE_INFINITY));
   }
 
-  /** What happened up to now has been judged. */
+  /** Resets the per-drain state after the referee has checked a batch. */
   drained(): void {
     for (const sight of this.sights.values()) {
       Object.assign(sight, { isOver: false, overdueMs: Number.NEGATIVE_INFINITY, awayMs: 0 });

@@ -1,9 +1,13 @@
-/** One way to break a core: the simulator must notice it. */
+/**
+ * Deliberate bugs in the scheduler and the executor, which mutate.ts uses to test the simulator.
+ */
+
+/** A source change that introduces a bug. The simulator must detect it. */
 export interface Mutation {
-  /** What the broken core does. */
+  /** Describes the faulty behaviour. */
   readonly name: string;
   readonly file: string;
-  /** Text that occurs once in the file. */
+  /** Text to replace. It must occur exactly once in the file. */
   readonly from: string;
   readonly to: string;
 }
@@ -22,31 +26,31 @@ const controller = 'tests/sim/controller.ts';
 export const mutations: readonly Mutation[] = [
   // Fencing
   {
-    name: 'results of old epochs are accepted',
+    name: 'results of superseded attempts are accepted',
     file: dispatcher,
     from: ' && task.record.attempt === ref.attempt',
     to: '',
   },
   {
-    name: 'messages of old sessions count',
+    name: 'messages from old sessions are accepted',
     file: dispatcher,
     from: 'if (!node || node.session !== session) return;\n    switch',
     to: 'if (!node) return;\n    switch',
   },
   {
-    name: 'the closing of an old session counts',
+    name: 'closing an old session disconnects the node',
     file: dispatcher,
     from: 'if (!node || node.session !== session) return;\n    node.session = null',
     to: 'if (!node) return;\n    node.session = null',
   },
   {
-    name: 'late registrations of old sessions count',
+    name: 'late registrations from old sessions are accepted',
     file: dispatcher,
     from: 'node.lastSession = session;',
     to: '',
   },
   {
-    name: 'a worker runs a newer attempt beside the older',
+    name: 'a worker starts a newer attempt while the older one is running',
     file: executor,
     from: 'return this.#abandon(nowMs, older);\n    }',
     to: 'this.#abandon(nowMs, older);\n    }',
@@ -59,7 +63,7 @@ export const mutations: readonly Mutation[] = [
     to: 'this.#outbox.sendPromptly({ nodeId: node.id, session: node.session ?? 0, draft: ackDraft(message.message_id, {}) });\n  }\n\n  /** Treats an assignment',
   },
   {
-    name: 'assignments leave before they are stored',
+    name: 'assignments are sent before they are stored',
     file: controller,
     from: 'this.#sendAll(life, batch.promptSends);',
     to: 'this.#sendAll(life, [...batch.promptSends, ...batch.sends]);',
@@ -71,50 +75,50 @@ export const mutations: readonly Mutation[] = [
     to: 'this.#committing = batch;\n    for (const waiter of waiters.splice(0)) waiter.stored();',
   },
   {
-    name: 'a batch that was not stored is forgotten',
+    name: 'a batch is dropped after a failed commit',
     file: controller,
     from: 'life.dispatcher.undrain(batch);',
     to: '',
   },
   {
-    name: 'a submission that was not stored stays',
+    name: 'a submission stays in memory after a failed commit',
     file: dispatcher,
     from: 'if (task) this.#forget(task);',
     to: '',
   },
   {
-    name: 'a submission that was not stored keeps its reservation',
+    name: 'a submission keeps its reservation after a failed commit',
     file: dispatcher,
     from: 'if (node) this.#free(node, task);',
     to: '',
   },
   {
-    name: 'updates that were not stored are forgotten',
+    name: 'updates are dropped after a failed commit',
     file: outbox,
     from: 'const record of batch.updates',
     to: 'const record of batch.updates.slice(0, 0)',
   },
   {
-    name: 'messages of a batch that was not stored are forgotten',
+    name: 'messages are dropped after a failed commit',
     file: outbox,
     from: 'this.#sends = [...batch.sends, ...this.#sends];',
     to: '',
   },
   {
-    name: 'history of submissions that never happened is stored',
+    name: 'attempts of discarded submissions are stored',
     file: outbox,
     from: 'attempts.filter(({ taskId }) => !discarded.has(taskId))',
     to: 'attempts',
   },
   {
-    name: 'assignments that were given up meanwhile are sent',
+    name: 'superseded assignments are still sent',
     file: dispatcher,
     from: 'return this.#current(nodeId, draft.data.task) !== undefined;',
     to: 'return true;',
   },
   // Leases and losses
   {
-    name: 'the margin after the lease is forgotten',
+    name: 'the safety margin after lease expiry is ignored',
     file: after,
     from: 'node.leaseUntilMs + timing.exclusiveMarginMs',
     to: 'node.leaseUntilMs - 1000',
@@ -132,25 +136,25 @@ export const mutations: readonly Mutation[] = [
     to: 'if (false &&',
   },
   {
-    name: 'wait waits although it was cancelled',
+    name: 'a cancelled task with the wait policy keeps waiting',
     file: after,
     from: ' && record.cancelReason === null',
     to: '',
   },
   {
-    name: 'exclusive work of a removed node is lost at once',
+    name: 'exclusive attempts on a removed node are marked lost immediately',
     file: after,
     from: "if (onDisconnect === 'exclusive') return",
     to: "if (onDisconnect === 'exclusive' && !node.removed) return",
   },
   {
-    name: 'a daemon that stops on purpose is not waited for',
+    name: 'a graceful daemon shutdown gets no grace period',
     file: after,
     from: 'if (node.stopping) {',
     to: 'if (false) {',
   },
   {
-    name: 'a restarted controller waits for nobody',
+    name: 'a restarted controller gives nodes no time to reconnect',
     file: node,
     from: 'this.leaseUntilMs = nowMs + timing.reconnectMs;',
     to: 'this.leaseUntilMs = nowMs;',
@@ -162,31 +166,31 @@ export const mutations: readonly Mutation[] = [
     to: 'disconnectedMs = 0;',
   },
   {
-    name: 'after a restart, work of removed nodes is lost at once',
+    name: 'after a restart, attempts on removed nodes are marked lost immediately',
     file: dispatcher,
     from: 'node.removed = true;\n      this.#fleet.sweepBefore(at.nowMs);',
     to: 'node.removed = true;\n      node.leaseUntilMs = at.nowMs - 60_000;\n      this.#fleet.sweepBefore(at.nowMs);',
   },
   {
-    name: 'a node that is admitted again is a new one',
+    name: 'a readmitted node is treated as a new node',
     file: fleet,
     from: 'if (existing) {',
     to: 'if (false) {',
   },
   {
-    name: 'a worker counts its lease from the answer',
+    name: 'a worker measures its lease from the acknowledgement instead of the heartbeat',
     file: executor,
     from: 'sentMs + this.#timing.leaseMs',
     to: 'nowMs + this.#timing.leaseMs',
   },
   {
-    name: 'a worker does not end exclusive work with its lease',
+    name: 'a worker does not stop exclusive attempts when its lease expires',
     file: executor,
     from: 'const isLeased = isExclusive(tracked)',
     to: 'const isLeased = tracked === undefined',
   },
   {
-    name: 'a supervisor is given a whole lease at the start',
+    name: 'a supervisor starts with a full lease instead of the remaining time',
     file: executor,
     from: 'return tracked ? this.#leaseEndMs(tracked) - nowMs : 0;',
     to: 'return tracked && isExclusive(tracked) ? this.#timing.leaseMs : Number.POSITIVE_INFINITY;',
@@ -198,51 +202,51 @@ export const mutations: readonly Mutation[] = [
     to: 'return Number.POSITIVE_INFINITY;',
   },
   {
-    name: 'the end of a lease is not looked for',
+    name: 'no sweep is scheduled for lease expiry',
     file: dispatcher,
     from: 'this.#fleet.sweepBefore(lostAtMs);',
     to: '',
   },
   // Registration
   {
-    name: 'what a node came back without is not lost',
+    name: 'attempts missing from a registration are not marked lost',
     file: dispatcher,
     from: "this.#endAttempt(at, task, 'lost', 'its node reconnected without the attempt', null);",
     to: '',
   },
   {
-    name: 'what a node need not run any more is not ended',
+    name: 'stale attempts in a registration are not killed',
     file: dispatcher,
     from: "this.#send(node, cancelDraft(attempt, 'SIGKILL', true));\n        continue;",
     to: 'continue;',
   },
   {
-    name: 'a cancel is not repeated when its node comes back',
+    name: 'a cancellation is not resent when the node reconnects',
     file: dispatcher,
     from: "this.#send(node, cancelDraft(task.ref, 'SIGTERM'));",
     to: '',
   },
   {
-    name: 'a waiting attempt is not registered',
+    name: 'a waiting attempt is omitted from the registration',
     file: executor,
     from: "attempts.push({ task_id: taskId, attempt, state: 'starting' });",
     to: 'void [taskId, attempt];',
   },
-  // Answers
+  // Responses
   {
-    name: 'a rejected assignment is taken when it comes again',
+    name: 'a rejected assignment is accepted when it is resent',
     file: executor,
     from: 'if (rejected?.attempt === assignment.attempt) return',
     to: 'if (false && rejected) return',
   },
   {
-    name: 'the cancel of a waiting attempt is not answered',
+    name: 'cancelling a waiting attempt gets no response',
     file: executor,
     from: "return data.stale ? undefined : this.#reject(waiting, 'cancelled before it was started');",
     to: 'return;',
   },
   {
-    name: 'results are not sent again after a reconnect, nor later',
+    name: 'results are never resent',
     file: executor,
     from: 'if (!tracked.result) return;\n    tracked.resendAtMs',
     to: 'if (!tracked.result || Number.isFinite(tracked.resendAtMs)) return;\n    tracked.resendAtMs',
@@ -260,13 +264,13 @@ export const mutations: readonly Mutation[] = [
     to: "else if (tracked.killAtMs <= nowMs) this.#end(nowMs, tracked, 'lost', '', 'SIGTERM');",
   },
   {
-    name: 'timeouts are not kept',
+    name: 'timeouts fire too early',
     file: executor,
     from: 'const leftMs = timeoutMs - input.runningForMs;',
     to: 'const leftMs = timeoutMs / 2 - input.runningForMs;',
   },
   {
-    name: 'an exit while outputs are stored is judged by what came after it',
+    name: 'events during output upload change the result of an exited attempt',
     file: executor,
     from: "if (tracked && mayRun(tracked)) tracked.phase = 'exited';",
     to: 'void tracked;',
@@ -278,7 +282,7 @@ export const mutations: readonly Mutation[] = [
     to: 'if (isKnown && exitCode === 0 && reason === undefined && ending === null)',
   },
   {
-    name: 'what ended by itself in time is called timed out',
+    name: 'an attempt that exited before its timeout is reported as timed out',
     file: 'src/tasks/model/attempt-result.ts',
     from: 'if (isKnown && (wasKilled || isEarly))',
     to: 'if (isKnown && wasKilled && !isEarly)',
@@ -297,38 +301,38 @@ export const mutations: readonly Mutation[] = [
     to: 'return true;',
   },
   {
-    name: 'a back-off never ends',
+    name: 'a retry backoff never ends',
     file: tasks,
     from: 'this.#delayed.add(',
     to: 'void (',
   },
   // Resources and owners
   {
-    name: 'what is released stays reserved',
+    name: 'released resources stay reserved',
     file: node,
     from: 'this.reserved = subtractResources(this.reserved, demand.resources);',
     to: '',
   },
   {
-    name: 'what is held is not reserved',
+    name: 'assigned resources are not reserved',
     file: node,
     from: 'this.reserved = addResources(this.reserved, demand.resources);',
     to: '',
   },
   {
-    name: 'a worker takes more than it has',
+    name: 'a worker accepts more than its capacity',
     file: executor,
     from: "if (total.milliCpus > capacity.milliCpus) return 'not enough free CPUs';",
     to: '',
   },
   {
-    name: 'a worker forgets to free what has ended',
+    name: 'a worker does not free the resources of ended attempts',
     file: executor,
     from: "tracked.phase = 'ended';\n    this.#reserved = subtractResources(this.#reserved, tracked.demand.resources);",
     to: "tracked.phase = 'ended';",
   },
   {
-    name: 'two folders of one task are both adopted',
+    name: 'two attempt directories of one task are both adopted',
     file: executor,
     from: 'if (other && other.assignment.attempt > assignment.attempt) return this.#dispose(assignment);\n    if (other) {',
     to: 'if (false) {',
@@ -340,7 +344,7 @@ export const mutations: readonly Mutation[] = [
     to: 'passes: () => true,',
   },
   {
-    name: 'a node that is cut off gets work',
+    name: 'a disconnected node gets work',
     file: rules,
     from: 'passes: (node) => node.online,',
     to: 'passes: () => true,',
@@ -353,25 +357,25 @@ export const mutations: readonly Mutation[] = [
   },
   // Gossip
   {
-    name: 'gossip gives up a node whose link speaks',
+    name: 'gossip marks a node dead although its link is active',
     file: liveness,
     from: "return gossip === 'failed' ? lastHeardMs + silentMs + 1",
     to: "return gossip === 'failed' ? lastHeardMs",
   },
   {
-    name: 'an observer that hears nobody gives up open links',
+    name: 'an isolated observer marks nodes with open links dead',
     file: liveness,
     from: "return gossip === 'failed' ? lastHeardMs + silentMs + 1",
     to: "return gossip === 'failed' || gossip === 'unsure' ? lastHeardMs + silentMs + 1",
   },
   {
-    name: 'gossip gives up a daemon that stops on purpose',
+    name: 'gossip marks a node dead during a graceful shutdown',
     file: after,
     from: 'return Math.max(node.leaseUntilMs, node.disconnectedMs + timing.stoppingMs);',
     to: 'return Math.min(silenceDeadlineMs, node.disconnectedMs + timing.stoppingMs);',
   },
   {
-    name: 'what gossip says is not acted upon',
+    name: 'gossip verdicts trigger no sweep',
     file: dispatcher,
     from: 'for (const node of this.#fleet.values()) apply(node);\n    this.#sweep(at);',
     to: 'for (const node of this.#fleet.values()) apply(node);',

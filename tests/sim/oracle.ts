@@ -1,3 +1,7 @@
+/**
+ * Checks the simulation's safety invariants against the true state of all clients, disks and
+ * processes.
+ */
 import { limits } from '../../src/lib/limits.ts';
 import type { DataOf } from '../../src/platform/link/model/messages.ts';
 import { addResources, noResources } from '../../src/tasks/model/placement/candidate.ts';
@@ -13,23 +17,24 @@ import { killMsMax, noticeMsMax, type Process, watchdogMs } from './process.ts';
 import { type AttemptKey, keyOf, type SimStore } from './store.ts';
 import type { World } from './world.ts';
 
-/** Timers that were set before a machine slept have fired this long after it woke up. */
+/** Timers that were set before a suspend have all fired within this time after the resume. */
 const lateMsMax = 60_000;
-const cameBackWithout = 'its node reconnected without the attempt';
-/** After this a machine that woke up must have ended what it may not run any more. */
+const missingAttemptReason = 'its node reconnected without the attempt';
+/** Time within which a resumed machine must kill attempts whose lease has expired. */
 const wakingMs = 2 * watchdogMs + killMsMax;
 
 /**
- * Knows the truth: what every client was told, what is on the disk, and which process ran where.
- * Fails the simulation as soon as one of the invariants of architecture §5 is broken.
+ * Records every response to a client, every commit and every process. Fails the simulation as soon
+ * as an invariant is violated, such as a lost acknowledged task, an attempt that starts twice, or
+ * overlapping attempts of an exclusive task.
  */
 export class Oracle {
   readonly #world: World;
   readonly #store: SimStore;
   readonly #acknowledged = new Set<string>();
-  readonly #refused = new Set<string>();
-  readonly #cancelAsked = new Set<string>();
-  /** Every process that ever started, by attempt. */
+  readonly #rejected = new Set<string>();
+  readonly #cancelRequested = new Set<string>();
+  /** Every process that has started, by attempt key. */
   readonly #runs = new Map<string, Process>();
   readonly #live = new Map<string, Set<Process>>();
   readonly #cancelled = new WeakMap<Daemon, Set<string>>();
@@ -45,106 +50,110 @@ export class Oracle {
 
   submissionAcknowledged(ids: readonly string[]): void {
     for (const id of ids) {
-      if (!this.#store.tasks.has(id)) this.#world.fail(`${id} is acknowledged and not stored`);
+      if (!this.#store.tasks.has(id)) this.#world.fail(`${id} was acknowledged but is not stored`);
       this.#acknowledged.add(id);
     }
   }
 
   submissionRefused(ids: readonly string[]): void {
     for (const id of ids) {
-      if (this.#store.tasks.has(id)) this.#world.fail(`${id} was refused and is stored`);
-      this.#refused.add(id);
+      if (this.#store.tasks.has(id)) this.#world.fail(`${id} was rejected but is stored`);
+      this.#rejected.add(id);
     }
   }
 
   cancelAsked(id: string): void {
-    this.#cancelAsked.add(id);
+    this.#cancelRequested.add(id);
   }
 
   cancelAcknowledged(id: string): void {
     const task = this.#store.tasks.get(id);
     if (task && (isTerminal(task.state) || task.cancelReason !== null)) return;
-    this.#world.fail(`the cancel of ${id} is acknowledged and not stored`);
+    this.#world.fail(`the cancellation of ${id} was acknowledged but is not stored`);
   }
 
   /** Call before the batch is applied to the store. */
   commits(batch: Batch): void {
     for (const task of batch.inserts) {
-      if (this.#refused.has(task.id)) this.#world.fail(`${task.id} was refused and comes again`);
+      if (this.#rejected.has(task.id)) this.#world.fail(`${task.id} was rejected but is inserted`);
     }
-    for (const task of [...batch.inserts, ...batch.updates]) this.#changes(task);
-    for (const attempt of endedAttempts(batch)) this.#ends(attempt);
+    for (const task of [...batch.inserts, ...batch.updates]) this.#checkTransition(task);
+    for (const attempt of endedAttempts(batch)) this.#checkAttemptEnd(attempt);
   }
 
-  #changes(task: TaskRecord): void {
+  #checkTransition(task: TaskRecord): void {
     const before = this.#store.tasks.get(task.id);
     if (before && isTerminal(before.state)) {
-      this.#world.fail(`${task.id} was ${before.state} and becomes ${task.state}`);
+      this.#world.fail(`${task.id} changes from terminal state ${before.state} to ${task.state}`);
     }
     if (before && task.attempt < before.attempt) {
       this.#world.fail(`${task.id} goes back from attempt ${before.attempt} to ${task.attempt}`);
     }
     if (before && before.cancelReason !== null && task.attempt > before.attempt) {
-      this.#world.fail(`${task.id} is assigned again although its cancel was acknowledged`);
+      this.#world.fail(`${task.id} is reassigned after its cancellation was stored`);
     }
-    if (isTerminal(task.state)) this.#judge(task);
+    if (isTerminal(task.state)) this.#checkResult(task);
   }
 
-  /** Is what the task says of its end what really happened? */
-  #judge(task: TaskRecord): void {
+  /** Checks that a task's recorded result matches what really happened. */
+  #checkResult(task: TaskRecord): void {
     const key = `${task.id}/${task.attempt}`;
     const run = this.#runs.get(key);
-    const lie = (what: string) => this.#world.fail(`${task.id} is ${task.state}, but ${what}`);
-    if (task.endedAt === null) lie('has no end');
+    const mismatch = (detail: string) =>
+      this.#world.fail(`${task.id} is ${task.state}, but ${detail}`);
+    if (task.endedAt === null) mismatch('it has no end time');
     if (task.state === 'cancelled') {
-      if (!this.#cancelAsked.has(task.id)) lie('nobody cancelled it');
+      if (!this.#cancelRequested.has(task.id)) mismatch('no client cancelled it');
       return;
     }
     if (task.losses > limits.lostAttemptsMax || task.reason?.startsWith('given up')) {
-      // The last one is not counted.
-      const hasFelled = task.reason?.includes(
+      // The last loss is not counted.
+      const hasCrashedNodes = task.reason?.includes(
         'stopped responding right after the task started there',
       );
-      const lossesMin = hasFelled ? limits.felledNodesMax - 1 : limits.lostAttemptsMax;
-      if (task.losses < lossesMin) lie(`only ${task.losses} attempts were lost`);
+      const lossesMin = hasCrashedNodes ? limits.felledNodesMax - 1 : limits.lostAttemptsMax;
+      if (task.losses < lossesMin) mismatch(`only ${task.losses} attempts were lost`);
       return;
     }
     if (task.outcome?.reason === 'it could not be prepared') {
-      if (run) lie(`${key} was started`);
+      if (run) mismatch(`${key} was started`);
       return;
     }
-    if (!run) return lie(`${key} was never started`);
-    if (run.machine.id !== task.nodeId) lie(`${key} ran on ${run.machine.id}, not ${task.nodeId}`);
-    if (!run.isOver) lie(`${key} still runs`);
+    if (!run) return mismatch(`${key} was never started`);
+    if (run.machine.id !== task.nodeId)
+      mismatch(`${key} ran on ${run.machine.id}, not ${task.nodeId}`);
+    if (!run.isOver) mismatch(`${key} is still running`);
     if (task.outcome?.exit_code !== (run.exit?.exitCode ?? null))
-      lie('its process exited otherwise');
+      mismatch('its process had a different exit code');
     if (task.state === 'timeout' && run.exit) {
       const timeoutMs = task.spec.timeout_ms ?? Number.POSITIVE_INFINITY;
       const ranMs = run.endedMs - run.startedMs;
-      if (ranMs < timeoutMs * 0.98 - noticeMsMax) lie(`it ran ${ranMs} of ${timeoutMs} ms`);
+      if (ranMs < timeoutMs * 0.98 - noticeMsMax)
+        mismatch(`it ran for only ${ranMs} of ${timeoutMs} ms`);
     } else if (task.state !== 'timeout' && (run.exit?.isLeaseOver ?? true)) {
-      lie('nobody knows how its process ended');
+      mismatch('the exit status of its process is unknown');
     } else if ((task.state === 'completed') !== (run.exit?.exitCode === 0)) {
-      lie(`its process ended with ${run.exit?.exitCode ?? run.exit?.signal}`);
+      mismatch(`its process ended with ${run.exit?.exitCode ?? run.exit?.signal}`);
     }
   }
 
-  #ends(attempt: AttemptRecord): void {
+  #checkAttemptEnd(attempt: AttemptRecord): void {
     const key = keyOf(attempt);
     const before = this.#store.attempts.get(key);
     if (before) this.#world.fail(`${key} ended as ${before.state} and now as ${attempt.state}`);
     const run = this.#runs.get(key);
-    if (attempt.reason === cameBackWithout && run?.isAlive) {
-      if (run.machine.id === attempt.nodeId) this.#world.fail(`${key} is lost, but runs there`);
+    if (attempt.reason === missingAttemptReason && run?.isAlive) {
+      if (run.machine.id === attempt.nodeId)
+        this.#world.fail(`${key} is marked lost but is still running on its node`);
     }
     if (attempt.state === 'rejected' && run)
       this.#world.fail(`${key} is rejected, but was started`);
   }
 
-  /** The driver is told to start it. */
+  /** Called when the driver launches an attempt. */
   launches(machine: Machine, key: string): void {
     if (machine.daemon && this.#cancelled.get(machine.daemon)?.has(key)) {
-      this.#world.fail(`${key} is started on ${machine.id} after its cancel came`);
+      this.#world.fail(`${key} is started on ${machine.id} after its cancellation arrived`);
     }
   }
 
@@ -156,61 +165,67 @@ export class Oracle {
     if (task.attempt < attempt) this.#world.fail(`${key} is started before it is stored`);
     if (this.#runs.has(key)) this.#world.fail(`${key} is started a second time`);
     const end = this.#store.attempts.get(key);
-    if (end?.reason === cameBackWithout)
+    if (end?.reason === missingAttemptReason)
       this.#world.fail(`${key} is started, but was not registered`);
     this.#runs.set(key, process);
     const others = this.#live.get(taskId) ?? new Set();
     this.#live.set(taskId, others.add(process));
-    for (const other of others) if (other !== process) this.#meets(process, other);
-    this.#fits(machine);
+    for (const other of others) if (other !== process) this.#checkOverlap(process, other);
+    this.#checkCapacity(machine);
   }
 
-  #meets(process: Process, other: Process): void {
+  #checkOverlap(process: Process, other: Process): void {
     const both = `${process.key} on ${process.machine.id} and ${other.key} on ${other.machine.id}`;
-    if (process.machine === other.machine) this.#world.fail(`${both} run side by side`);
+    if (process.machine === other.machine)
+      this.#world.fail(`${both} run concurrently on one machine`);
     if (process.assignment.spec.on_disconnect !== 'exclusive') return;
     const isExcused = [process, other].some(
       ({ machine }) => machine.isAsleep || machine.wokeMs + wakingMs > this.#world.nowMs,
     );
-    if (!isExcused) this.#world.fail(`exclusive: ${both} run at once`);
+    if (!isExcused) this.#world.fail(`exclusive attempts ${both} run concurrently`);
     this.#world.after(wakingMs, () => {
-      if (process.isAlive && other.isAlive) this.#meets(process, other);
+      if (process.isAlive && other.isAlive) this.#checkOverlap(process, other);
     });
   }
 
-  #fits(machine: Machine): void {
+  #checkCapacity(machine: Machine): void {
     let used = noResources;
     for (const { isAlive, assignment } of machine.processes) {
       if (isAlive) used = addResources(used, demandOf(assignment.spec).resources);
     }
     const { milliCpus, memoryBytes } = machine.capacity;
     if (used.milliCpus > milliCpus || used.memoryBytes > memoryBytes) {
-      this.#world.fail(`${machine.id} runs more than it lends`);
+      this.#world.fail(`${machine.id} exceeds its capacity`);
     }
   }
 
-  /** A lease is over and the supervisor had to see to it: was the daemon there to do it before? */
+  /**
+   * Called when a supervisor enforces lease expiry. Fails if the daemon should have done so first.
+   */
   supervisorEnds({ key, machine }: Process): void {
     const { daemon } = machine;
     if (!daemon || daemon.host.isPaused) return;
     if (this.#world.nowMs - daemon.watchesSinceMs < 2 * watchdogMs) return;
-    // Its timers are late by the time it slept; the supervisor looks at the clock.
+    // Suspend delays the daemon's timers, whereas the supervisor reads the clock.
     if (this.#world.nowMs - machine.wokeMs < lateMsMax) return;
-    this.#world.fail(`${machine.id} lets ${key} run on when its lease is over`);
+    this.#world.fail(`${machine.id} did not stop ${key} when its lease expired`);
   }
 
-  /** A node says that its resources are in use. By what? */
+  /**
+   * Called when a node rejects an assignment for lack of resources. Fails if the task would have
+   * fitted.
+   */
   rejects(machine: Machine, ref: DataOf<'task_rejected'>, ongoing: readonly TaskSpec[]): void {
-    const wanted = this.#store.tasks.get(ref.task_id);
-    if (!wanted) return;
-    const specs = [wanted.spec, ...ongoing];
+    const rejectedTask = this.#store.tasks.get(ref.task_id);
+    if (!rejectedTask) return;
+    const specs = [rejectedTask.spec, ...ongoing];
     const total = specs.map((spec) => demandOf(spec).resources).reduce(addResources);
     const { milliCpus, memoryBytes } = machine.capacity;
     if (total.milliCpus > milliCpus || total.memoryBytes > memoryBytes) return;
-    this.#world.fail(`${machine.id} rejects ${ref.task_id} although there is room: ${ref.reason}`);
+    this.#world.fail(`${machine.id} rejects ${ref.task_id} despite free capacity: ${ref.reason}`);
   }
 
-  /** Every cancel that was acknowledged has been carried out by now. */
+  /** Checks that every task with a stored cancellation has ended. */
   cancelsAreDone(): void {
     for (const task of this.#store.activeTasks()) {
       if (task.cancelReason === null) continue;
@@ -218,7 +233,7 @@ export class Oracle {
     }
   }
 
-  /** Processes that nobody wants any more. */
+  /** Returns the running processes that are no longer the current attempt of an active task. */
   strays(): Process[] {
     const alive = [...this.#live.values()].flatMap((processes) => [...processes]);
     return alive.filter(({ machine, assignment }) => {
@@ -229,11 +244,11 @@ export class Oracle {
     });
   }
 
-  /** What nobody wanted a while ago is gone, unless its node is no member any more. */
+  /** Checks that these stray processes have exited, except on nodes that were removed. */
   straysAreGone(strays: readonly Process[]): void {
     for (const { key, machine, isAlive } of strays) {
       if (!isAlive || !this.#store.members.has(machine.id)) continue;
-      this.#world.fail(`${key} still runs on ${machine.id}, and nobody wants it`);
+      this.#world.fail(`stray attempt ${key} is still running on ${machine.id}`);
     }
   }
 
@@ -246,28 +261,34 @@ export class Oracle {
     this.#cancelled.set(daemon, keys.add(`${task_id}/${attempt}`));
   }
 
-  /** A node forgets an attempt: its end must be on the disk, or nobody wants it. */
+  /**
+   * Called when a node discards an attempt. Its result must be stored, or the attempt must be
+   * superseded.
+   */
   retired(machine: Machine, key: AttemptKey): void {
     const task = this.#store.tasks.get(key.taskId);
     if (!task || task.attempt > key.attempt || isTerminal(task.state)) return;
     if (task.nodeId !== machine.id || this.#store.attempts.has(keyOf(key))) return;
-    this.#world.fail(`${machine.id} forgets ${keyOf(key)} before its end is stored`);
+    this.#world.fail(`${machine.id} discards ${keyOf(key)} before its result is stored`);
   }
 
-  /** Nothing is left to happen. */
+  /** Checks the final state at the end of the run. */
   finish(): void {
     for (const id of this.#acknowledged) {
-      if (!this.#store.tasks.has(id)) this.#world.fail(`${id} was acknowledged and is gone`);
+      if (!this.#store.tasks.has(id))
+        this.#world.fail(`${id} was acknowledged but is missing from the store`);
     }
     for (const task of this.#store.tasks.values()) {
-      if (!isTerminal(task.state)) this.#world.fail(`${task.id} stays ${task.state}`);
+      if (!isTerminal(task.state)) this.#world.fail(`${task.id} is still ${task.state}`);
     }
     const completed = new Set<string>();
     for (const { taskId, attempt, state } of this.#store.attempts.values()) {
       if (state !== 'completed') continue;
       if (completed.has(taskId)) this.#world.fail(`${taskId} completed more than once`);
       if (this.#store.tasks.get(taskId)?.attempt !== attempt) {
-        this.#world.fail(`${taskId} shows another attempt than ${attempt}, which completed`);
+        this.#world.fail(
+          `attempt ${attempt} of ${taskId} completed, but the task records a different one`,
+        );
       }
       completed.add(taskId);
     }

@@ -1,13 +1,14 @@
+/** A simulated task process and its supervisor. */
 import type { Assignment } from '../../src/tasks/model/executor.ts';
 import type { Signal } from '../../src/tasks/model/scheduler/outbox.ts';
 import type { Machine } from './machine.ts';
 import type { World } from './world.ts';
 
-/** How a simulated command behaves; it travels in the task's command line. */
+/** Behaviour of a simulated command. It is encoded in the task's command line. */
 export interface Behaviour {
   readonly runMs: number;
   readonly exitCode: number;
-  /** What SIGTERM does to it. */
+  /** How the process reacts to SIGTERM. */
   readonly onTerm: 'dies' | 'ignores' | 'exits';
 }
 
@@ -16,7 +17,7 @@ export function commandOf({ runMs, exitCode, onTerm }: Behaviour): string[] {
 }
 
 function behaviourOf([, runMs, exitCode, onTerm]: readonly string[]): Behaviour {
-  // Commands are made by `commandOf`.
+  // `commandOf` builds every command, so `onTerm` is valid.
   return {
     runMs: Number(runMs),
     exitCode: Number(exitCode),
@@ -28,22 +29,22 @@ export interface Exit {
   readonly exitCode: number | null;
   readonly signal?: string;
   readonly runMs: number;
-  /** Its supervisor ended it because its lease was over. */
+  /** Whether the supervisor killed the process because its lease expired. */
   readonly isLeaseOver: boolean;
 }
 
-/** How long a supervisor may take to see that a lease has ended. */
+/** Maximum time for a supervisor to detect lease expiry. */
 export const watchdogMs = 1000;
-/** How long a daemon may take to see that a process has ended. */
+/** Maximum time for a daemon to detect that a process has exited. */
 export const noticeMsMax = 20;
-/** How long after the end of a lease its daemon may take to act. */
+/** Maximum time for a daemon to act after lease expiry. */
 const daemonMsMax = 100;
-/** How long the kernel may take to kill. */
+/** Maximum time for the kernel to kill a process. */
 export const killMsMax = 2000;
 
 /**
- * One process and its supervisor. The supervisor writes the exit status to the disk, outlives the
- * daemon, and ends the process by itself when its lease is over.
+ * A process and its supervisor. The supervisor outlives the daemon, writes the exit status to disk,
+ * and kills the process when its lease expires.
  */
 export class Process {
   readonly assignment: Assignment;
@@ -52,15 +53,15 @@ export class Process {
   readonly #behaviour: Behaviour;
   startedMs = -1;
   endedMs = -1;
-  /** Known once it has ended, unless its supervisor died with it. */
+  /** Null while the process runs, and also if its supervisor died with it. */
   exit: Exit | null = null;
-  /** By the machine's clock; null: it needs no lease. */
+  /** Lease expiry on the machine's clock, or null if the process needs no lease. */
   #leaseUntilMs: number | null;
   #isDying = false;
   #isSignalled = false;
   #waitingSignals: Signal[] = [];
 
-  /** @param leaseMs what is left of its lease; Infinity: it needs none */
+  /** @param leaseMs Remaining lease time, or Infinity if the process needs no lease. */
   constructor(world: World, machine: Machine, assignment: Assignment, leaseMs: number) {
     this.#world = world;
     this.machine = machine;
@@ -99,7 +100,10 @@ export class Process {
     this.#leaseUntilMs = untilMs;
   }
 
-  /** The supervisor is killed, or the whole machine is off: how it ended is known to nobody. */
+  /**
+   * Ends the process without an exit status, as when its supervisor is killed or the machine loses
+   * power.
+   */
   vanish(): void {
     if (this.isOver) return;
     this.endedMs = this.#world.nowMs;
@@ -107,7 +111,7 @@ export class Process {
     this.machine.processIsOver(this);
   }
 
-  /** How long its lease has been over; below zero: it is not. */
+  /** Time since the lease expired. Negative while the lease is valid. */
   get #overdueMs(): number {
     return this.machine.clock.now() - (this.#leaseUntilMs ?? Number.POSITIVE_INFINITY);
   }
@@ -127,7 +131,9 @@ export class Process {
     for (const signal of this.#waitingSignals) this.signal(signal);
   }
 
-  /** The supervisor looks at its lease every second, and soon after its machine wakes up. */
+  /**
+   * The supervisor's watchdog, which checks the lease every second, and thus soon after a resume.
+   */
   #watch(): void {
     if (this.isOver) return;
     if (this.#overdueMs >= 0) {

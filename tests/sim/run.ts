@@ -1,10 +1,10 @@
+/**
+ * Runs simulations: `node tests/sim/run.ts [--seed N] [--count N] [--seconds N]`. Seeds count up
+ * from `--seed`, which defaults to a value derived from the current time.
+ */
 import { parseArgs } from 'node:util';
 import { SeedFailure, type Summary, simulate } from './simulate.ts';
 
-/**
- * Plays simulations: `node tests/sim/run.ts [--seed N] [--count N] [--seconds N]`. Seeds count up
- * from `--seed` (default: from the clock).
- */
 function simulateOrExit(seed: number): Summary {
   try {
     return simulate(seed);

@@ -1,6 +1,6 @@
 /**
- * Simulations that are always played. The first list: each notices some of the ways in which
- * `mutations.ts` breaks the cores. The second: each once failed.
+ * Seeds that the test suite always runs. Each seed in the first row detects some of the bugs in
+ * `mutations.ts`. The others are regression seeds that once failed.
  */
 export const seeds: readonly number[] = [
   ...[1, 2, 6, 8, 9, 10, 21, 23, 24, 27, 31, 57, 92, 129, 156, 164, 274, 306, 745, 1456, 3180],

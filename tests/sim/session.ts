@@ -1,11 +1,12 @@
+/** A simulated control link session. */
 import type { OutgoingMessage } from '../../src/platform/link/model/messages.ts';
 import { type Receiver, Wire } from './link.ts';
 import type { Machine } from './machine.ts';
 
-/** How long an end may take to notice that its peer is gone without a word. */
+/** Maximum time for one side to detect a half-open connection. */
 const noticeMsMax = 120_000;
 
-/** A link between one daemon and the controller, from its opening to its end. */
+/** One connection between a daemon and the controller. */
 export class Session {
   readonly id: number;
   readonly machine: Machine;
@@ -24,7 +25,7 @@ export class Session {
     this.#down = new Wire(world, machine.down, ends.worker);
   }
 
-  /** @returns the message's id */
+  /** Sends a message to the controller and returns its ID. */
   toController(draft: OutgoingMessage): string {
     return this.#up.send(draft, this.machine.id, 'controller');
   }
@@ -41,7 +42,10 @@ export class Session {
     this.#down.end();
   }
 
-  /** What is under way is lost. @param silently the controller is not told soon */
+  /**
+   * Breaks the connection and drops the messages in flight.
+   * @param silently If true, the controller is slow to detect the break.
+   */
   cut(silently = false): void {
     const { world, faults } = this.machine.surroundings;
     const { random } = world;

@@ -1,3 +1,4 @@
+/** Runs the scheduler simulation on fixed seeds, and tests the simulator itself. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
@@ -17,7 +18,7 @@ test('a seed replays exactly', () => {
   assert.notEqual(simulate(seed).eventCount, simulate(seed + 1).eventCount);
 });
 
-test('a failure tells its seed, its faults, how to replay it and what led to it', () => {
+test('a failure reports the seed, the faults, the trace and the replay command', () => {
   const world = new World(1);
   world.note('n1', 'something happens');
   assert.throws(
@@ -32,7 +33,7 @@ test('a failure tells its seed, its faults, how to replay it and what led to it'
   );
 });
 
-test('what breaks the cores on purpose still finds its place in them', () => {
+test('the text that each mutation replaces occurs exactly once in its file', () => {
   for (const { name, file, from } of mutations) {
     const path = new URL(`../../${file}`, import.meta.url);
     assert.equal(readFileSync(path, 'utf8').split(from).length, 2, `${name}: ${file}`);

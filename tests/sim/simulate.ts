@@ -1,3 +1,7 @@
+/**
+ * Runs one deterministic simulation of the scheduler: a workload under random faults, followed by a
+ * fault-free period in which the cluster must converge.
+ */
 import { defaultTiming, type Timing } from '../../src/tasks/model/timing.ts';
 import { Chaos } from './chaos.ts';
 import { Controller } from './controller.ts';
@@ -8,23 +12,29 @@ import { SimStore } from './store.ts';
 import { Workload } from './workload.ts';
 import { World } from './world.ts';
 
-/** As in production, but for the longest back-off, which only makes a simulation longer. */
+/** Production timing, but with a lower maximum retry backoff to keep runs short. */
 const timing: Timing = { ...defaultTiming, retryDelayMaxMs: 120_000 };
 
-/** After the last fault, what was cancelled must have ended within this time. */
+/** After the last fault, cancelled tasks must end within this time. */
 const cancelMsMax = 200_000;
-/** Everybody is back this long after the last fault: a dead link may be noticed late. */
-const backMs = 180_000;
-/** How long it takes to end what nobody wants any more. */
+/**
+ * All nodes have reconnected this long after the last fault. It allows for late detection of dead
+ * links.
+ */
+const reconnectMs = 180_000;
+/** Time allowed for killing stray processes. */
 const strayMsMax = 30_000;
-/** And everything within this: leases, retries, waits. */
+/** Time allowed for all tasks to end, including lease expiry, retries and waits. */
 const endMsMax = 24 * 3_600_000;
-/** What nobody wants any more must be gone this long after that. */
+/** Time allowed for cleanup after the last task has ended. */
 const cleanMs = 60_000;
-/** Delays are exponential: one message in 500 million takes so many times the mean. */
+/**
+ * Multiple of the mean delay to wait for messages in flight. Delays are exponential, so one message
+ * in 500 million takes longer.
+ */
 const delaysMax = 20;
 
-/** What came out of one simulation. */
+/** Statistics of one simulation run. */
 export interface Summary {
   readonly seed: number;
   readonly faults: Faults;
@@ -34,7 +44,7 @@ export interface Summary {
   readonly attemptCount: number;
 }
 
-/** Thrown with everything that is needed to understand a failure. */
+/** A failed run. The message has the seed, the faults, the trace and the replay command. */
 export class SeedFailure extends Error {
   constructor(seed: number, faults: Faults, cause: Error & { trace?: readonly string[] }) {
     const active = Object.entries(faults).filter(([, value]) => Number.isFinite(value));
@@ -50,18 +60,18 @@ export class SeedFailure extends Error {
   }
 }
 
-/** Plays one simulation from its seed. Throws SeedFailure when an invariant is broken. */
+/** Runs the simulation for one seed. Throws SeedFailure if an invariant is violated. */
 export function simulate(seed: number): Summary {
   const world = new World(seed);
   const faults = randomFaults(world.random);
   try {
-    return play(world, seed, faults);
+    return runScenario(world, seed, faults);
   } catch (error) {
     throw new SeedFailure(seed, faults, error instanceof Error ? error : new Error(String(error)));
   }
 }
 
-function play(world: World, seed: number, faults: Faults): Summary {
+function runScenario(world: World, seed: number, faults: Faults): Summary {
   const { random } = world;
   const store = new SimStore(world);
   const oracle = new Oracle(world, store);
@@ -83,14 +93,14 @@ function play(world: World, seed: number, faults: Faults): Summary {
   world.note('all', 'no more faults');
   chaos.end();
   workload.endCancels();
-  world.runUntil(world.nowMs + backMs);
+  world.runUntil(world.nowMs + reconnectMs);
   const strays = oracle.strays();
   world.runUntil(world.nowMs + strayMsMax);
   oracle.straysAreGone(strays);
   world.runUntil(world.nowMs + cancelMsMax);
   oracle.cancelsAreDone();
   workload.end();
-  // A commit that is under way may still bring a task.
+  // A commit in progress may still add a task.
   world.runUntil(world.nowMs + 10_000);
   workload.cancelTheHopeless(chaos.gone?.id ?? null);
   world.runUntil(world.nowMs + endMsMax, () => store.activeCount === 0);
@@ -107,14 +117,14 @@ function play(world: World, seed: number, faults: Faults): Summary {
   };
 }
 
-/** Nothing is left behind, in memory or on the disks of members. */
+/** Checks that no state remains in memory or on the members' disks. */
 function checkClean(world: World, chaos: Chaos, controller: Controller, store: SimStore): void {
   const { dispatcher } = controller;
   if (!dispatcher || dispatcher.activeCount > 0) world.fail('the dispatcher still holds tasks');
   for (const node of dispatcher.nodes()) {
     const { milliCpus, memoryBytes } = node.reserved;
     if (node.attemptCount > 0 || milliCpus !== 0 || memoryBytes !== 0) {
-      world.fail(`${node.id} still has something reserved`);
+      world.fail(`${node.id} still has reservations`);
     }
   }
   for (const machine of chaos.machines) {
@@ -122,9 +132,9 @@ function checkClean(world: World, chaos: Chaos, controller: Controller, store: S
     const { daemon, directories, processes } = machine;
     if (!daemon?.link) world.fail(`${machine.id} has no link`);
     if (daemon.executor.attempts().length > 0) world.fail(`${machine.id} still holds attempts`);
-    if (daemon.executor.wakeAt() !== null) world.fail(`${machine.id} still waits for something`);
+    if (daemon.executor.wakeAt() !== null) world.fail(`${machine.id} still has a pending timer`);
     if (directories.size > 0)
-      world.fail(`${machine.id} keeps ${[...directories.keys()].join(', ')}`);
+      world.fail(`${machine.id} still has directories for ${[...directories.keys()].join(', ')}`);
     if ([...processes].length > 0) world.fail(`${machine.id} still runs processes`);
   }
 }

@@ -1,17 +1,21 @@
+/** The simulated controller's durable store. */
 import type { AttemptRecord, TaskRecord } from '../../src/tasks/model/records.ts';
 import type { Batch } from '../../src/tasks/model/scheduler/outbox.ts';
 import { isTerminal } from '../../src/tasks/model/states.ts';
 import { endedAttempts } from '../../src/tasks/testing/cluster.ts';
 import type { World } from './world.ts';
 
-/** A member on record. */
+/** A stored cluster member. */
 export interface StoredMember {
   readonly id: string;
   readonly name: string;
   readonly draining: boolean;
 }
 
-/** The controller's disk: what is on it survives everything. Refuses what the real engines refuse. */
+/**
+ * An in-memory store that survives every simulated fault. It rejects the writes that the real
+ * storage engines reject.
+ */
 export class SimStore {
   readonly tasks = new Map<string, TaskRecord>();
   readonly attempts = new Map<string, AttemptRecord>();
@@ -34,12 +38,17 @@ export class SimStore {
     }
     for (const attempt of endedAttempts(batch)) {
       if (!this.tasks.has(attempt.taskId)) this.#world.fail(`${keyOf(attempt)} has no task`);
-      this.#refuseFractions(keyOf(attempt), attempt.assignedAt, attempt.startedAt, attempt.endedAt);
+      this.#assertIntegerTimes(
+        keyOf(attempt),
+        attempt.assignedAt,
+        attempt.startedAt,
+        attempt.endedAt,
+      );
       this.attempts.set(keyOf(attempt), attempt);
     }
   }
 
-  /** Every task that is not terminal, oldest first. */
+  /** Returns all non-terminal tasks, oldest first. */
   activeTasks(): TaskRecord[] {
     const tasks: TaskRecord[] = [];
     for (const id of this.#active) {
@@ -54,16 +63,16 @@ export class SimStore {
   }
 
   #put(task: TaskRecord): void {
-    this.#refuseFractions(task.id, task.notBefore, task.startedAt, task.endedAt);
+    this.#assertIntegerTimes(task.id, task.notBefore, task.startedAt, task.endedAt);
     this.tasks.set(task.id, task);
     if (isTerminal(task.state)) this.#active.delete(task.id);
     else this.#active.add(task.id);
   }
 
-  #refuseFractions(what: string, ...times: readonly (number | null)[]): void {
+  #assertIntegerTimes(subject: string, ...times: readonly (number | null)[]): void {
     for (const time of times) {
       if (time !== null && !Number.isSafeInteger(time)) {
-        this.#world.fail(`${what} has the time ${time}, which no engine stores`);
+        this.#world.fail(`${subject} has the non-integer time ${time}, which cannot be stored`);
       }
     }
   }

@@ -1,3 +1,4 @@
+/** Generates the simulation's workload. */
 import { makeTaskId } from '../../src/lib/ids.ts';
 import { priorityOf } from '../../src/tasks/model/placement/demand.ts';
 import { newTask, type TaskRecord } from '../../src/tasks/model/records.ts';
@@ -10,15 +11,15 @@ import type { World } from './world.ts';
 /** A tag that no node has. */
 const noTag = 'nowhere';
 
-/** People who submit tasks of every kind, and change their minds. */
+/** Simulates users who submit random tasks and cancel some of them. */
 export class Workload {
   readonly #world: World;
   readonly #controller: Controller;
   readonly #store: SimStore;
   readonly #gapMs: number;
-  /** Probability that a task is cancelled when another is submitted. */
-  #cancels: number;
-  #isOver = false;
+  /** Probability of cancelling a task on each submission. */
+  #cancelProbability: number;
+  #hasEnded = false;
   #sequence = 0;
 
   constructor(world: World, controller: Controller, store: SimStore) {
@@ -26,27 +27,30 @@ export class Workload {
     this.#controller = controller;
     this.#store = store;
     this.#gapMs = world.random.logarithmic(500, 60_000);
-    this.#cancels = world.random.chance(0.5) ? 0.3 : 0.05;
+    this.#cancelProbability = world.random.chance(0.5) ? 0.3 : 0.05;
   }
 
   start(): void {
     this.#world.after(this.#world.random.exponential(this.#gapMs), () => {
-      if (this.#isOver) return;
+      if (this.#hasEnded) return;
       this.#act();
       this.start();
     });
   }
 
   endCancels(): void {
-    this.#cancels = 0;
+    this.#cancelProbability = 0;
   }
 
-  /** No more tasks. */
+  /** Stops submitting tasks. */
   end(): void {
-    this.#isOver = true;
+    this.#hasEnded = true;
   }
 
-  /** Cancels what can never end by itself: no node fits it, or its node is gone and it waits for it. */
+  /**
+   * Cancels tasks that can never end: those that match no node, and those waiting for a permanently
+   * lost node.
+   */
   cancelTheHopeless(goneNodeId: string | null): void {
     for (const { id, spec, nodeId } of this.#store.activeTasks()) {
       const isWaiting = spec.on_disconnect === 'wait' && nodeId === goneNodeId;
@@ -58,7 +62,7 @@ export class Workload {
     const { random } = this.#world;
     if (!this.#controller.isUp) return;
     const active = this.#store.activeTasks();
-    if (active.length > 0 && random.chance(this.#cancels)) {
+    if (active.length > 0 && random.chance(this.#cancelProbability)) {
       this.#controller.cancel(random.pick(active).id);
     }
     if (active.length > 100) return;

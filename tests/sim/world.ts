@@ -1,10 +1,13 @@
+/**
+ * The discrete-event core of the simulation: virtual time, the event queue and the failure trace.
+ */
 import { Heap } from '../../src/lib/heap.ts';
 import { Random } from '../../src/lib/testing/random.ts';
 
-/** Events that a failure shows. */
+/** Number of trace entries that a failure reports. */
 const traceLength = 400;
 
-/** An invariant was broken: `message` says which, `trace` what led to it. */
+/** An invariant violation. `message` names it, and `trace` lists the preceding events. */
 export class SimFailure extends Error {
   readonly trace: readonly string[];
 
@@ -25,7 +28,10 @@ interface Event extends Timer {
   readonly run: () => void;
 }
 
-/** True time, which nobody in the simulation can see, and everything that is going to happen. */
+/**
+ * Holds the true time, which simulated machines see only through their own clocks, and the queue of
+ * future events.
+ */
 export class World {
   readonly random: Random;
   nowMs = 0;
@@ -48,7 +54,7 @@ export class World {
     return event;
   }
 
-  /** Remembers it for the trace of a failure. */
+  /** Adds an entry to the failure trace. */
   note(who: string, what: string): void {
     this.#trace[this.#noteCount % traceLength] = { atMs: this.nowMs, who, what };
     this.#noteCount += 1;
@@ -65,7 +71,10 @@ export class World {
     );
   }
 
-  /** Until `isDone` or the time is over; true when done. `isDone` is asked after every event. */
+  /**
+   * Runs events until `untilMs`, or until `isDone`, which is checked after each event. Returns
+   * whether it is done.
+   */
   runUntil(untilMs: number, isDone: () => boolean = () => false): boolean {
     for (let event = this.#events.peek(); event && event.atMs <= untilMs; ) {
       this.#events.pop();

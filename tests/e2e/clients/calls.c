@@ -1,4 +1,4 @@
-/* Does what it is told, a line each: see clients.test.ts. */
+/* Makes one client call per input line and prints the result. Driven by clients.test.ts. */
 #define MUSTER_IMPLEMENTATION
 #include "../../../clients/c/muster.h"
 
@@ -8,7 +8,7 @@ static const char *const names[] = {"ok",      "NOMEM",    "INVALID", "CORRUPT",
 int main(void) {
   char line[64], text[32];
   uint64_t region = 0, sum = 0;
-  ether_lease_t lasting = {.seconds = 600, .persist = 1}, twice = {.seconds = 600, .replicas = 2};
+  ether_lease_t persistent = {.seconds = 600, .persist = 1}, twice = {.seconds = 600, .replicas = 2};
   ether_lease_t gpu = {.seconds = 600, .gpu = 1};
   ether_conn_t *conn = ether_connect("127.0.0.1", 9999);
   if (conn == NULL || ether_auth(conn, getenv("MUSTER_API_KEY")) < 0) return 1;
@@ -16,7 +16,8 @@ int main(void) {
   while (fgets(line, sizeof line, stdin) != NULL) {
     int code = 0;
     snprintf(text, sizeof text, "ok");
-    const ether_lease_t *lease = line[0] == 'a' && line[1] == 'l' ? &lasting : line[0] == 't' ? &twice : line[0] == 'g' ? &gpu : NULL;
+    const ether_lease_t *lease = line[0] == 'a' && line[1] == 'l' ? &persistent
+                                 : line[0] == 't' ? &twice : line[0] == 'g' ? &gpu : NULL;
     if (lease != NULL) {
       region = ether_rmalloc_for(conn, 64, lease);
       code = region == 0 ? ether_errno(conn) : 0;

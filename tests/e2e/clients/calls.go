@@ -1,4 +1,4 @@
-// Does what it is told, a line each: see clients.test.ts.
+// Makes one client call per input line and prints the result. Driven by clients.test.ts.
 package main
 
 import (
@@ -22,7 +22,7 @@ func main() {
 	var region muster.Handle
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		word, text, _ := strings.Cut(lines.Text(), " ")
-		said := "ok"
+		result := "ok"
 		switch word {
 		case "alloc":
 			region, err = cluster.Alloc(64, muster.Region{Lease: 10 * time.Minute, Persist: true, Node: "nas"})
@@ -35,17 +35,17 @@ func main() {
 		case "read":
 			read := make([]byte, 5)
 			err = cluster.Read(region, 0, read)
-			said = string(read)
+			result = string(read)
 		case "add":
 			var sum uint64
 			sum, err = cluster.Add(region, 8, 1)
-			said = fmt.Sprint(sum)
+			result = fmt.Sprint(sum)
 		}
-		var refusal *muster.Error
-		if errors.As(err, &refusal) {
-			said = refusal.Code
+		var musterErr *muster.Error
+		if errors.As(err, &musterErr) {
+			result = musterErr.Code
 			log.Print(err)
 		}
-		fmt.Println(said)
+		fmt.Println(result)
 	}
 }

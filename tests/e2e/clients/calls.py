@@ -1,4 +1,4 @@
-"""Does what it is told, a line each: see clients.test.ts."""
+"""Makes one client call per input line and prints the result. Driven by clients.test.ts."""
 
 import sys
 
@@ -8,7 +8,7 @@ with muster.connect(timeout=10) as cluster:
     region = 0
     for line in sys.stdin:
         word, _, text = line.strip().partition(" ")
-        said = "ok"
+        result = "ok"
         try:
             if word == "twice":
                 region = cluster.rmalloc(64, seconds=600, replicas=2, node="nas")
@@ -19,10 +19,10 @@ with muster.connect(timeout=10) as cluster:
             elif word == "write":
                 cluster.rwrite(region, text.encode())
             elif word == "read":
-                said = cluster.rread(region, 5).decode()
+                result = cluster.rread(region, 5).decode()
             elif word == "add":
-                said = str(cluster.radd(region, 8))
+                result = str(cluster.radd(region, 8))
         except muster.MusterError as error:
-            said = error.code
+            result = error.code
             print(error, file=sys.stderr)
-        print(said, flush=True)
+        print(result, flush=True)

@@ -1,4 +1,4 @@
-//! Does what it is told, a line each: see clients.test.ts.
+//! Makes one client call per input line and prints the result. Driven by clients.test.ts.
 
 use std::time::Duration;
 
@@ -9,24 +9,24 @@ fn main() -> muster::Result<()> {
     machine.sign_in(&std::env::var("MUSTER_API_KEY").unwrap_or_default())?;
     machine.set_timeout(Duration::from_secs(10))?;
     let mut region = Handle(0);
-    let lasting = Region {
+    let persistent = Region {
         lease: Lease::Time(Duration::from_secs(600)),
         persist: true,
         replicas: 1,
         gpu: false,
     };
-    let twice = Region { persist: false, replicas: 2, ..lasting };
-    let on_gpu = Region { persist: false, gpu: true, ..lasting };
+    let twice = Region { persist: false, replicas: 2, ..persistent };
+    let on_gpu = Region { persist: false, gpu: true, ..persistent };
     for line in std::io::stdin().lines().map_while(Result::ok) {
-        let said = match line.split_once(' ').unwrap_or((&line, "")) {
+        let result = match line.split_once(' ').unwrap_or((&line, "")) {
             (word @ ("alloc" | "twice" | "gpu"), _) => {
-                let wanted = match word {
-                    "alloc" => lasting,
+                let options = match word {
+                    "alloc" => persistent,
                     "twice" => twice,
                     _ => on_gpu,
                 };
-                machine.alloc(64, wanted).map(|made| {
-                    region = made;
+                machine.alloc(64, options).map(|handle| {
+                    region = handle;
                     "ok".into()
                 })
             }
@@ -41,8 +41,8 @@ fn main() -> muster::Result<()> {
             }
             _ => machine.add(region, 8, 1).map(|sum| sum.to_string()),
         };
-        match said {
-            Ok(said) => println!("{}", said),
+        match result {
+            Ok(result) => println!("{}", result),
             Err(error) => {
                 eprintln!("{}", error);
                 println!(

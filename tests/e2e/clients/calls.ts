@@ -1,4 +1,4 @@
-/** Does what it is told, a line each: see clients.test.ts. */
+/** Makes one client call per input line and prints the result. Driven by clients.test.ts. */
 import { createInterface } from 'node:readline';
 import { connect, MusterError } from '../../../src/client/client.ts';
 
@@ -13,19 +13,19 @@ async function call(word = '', text = ''): Promise<string> {
   if (word === 'add') return String(await memory.add(region, 8, 1n));
   if (word === 'write') await memory.write(region, Buffer.from(text));
   else {
-    const kept = word === 'twice' ? { replicas: 2 } : { persist: true };
-    const wanted = word === 'gpu' ? { gpu: true } : { ...kept, node: 'nas' };
-    region = (await memory.allocate(64, { seconds: 600, ...wanted })).handle;
+    const durability = word === 'twice' ? { replicas: 2 } : { persist: true };
+    const regionOptions = word === 'gpu' ? { gpu: true } : { ...durability, node: 'nas' };
+    region = (await memory.allocate(64, { seconds: 600, ...regionOptions })).handle;
   }
   return 'ok';
 }
 
 for await (const line of createInterface({ input: process.stdin })) {
-  const said = await call(...line.split(' ')).catch((error: unknown) => {
+  const result = await call(...line.split(' ')).catch((error: unknown) => {
     if (!(error instanceof MusterError)) throw error;
     console.error(error);
     return names[error.code] ?? error.code;
   });
-  console.log(said);
+  console.log(result);
 }
 await cluster.close();

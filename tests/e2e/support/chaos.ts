@@ -1,3 +1,4 @@
+/** Random fault injection for the end-to-end chaos test. */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Random } from '../../../src/lib/testing/random.ts';
@@ -6,27 +7,27 @@ import { fakeClock } from './fake-clock.ts';
 import type { MusterNode } from './muster-node.ts';
 import type { TestBed } from './test-bed.ts';
 
-/** Average pause between two faults of one machine. */
+/** Mean interval between two faults on one machine. */
 const pauseMs = 1500;
-/** The longest that a daemon stands still; leases last 30 s. */
-const standstillMs = isSoak ? 45_000 : 4000;
-/** Certificates begin an hour before they are made. */
+/** Longest time for which a daemon is frozen. For comparison, leases last 30 s. */
+const maxFreezeMs = isSoak ? 45_000 : 4000;
+/** Clock offsets at which certificates stay valid, given that they are backdated by one hour. */
 const wrongClocks = ['-40m', '+2h', '+1d'];
 
 interface Fault {
   readonly name: string;
   readonly weight: number;
-  /** Does it, and undoes it after a while. */
+  /** Injects the fault, and reverts it after a delay. */
   run(node: MusterNode, random: Random): Promise<void>;
 }
 
-/** Faults at random on several machines at once, until it is told to stop. */
+/** Injects random faults on several machines concurrently until `stop` is called. */
 export class Chaos {
-  /** What was done, in order. */
+  /** The injected faults, in order. */
   readonly history: string[] = [];
   readonly #bed: TestBed;
   readonly #controller: MusterNode;
-  /** The disk of its store. */
+  /** Mount point of the controller's store. */
   readonly #storeDisk: string;
   readonly #seed: number;
   readonly #stopped = new AbortController();
@@ -39,16 +40,16 @@ export class Chaos {
     this.#seed = seed;
   }
 
-  /** Begins with a machine. What happens to it, and after what pauses, depends on the seed alone. */
+  /** Starts injecting faults on a node. The faults and their timing depend only on the seed. */
   disturb(node: MusterNode): void {
     const random = new Random(this.#seed * 100 + this.#bed.nodes.indexOf(node));
     const running = this.#disturb(node, random);
-    // Who stops it sees the failure, too; by then much may have gone wrong because of it.
+    // `stop` also reports this failure, but log it now because it may cause later failures.
     running.catch((error: unknown) => console.log(`chaos: ${this.history.at(-1)} failed:`, error));
     this.#loops.push(running);
   }
 
-  /** Resolves when everything is mended. Rejects when a node could not be started again. */
+  /** Resolves when all faults have been reverted. Rejects if a node could not be restarted. */
   async stop(): Promise<void> {
     this.#stopped.abort();
     await Promise.all(this.#loops);
@@ -57,7 +58,7 @@ export class Chaos {
   async #disturb(node: MusterNode, random: Random): Promise<void> {
     const faults = this.#daemonFaults();
     faults.push(...(node === this.#controller ? this.#storeFaults() : this.#machineFaults()));
-    // Each of them once, and then by their weights.
+    // Inject each fault once in random order, then choose by weight.
     const first = faults
       .map((fault) => ({ fault, order: random.float() }))
       .toSorted((a, b) => a.order - b.order);
@@ -82,7 +83,7 @@ export class Chaos {
         },
       },
       {
-        name: 'the daemon is stopped and started',
+        name: 'daemon restart',
         weight: 2,
         run: async (node, random) => {
           await node.stop();
@@ -91,7 +92,7 @@ export class Chaos {
         },
       },
       {
-        name: 'kill -9 of a supervisor at work',
+        name: 'kill -9 of a busy supervisor',
         weight: 4,
         run: async (node, random) => {
           const runners = node.machine.busyRunners();
@@ -99,7 +100,7 @@ export class Chaos {
         },
       },
       {
-        name: 'a supervisor at work is stopped, and nobody lets it go on',
+        name: 'SIGSTOP of a busy supervisor, never resumed',
         weight: 2,
         run: async (node, random) => {
           const runners = node.machine.busyRunners();
@@ -107,16 +108,16 @@ export class Chaos {
         },
       },
       {
-        name: 'the daemon stands still (SIGSTOP)',
+        name: 'daemon freeze (SIGSTOP)',
         weight: 2,
         run: async (node, random) => {
           await node.pause();
-          await this.#pause(random.integer(200, standstillMs));
+          await this.#pause(random.integer(200, maxFreezeMs));
           await node.resume();
         },
       },
       {
-        name: 'its clock is wrong until its next start',
+        name: 'clock skew until the next restart',
         weight: 1,
         run: async (node, random) => {
           await node.stop();
@@ -129,7 +130,7 @@ export class Chaos {
   #storeFaults(): Fault[] {
     return [
       {
-        name: 'the disk of the store is full',
+        name: 'full store disk',
         weight: 2,
         run: async ({ machine }, random) => {
           const ballast = join(this.#storeDisk, 'ballast');
@@ -144,41 +145,41 @@ export class Chaos {
   #machineFaults(): Fault[] {
     const { lan } = this.#bed;
     const controller = this.#controller.machine;
-    const aMoment = (random: Random) => this.#pause(random.integer(200, 3000));
+    const briefPause = (random: Random) => this.#pause(random.integer(200, 3000));
     return [
       {
-        name: 'the cable is out for a moment',
+        name: 'brief network disconnection',
         weight: 2,
         run: async ({ machine }, random) => {
           await lan.cut(machine);
-          await aMoment(random);
+          await briefPause(random);
           await lan.heal(machine);
         },
       },
       {
-        name: 'it cannot send',
+        name: 'packets to the controller dropped',
         weight: 1,
         run: async ({ machine }, random) => {
           await lan.dropOneWay(machine, controller);
-          await aMoment(random);
+          await briefPause(random);
           await lan.healOneWay(machine, controller);
         },
       },
       {
-        name: 'it cannot hear',
+        name: 'packets from the controller dropped',
         weight: 1,
         run: async ({ machine }, random) => {
           await lan.dropOneWay(controller, machine);
-          await aMoment(random);
+          await briefPause(random);
           await lan.healOneWay(controller, machine);
         },
       },
       {
-        name: 'the machine loses power',
+        name: 'power failure',
         weight: 1,
         run: async (node, random) => {
           await node.powerOff();
-          await aMoment(random);
+          await briefPause(random);
           await this.#bed.powerOn(node);
           await node.up();
         },
@@ -186,7 +187,7 @@ export class Chaos {
     ];
   }
 
-  /** Ends early when it is over. */
+  /** Waits for `ms`, or until `stop` is called. */
   async #pause(ms: number): Promise<void> {
     await delay(ms, undefined, { signal: this.#stopped.signal }).catch(() => {});
   }

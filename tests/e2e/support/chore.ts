@@ -1,16 +1,17 @@
+/** Task specs for the chaos test, each with a result that shows whether the task ran correctly. */
 import { createHash } from 'node:crypto';
 import type { TaskSpec } from '../../../src/tasks/model/spec.ts';
 import type { TaskState } from '../../../src/tasks/model/states.ts';
 
-/** Commands for tasks whose result shows whether they ran as they should. */
+/** A task spec and its expected result. */
 interface Chore {
   readonly spec: TaskSpec;
-  /** Sent as its stdin; null when it has none. */
+  /** Data to send to the task's stdin, or null for none. */
   readonly stdin: string | null;
   readonly state: TaskState;
   readonly exitCode: number;
   readonly stdout: string;
-  /** Content of its output `out/result`; null when it has none. */
+  /** Expected content of the output file `out/result`, or null if the task has none. */
   readonly result: string | null;
 }
 
@@ -18,16 +19,20 @@ const hash = 'printf %s "$1" | sha256sum';
 const kinds = 8;
 
 /**
- * The task of a number, as different from its neighbours as tasks are: sandboxed or not, short or less
- * short, with stdin, with outputs, failing.
- * @param directory where those that are not sandboxed leave a line for every time they are begun
+ * Returns the task for a number. Consecutive numbers vary in isolation, duration, stdin, outputs
+ * and exit code.
+ * @param directory Where unsandboxed tasks append a line each time they start.
  */
 export function choreOf(number: number, directory: string): Chore {
   const text = `chore ${number}`;
   const digest = `${createHash('sha256').update(text).digest('hex')}  -\n`;
-  const begun = `echo >>"${directory}/$MUSTER_TASK.$MUSTER_ATTEMPT_NUMBER"`;
+  const recordStart = `echo >>"${directory}/$MUSTER_TASK.$MUSTER_ATTEMPT_NUMBER"`;
   const sleep = `sleep 0.${1 + (number % 9)}`;
-  const chore = (script: string, rest: Partial<TaskSpec>, ends: Partial<Chore> = {}): Chore => ({
+  const chore = (
+    script: string,
+    rest: Partial<TaskSpec>,
+    expected: Partial<Chore> = {},
+  ): Chore => ({
     spec: {
       name: `chore-${number}`,
       command: ['sh', '-c', script, 'sh', text],
@@ -39,7 +44,7 @@ export function choreOf(number: number, directory: string): Chore {
     exitCode: 0,
     stdout: digest,
     result: null,
-    ...ends,
+    ...expected,
   });
   switch (number % kinds) {
     case 0:
@@ -47,13 +52,13 @@ export function choreOf(number: number, directory: string): Chore {
     case 1:
       return chore(`${sleep}; ${hash}`, {});
     case 2:
-      return chore(`${begun}; ${sleep}; ${hash}`, { isolation: 'limits' });
+      return chore(`${recordStart}; ${sleep}; ${hash}`, { isolation: 'limits' });
     case 3:
-      return chore(`${begun}; ${hash}`, { isolation: 'none' });
+      return chore(`${recordStart}; ${hash}`, { isolation: 'none' });
     case 4:
       return chore('sha256sum', { stdin: 'stream' }, { stdin: text });
     case 5: {
-      const script = `${begun}; mkdir out && ${hash} >out/result`;
+      const script = `${recordStart}; mkdir out && ${hash} >out/result`;
       const rest: Partial<TaskSpec> = { isolation: 'limits', outputs: ['out/*'] };
       return chore(script, rest, { stdout: '', result: digest });
     }
@@ -62,7 +67,7 @@ export function choreOf(number: number, directory: string): Chore {
       return chore(`${hash}; exit ${exitCode}`, {}, { state: 'failed', exitCode });
     }
     default:
-      return chore(`${begun}; ${sleep}; ${hash}`, {
+      return chore(`${recordStart}; ${sleep}; ${hash}`, {
         isolation: 'limits',
         on_disconnect: 'exclusive',
       });

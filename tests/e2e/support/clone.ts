@@ -1,3 +1,4 @@
+/** Creates a fresh clone of this repository for the new-user tests. */
 import { existsSync } from 'node:fs';
 import { chmod, cp, mkdir, writeFile } from 'node:fs/promises';
 import { delimiter, join } from 'node:path';
@@ -6,8 +7,9 @@ import { type Ended, execute, personalEnvironment } from './execute.ts';
 const root = join(import.meta.dirname, '..', '..', '..');
 
 /**
- * Brings the packages of this folder, with which the tests run: what the real one does was proved when it
- * installed them, and takes it 20 s of a processor. Caches change while others use them.
+ * Stub for npm that copies this checkout's node_modules. A real install takes 20 s of CPU time and
+ * already ran for this checkout. Cache directories are skipped, because other processes modify
+ * them.
  */
 const npm = `#!/bin/sh
 mkdir node_modules && cd '${root}/node_modules' || exit
@@ -15,20 +17,20 @@ put() { cp -a "$@" .bin .package-lock.json [!.]* "$OLDPWD/node_modules/"; }
 put --link 2>/dev/null || put --force`;
 
 /**
- * Clones what is committed here into a new folder and runs its first command there, which installs what
- * it needs.
+ * Clones the committed state of this repository into `directory` and runs `./muster --version`
+ * there, which installs the dependencies.
  */
 export async function cloneMuster(directory: string): Promise<Ended> {
   const cloned = await execute('git', ['clone', '--quiet', root, directory]);
   if (cloned.exitCode !== 0) throw new Error(cloned.stderr);
-  // Newer than its sources there, as if it had been built: nothing but time would come of doing it again.
-  const page = ['dist', 'console'] as const;
-  const built = join(root, ...page);
-  if (existsSync(built)) await cp(built, join(directory, ...page), { recursive: true });
-  const programs = `${directory}-programs`;
-  await mkdir(programs);
-  await writeFile(join(programs, 'npm'), npm);
-  await chmod(join(programs, 'npm'), 0o755);
-  const PATH = [programs, personalEnvironment()['PATH']].join(delimiter);
+  // Copy the built console. The copy is newer than the cloned sources, which avoids a slow rebuild.
+  const consoleBuild = ['dist', 'console'] as const;
+  const built = join(root, ...consoleBuild);
+  if (existsSync(built)) await cp(built, join(directory, ...consoleBuild), { recursive: true });
+  const binDirectory = `${directory}-programs`;
+  await mkdir(binDirectory);
+  await writeFile(join(binDirectory, 'npm'), npm);
+  await chmod(join(binDirectory, 'npm'), 0o755);
+  const PATH = [binDirectory, personalEnvironment()['PATH']].join(delimiter);
   return await execute('./muster', ['--version'], { cwd: directory, env: { PATH } });
 }

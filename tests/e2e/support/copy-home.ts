@@ -1,7 +1,8 @@
+/** Copies a node's data directory to another node. */
 import { cp, lstat } from 'node:fs/promises';
 import type { MusterNode } from './muster-node.ts';
 
-/** What a person copies: files, not sockets and pipes, nor the lock of a daemon that runs. */
+/** Copies files and directories as a user would, skipping sockets, pipes and PID files. */
 export async function copyHome(from: MusterNode, to: MusterNode): Promise<void> {
   const filter = async (path: string) => {
     const found = await lstat(path);

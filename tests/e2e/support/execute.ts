@@ -1,12 +1,13 @@
+/** Runs child processes for tests, with captured output and a timeout. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { delimiter } from 'node:path';
 import { longRunningEnvironment } from '../../../src/lib/executable.ts';
 import { timeoutMs } from '../../support/until.ts';
 
-/** How a program ended. */
+/** Exit status and output of a process. */
 export interface Ended {
-  /** null when a signal ended it. */
+  /** Null if a signal killed the process. */
   readonly exitCode: number | null;
   readonly signal: NodeJS.Signals | null;
   readonly stdoutBytes: Buffer;
@@ -16,17 +17,17 @@ export interface Ended {
 
 export interface ExecuteOptions {
   readonly cwd?: string;
-  /** On top of the environment of a person. */
+  /** Variables to add to `personalEnvironment()`. */
   readonly env?: Readonly<Record<string, string>>;
-  /** What it reads; nothing when absent. */
+  /** Data for stdin. If absent, stdin is /dev/null. */
   readonly stdin?: string | Buffer;
-  /** Whoever writes to its stdin never ends. */
+  /** Leaves stdin open after writing `stdin`. */
   readonly keepStdinOpen?: boolean;
-  /** It runs until somebody ends it, so nobody waits for its end in vain. */
+  /** Disables the timeout, for a process that runs until the test stops it. */
   readonly isLasting?: boolean;
 }
 
-/** A program that was started, in a process group of its own, as a shell at a terminal does it. */
+/** A child process in its own process group, as an interactive shell would start it. */
 export class Running {
   readonly child: ChildProcess;
   readonly ended: Promise<Ended>;
@@ -41,27 +42,27 @@ export class Running {
       stdio: [stdin === undefined ? 'ignore' : 'pipe', 'pipe', 'pipe'],
       ...(cwd === undefined ? {} : { cwd }),
     });
-    // A program may end before it has read everything.
+    // Ignore EPIPE: the process may exit before it has read all input.
     this.child.stdin?.on('error', () => {});
     if (stdin !== undefined) this.child.stdin?.write(stdin);
     if (!keepStdinOpen) this.child.stdin?.end();
     this.ended = this.#collect(`${program} ${args.join(' ')}`, isLasting);
-    // Who is not interested in its end need not look at it.
+    // Avoid an unhandled rejection if the caller never awaits `ended`.
     this.ended.catch(() => {});
   }
 
-  /** Sends a signal to the whole group: SIGINT is a Ctrl-C. */
+  /** Sends a signal to the whole process group. SIGINT simulates Ctrl-C. */
   signal(signal: NodeJS.Signals): void {
     const leader = this.leader();
     if (leader === undefined) return;
     try {
       process.kill(-leader, signal);
     } catch {
-      // It has ended.
+      // The process group has already exited.
     }
   }
 
-  /** The process that leads the group of the program. */
+  /** PID of the process group leader. */
   protected leader(): number | undefined {
     return this.child.pid;
   }
@@ -75,20 +76,20 @@ export class Running {
     this.child.stderr?.on('data', (chunk: Buffer) => {
       this.stderr += chunk.toString();
     });
-    let isLate = false;
-    const giveUp = () => {
-      isLate = true;
+    let hasTimedOut = false;
+    const onTimeout = () => {
+      hasTimedOut = true;
       this.signal('SIGKILL');
     };
-    const timer = isLasting ? undefined : setTimeout(giveUp, timeoutMs);
+    const timer = isLasting ? undefined : setTimeout(onTimeout, timeoutMs);
     try {
       await once(this.child, 'close');
     } finally {
       clearTimeout(timer);
     }
-    if (isLate) {
+    if (hasTimedOut) {
       throw new Error(
-        `did not end within ${timeoutMs / 1000} s: ${commandLine}\n${this.stdout}${this.stderr}`,
+        `did not exit within ${timeoutMs / 1000} s: ${commandLine}\n${this.stdout}${this.stderr}`,
       );
     }
     const { exitCode, signalCode: signal } = this.child;
@@ -97,7 +98,7 @@ export class Running {
   }
 }
 
-/** Runs a program to its end. Rejects when it cannot be started or takes longer than it may. */
+/** Runs a program to completion. Rejects if it cannot be started or times out. */
 export function execute(
   program: string,
   args: readonly string[],
@@ -107,14 +108,16 @@ export function execute(
 }
 
 /**
- * The environment of a person: without what npm, Node's test runner and earlier shells put there. Tests start
- * thousands of commands, and to compile the code of one takes a tenth of its time.
+ * Returns a typical user's environment, without npm, Node.js and Muster variables. The runtime
+ * settings in `longRunningEnvironment` apply unless the environment overrides them.
  */
 export function personalEnvironment(): NodeJS.ProcessEnv {
-  const kept = Object.entries(process.env).filter(([name]) => !/^(npm|NODE|MUSTER)_/.test(name));
+  const inherited = Object.entries(process.env).filter(
+    ([name]) => !/^(npm|NODE|MUSTER)_/.test(name),
+  );
   const directories = process.env['PATH']?.split(delimiter) ?? [];
   const path = directories
     .filter((directory) => !directory.includes('node_modules'))
     .join(delimiter);
-  return { ...longRunningEnvironment, ...Object.fromEntries(kept), PATH: path };
+  return { ...longRunningEnvironment, ...Object.fromEntries(inherited), PATH: path };
 }

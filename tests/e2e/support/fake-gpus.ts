@@ -1,8 +1,9 @@
+/** Fake NVIDIA GPUs for a test machine: device files and a stub `nvidia-smi`. */
 import { chmod, mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Machine } from './machine.ts';
 
-/** A machine's own `/dev`, with what NVIDIA's driver makes there. */
+/** Script that gives the machine a private `/dev` with NVIDIA's device files. */
 const devices = `
 set -e
 mkdir -p "$1" && mount -t tmpfs -o mode=755 tmpfs "$1"
@@ -14,7 +15,10 @@ mount --bind "$1" /dev`;
 export const rtx3090 = 'GPU-11111111-2222-3333-4444-555555555555';
 export const gtx1070 = 'GPU-66666666-2222-3333-4444-555555555555';
 
-/** Prints again and again, like the real one, what the files beside it say. */
+/**
+ * Stub `nvidia-smi` that prints a file from its own directory every second, like the real loop
+ * mode.
+ */
 const nvidiaSmi = `#!/bin/sh
 cd "$(dirname "$0")"
 case "$1" in --query-gpu=*) what=gpus ;; *) what=processes ;; esac
@@ -23,7 +27,7 @@ while :; do
   sleep 1
 done`;
 
-/** What real cards print, in one line each: model, memory in MiB (total, used, free), capability. */
+/** Formats one GPU as `nvidia-smi` does. `memory` is "total, used, free" in MiB. */
 function gpuLine(
   id: number,
   uuid: string,
@@ -35,7 +39,7 @@ function gpuLine(
   return `${id}, ${uuid}, NVIDIA ${model}, 00000000:0${id + 1}:00.0, 550.54.14, ${memory}, ${rest}\n`;
 }
 
-/** The NVIDIA driver of a machine that has none. */
+/** Simulates the NVIDIA driver on a machine that has no GPU. */
 export class FakeGpus {
   readonly #directory: string;
 
@@ -43,7 +47,7 @@ export class FakeGpus {
     this.#directory = directory;
   }
 
-  /** Two cards for this machine. Its node must be started after this. */
+  /** Installs two GPUs in the machine. Call this before starting its node. */
   static async plugIn(machine: Machine): Promise<FakeGpus> {
     const directory = join(machine.directory, 'driver');
     await mkdir(directory);
@@ -56,12 +60,12 @@ export class FakeGpus {
     return gpus;
   }
 
-  /** For the PATH of the daemon. */
+  /** Value of PATH with which the daemon finds the stub `nvidia-smi`. */
   get path(): string {
     return `${this.#directory}:${process.env['PATH'] ?? '/usr/bin:/bin'}`;
   }
 
-  /** Which cards there are, and how much of the first one's memory is free, MiB. */
+  /** Sets which GPUs are present, and the free memory of the first one. */
   async show(cards: readonly ('3090' | '1070')[], freeMebibytes = 23_200): Promise<void> {
     const used = 24_576 - freeMebibytes;
     const lines = {
@@ -71,7 +75,7 @@ export class FakeGpus {
     await writeFile(join(this.#directory, 'gpus'), cards.map((card) => lines[card]).join(''));
   }
 
-  /** Which processes use 900 MiB of the first card each. */
+  /** Sets the processes that run on the first GPU. Each uses 900 MiB. */
   async runs(pids: readonly number[]): Promise<void> {
     const lines = pids.map((pid) => `${rtx3090}, ${pid}, 900\n`);
     await writeFile(join(this.#directory, 'processes'), lines.join(''));

@@ -1,17 +1,20 @@
+/**
+ * A virtual LAN for test machines, built from a Linux bridge and veth pairs, with fault injection.
+ */
 import { execute } from './execute.ts';
 import { Machine } from './machine.ts';
 
-/** A rule set that drops what goes from one port of the switch to another. */
+/** nftables table that drops traffic between the pairs of switch ports in the set `blocked`. */
 const faultTable = `
 table bridge faults {
   set blocked { type ifname . ifname; }
   chain between_ports { type filter hook forward priority 0; policy accept; iifname . oifname @blocked drop; }
 }`;
 
-/** A switch, and the cables of the machines that are plugged in. */
+/** A switch and the machines connected to it. */
 export class Lan {
   readonly #switch: Machine;
-  /** Addresses stay with their machine when it is powered off. */
+  /** Port number of each machine. It determines the address and is retained across power cycles. */
   readonly #ports = new Map<Machine, number>();
 
   private constructor(machine: Machine) {
@@ -31,21 +34,22 @@ export class Lan {
     return `10.77.0.${this.#portOf(machine)}`;
   }
 
-  /** Gives a machine that was powered on its cable; it keeps the address it had. */
+  /** Connects a powered-on machine to the switch. A returning machine gets its previous address. */
   async plugIn(machine: Machine): Promise<void> {
     const known = this.#ports.get(machine);
     const number = known ?? this.#ports.size + 1;
     this.#ports.set(machine, number);
     const port = `p${number}`;
-    // The kernel takes its time to remove the cable of a machine that was powered off.
+    // The kernel removes the veth pair of a powered-off machine asynchronously, so it may still
+    // exist.
     if (known !== undefined) await this.#switch.execute('ip', ['link', 'delete', port]);
-    const card = `peer name eth0 address ${hardwareAddress(number)} netns ${machine.firstPid}`;
-    await ipOn(this.#switch, `link add ${port} master br0 up type veth ${card}`);
+    const peerInterface = `peer name eth0 address ${hardwareAddress(number)} netns ${machine.firstPid}`;
+    await ipOn(this.#switch, `link add ${port} master br0 up type veth ${peerInterface}`);
     const address = `address add ${this.addressOf(machine)}/24 dev eth0`;
     await ipOn(machine, address, 'link set eth0 up');
   }
 
-  /** Pulls the cable out of the switch. Nobody is told: connections just fall silent. */
+  /** Takes the machine's switch port down. Its connections stall without being reset. */
   async cut(machine: Machine): Promise<void> {
     await this.#switch.expect('ip', 'link', 'set', `p${this.#portOf(machine)}`, 'down');
   }
@@ -54,7 +58,7 @@ export class Lan {
     await this.#switch.expect('ip', 'link', 'set', `p${this.#portOf(machine)}`, 'up');
   }
 
-  /** Drops what one machine sends to another; the other direction works. */
+  /** Drops packets from one machine to another. The reverse direction still works. */
   async dropOneWay(from: Machine, to: Machine): Promise<void> {
     await this.#fault('add', [[from, to]]);
   }
@@ -63,16 +67,16 @@ export class Lan {
     await this.#fault('delete', [[from, to]]);
   }
 
-  /** Puts these machines on a network of their own, among themselves. */
-  async separate(apart: readonly Machine[]): Promise<void> {
-    await this.#fault('add', this.#across(apart));
+  /** Partitions these machines from the rest. They can still reach each other. */
+  async separate(partition: readonly Machine[]): Promise<void> {
+    await this.#fault('add', this.#across(partition));
   }
 
-  async reunite(apart: readonly Machine[]): Promise<void> {
-    await this.#fault('delete', this.#across(apart));
+  async reunite(partition: readonly Machine[]): Promise<void> {
+    await this.#fault('delete', this.#across(partition));
   }
 
-  /** As access points do that spare the air. */
+  /** Drops multicast to these groups, as some wireless access points do to save airtime. */
   async dropMulticast(groups: readonly ('239.77.77.77' | 'ff12::4d75:7374')[]): Promise<void> {
     const chain = 'type filter hook forward priority -1; policy accept;';
     const drops = groups.map((to) => `${to.includes(':') ? 'ip6' : 'ip'} daddr ${to} drop;`);
@@ -85,7 +89,7 @@ export class Lan {
     await this.#switch.expect('nft', 'delete', 'table', 'bridge', 'mute');
   }
 
-  /** Frames with more bytes than this get lost on the way to and from the machine; nobody is told. */
+  /** Silently drops frames larger than `bytes` to and from the machine. */
   async limitFrames(machine: Machine, bytes: number): Promise<void> {
     await this.#switch.expect('ip', 'link', 'set', `p${this.#portOf(machine)}`, 'mtu', `${bytes}`);
   }
@@ -94,9 +98,9 @@ export class Lan {
     await this.#switch.powerOff();
   }
 
-  #across(apart: readonly Machine[]): [Machine, Machine][] {
-    const others = [...this.#ports.keys()].filter((machine) => !apart.includes(machine));
-    return apart.flatMap((one): [Machine, Machine][] =>
+  #across(partition: readonly Machine[]): [Machine, Machine][] {
+    const others = [...this.#ports.keys()].filter((machine) => !partition.includes(machine));
+    return partition.flatMap((one): [Machine, Machine][] =>
       others.flatMap((other): [Machine, Machine][] => [
         [one, other],
         [other, one],
@@ -104,27 +108,32 @@ export class Lan {
     );
   }
 
-  async #fault(endpoint: 'add' | 'delete', cables: readonly [Machine, Machine][]): Promise<void> {
-    const pairs = cables.map(([from, to]) => `p${this.#portOf(from)} . p${this.#portOf(to)}`);
+  async #fault(action: 'add' | 'delete', directions: readonly [Machine, Machine][]): Promise<void> {
+    const pairs = directions.map(([from, to]) => `p${this.#portOf(from)} . p${this.#portOf(to)}`);
     const blocked = ['element', 'bridge', 'faults', 'blocked', `{ ${pairs.join(', ')} }`];
-    await this.#switch.expect('nft', endpoint, ...blocked);
+    await this.#switch.expect('nft', action, ...blocked);
   }
 
   #portOf(machine: Machine): number {
     const number = this.#ports.get(machine);
-    if (number === undefined) throw new Error(`${machine.name} has no cable`);
+    if (number === undefined) throw new Error(`${machine.name} is not connected to the LAN`);
     return number;
   }
 }
 
-/** Only into the network of a machine: outside of the rest, the process ids of the others are known, too. */
+/**
+ * Runs `ip` commands in the machine's network namespace only, so that host PIDs can still identify
+ * other machines.
+ */
 async function ipOn(machine: Machine, ...lines: readonly string[]): Promise<void> {
   const inside = [`--target=${machine.firstPid}`, '--net', '--', 'ip', '-batch', '-'];
   const { exitCode, stderr } = await execute('nsenter', inside, { stdin: lines.join('\n') });
   if (exitCode !== 0) throw new Error(`${lines.join('; ')} on ${machine.name}: ${stderr}`);
 }
 
-/** The same after every start, as with a real card: neighbours keep what they have learnt. */
+/**
+ * Returns a MAC address that is stable across restarts, so that the peers' ARP caches stay valid.
+ */
 function hardwareAddress(number: number): string {
   return `02:4d:55:53:54:${number.toString(16).padStart(2, '0')}`;
 }

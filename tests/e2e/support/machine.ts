@@ -1,3 +1,4 @@
+/** A virtual machine for tests, built from Linux namespaces. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
@@ -7,7 +8,7 @@ import { join } from 'node:path';
 import { until } from '../../support/until.ts';
 import { type Ended, type ExecuteOptions, personalEnvironment, Running } from './execute.ts';
 
-/** The first process of a machine: it takes over orphans and buries them. */
+/** Init process of a machine. It adopts and reaps orphaned processes. */
 const firstProcess = `
   ip link set lo up && echo "$1" >/proc/sys/kernel/hostname && mount --bind "$2" /etc/machine-id || exit 1
   echo booted
@@ -20,15 +21,15 @@ interface Process {
 }
 
 /**
- * A machine of its own as far as network, processes, host name and machine id go; files are shared, and
- * so are control groups. Nothing of it has a name on the real machine, and it ends with this process
- * whatever happens.
+ * A test machine with its own network, PIDs, host name and machine ID. It shares the file system
+ * and cgroups with the host. Its namespaces are anonymous, and it always dies with the test
+ * process.
  */
 export class Machine {
   readonly name: string;
-  /** Where its disk is. */
+  /** Directory that holds the machine's files. */
   readonly directory: string;
-  #outside: ChildProcess | undefined;
+  #unshareProcess: ChildProcess | undefined;
   #firstPid = 0;
 
   constructor(name: string, directory: string) {
@@ -36,7 +37,7 @@ export class Machine {
     this.directory = directory;
   }
 
-  /** The process in whose namespaces everything of it is. */
+  /** Host PID of the machine's init process, which identifies its namespaces. */
   get firstPid(): number {
     if (this.#firstPid === 0) throw new Error(`${this.name} is off`);
     return this.#firstPid;
@@ -51,40 +52,47 @@ export class Machine {
     const id = createHash('sha256').update(this.directory).digest('hex').slice(0, 32);
     await writeFile(machineId, `${id}\n`);
     const isolate = ['unshare', '--fork', '--kill-child', '--mount-proc', '--pid'];
-    const spaces = ['--net', '--mount', '--uts', '--ipc'];
+    const namespaces = ['--net', '--mount', '--uts', '--ipc'];
     const first = ['sh', '-c', firstProcess, 'sh', this.name, machineId];
-    const outside = spawn('setpriv', ['--pdeathsig', 'KILL', ...isolate, ...spaces, ...first], {
-      env: personalEnvironment(),
-      stdio: ['ignore', 'pipe', 'pipe'],
+    const unshareProcess = spawn(
+      'setpriv',
+      ['--pdeathsig', 'KILL', ...isolate, ...namespaces, ...first],
+      {
+        env: personalEnvironment(),
+        stdio: ['ignore', 'pipe', 'pipe'],
+      },
+    );
+    let errorOutput = '';
+    unshareProcess.stderr.on('data', (chunk: Buffer) => {
+      errorOutput += chunk.toString();
     });
-    let complaints = '';
-    outside.stderr.on('data', (chunk: Buffer) => {
-      complaints += chunk.toString();
-    });
-    const [line] = await Promise.race([once(outside.stdout, 'data'), once(outside, 'exit')]);
-    if (String(line) !== 'booted\n') throw new Error(`${this.name} does not boot: ${complaints}`);
-    this.#outside = outside;
-    this.#firstPid = childOf(outside);
+    const [line] = await Promise.race([
+      once(unshareProcess.stdout, 'data'),
+      once(unshareProcess, 'exit'),
+    ]);
+    if (String(line) !== 'booted\n') throw new Error(`${this.name} failed to boot: ${errorOutput}`);
+    this.#unshareProcess = unshareProcess;
+    this.#firstPid = childOf(unshareProcess);
   }
 
-  /** Pulls the plug: every process is gone at once. */
+  /** Simulates a power failure by killing all of the machine's processes at once. */
   async powerOff(): Promise<void> {
-    const outside = this.#outside;
-    if (!outside) return;
-    const ended = once(outside, 'exit');
+    const unshareProcess = this.#unshareProcess;
+    if (!unshareProcess) return;
+    const ended = once(unshareProcess, 'exit');
     process.kill(this.#firstPid, 'SIGKILL');
-    this.#outside = undefined;
+    this.#unshareProcess = undefined;
     this.#firstPid = 0;
     await ended;
   }
 
-  /** The command that runs another one on this machine. */
+  /** Returns the `nsenter` command that runs a program on this machine. */
   command(program: string, args: readonly string[], cwd = '/'): [string, string[]] {
-    const spaces = ['--net', '--pid', '--mount', '--uts', '--ipc', `--wdns=${cwd}`];
-    return ['nsenter', [`--target=${this.firstPid}`, ...spaces, '--', program, ...args]];
+    const namespaces = ['--net', '--pid', '--mount', '--uts', '--ipc', `--wdns=${cwd}`];
+    return ['nsenter', [`--target=${this.firstPid}`, ...namespaces, '--', program, ...args]];
   }
 
-  /** Starts a program here, in a process group of its own. */
+  /** Starts a program on this machine in its own process group. */
   start(program: string, args: readonly string[], options: ExecuteOptions = {}): Running {
     const { cwd, ...rest } = options;
     return new RunningInside(...this.command('setsid', [program, ...args], cwd), rest);
@@ -94,59 +102,62 @@ export class Machine {
     return this.start(program, args, options).ended;
   }
 
-  /** Runs a program that must end with 0, and resolves with what it printed. */
+  /** Runs a program and returns its stdout. Rejects unless it exits with 0. */
   async expect(program: string, ...args: readonly string[]): Promise<string> {
     const { exitCode, stdout, stderr } = await this.execute(program, args);
     if (exitCode === 0) return stdout;
     throw new Error(`${program} ${args.join(' ')} on ${this.name}: ${stdout}${stderr}`);
   }
 
-  /** Supervisors of attempts, those at work. */
+  /** Returns the supervisors that are currently running an attempt. */
   busyRunners(): readonly Process[] {
     const all = this.processes();
     const parents = new Set(all.map(({ parentPid }) => parentPid));
     const runners = all.filter(({ commandLine }) => commandLine.includes('.exec/runner.sh'));
-    // What a runner has forked looks like a runner until it executes something else.
+    // A forked child has the runner's command line until it calls exec.
     const pids = new Set(runners.map(({ pid }) => pid));
     return runners.filter(({ pid, parentPid }) => parents.has(pid) && !pids.has(parentPid));
   }
 
-  /** Its processes (not those in sandboxes), as the real machine numbers them. */
+  /** Returns the machine's processes with their host PIDs, excluding those in sandboxes. */
   processes(): readonly Process[] {
-    const space = readlinkSync(`/proc/${this.firstPid}/ns/pid`);
+    const pidNamespace = readlinkSync(`/proc/${this.firstPid}/ns/pid`);
     return readdirSync('/proc').flatMap((entry) => {
       if (!/^\d+$/.test(entry)) return [];
       try {
-        if (readlinkSync(`/proc/${entry}/ns/pid`) !== space) return [];
+        if (readlinkSync(`/proc/${entry}/ns/pid`) !== pidNamespace) return [];
         const commandLine = readFileSync(`/proc/${entry}/cmdline`, 'utf8').replaceAll('\0', ' ');
         const stat = readFileSync(`/proc/${entry}/stat`, 'utf8');
-        // The fields behind the name, which may hold anything, begin with state and parent.
+        // The command name may contain any character. State and parent PID are the first fields
+        // after it.
         const parentPid = Number(stat.slice(stat.lastIndexOf(')') + 2).split(' ')[1]);
         return [{ pid: Number(entry), parentPid, commandLine }];
       } catch {
-        // It ended while we looked.
+        // The process exited during the scan.
         return [];
       }
     });
   }
 }
 
-/** What runs in the namespaces of a machine: the program started is only the door to it. */
+/**
+ * A program running on a machine. The spawned process is `nsenter`, and the program is its child.
+ */
 class RunningInside extends Running {
   protected override leader(): number | undefined {
-    const isOver = this.child.exitCode !== null || this.child.signalCode !== null;
-    return isOver ? undefined : childOf(this.child);
+    const hasExited = this.child.exitCode !== null || this.child.signalCode !== null;
+    return hasExited ? undefined : childOf(this.child);
   }
 }
 
-/** The only child of a process, in which it runs what it was asked to. */
+/** Returns the PID of a process's only child. Throws unless there is exactly one. */
 export function childOf({ pid }: ChildProcess): number {
   const children = readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').trim();
   if (!/^\d+$/.test(children)) throw new Error(`process ${pid} has children: ${children}`);
   return Number(children);
 }
 
-/** The same, for a process that was started just now. */
+/** Like `childOf`, but waits for a newly started process to fork. */
 export function untilChildOf(process: ChildProcess): Promise<number> {
-  return until('its child is there', () => childOf(process));
+  return until('the child process exists', () => childOf(process));
 }

@@ -1,3 +1,4 @@
+/** Controls a real Muster daemon and its CLI on a test machine. */
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -21,14 +22,17 @@ import { type Machine, untilChildOf } from './machine.ts';
 
 const [program, ...entry] = musterProgram;
 const readyFd = 3;
-/** Else each node has another process, and tries the container engines; tests of these say otherwise. */
-const less = { MUSTER_MEMORY_LEND: '0', MUSTER_WORKER_ISOLATION_MAX: 'sandbox' };
+/**
+ * Saves an extra process per node and skips the container engine probes. Tests that need these
+ * features override it.
+ */
+const lightweightEnv = { MUSTER_MEMORY_LEND: '0', MUSTER_WORKER_ISOLATION_MAX: 'sandbox' };
 
-/** A start of the daemon that is under way. */
+/** A daemon start in progress. */
 interface Start {
-  /** What it has said so far. */
+  /** Startup reports received so far. */
   readonly reports: readonly DaemonReport[];
-  /** Rejects with the MusterError that it reported. */
+  /** Resolves when the daemon is ready. Rejects with the MusterError that it reports. */
   readonly ready: Promise<void>;
 }
 
@@ -39,7 +43,7 @@ export interface StartOptions {
   readonly join?: string;
 }
 
-/** A real daemon on a machine, and its command line. */
+/** A real daemon on a test machine, with helpers for the CLI and the API. */
 export class MusterNode {
   readonly machine: Machine;
   readonly home: string;
@@ -63,7 +67,7 @@ export class MusterNode {
     return join(this.home, 'logs', 'muster.log');
   }
 
-  /** Starts the daemon without waiting for it. */
+  /** Starts the daemon without waiting until it is ready. */
   begin({ args = [], env = {}, join: target }: StartOptions = {}): Start {
     mkdirSync(join(this.home, 'logs'), { recursive: true });
     const log = openSync(this.logPath, 'a');
@@ -75,7 +79,7 @@ export class MusterNode {
           ...personalEnvironment(),
           MUSTER_HOME: this.home,
           MUSTER_READY_FD: String(readyFd),
-          ...less,
+          ...lightweightEnv,
           ...(target === undefined ? {} : { MUSTER_JOIN: target }),
           ...env,
         },
@@ -94,7 +98,7 @@ export class MusterNode {
     await this.begin(options).ready;
   }
 
-  /** SIGKILL for the daemon alone; what it runs goes on. */
+  /** Sends SIGKILL to the daemon only. Its tasks keep running. */
   async kill(): Promise<void> {
     const daemon = this.#daemon;
     if (!daemon || !this.isRunning) return;
@@ -107,31 +111,31 @@ export class MusterNode {
     if (this.#daemon && this.isRunning) await once(this.#daemon, 'exit');
   }
 
-  /** The process id of the daemon, as the real machine numbers it. */
+  /** Returns the daemon's host PID. */
   async pid(): Promise<number> {
     if (!this.#daemon) throw new Error(`${this.name} was not started`);
     return untilChildOf(this.#daemon);
   }
 
-  /** The daemon stands still until `resume`. */
+  /** Freezes the daemon with SIGSTOP until `resume` is called. */
   async pause(): Promise<void> {
     process.kill(await this.pid(), 'SIGSTOP');
   }
 
   async resume(): Promise<void> {
-    // The door to the machine has stopped with what it leads to.
+    // nsenter stops itself when its child stops, so it must be resumed too.
     this.#daemon?.kill('SIGCONT');
     process.kill(await this.pid(), 'SIGCONT');
   }
 
-  /** `muster down`. */
+  /** Runs `muster down` and waits for the daemon to exit. */
   async down(...flags: readonly string[]): Promise<void> {
     const ended = this.#ended();
     await this.expect('down', ...flags);
     await ended;
   }
 
-  /** Ends the daemon in good order with a signal. */
+  /** Stops the daemon gracefully with SIGTERM. */
   async stop(): Promise<void> {
     const daemon = this.#daemon;
     if (!daemon || !this.isRunning) return;
@@ -140,43 +144,49 @@ export class MusterNode {
     await ended;
   }
 
-  /** Ends the machine with everything on it. */
+  /** Powers the machine off, which kills every process on it. */
   async powerOff(): Promise<void> {
     await this.#client?.close();
     this.#client = undefined;
     await this.machine.powerOff();
   }
 
-  /** Starts a command of the command line on this machine. */
+  /** Starts a CLI command on this machine. */
   start(args: readonly string[], options: ExecuteOptions = {}): Running {
-    const env = { ...less, MUSTER_HOME: this.home, ...options.env };
+    const env = { ...lightweightEnv, MUSTER_HOME: this.home, ...options.env };
     return this.machine.start(program, [...entry, ...args], { ...options, env });
   }
 
-  /** The same at a terminal, where a person can be asked; what it writes is all in `stdout`. */
+  /** Starts a CLI command in a terminal, so that it can prompt. All its output goes to `stdout`. */
   startAtTerminal(args: readonly string[]): Running {
-    const env = { ...less, MUSTER_HOME: this.home, TERM: 'dumb' };
+    const env = { ...lightweightEnv, MUSTER_HOME: this.home, TERM: 'dumb' };
     const line = [...musterProgram, ...args].join(' ');
     const options = { env, stdin: '', keepStdinOpen: true };
     return this.machine.start('script', ['-qec', line, '/dev/null'], options);
   }
 
-  /** Runs a command to its end: in this process, where it only asks the node and that is within reach. */
+  /**
+   * Runs a CLI command to completion. A command that only calls the API runs in this process if the
+   * node's socket is reachable.
+   */
   async muster(args: readonly string[], options?: ExecuteOptions): Promise<Ended> {
-    const isHere = options === undefined && onlyAsks(args) && existsSync(nodeSocketPath(this.home));
-    if (!isHere) return await this.start(args, options).ended;
+    const isInProcess =
+      options === undefined && onlyAsks(args) && existsSync(nodeSocketPath(this.home));
+    if (!isInProcess) return await this.start(args, options).ended;
     const env = { ...personalEnvironment(), MUSTER_HOME: this.home };
     return { ...(await typeHere(args, env)), signal: null };
   }
 
-  /** Runs a command that must end with 0; resolves with its stdout. */
+  /** Runs a CLI command, asserts that it exits with 0 and returns its stdout. */
   async expect(...args: readonly string[]): Promise<string> {
     const { exitCode, stdout, stderr } = await this.muster(args);
     assert.equal(exitCode, 0, `muster ${args.join(' ')} on ${this.name}: ${stdout}${stderr}`);
     return stdout;
   }
 
-  /** The answer of a command as JSON; the caller knows its shape. */
+  /**
+   * Runs a CLI command with `--format json` and parses the output. The caller supplies the type.
+   */
   async json<T>(...args: readonly string[]): Promise<T> {
     return JSON.parse(await this.expect(...args, '--format', 'json')) as T;
   }
@@ -185,7 +195,7 @@ export class MusterNode {
     return (await this.client()).request('GET /status');
   }
 
-  // Tests ask this again and again: to start the command line for each took most of their time.
+  // Uses the API because tests poll this, and starting the CLI for each poll is slow.
   async nodes(): Promise<readonly NodeView[]> {
     return (await this.client()).all('GET /nodes');
   }
@@ -194,29 +204,29 @@ export class MusterNode {
     return (await this.client()).request('GET /tasks/:id', { id });
   }
 
-  /** Submits with `muster run --detach`; resolves with the id. */
+  /** Submits a task with `muster run --detach` and returns its ID. */
   async submit(flags: readonly string[], ...command: readonly string[]): Promise<string> {
     return (await this.expect('run', '--detach', ...flags, '--', ...command)).trim();
   }
 
-  /** Waits until the task is as wanted. */
-  untilTask(id: string, what: string, isSo: (task: TaskView) => boolean): Promise<TaskView> {
-    const ask = async () => {
+  /** Polls a task until it satisfies the predicate, and returns it. */
+  untilTask(id: string, label: string, predicate: (task: TaskView) => boolean): Promise<TaskView> {
+    const poll = async () => {
       const task = await (await this.client()).request('GET /tasks/:id', { id });
-      return isSo(task) && task;
+      return predicate(task) && task;
     };
-    return until(`task ${id} ${what}`, ask);
+    return until(`task ${id} ${label}`, poll);
   }
 
-  /** The typed client on the local socket. */
+  /** Returns an API client that is connected to the node's local socket. */
   async client(): Promise<MusterClient> {
-    // As its machine sees it: the home may be on a disk that nobody else has.
+    // Go through the machine's root, because the data directory may be on a private mount.
     const root = `/proc/${this.machine.firstPid}/root`;
     this.#client ??= await connect({ socketPath: join(root, this.home, 'muster.sock') });
     return this.#client;
   }
 
-  /** The end of its log. */
+  /** Returns the last lines of the daemon's log. */
   log(lines = 40): string {
     if (!existsSync(this.logPath)) return '(no log)';
     return readFileSync(this.logPath, 'utf8').trimEnd().split('\n').slice(-lines).join('\n');
@@ -228,12 +238,12 @@ async function untilReady(
   reports: DaemonReport[],
   logPath: string,
 ): Promise<void> {
-  // `stdio` says that it is a pipe that we read.
+  // The `stdio` option of `spawn` makes this descriptor a readable pipe.
   for await (const line of createInterface({ input: daemon.stdio[readyFd] as Readable })) {
     const report = JSON.parse(line) as DaemonReport;
     reports.push(report);
     if ('ready' in report) return;
     if ('error' in report) throw fromErrorData(report.error);
   }
-  throw new Error(`the daemon ended before it was ready: see ${logPath}`);
+  throw new Error(`the daemon exited before it was ready: see ${logPath}`);
 }

@@ -1,3 +1,4 @@
+/** The fixture for end-to-end tests: a LAN, machines and Muster nodes. */
 import { chmod, mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -9,7 +10,7 @@ import { Lan } from './lan.ts';
 import { Machine } from './machine.ts';
 import { MusterNode, type StartOptions } from './muster-node.ts';
 
-/** Machines on one LAN, and the nodes on them. */
+/** A set of machines on one LAN, and the nodes that run on them. */
 export class TestBed {
   readonly directory: string;
   readonly lan: Lan;
@@ -23,21 +24,21 @@ export class TestBed {
 
   static async create(): Promise<TestBed> {
     const directory = await mkdtemp(join(tmpdir(), 'mse-'));
-    // Attempts run under uids of their own and must get through to their folders.
+    // Attempts run under their own UIDs and must be able to traverse to their directories.
     await chmod(directory, 0o711);
-    return new TestBed(directory, await Lan.create(await subfolder(directory, 'switch')));
+    return new TestBed(directory, await Lan.create(await createSubdirectory(directory, 'switch')));
   }
 
-  /** A machine on the LAN, without Muster. */
+  /** Adds a machine without Muster to the LAN. */
   async machine(name: string): Promise<Machine> {
-    const machine = new Machine(name, await subfolder(this.directory, name));
+    const machine = new Machine(name, await createSubdirectory(this.directory, name));
     this.#machines.push(machine);
     await machine.powerOn();
     await this.lan.plugIn(machine);
     return machine;
   }
 
-  /** A machine with a node that is not started yet. */
+  /** Adds a machine with a node that has not been started. */
   async node(name: string): Promise<MusterNode> {
     const node = new MusterNode(await this.machine(name));
     this.nodes.push(node);
@@ -45,8 +46,8 @@ export class TestBed {
   }
 
   /**
-   * Nodes of one cluster, all online; the first is its controller.
-   * @param prepare is called for each before its first start
+   * Starts a cluster and waits until all nodes are online. The first node is the controller.
+   * @param prepare Called for each node before its first start.
    */
   async cluster<const Names extends readonly string[]>(
     names: Names,
@@ -59,28 +60,28 @@ export class TestBed {
       await prepare(node);
       const [first] = nodes;
       if (first) {
-        // In tests, people work at any of the machines.
-        const wanted = { local_role: 'operator' } as const;
-        const { code } = await (await first.client()).request('POST /join/codes', wanted);
+        // Tests run operator commands on every node.
+        const codeOptions = { local_role: 'operator' } as const;
+        const { code } = await (await first.client()).request('POST /join/codes', codeOptions);
         await node.up({ ...options, join: code });
       } else await node.up(options);
       nodes.push(node);
     }
     const [first] = nodes;
     if (first) await untilOnline(first, names.length);
-    // One for each name.
+    // The loop created exactly one node per name.
     return nodes as { -readonly [At in keyof Names]: MusterNode };
   }
 
-  /** Gives a machine that lost its power, power and cable again; its node is not started. */
+  /** Powers a machine on again and reconnects it, without starting its node. */
   async powerOn({ machine }: MusterNode): Promise<void> {
     await machine.powerOn();
     await this.lan.plugIn(machine);
   }
 
-  /** A folder that every task may write to. */
+  /** Creates a directory that every task can write to. */
   async sharedDirectory(name: string): Promise<string> {
-    const path = await subfolder(this.directory, name);
+    const path = await createSubdirectory(this.directory, name);
     await chmod(path, 0o777);
     return path;
   }
@@ -92,7 +93,7 @@ export class TestBed {
   async destroy(): Promise<void> {
     await Promise.all(this.nodes.map((node) => node.powerOff()));
     await Promise.all(this.#machines.map((machine) => machine.powerOff()));
-    // They go with a real machine's power; here a run would leave hundreds in the kernel.
+    // A real power-off removes cgroups. Here each test run would leak hundreds of them.
     for (const { home } of this.nodes) {
       await (await groupsOf(join(home, 'attempts'), createSystemClock()))?.clean();
     }
@@ -101,13 +102,15 @@ export class TestBed {
   }
 }
 
-/** Resolves once that many nodes are online. */
+/** Waits until exactly `count` nodes are online. */
 export async function untilOnline(node: MusterNode, count: number): Promise<void> {
-  const isSo = async () => (await node.status()).nodes.online === count;
-  await until(`${count} nodes are online`, isSo);
+  const isReached = async () => (await node.status()).nodes.online === count;
+  await until(`${count} nodes are online`, isReached);
 }
 
-/** A test bed for the tests of one `describe`; when one fails, the logs of the nodes are shown. */
+/**
+ * Sets up a test bed for the enclosing `describe`, and prints the nodes' logs when a test fails.
+ */
 export function useTestBed(prepare: (bed: TestBed) => Promise<void>): void {
   let bed: TestBed | undefined;
   before(async () => {
@@ -125,7 +128,7 @@ export function useTestBed(prepare: (bed: TestBed) => Promise<void>): void {
   after(() => bed?.destroy());
 }
 
-async function subfolder(directory: string, name: string): Promise<string> {
+async function createSubdirectory(directory: string, name: string): Promise<string> {
   const path = join(directory, name);
   await mkdir(path);
   await chmod(path, 0o711);

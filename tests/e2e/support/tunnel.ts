@@ -1,9 +1,13 @@
+/** Lets the test process connect to ports on the virtual LAN. */
 import { once } from 'node:events';
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
 import { until } from '../../support/until.ts';
 import type { Machine } from './machine.ts';
 
-/** Passes bytes between a Unix socket, which all machines share, and an address of its machine's LAN. */
+/**
+ * Script that relays bytes between a Unix socket, which the host can reach, and an address on the
+ * LAN.
+ */
 const relay = `
   const { connect, createServer } = require('node:net');
   const [path, host, port] = process.argv.slice(1);
@@ -14,7 +18,7 @@ const relay = `
     far.on('error', () => near.destroy()).on('close', () => near.destroy());
   }).listen(path, () => console.log('ready'));`;
 
-/** A way from this process to a port that only the machines of a LAN can reach. */
+/** A tunnel from this process to a port that is reachable only from the LAN. */
 export class Tunnel {
   readonly path: string;
 
@@ -22,7 +26,7 @@ export class Tunnel {
     this.path = path;
   }
 
-  /** It ends with the machine. */
+  /** Opens a tunnel through the machine `from`. It closes when that machine is powered off. */
   static async open(from: Machine, host: string, port: number): Promise<Tunnel> {
     const path = `${from.directory}/${host}-${port}.sock`;
     const args = ['-e', relay, path, host, String(port)];
@@ -31,11 +35,14 @@ export class Tunnel {
     return new Tunnel(path);
   }
 
-  /** A TLS connection through it; the caller decides whom to trust and what to show. */
+  /**
+   * Opens a TLS connection through the tunnel. `options` sets the trusted CA and the client
+   * certificate.
+   */
   async connect(options: ConnectionOptions = {}): Promise<TLSSocket> {
     const socket = connect({ path: this.path, rejectUnauthorized: false, ...options });
     await once(socket, 'secureConnect');
-    // A peer that hangs up is what is looked for; reads see it.
+    // Tests expect the peer to reset connections, and detect that when reading.
     socket.on('error', () => {});
     return socket;
   }

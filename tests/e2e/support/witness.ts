@@ -1,19 +1,23 @@
+/** Witness tasks, which record where and when each of their attempts ran. */
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-/** What one attempt left behind. Times are seconds since boot, which all machines share. */
+/**
+ * The record of one attempt. Times are in seconds since boot, a clock that all test machines share.
+ */
 interface Trace {
   readonly attempt: number;
   readonly node: string;
-  /** How often it was begun: more than once is a defect. */
+  /** Number of times the attempt started. More than one is a bug. */
   readonly starts: number;
   readonly firstSeen: number;
   readonly lastSeen: number;
 }
 
 /**
- * Says when it is alive, ten times a second, until it is told to stop; ends with 5. It waits by reading where
- * nothing comes: to start `sleep` each time takes a busy machine its processors.
+ * Appends a timestamp ten times per second until the stop file exists, then exits with 5. It sleeps
+ * with a timed `read` on an empty pipe, because spawning `sleep` costs too much CPU on a busy
+ * machine.
  */
 const script = `
   exec 9<> <(:)
@@ -25,13 +29,13 @@ const script = `
   echo "end $MUSTER_ATTEMPT_NUMBER"
   exit 5`;
 
-/** A task that leaves a trace of where and when each of its attempts ran. It must not be sandboxed. */
+/** A task that records where and when each of its attempts ran. It must run without a sandbox. */
 export class Witness {
   readonly #path: string;
   readonly #directory: string;
   readonly #name: string;
 
-  /** @param directory that every task may write to */
+  /** @param directory A directory that every task can write to. */
   constructor(directory: string, name: string) {
     this.#directory = directory;
     this.#name = name;
@@ -46,7 +50,7 @@ export class Witness {
     writeFileSync(`${this.#path}.stop`, '');
   }
 
-  /** One per attempt that has begun, the oldest first. */
+  /** Returns the trace of each attempt that has started, oldest first. */
   traces(): readonly Trace[] {
     return readdirSync(this.#directory)
       .flatMap((file) => {
@@ -57,26 +61,26 @@ export class Witness {
       .flatMap((attempt) => this.trace(attempt) ?? []);
   }
 
-  /** Undefined until the attempt has begun, and written its first line. */
+  /** Returns an attempt's trace, or undefined until it has written its first line. */
   trace(attempt: number): Trace | undefined {
     const path = `${this.#path}.${attempt}`;
     const text = existsSync(path) ? readFileSync(path, 'utf8') : '';
-    // The last line may be half written.
+    // The last line may be incomplete.
     const end = text.lastIndexOf('\n');
     if (end < 0) return undefined;
     const lines = text.slice(0, end).split('\n');
-    const seen = lines.map((line) => line.split(' '));
+    const records = lines.map((line) => line.split(' '));
     return {
       attempt,
-      node: seen[0]?.[1] ?? '',
-      starts: seen.filter(([what]) => what === 'start').length,
-      firstSeen: Number(seen[0]?.[2]),
-      lastSeen: Number(seen.at(-1)?.[2]),
+      node: records[0]?.[1] ?? '',
+      starts: records.filter(([kind]) => kind === 'start').length,
+      firstSeen: Number(records[0]?.[2]),
+      lastSeen: Number(records.at(-1)?.[2]),
     };
   }
 }
 
-/** The clock of the traces. */
+/** Returns the current time on the clock that traces use. */
 export function secondsSinceBoot(): number {
   return Number(readFileSync('/proc/uptime', 'utf8').split(' ')[0]);
 }
