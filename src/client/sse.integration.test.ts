@@ -1,3 +1,4 @@
+/** Tests the server-sent events decoder: parsing, arbitrary chunk boundaries and the size limit. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
@@ -6,7 +7,7 @@ import { readSse, SseDecoder, type SseEvent } from './sse.ts';
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 const decode = (text: string): SseEvent[] => new SseDecoder().push(bytes(text));
 
-test('fields, comments, defaults and several data lines are read as the standard says', () => {
+test('fields, comments, defaults and multi-line data follow the standard', () => {
   const text =
     '\ufeff: a comment\nevent: log\ndata: one\ndata:two\ndata:  three\nid: 7\n\n' +
     'retry: 10\nunknown: x\ndata\n\nevent: nothing\n\ndata: last\n\ndata: cut off';
@@ -27,7 +28,7 @@ test('lines may end in LF, CR or CRLF', () => {
   }
 });
 
-test('however a stream is cut into chunks, the events are the same', async () => {
+test('the events do not depend on chunk boundaries', async () => {
   const word = fc.string({ unit: fc.constantFrom('a', 'é', '漢', '🎉', ':', ' ', '\ufeff') });
   const end = fc.constantFrom('\n', '\r', '\r\n');
   const stream = fc.array(fc.tuple(word, word, end), { maxLength: 8 });
@@ -36,10 +37,10 @@ test('however a stream is cut into chunks, the events are the same', async () =>
     fc.asyncProperty(stream, cuts, async (parts, at) => {
       const text = parts.map(([a, b, e]) => `event:${a}${e}data:${b}${e}data:x${e}${e}`).join('');
       const all = bytes(text);
-      const places = [0, ...at.map((cut) => Math.min(cut, all.length)), all.length];
-      places.sort((a, b) => a - b);
+      const offsets = [0, ...at.map((cut) => Math.min(cut, all.length)), all.length];
+      offsets.sort((a, b) => a - b);
       async function* chunks(): AsyncGenerator<Uint8Array> {
-        for (let i = 1; i < places.length; i++) yield all.subarray(places[i - 1], places[i]);
+        for (let i = 1; i < offsets.length; i++) yield all.subarray(offsets[i - 1], offsets[i]);
       }
       const events: SseEvent[] = [];
       for await (const event of readSse(chunks())) events.push(event);
@@ -49,7 +50,7 @@ test('however a stream is cut into chunks, the events are the same', async () =>
   );
 });
 
-test('cut at every single byte, a multi-byte character and a CRLF stay whole', () => {
+test('multi-byte characters and CRLF survive one-byte chunks', () => {
   const all = bytes('data: 漢🎉\r\n\r\ndata: b\r\n\r\n');
   const decoder = new SseDecoder();
   const events = [...all].flatMap((byte) => decoder.push(Uint8Array.of(byte)));
@@ -59,7 +60,7 @@ test('cut at every single byte, a multi-byte character and a CRLF stay whole', (
   );
 });
 
-test('an endless line and endless data lines end in an error, not in all of the memory', () => {
+test('an oversized line or event throws instead of exhausting memory', () => {
   const line = bytes('x'.repeat(1 << 20));
   const dataLine = bytes(`data: ${'x'.repeat(1 << 20)}\n`);
   for (const chunk of [line, dataLine]) {

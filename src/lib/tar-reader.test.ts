@@ -27,7 +27,7 @@ const pack = (commands: string, format = 'gnu') =>
   });
 
 for (const format of ['gnu', 'pax', 'posix']) {
-  test(`names, links and content of an archive in the format ${format}`, async () => {
+  test(`reads names, links and content from a ${format} archive`, async () => {
     const archive = execFileSync('sh', ['-c', script, 'sh', format]);
     for (const chunkBytes of [1, 511, 1 << 20]) {
       const all = await read(archive, chunkBytes);
@@ -97,7 +97,7 @@ test('the last padding and the end-of-archive block are optional unless required
   await assert.rejects(read(archive.subarray(0, 514), 512), /truncated/);
 });
 
-test('an error of the source reaches the caller unchanged', async () => {
+test('an error from the source reaches the caller unchanged', async () => {
   const archive = pack('printf abc >a');
   for (const length of [0, 514, 1024, archive.length]) {
     function* source() {

@@ -1,3 +1,4 @@
+/** Tests the tar header writer against GNU tar and `readTar`. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { test } from 'node:test';
@@ -10,7 +11,7 @@ const file = (name: string, sizeBytes = 0, mode = 0o644) => ({
   mode,
 });
 
-test('any tar reads it, with names of any length and sizes of any size', () => {
+test('GNU tar lists the names, modes and sizes in a written archive, including long names', () => {
   const long = `frames/${'x'.repeat(300)}`;
   const content = Buffer.alloc(paddedBytes(3));
   content.write('abc');

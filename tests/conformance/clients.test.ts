@@ -1,3 +1,7 @@
+/**
+ * Runs the unit tests of the Python, C, Go and Rust clients. They use shared frame fixtures, not a
+ * cluster.
+ */
 import { execFile } from 'node:child_process';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -11,13 +15,12 @@ const repository = join(import.meta.dirname, '../..');
 const clients = join(repository, 'clients');
 const frames = join(repository, 'src/memory/model/fixtures/frames.json');
 
-/** What clients of other languages try without a cluster: their own tests, by the frames that all share. */
-test('the client in Python', async () => {
+test('the Python client passes its unit tests', async () => {
   const tests = ['-B', '-m', 'unittest', 'discover', 'tests'];
   await execute('python3', tests, { cwd: join(clients, 'python') });
 });
 
-test('the client in C', async (context) => {
+test('the C client passes its unit tests', async (context) => {
   const directory = await mkdtemp(join(tmpdir(), 'client-c-'));
   context.after(() => rm(directory, { recursive: true }));
   const program = join(directory, 'frames');
@@ -26,19 +29,20 @@ test('the client in C', async (context) => {
   await execute(program, [frames]);
 });
 
-test('the client in Go', async (context) => {
-  const isThere = await execute('go', ['version']).catch(() => null);
-  if (isThere === null) return context.skip('needs go');
-  // What it has compiled stays, since that takes most of the time. Its library comes compiled with cgo.
+test('the Go client passes its unit tests', async (context) => {
+  const version = await execute('go', ['version']).catch(() => null);
+  if (version === null) return context.skip('needs go');
+  // Keep the build cache, because compiling takes most of the time. The prebuilt standard library
+  // uses cgo.
   const cache = join(repository, 'node_modules/.cache/go');
   const env = { ...process.env, GOCACHE: cache, GOPROXY: 'off' };
-  // To vet three files, Go reads its whole library: that takes eight times as long as the test.
+  // Vetting reads the whole standard library, which takes eight times as long as the tests.
   await execute('go', ['test', '-vet=off', '.'], { cwd: join(clients, 'go'), env });
 });
 
-test('the client in Rust', async (context) => {
-  const isThere = await execute('cargo', ['version']).catch(() => null);
-  if (isThere === null) return context.skip('needs cargo');
+test('the Rust client passes its unit tests', async (context) => {
+  const version = await execute('cargo', ['version']).catch(() => null);
+  if (version === null) return context.skip('needs cargo');
   const env = { ...process.env, ...rustEnvironment };
   await execute('cargo', ['test', '--offline', '--quiet'], { cwd: join(clients, 'rust'), env });
 });

@@ -1,3 +1,4 @@
+/** Driver conformance tests for running a command, streaming its stdin, and validating calls. */
 import assert from 'node:assert/strict';
 import { createHash, randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
@@ -18,7 +19,9 @@ import {
   sharedWorld,
 } from './driver-world.ts';
 
-/** Texts that have broken one shell or another: quotes, newlines, control and 8-bit characters. */
+/**
+ * Strings that shells tend to mangle: quotes, newlines, control characters and 8-bit characters.
+ */
 export const awkwardTexts = [
   '',
   ' ',
@@ -32,16 +35,19 @@ export const awkwardTexts = [
   'tab\tand trailing space ',
 ];
 
-/** What a command sees and gives back, at one isolation level. */
+/**
+ * Registers tests of a command's arguments, environment, output and exit status at one isolation
+ * level.
+ */
 export function commandTests(subject: DriverSubject, level: number): void {
-  const at = launchAt(level);
+  const atLevel = launchAt(level);
   const title = (text: string) => `${subject.name}, level ${level}: ${text}`;
 
-  test(title('output is complete and both streams are apart'), async (t) => {
+  test(title('stdout and stderr are complete and separate'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const script = 'seq 1 200000; seq 1 1000 >&2';
-    const { exit, stdout, stderr } = await world.run(['sh', '-c', script], at);
+    const { exit, stdout, stderr } = await world.run(['sh', '-c', script], atLevel);
     assert.equal(exit.exitCode, 0);
     assert.equal(stdout, sequence(200_000));
     assert.equal(stderr, sequence(1000));
@@ -49,27 +55,27 @@ export function commandTests(subject: DriverSubject, level: number): void {
     assert.equal(exit.interrupted, false);
   });
 
-  test(title('exit statuses and signals are told apart'), async (t) => {
+  test(title('exit codes are distinguished from signals'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     for (const status of [0, 1, 2, 126, 127, 128, 255]) {
-      const { exit } = await world.run(['sh', '-c', `exit ${status}`], at);
+      const { exit } = await world.run(['sh', '-c', `exit ${status}`], atLevel);
       assert.deepEqual([exit.exitCode, exit.signal, exit.reason], [status, undefined, undefined]);
     }
     for (const signal of ['TERM', 'KILL', 'SEGV', 'INT', 'HUP', 'PIPE']) {
-      const { exit } = await world.run(['sh', '-c', `kill -s ${signal} $$`], at);
+      const { exit } = await world.run(['sh', '-c', `kill -s ${signal} $$`], atLevel);
       assert.deepEqual([exit.exitCode, exit.signal], [null, `SIG${signal}`]);
     }
   });
 
-  test(title('arguments arrive exactly as they were given'), async (t) => {
+  test(title('arguments are passed unchanged'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
-    const { stdout } = await world.run(['printf', '%s\\0', ...awkwardTexts], at);
+    const { stdout } = await world.run(['printf', '%s\\0', ...awkwardTexts], atLevel);
     assert.deepEqual(stdout.split('\0').slice(0, -1), awkwardTexts);
   });
 
-  test(title('the environment is exactly what was asked for'), async (t) => {
+  test(title('the environment contains only the requested variables'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     process.env['MUSTER_TEST_LEAK'] = 'the daemon has secrets in its environment';
@@ -85,7 +91,7 @@ export function commandTests(subject: DriverSubject, level: number): void {
     for (const name of ['IFS', 'PS1', 'OPTIND', 'LINENO', 'UID', 'PPID', 'SHLVL', 'a', '_x']) {
       env[name] = `value of ${name}`;
     }
-    const { key, stdout } = await world.run(['env', '-0'], { ...at, env });
+    const { key, stdout } = await world.run(['env', '-0'], { ...atLevel, env });
     const seen = Object.fromEntries(
       stdout
         .split('\0')
@@ -98,15 +104,15 @@ export function commandTests(subject: DriverSubject, level: number): void {
     assert.match(PWD ?? '', /\/work$/);
   });
 
-  test(title('a program that asks who runs it gets an answer'), async (t) => {
+  test(title('a program can look up its user name'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const script = 'import getpass, os; print(getpass.getuser() == os.environ["USER"] != "")';
-    assert.equal((await world.run(['python3', '-c', script], at)).stdout, 'True\n');
+    assert.equal((await world.run(['python3', '-c', script], atLevel)).stdout, 'True\n');
   });
 
   test(
-    title('the work folder holds the inputs, is the current folder, and keeps the outputs'),
+    title('the command starts in the work directory, which holds its inputs and outputs'),
     async (t) => {
       const world = await sharedWorld(t, subject);
       if (!needsLevel(t, world, level)) return;
@@ -114,7 +120,7 @@ export function commandTests(subject: DriverSubject, level: number): void {
       await writeFile(join(directory, 'work', 'input'), 'from outside', { mode: 0o600 });
       await chmod(join(directory, 'work', 'input'), 0o600);
       const script = 'cat input; echo more >>input; mkdir -p out/deep; pwd >out/deep/pwd; cd; pwd';
-      const attempt = await world.launchIn(key, directory, ['sh', '-c', script], at);
+      const attempt = await world.launchIn(key, directory, ['sh', '-c', script], atLevel);
       assert.equal((await attempt.exited).exitCode, 0);
       assert.match(await attempt.stdout(), /^from outside\/.*work\n$/);
       assert.equal(await readFile(join(directory, 'work', 'input'), 'utf8'), 'from outsidemore\n');
@@ -122,24 +128,24 @@ export function commandTests(subject: DriverSubject, level: number): void {
     },
   );
 
-  test(title('no signal is ignored and no descriptor is left over'), async (t) => {
+  test(title('no signal is ignored or blocked, and no file descriptor leaks'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const script = 'grep -E "^Sig(Ign|Blk)" /proc/self/status; readlink /proc/$$/fd/*';
-    const { stdout } = await world.run(['sh', '-c', script], at);
+    const { stdout } = await world.run(['sh', '-c', script], atLevel);
     assert.match(
       stdout,
       /^SigBlk:\t0+\nSigIgn:\t0+\n(\/dev\/null\n|\/.*\/(std|\d+\.)(out|err)\n)+$/,
     );
   });
 
-  test(title('a command that cannot be executed says so in the reason'), async (t) => {
+  test(title('the exit reason explains why a command could not be executed'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
-    const missing = await world.run(['no-such-program'], at);
+    const missing = await world.run(['no-such-program'], atLevel);
     assert.equal(missing.exit.exitCode, 127);
     assert.match(missing.exit.reason ?? '', /^the command could not be started: .*no-such-program/);
-    const forbidden = await world.run(['/etc/services'], at);
+    const forbidden = await world.run(['/etc/services'], atLevel);
     assert.equal(forbidden.exit.exitCode, 126);
     assert.match(
       forbidden.exit.reason ?? '',
@@ -148,75 +154,75 @@ export function commandTests(subject: DriverSubject, level: number): void {
   });
 }
 
-/** How a command's stdin is fed, at one isolation level. */
+/** Registers tests of stdin streaming at one isolation level. */
 export function stdinTests(subject: DriverSubject, level: number): void {
-  const at = launchAt(level);
+  const atLevel = launchAt(level);
   const title = (text: string) => `${subject.name}, level ${level}: ${text}`;
 
-  test(title('without a stream, stdin is empty'), async (t) => {
+  test(title('stdin is empty unless streaming is requested'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
-    const { exit, stdout } = await world.run(['wc', '-c'], at);
+    const { exit, stdout } = await world.run(['wc', '-c'], atLevel);
     assert.deepEqual([exit.exitCode, stdout], [0, '0\n']);
   });
 
-  test(title('a streamed stdin arrives whole'), async (t) => {
+  test(title('streamed stdin arrives intact'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const bytes = randomBytes(5_000_000);
-    const attempt = await world.launch(['sha256sum'], { ...at, stdin: true });
-    const pieces = Array.from({ length: 50 }, (_, index) =>
+    const attempt = await world.launch(['sha256sum'], { ...atLevel, stdin: true });
+    const chunks = Array.from({ length: 50 }, (_, index) =>
       bytes.subarray(index * 1e5, (index + 1) * 1e5),
     );
-    await pipeline(Readable.from(pieces), await world.driver.stdin(attempt.key));
+    await pipeline(Readable.from(chunks), await world.driver.stdin(attempt.key));
     assert.equal((await attempt.exited).exitCode, 0);
     const digest = createHash('sha256').update(bytes).digest('hex');
     assert.equal(await attempt.stdout(), `${digest}  -\n`);
   });
 
-  test(title('a short stdin that ends at once is not lost'), async (t) => {
+  test(title('short stdin that closes immediately is not lost'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     for (let round = 0; round < 5; round++) {
-      const attempt = await world.launch(['cat'], { ...at, stdin: true });
+      const attempt = await world.launch(['cat'], { ...atLevel, stdin: true });
       (await world.driver.stdin(attempt.key)).end(`round ${round}`);
       assert.equal((await attempt.exited).exitCode, 0);
       assert.equal(await attempt.stdout(), `round ${round}`);
     }
   });
 
-  test(title('it is known when nothing of a stdin was read'), async (t) => {
+  test(title('unread stdin is reported only if the command read none of it'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const script = 'trap isSent=1 TERM; echo up; until [ "$isSent" ]; do sleep 0.2; done; ';
     const unread = async (command: string) => {
-      const launch = { ...at, stdin: true };
+      const launch = { ...atLevel, stdin: true };
       const attempt = await world.launch(['sh', '-c', script + command], launch);
       (await world.driver.stdin(attempt.key)).end('one\ntwo\n');
       const complete = join(attempt.directory, stdinCompleteFile);
-      await until('all of it was sent', async () => existsSync(complete));
-      await until('it waits', async () => (await attempt.stdout()) === 'up\n');
+      await until('stdin is complete', async () => existsSync(complete));
+      await until('the command is waiting', async () => (await attempt.stdout()) === 'up\n');
       await world.driver.signal(attempt.key, 'SIGTERM');
       return (await attempt.exited).usage.stdin_unread_bytes;
     };
     assert.deepEqual([await unread('true'), await unread('read -r line')], [8, undefined]);
   });
 
-  test(title('a command need not read its stdin to the end'), async (t) => {
+  test(title('a command may exit without reading all of its stdin'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const command = ['head', '-c', '3'];
-    const attempt = await world.launch(command, { ...at, stdin: true });
+    const attempt = await world.launch(command, { ...atLevel, stdin: true });
     const sent = pipeline(Readable.from([randomBytes(4e6)]), await world.driver.stdin(attempt.key));
     await assert.rejects(sent);
     const exit = await attempt.exited;
     assert.deepEqual([exit.exitCode, exit.interrupted], [0, false]);
   });
 
-  test(title('a stdin that breaks off is not taken for a whole one'), async (t) => {
+  test(title('an aborted stdin stream is not treated as end of file'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
-    const attempt = await world.launch(['cat'], { ...at, stdin: true });
+    const attempt = await world.launch(['cat'], { ...atLevel, stdin: true });
     const broken = new Readable({
       read() {
         this.push('half');
@@ -229,30 +235,34 @@ export function stdinTests(subject: DriverSubject, level: number): void {
   });
 }
 
-/** What a driver refuses, and what it takes calmly. */
+/** Registers tests of the calls that a driver must reject and those that it must tolerate. */
 export function callTests(subject: DriverSubject): void {
   const title = (text: string) => `${subject.name}: ${text}`;
 
-  test(title('what cannot be launched exactly is refused'), async (t) => {
+  test(title('invalid and unsatisfiable launches are rejected'), async (t) => {
     const world = await sharedWorld(t, subject);
-    const refused = async (command: readonly string[], extra: Partial<Launch>, code: string) => {
+    const assertRejected = async (
+      command: readonly string[],
+      extra: Partial<Launch>,
+      code: string,
+    ) => {
       await assert.rejects(world.launch(command, extra), (error) => {
         assert.ok(error instanceof MusterError);
         assert.equal(error.code, code);
         return true;
       });
     };
-    await refused(['echo', 'a\0b'], {}, 'INVALID_ARGUMENT');
-    await refused([], {}, 'INVALID_ARGUMENT');
-    await refused(['true'], { env: { 'A B': '1' } }, 'INVALID_ARGUMENT');
-    await refused(['true'], { env: { A: '\0' } }, 'INVALID_ARGUMENT');
-    await refused(['true'], { directory: '/tmp' }, 'INVALID_ARGUMENT');
-    await refused(['true'], { directory: `${world.root}/../x` }, 'INVALID_ARGUMENT');
-    await refused(['true'], { isolationLevel: 4 }, 'UNSATISFIABLE');
+    await assertRejected(['echo', 'a\0b'], {}, 'INVALID_ARGUMENT');
+    await assertRejected([], {}, 'INVALID_ARGUMENT');
+    await assertRejected(['true'], { env: { 'A B': '1' } }, 'INVALID_ARGUMENT');
+    await assertRejected(['true'], { env: { A: '\0' } }, 'INVALID_ARGUMENT');
+    await assertRejected(['true'], { directory: '/tmp' }, 'INVALID_ARGUMENT');
+    await assertRejected(['true'], { directory: `${world.root}/../x` }, 'INVALID_ARGUMENT');
+    await assertRejected(['true'], { isolationLevel: 4 }, 'UNSATISFIABLE');
     assert.equal((await world.run(['true'])).exit.exitCode, 0);
   });
 
-  test(title('an attempt is launched once, and told of once'), async (t) => {
+  test(title('an attempt is launched once and its exit is reported once'), async (t) => {
     const world = await sharedWorld(t, subject);
     const { key, directory, exited } = await world.launch(['sleep', '30']);
     await assert.rejects(world.launchIn(key, directory, ['true']), { code: 'CONFLICT' });
@@ -264,20 +274,20 @@ export function callTests(subject: DriverSubject): void {
   });
 
   test(
-    title('an attempt that is unknown or over takes signals, leases and questions calmly'),
+    title('signals, lease renewals and usage queries tolerate unknown and finished attempts'),
     async (t) => {
       const world = await sharedWorld(t, subject);
       const { key } = await world.run(['true']);
-      for (const which of [key, { taskId: 'never', attempt: 1 }]) {
-        await world.driver.signal(which, 'SIGTERM');
-        await world.driver.renewLease(which, 1000);
-        assert.deepEqual(await world.driver.usage(which), {});
-        await assert.rejects(world.driver.stdin(which), { code: 'NOT_FOUND' });
+      for (const target of [key, { taskId: 'never', attempt: 1 }]) {
+        await world.driver.signal(target, 'SIGTERM');
+        await world.driver.renewLease(target, 1000);
+        assert.deepEqual(await world.driver.usage(target), {});
+        await assert.rejects(world.driver.stdin(target), { code: 'NOT_FOUND' });
       }
     },
   );
 
-  test(title('stop is idempotent, and legal before start'), async (t) => {
+  test(title('stop is idempotent and may be called before start'), async (t) => {
     const world = await makeWorld(t, subject);
     await world.driver.stop();
     await world.driver.stop();

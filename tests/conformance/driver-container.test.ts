@@ -1,3 +1,4 @@
+/** Tests the container driver against real Docker and Podman engines. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -25,8 +26,6 @@ import { timeoutMs, until } from '../support/until.ts';
 import { DriverWorld, endSharedWorlds, makeWorld, sharedWorld } from './driver-world.ts';
 import { openScreen } from './screen.ts';
 
-/** Images in containers of a real Docker. */
-
 const silent = () => undefined;
 const log = { debug: silent, info: silent, warn: console.warn, error: console.error };
 const missing = noEngineBecause();
@@ -48,12 +47,15 @@ const subjectWith = (env: () => NodeJS.ProcessEnv, clock = createSystemClock()) 
 });
 const subject = subjectWith(() => engine.env);
 
-/** What several tests need is in one image: each costs its engine as much as a container. */
-const usualImage = { files: { 'srv/site/first': 'x', 'www/a': 'served' } };
+/**
+ * One image for most tests, because loading an image costs the engine as much as running a
+ * container.
+ */
+const defaultImage = { files: { 'srv/site/first': 'x', 'www/a': 'served' } };
 const archives = new Map<string, Promise<string>>();
 const cleaners: (() => Promise<void>)[] = [];
 
-/** The same for all tests that want the same. */
+/** Returns the path of the image's archive. Tests that use the same image share one archive. */
 async function archiveOf(image: TestImage): Promise<string> {
   const name = JSON.stringify(image);
   const made = archives.get(name) ?? makeImage({ after: (clean) => cleaners.push(clean) }, image);
@@ -61,29 +63,29 @@ async function archiveOf(image: TestImage): Promise<string> {
   return await made;
 }
 
-/** A world of its own is for who stops its driver. */
+/** Starts a driver and loads an image. A test that stops its driver must pass `makeWorld`. */
 async function start(
   t: TestContext,
-  image: TestImage = usualImage,
-  makeIts = sharedWorld,
-  by = subject,
+  image: TestImage = defaultImage,
+  createWorld = sharedWorld,
+  driverSubject = subject,
 ) {
   if (!needsBusybox(t)) return undefined;
   const path = await archiveOf(image);
-  const world = await makeIts(t, by);
+  const world = await createWorld(t, driverSubject);
   assert.deepEqual(world.capabilities?.isolationLevels, [3]);
   const sha256 = createHash('sha256').update(readFileSync(path)).digest('hex');
   const archive = { sha256, fetch: async () => path };
   const source = { name: './image.tar', isolationLevel: 3, archive };
   const id = await world.driver.bring(source, () => undefined);
-  const at: Partial<Launch> = { image: id, isolationLevel: 3, env: {} };
-  return { world, at };
+  const base: Partial<Launch> = { image: id, isolationLevel: 3, env: {} };
+  return { world, at: base };
 }
 
-const docker = (...words: readonly string[]) =>
-  engine.inside('docker', '-H', engine.env['DOCKER_HOST'] ?? '', ...words);
+const docker = (...args: readonly string[]) =>
+  engine.inside('docker', '-H', engine.env['DOCKER_HOST'] ?? '', ...args);
 
-/** What a later daemon makes of it. */
+/** Replaces the driver with a new one on the same directory, as a daemon restart does. */
 async function restart(t: TestContext, { driver, root }: DriverWorld): Promise<DriverWorld> {
   await driver.stop();
   const next = new DriverWorld(root, subject.create(root));
@@ -96,7 +98,7 @@ after(async () => {
   for (const clean of cleaners) await clean();
 });
 
-describe('an image in a container', { skip: missing ?? false }, () => {
+describe('a container image', { skip: missing ?? false }, () => {
   before(async () => {
     engine = await startEngine();
   });
@@ -105,51 +107,60 @@ describe('an image in a container', { skip: missing ?? false }, () => {
     await engine.stop();
   });
 
-  test('goes to other machines with an engine or without, as what its digest says', async (t) => {
-    const { world, at } = (await start(t)) ?? {};
+  test('is transferred to nodes with or without an engine, and verified by digest', async (t) => {
+    const { world, at: base } = (await start(t)) ?? {};
     if (!world) return;
     const { driver } = world;
-    await docker('tag', String(at?.image), 'own/app:1');
-    const held = await driver.findImage('own/app:1');
-    assert.equal(held?.digest, at?.image);
+    await docker('tag', String(base?.image), 'own/app:1');
+    const found = await driver.findImage('own/app:1');
+    assert.equal(found?.digest, base?.image);
     assert.equal(await driver.findImage('own/app:2'), null);
     const body = Buffer.concat(await (await driver.packImage('own/app:1')).toArray());
-    // All there was, so that it has to come from elsewhere.
+    // Remove all images, so that this one must be fetched from another node.
     for (const id of (await docker('images', '-q', '--no-trunc')).trim().split('\n')) {
       await docker('rmi', '--force', id);
     }
-    const sent = async () => ({ ...held, digest: String(held?.digest), sizeBytes: 1, node: 'nas' });
+    const sent = async () => ({
+      ...found,
+      digest: String(found?.digest),
+      sizeBytes: 1,
+      node: 'nas',
+    });
     const fromMember = async () => ({ ...(await sent()), body: Readable.from([body]) });
     const source = { name: '127.0.0.1:9/own/app:1', fromMember };
     const image = await driver.bring({ ...source, isolationLevel: 3 }, () => undefined);
-    assert.equal(image, at?.image);
-    const { stdout } = await world.run([], { ...at, image });
+    assert.equal(image, base?.image);
+    const { stdout } = await world.run([], { ...base, image });
     assert.equal(stdout, 'its own\n');
-    // It is remembered while nobody has it.
+    // The driver remembers the image even when no other node has it.
     const alone = { name: source.name, isolationLevel: 3, fromMember: async () => 'nobody has it' };
     assert.equal(await driver.bring(alone, () => undefined), image);
     const evil = Buffer.from(body).fill(7, 5000, 6000);
-    const lie = async () => ({
+    const forged = async () => ({
       ...(await sent()),
       digest: `sha256:${'0'.repeat(64)}`,
       body: Readable.from([evil]),
     });
-    const told = driver.bring({ ...source, isolationLevel: 3, fromMember: lie }, () => undefined);
-    await assert.rejects(told, { code: 'UNAVAILABLE' });
+    const forgedPull = driver.bring(
+      { ...source, isolationLevel: 3, fromMember: forged },
+      () => undefined,
+    );
+    await assert.rejects(forgedPull, { code: 'UNAVAILABLE' });
 
     const attemptsDirectory = await mkdtemp(join(tmpdir(), 'muster-own-'));
     t.after(() => rm(attemptsDirectory, { recursive: true, force: true }));
     const store = new ImageStore(attemptsDirectory, createSystemClock());
     await store.bring({ ...source, isolationLevel: 2 }, () => undefined);
-    assert.equal((await store.find(`${source.name}@${at?.image}`))?.digest, at?.image);
-    // What its name means, another machine has said for one account: it is passed on to nobody.
+    assert.equal((await store.find(`${source.name}@${base?.image}`))?.digest, base?.image);
+    // Another node resolved this name for one account, so the store must not serve the image by
+    // name.
     assert.equal(await store.find(source.name), null);
   });
 
-  test('has its command on a terminal, which hears signals and ends it', async (t) => {
-    const { world, at } = (await start(t, { config: { Cmd: ['sh'] } })) ?? {};
+  test('runs a terminal command that receives signals and ends the attempt', async (t) => {
+    const { world, at: base } = (await start(t, { config: { Cmd: ['sh'] } })) ?? {};
     if (!world) return;
-    const attempt = await world.launch([], { ...at, terminal: true, stdin: true });
+    const attempt = await world.launch([], { ...base, terminal: true, stdin: true });
     await attempt.started;
     const command = await world.driver.enter(attempt.key, []);
     assert.equal(command.isWhole, true);
@@ -164,116 +175,119 @@ describe('an image in a container', { skip: missing ?? false }, () => {
     assert.equal((await attempt.exited).exitCode, 7);
   });
 
-  test('gives its output and its end, as any attempt', async (t) => {
-    const { world, at } = (await start(t)) ?? {};
+  test('reports its output and exit status like any other attempt', async (t) => {
+    const { world, at: base } = (await start(t)) ?? {};
     if (!world) return;
     const script = `echo "$A"; pwd; echo err >&2; echo made >out
       mknod /work/.muster-progress c 1 3 2>&1 | grep -o 'not permitted'; exit 7`;
-    const ended = await world.run(['sh', '-c', script], { ...at, env: { A: ' a "b" $c #' } });
+    const ended = await world.run(['sh', '-c', script], { ...base, env: { A: ' a "b" $c #' } });
     assert.deepEqual(
       [ended.exit.exitCode, ended.stdout, ended.stderr, ended.exit.isolationLevel],
       [7, ' a "b" $c #\n/work\nnot permitted\n', 'err\n', 3],
     );
-    // The daemon would open a device there.
+    // mknod must fail, or the daemon would open a device when it reads the progress file.
     assert.deepEqual(readdirSync(join(ended.directory, 'work')), ['out']);
     assert.equal(readFileSync(join(ended.directory, 'work', 'out'), 'utf8'), 'made\n');
-    const nothing = await world.run(['no-such-program'], at);
+    const nothing = await world.run(['no-such-program'], base);
     assert.equal(nothing.exit.exitCode, 127);
     assert.match(nothing.exit.reason ?? '', /could not be started: .*no-such-program/);
     await assert.rejects(
-      world.run([], { ...at, env: { A: 'two\nlines' } }),
+      world.run([], { ...base, env: { A: 'two\nlines' } }),
       /cannot contain newlines/,
     );
   });
 
-  test('is asked by a command beside it, and finds services by their names', async (t) => {
-    const { world, at } = (await start(t)) ?? {};
+  test('supports exec health checks and reaches services by name', async (t) => {
+    const { world, at: base } = (await start(t)) ?? {};
     if (!world) return;
     const script = 'until nc db 5432 </dev/null; do sleep 0.1; done; sleep 600';
     const links = { db: 5432 };
-    const attempt = await world.launch(['sh', '-c', script], { ...at, links, network: true });
-    const ask = (command: string) =>
+    const attempt = await world.launch(['sh', '-c', script], { ...base, links, network: true });
+    const probe = (command: string) =>
       world.driver.check(attempt.key, ['sh', '-c', command], timeoutMs);
     await attempt.started;
-    assert.equal(await ask('true'), null);
-    assert.match((await ask('echo no luck; exit 3')) ?? '', /status 3: no luck/);
-    // As the gateway does it.
+    assert.equal(await probe('true'), null);
+    assert.match((await probe('echo no luck; exit 3')) ?? '', /status 3: no luck/);
+    // Listen inside the attempt's network, as the gateway does.
     const networks = new OwnNetworks(world.root);
     const server = createServer((socket) => socket.end('found\n'));
     t.after(() => server.close());
-    await until('it says what it wants to reach', () => networks.linkedNetworks().length > 0);
-    for (const { links: wanted, within } of networks.linkedNetworks()) {
-      for (const { address, port } of wanted) within(() => server.listen(port, address));
+    await until('the attempt registers its links', () => networks.linkedNetworks().length > 0);
+    for (const { links: targets, within } of networks.linkedNetworks()) {
+      for (const { address, port } of targets) within(() => server.listen(port, address));
     }
-    await until('it has found it', async () => (await attempt.stdout()) === 'found\n');
+    await until(
+      'the attempt reaches the service',
+      async () => (await attempt.stdout()) === 'found\n',
+    );
     await world.driver.signal(attempt.key, 'SIGKILL');
     await attempt.exited;
   });
 
-  test('takes no name from the images of this machine, whatever its archive says', async (t) => {
-    const { at } = (await start(t)) ?? {};
-    if (!at?.image) return;
+  test("cannot take over a local image's tag through its archive", async (t) => {
+    const { at: base } = (await start(t)) ?? {};
+    if (!base?.image) return;
     assert.doesNotMatch(await docker('image', 'ls'), /^test /m);
-    await docker('tag', at.image, 'test:1');
+    await docker('tag', base.image, 'test:1');
     await start(t, { files: { own: 'y' } });
     const named = () => docker('image', 'inspect', '--format', '{{.Id}}', 'test:1');
-    assert.equal((await named()).trim(), at.image);
-    // An engine names what it has read before it finds that there is no more.
+    assert.equal((await named()).trim(), base.image);
+    // An engine tags each image as it loads it, before it finds that a later entry is invalid.
     const another = { Config: 'none.json', RepoTags: [], Layers: [] };
     for (const others of [[another], [{ ...another, RepoTags: ['no name'] }]]) {
       const started = start(t, { files: { own: 'z' }, others });
       await assert.rejects(started, { code: 'INVALID_ARGUMENT' });
-      assert.equal((await named()).trim(), at.image);
+      assert.equal((await named()).trim(), base.image);
     }
     await docker('rmi', '--no-prune', 'test:1');
   });
 
-  test('that is made for other processors says so when it fails', async (t) => {
-    const { world, at } = (await start(t, { architecture: 's390x' })) ?? {};
+  test('reports an architecture mismatch when it fails', async (t) => {
+    const { world, at: base } = (await start(t, { architecture: 's390x' })) ?? {};
     if (!world) return;
-    const { exit } = await world.run(['sh', '-c', 'exit 3'], at);
+    const { exit } = await world.run(['sh', '-c', 'exit 3'], base);
     assert.equal(exit.reason, `image is for s390x, but this node is ${process.arch}`);
-    assert.equal((await world.run(['true'], at)).exit.reason, undefined);
+    assert.equal((await world.run(['true'], base)).exit.reason, undefined);
   });
 
-  test('is held by its limits, and ended by signals', async (t) => {
-    const { world, at } = (await start(t)) ?? {};
+  test('is subject to limits and receives signals', async (t) => {
+    const { world, at: base } = (await start(t)) ?? {};
     if (!world) return;
-    const eater = { ...at, memoryBytes: 32 << 20 };
+    const eater = { ...base, memoryBytes: 32 << 20 };
     const { exit } = await world.run(['sh', '-c', 'exec tail /dev/zero'], eater);
     assert.match(exit.reason ?? '', /^OOM killed: .* 32 MiB/);
-    const chatty = await world.run(['yes'], { ...at, outputBytes: 1000 });
+    const chatty = await world.run(['yes'], { ...base, outputBytes: 1000 });
     assert.match(chatty.exit.reason ?? '', /^output limit of 1000 bytes/);
     assert.equal(chatty.stdout.length, 1000);
     const script = `cat /sys/fs/cgroup/pids/pids.max /sys/fs/cgroup/pids.max 2>/dev/null
       trap "echo bye; exit 4" TERM; echo up; while :; do sleep 0.1; done`;
-    const patient = await world.launch(['sh', '-c', script], at);
-    await until('it is up', async () => (await patient.stdout()).endsWith('up\n'));
-    await world.driver.signal(patient.key, 'SIGTERM');
-    assert.equal((await patient.exited).exitCode, 4);
-    // Also where its task says nothing of processes.
-    assert.equal(await patient.stdout(), `${limits.processesDefault}\nup\nbye\n`);
+    const graceful = await world.launch(['sh', '-c', script], base);
+    await until('the command has started', async () => (await graceful.stdout()).endsWith('up\n'));
+    await world.driver.signal(graceful.key, 'SIGTERM');
+    assert.equal((await graceful.exited).exitCode, 4);
+    // The default process limit applies when the task sets none.
+    assert.equal(await graceful.stdout(), `${limits.processesDefault}\nup\nbye\n`);
   });
 
-  test('keeps its secrets where its engine does not write them down', async (t) => {
-    const { world, at } = (await start(t, { config: { Entrypoint: ['env'] } })) ?? {};
+  test('receives secrets without the engine storing them', async (t) => {
+    const { world, at: base } = (await start(t, { config: { Entrypoint: ['env'] } })) ?? {};
     if (!world) return;
-    const secrets = { TOKEN: "it's\nmine", '/run/secrets/key': 'of the door' };
+    const secrets = { TOKEN: "it's\nmine", '/run/secrets/key': 'top secret' };
     const script = 'echo "$TOKEN"; cat /run/secrets/key; until [ -e go ]; do sleep 0.1; done';
-    const attempt = await world.launch(['sh', '-c', script], { ...at, secrets });
+    const attempt = await world.launch(['sh', '-c', script], { ...base, secrets });
     await attempt.started;
     const { taskId } = attempt.key;
     const names = await docker('ps', '--format', '{{.Names}}', '--filter', `name=${taskId}`);
-    assert.doesNotMatch(await docker('inspect', names.trim()), /mine|of the door/);
+    assert.doesNotMatch(await docker('inspect', names.trim()), /mine|top secret/);
     await writeFile(join(attempt.directory, 'work', 'go'), '');
     assert.equal((await attempt.exited).exitCode, 0);
-    assert.equal(await attempt.stdout(), "it's\nmine\nof the door");
+    assert.equal(await attempt.stdout(), "it's\nmine\ntop secret");
   });
 
-  test('finds its volume again, with the files and owners of its image at first', async (t) => {
-    const { world, at } = (await start(t)) ?? {};
+  test("keeps its volume, which is initialised with the image's files and owners", async (t) => {
+    const { world, at: base } = (await start(t)) ?? {};
     if (!world) return;
-    const volumes = { ...at, volumes: { '/srv/site': 'data' } };
+    const volumes = { ...base, volumes: { '/srv/site': 'data' } };
     const write = 'ls /srv/site; chown 33:34 /srv/site; echo kept >/srv/site/second';
     assert.equal((await world.run(['sh', '-c', write], volumes)).stdout, 'first\n');
     const read = 'stat -c %u:%g /srv/site; cat /srv/site/second';
@@ -281,43 +295,44 @@ describe('an image in a container', { skip: missing ?? false }, () => {
     assert.deepEqual([stdout, exit.reason], ['33:34\nkept\n', undefined]);
   });
 
-  test('gets nothing of this machine by a link in its image, where its volume is put', async (t) => {
+  test("cannot reach the host through a symlink at a volume's mount point", async (t) => {
     const outside = await mkdtemp(join(tmpdir(), 'muster-outside-'));
     t.after(() => rm(outside, { recursive: true }));
-    const { world, at } = (await start(t, { links: { data: outside } })) ?? {};
+    const { world, at: base } = (await start(t, { links: { data: outside } })) ?? {};
     if (!world) return;
     const script = 'echo mine >/data/made; ls /data/';
-    const write = () => world.run(['sh', '-c', script], { ...at, volumes: { '/data': 'linked' } });
+    const write = () =>
+      world.run(['sh', '-c', script], { ...base, volumes: { '/data': 'linked' } });
     assert.equal((await write()).stdout, 'made\n');
     assert.equal((await write()).stdout, 'made\n');
     assert.deepEqual(readdirSync(outside), []);
   });
 
-  test('reads of a shared folder what everybody may, and writes nothing there', async (t) => {
+  test('can read only world-readable files in a shared directory, and cannot write there', async (t) => {
     const shared = await mkdtemp(join(tmpdir(), 'muster-shared-'));
     t.after(() => rm(shared, { recursive: true }));
     await chmod(shared, 0o777);
     await writeFile(join(shared, 'open'), 'open\n', { mode: 0o644 });
     await writeFile(join(shared, 'private'), 'private\n', { mode: 0o600 });
-    const { world, at } = (await start(t, { config: { User: 'root' } })) ?? {};
+    const { world, at: base } = (await start(t, { config: { User: 'root' } })) ?? {};
     if (!world) return;
     const script =
       'cd /m*; cat open private; echo no >made; cd; echo x >out; echo y >/data/z; cat /data/z';
-    for (const place of ['/models', '/m\nodels']) {
-      const placed = { ...at, mounts: { [place]: shared }, volumes: { '/data': 'shared' } };
-      const { stdout, stderr, directory } = await world.run(['sh', '-c', script], placed);
+    for (const mountPoint of ['/models', '/m\nodels']) {
+      const launch = { ...base, mounts: { [mountPoint]: shared }, volumes: { '/data': 'shared' } };
+      const { stdout, stderr, directory } = await world.run(['sh', '-c', script], launch);
       assert.equal(stdout, 'open\ny\n', stderr);
       assert.deepEqual(readdirSync(shared).toSorted(), ['open', 'private']);
       assert.ok(existsSync(join(directory, 'work', 'out')));
     }
   });
 
-  test('finds its cache again, whoever runs it, and leaves its files to be stored', async (t) => {
+  test('keeps its cache across users, and its outputs can be collected', async (t) => {
     const caches = { '/work/.cache/pip': 'ada.pip' };
     const runAs = async (User: string, script: string) => {
-      const { world, at } = (await start(t, { config: { User } })) ?? {};
-      const placed = { ...at, caches, workdir: '/work/.cache/pip' };
-      const ended = await world?.run(['sh', '-c', `echo made >/work/out; ${script}`], placed);
+      const { world, at: base } = (await start(t, { config: { User } })) ?? {};
+      const launch = { ...base, caches, workdir: '/work/.cache/pip' };
+      const ended = await world?.run(['sh', '-c', `echo made >/work/out; ${script}`], launch);
       if (!ended) return undefined;
       const [out] = await collectFiles(join(ended.directory, 'work'), ['out']);
       assert.deepEqual([out?.path, out?.problem], ['out', undefined]);
@@ -335,15 +350,15 @@ describe('an image in a container', { skip: missing ?? false }, () => {
     assert.deepEqual(await runAs('web', 'ls'), ['', '']);
   });
 
-  test('has half a processor, exactly, and tells what it used', async (t) => {
-    const { world, at } = (await start(t)) ?? {};
+  test('gets an exact fractional CPU quota and reports its usage', async (t) => {
+    const { world, at: base } = (await start(t)) ?? {};
     if (!world) return;
     const script = `cd /sys/fs/cgroup; cat cpu/cpu.cfs_quota_us cpu.max 2>/dev/null
       until [ -e /work/go ]; do :; done`;
-    const attempt = await world.launch(['sh', '-c', script], { ...at, cpus: 0.5 });
+    const attempt = await world.launch(['sh', '-c', script], { ...base, cpus: 0.5 });
     const { key, directory } = attempt;
     const hasWorked = async () => ((await world.driver.usage(key)).cpu_ms ?? 0) > 100;
-    await until('it has used a tenth of a second', hasWorked);
+    await until('the attempt has used 100 ms of CPU time', hasWorked);
     await writeFile(join(directory, 'work', 'go'), '');
     const exit = await attempt.exited;
     assert.match(await attempt.stdout(), /^50000\b/);
@@ -351,41 +366,50 @@ describe('an image in a container', { skip: missing ?? false }, () => {
     assert.ok((exit.usage.memory_peak_bytes ?? 0) > 10_000);
   });
 
-  test('is reached by its node alone, whatever port it knows', async (t) => {
-    const { world, at } = (await start(t)) ?? {};
+  test('is reachable only through its node, on any container port', async (t) => {
+    const { world, at: base } = (await start(t)) ?? {};
     if (!world) return;
     const ports = [{ host: 23_456, container: 80 }];
     const server = ['httpd', '-f', '-p', '80', '-h', '/www'];
-    const attempt = await world.launch(server, { ...at, network: true, ports });
+    const attempt = await world.launch(server, { ...base, network: true, ports });
     const ownPorts = new LoopbackPorts(createSystemRandom(), new OwnNetworks(world.root));
-    await until('it answers', async () => (await ownPorts.ask(23_456, timeoutMs, '/a')) === null);
+    await until(
+      'the server responds',
+      async () => (await ownPorts.ask(23_456, timeoutMs, '/a')) === null,
+    );
 
-    // Neither programs of the machine nor containers of others get in.
+    // Neither other programs on the host nor other containers can connect.
     await assert.rejects(engine.inside('busybox', 'nc', '127.0.0.1', '23456', '-e', 'true'));
     const addresses = '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}';
     const name = (await docker('ps', '--quiet')).trim();
     const address = (await docker('inspect', '--format', addresses, name)).trim();
-    const ask = `printf 'GET /a HTTP/1.0\\r\\n\\r\\n' | busybox nc -w 2 ${address} 80 || echo nobody`;
-    assert.match(await engine.inside('sh', '-c', ask), /served/);
+    const probe = `printf 'GET /a HTTP/1.0\\r\\n\\r\\n' | busybox nc -w 2 ${address} 80 || echo nobody`;
+    assert.match(await engine.inside('sh', '-c', probe), /served/);
     const forge = `arping -c 1 ${address}`;
-    const neighbour = await world.run(['sh', '-c', `${ask}; ${forge}`], { ...at, network: true });
+    const neighbour = await world.run(['sh', '-c', `${probe}; ${forge}`], {
+      ...base,
+      network: true,
+    });
     assert.equal(neighbour.stdout, 'nobody\n');
     assert.match(neighbour.stderr, /arping: .*not permitted/);
     await world.driver.signal(attempt.key, 'SIGKILL');
     assert.equal((await attempt.exited).signal, 'SIGKILL');
   });
 
-  test('goes on without a daemon, and the next one hears all of it', async (t) => {
-    const { world, at } = (await start(t, usualImage, makeWorld)) ?? {};
+  test('keeps running without a daemon, and the next daemon gets all its output', async (t) => {
+    const { world, at: base } = (await start(t, defaultImage, makeWorld)) ?? {};
     if (!world) return;
     const command = ['sh', '-c', 'echo 1; until [ -e go ]; do sleep 0.1; done; echo 2; exit 5'];
-    const { key, directory, started } = await world.launch(command, at);
-    const unknown = await world.launch(['sleep', '600'], at);
+    const { key, directory, started } = await world.launch(command, base);
+    const unknown = await world.launch(['sleep', '600'], base);
     await Promise.all([started, unknown.started]);
     await world.driver.stop();
     await rm(unknown.directory, { recursive: true });
     const next = await restart(t, world);
-    assert.ok(!(await docker('ps', '-a')).includes(unknown.key.taskId), 'nobody knows it any more');
+    assert.ok(
+      !(await docker('ps', '-a')).includes(unknown.key.taskId),
+      'the orphaned container is removed',
+    );
     assert.equal(await next.driver.adopt(key, directory), 'running');
     const adopted = next.attempt(key, directory);
     await adopted.started;
@@ -394,36 +418,40 @@ describe('an image in a container', { skip: missing ?? false }, () => {
     assert.equal(await adopted.stdout(), '1\n2\n');
   });
 
-  test('goes on while its engine restarts, if the engine lets it', async (t) => {
-    const { world, at } = (await start(t)) ?? {};
+  test('survives an engine restart with live restore', async (t) => {
+    const { world, at: base } = (await start(t)) ?? {};
     if (!world) return;
     const command = 'until [ -e go ]; do echo on; sleep 0.1; done; echo over; exit 5';
-    const attempt = await world.launch(['sh', '-c', command], at);
-    const fed = await world.launch(['cat'], { ...at, stdin: true });
+    const attempt = await world.launch(['sh', '-c', command], base);
+    const fed = await world.launch(['cat'], { ...base, stdin: true });
     await Promise.all([attempt.started, fed.started]);
     await engine.restart('live on');
     assert.equal((await fed.exited).reason, 'its standard input was disconnected by a restart');
     const { length } = await attempt.stdout();
-    await until('it is heard again', async () => (await attempt.stdout()).length > length);
+    await until('output resumes', async () => (await attempt.stdout()).length > length);
     await writeFile(join(attempt.directory, 'work', 'go'), '');
     const exit = await attempt.exited;
     assert.deepEqual([exit.exitCode, exit.interrupted, exit.reason], [5, false, undefined]);
     assert.match(await attempt.stdout(), /^(on\n|.*EOF\n)+over\n$/);
   });
 
-  test('can be run as soon as there is an engine, and as long', async (t) => {
+  test('can run only while an engine is available', async (t) => {
     const root = await mkdtemp(join(tmpdir(), 'muster-late-'));
     const socket = join(root, 'docker.sock');
     const env = { ...engine.env, DOCKER_HOST: `unix://${socket}` };
     const clock = createSystemClock();
-    const hurried = { ...clock, after: (ms: number, run: () => void) => clock.after(ms / 50, run) };
-    const driver = subjectWith(() => env, hurried).create(root);
+    const fastClock = {
+      ...clock,
+      after: (ms: number, run: () => void) => clock.after(ms / 50, run),
+    };
+    const driver = subjectWith(() => env, fastClock).create(root);
     t.after(async () => {
       await driver.stop();
       await rm(root, { recursive: true });
     });
-    const told: (readonly number[])[] = [];
-    const changed = ({ isolationLevels }: DriverCapabilities) => void told.push(isolationLevels);
+    const reported: (readonly number[])[] = [];
+    const changed = ({ isolationLevels }: DriverCapabilities) =>
+      void reported.push(isolationLevels);
     const { isolationLevels } = await driver.start({
       started: () => undefined,
       exited: () => undefined,
@@ -431,33 +459,33 @@ describe('an image in a container', { skip: missing ?? false }, () => {
     });
     assert.deepEqual(isolationLevels, []);
     await symlink((engine.env['DOCKER_HOST'] ?? '').slice('unix://'.length), socket);
-    await until('it has an engine', () => told.length === 1);
+    await until('the engine is detected', () => reported.length === 1);
     await rm(socket);
-    await until('it has none', () => told.length === 2);
-    assert.deepEqual(told, [[3], []]);
+    await until("the engine's loss is detected", () => reported.length === 2);
+    assert.deepEqual(reported, [[3], []]);
   });
 
-  test('is not taken for finished when its engine ends it', async (t) => {
-    const { world, at } = (await start(t)) ?? {};
+  test('is marked interrupted when the engine stops it', async (t) => {
+    const { world, at: base } = (await start(t)) ?? {};
     if (!world) return;
-    const polite = 'trap "echo saved; exit 0" TERM; echo up; while :; do sleep 0.1; done';
-    const attempt = await world.launch(['sh', '-c', polite], at);
-    await until('it is up', async () => (await attempt.stdout()) === 'up\n');
+    const gracefulScript = 'trap "echo saved; exit 0" TERM; echo up; while :; do sleep 0.1; done';
+    const attempt = await world.launch(['sh', '-c', gracefulScript], base);
+    await until('the command has started', async () => (await attempt.stdout()) === 'up\n');
     await engine.restart('end');
     const exit = await attempt.exited;
     assert.deepEqual([exit.interrupted, exit.reason], [true, 'its container was lost']);
     assert.equal((await docker('ps', '--all', '--quiet')).trim(), '');
   });
 
-  test('ends with its lease, also without a daemon', async (t) => {
-    const { world, at } = (await start(t, usualImage, makeWorld)) ?? {};
+  test('is killed when its lease expires, even without a daemon', async (t) => {
+    const { world, at: base } = (await start(t, defaultImage, makeWorld)) ?? {};
     if (!world) return;
-    const attempt = await world.launch(['sleep', '600'], { ...at, leased: true, leaseMs: 3000 });
-    // A link that comes and goes has several renewed at once.
+    const attempt = await world.launch(['sleep', '600'], { ...base, leased: true, leaseMs: 3000 });
+    // A flapping control link causes concurrent renewals.
     const renewals = Array.from({ length: 50 }, () => world.driver.renewLease(attempt.key, 3000));
     await Promise.all(renewals);
     await world.driver.stop();
-    await until('it has ended', () => existsSync(join(attempt.directory, 'expired')));
+    await until('the lease has expired', () => existsSync(join(attempt.directory, 'expired')));
     const next = await restart(t, world);
     await next.driver.adopt(attempt.key, attempt.directory);
     const exit = await next.attempt(attempt.key, attempt.directory).exited;
@@ -465,7 +493,9 @@ describe('an image in a container', { skip: missing ?? false }, () => {
   });
 });
 
-/** A Podman whose images and settings are its own, and no Docker. */
+/**
+ * Returns an environment with separate Podman storage and configuration, and no reachable Docker.
+ */
 async function podmanIn(t: TestContext): Promise<NodeJS.ProcessEnv> {
   const directory = await mkdtemp(join(tmpdir(), 'muster-podman-'));
   const settings = join(directory, 'containers.conf');
@@ -473,62 +503,62 @@ async function podmanIn(t: TestContext): Promise<NodeJS.ProcessEnv> {
   const ulimits = 'default_ulimits = ["nofile=1024:1024", "nproc=1024:1024"]';
   const engineSettings = 'cgroup_manager = "cgroupfs"\nevents_logger = "file"\nruntime = "runc"';
   await writeFile(settings, `[containers]\n${ulimits}\n[engine]\n${engineSettings}\n`);
-  const places = `graphroot = "${directory}/root"\nrunroot = "${directory}/run"`;
-  await writeFile(storage, `[storage]\ndriver = "vfs"\n${places}\n`);
+  const storagePaths = `graphroot = "${directory}/root"\nrunroot = "${directory}/run"`;
+  await writeFile(storage, `[storage]\ndriver = "vfs"\n${storagePaths}\n`);
   t.after(() => rm(directory, { recursive: true, force: true, maxRetries: 5 }));
-  const own = { CONTAINERS_CONF: settings, CONTAINERS_STORAGE_CONF: storage };
-  return { ...process.env, ...own, DOCKER_HOST: `unix://${directory}/none` };
+  const podmanEnv = { CONTAINERS_CONF: settings, CONTAINERS_STORAGE_CONF: storage };
+  return { ...process.env, ...podmanEnv, DOCKER_HOST: `unix://${directory}/none` };
 }
 
 const noPodman = existsSync('/usr/bin/podman') ? false : 'podman is not installed';
-test('where there is no Docker, Podman runs images', { skip: missing ?? noPodman }, async (t) => {
+test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodman }, async (t) => {
   const env = await podmanIn(t);
-  const { world, at } =
+  const { world, at: base } =
     (await start(
       t,
-      usualImage,
+      defaultImage,
       makeWorld,
       subjectWith(() => env),
     )) ?? {};
   if (!world) return;
   const script = 'echo "$A $TOKEN"; echo err >&2; exit 7';
   const ended = await world.run(['sh', '-c', script], {
-    ...at,
+    ...base,
     env: { A: 'a b' },
     secrets: { TOKEN: 'hidden' },
   });
   assert.deepEqual([ended.exit.exitCode, ended.stdout, ended.stderr], [7, 'a b hidden\n', 'err\n']);
 
-  // Its node reaches it, and its neighbours do not.
+  // The node can reach the container, but other containers cannot.
   const server = 'hostname -i > address; exec httpd -f -p 80 -h /work';
   const ports = [{ host: 23_457, container: 80 }];
-  const served = await world.launch(['sh', '-c', server], { ...at, network: true, ports });
+  const served = await world.launch(['sh', '-c', server], { ...base, network: true, ports });
   const ownPorts = new LoopbackPorts(createSystemRandom(), new OwnNetworks(world.root));
-  const answers = async () => (await ownPorts.ask(23_457, timeoutMs, '/address')) === null;
-  await until('it answers', answers);
+  const responds = async () => (await ownPorts.ask(23_457, timeoutMs, '/address')) === null;
+  await until('the server responds', responds);
   const address = readFileSync(join(served.directory, 'work', 'address'), 'utf8').trim();
-  const ask = `busybox nc -w 2 ${address} 80 < /dev/null && echo reached || echo nobody`;
-  const neighbour = await world.run(['sh', '-c', ask], { ...at, network: true });
+  const probe = `busybox nc -w 2 ${address} 80 < /dev/null && echo reached || echo nobody`;
+  const neighbour = await world.run(['sh', '-c', probe], { ...base, network: true });
   assert.equal(neighbour.stdout, 'nobody\n');
   await world.driver.signal(served.key, 'SIGKILL');
   await served.exited;
 
-  // Registries on this machine are asked without TLS, as by Docker.
+  // As with Docker, registries on localhost are accessed without TLS.
   const registry = await startRegistry(t, await makeImage(t, { isOci: true }));
   const bring = (name: string) =>
     world.driver.bring({ name, isolationLevel: 3, fromMember: async () => '' }, () => undefined);
   await assert.rejects(bring(registry.name.replace(':1', ':2')), { code: 'NOT_FOUND' });
 
-  // What was built here goes to another machine with Podman.
-  const id = String(at?.image);
+  // A locally built image can be transferred to another node that uses Podman.
+  const id = String(base?.image);
   execFileSync('podman', ['tag', id, 'localhost/own/app:1'], { env });
-  const held = await world.driver.findImage('own/app:1');
-  const digest = String(held?.digest);
-  const sizeBytes = held?.sizeBytes ?? 0;
+  const found = await world.driver.findImage('own/app:1');
+  const digest = String(found?.digest);
+  const sizeBytes = found?.sizeBytes ?? 0;
   const body = Buffer.concat(await (await world.driver.packImage('own/app:1')).toArray());
   execFileSync('podman', ['rmi', '--force', id], { env });
   const fromMember = async () => ({ digest, sizeBytes, node: 'nas', body: Readable.from([body]) });
   const source = { name: '127.0.0.1:9/own/app:1', isolationLevel: 3, fromMember };
   const image = await world.driver.bring(source, () => undefined);
-  assert.equal((await world.run([], { ...at, image })).stdout, 'its own\n');
+  assert.equal((await world.run([], { ...base, image })).stdout, 'its own\n');
 });

@@ -1,17 +1,18 @@
 /**
- * A daemon for the tests to kill: starts the driver on the folder given as first argument, then obeys
- * one JSON line after the other on stdin and tells what happens on stdout.
+ * A minimal daemon for restart tests to kill. It starts the exec driver on the directory given as
+ * its first argument, reads commands as JSON lines from stdin, and writes events to stdout.
  *
- *   {"launch": Launch} → {"launched": taskId}       {"lease": taskId, "ms": number} → {"leased": taskId}
- *   {"stdin": taskId, "text": string} → {"fed": taskId}: the stream stays open
- *   events: {"ready": …}, {"started": taskId}, {"exited": taskId}
+ * - `{"launch": Launch}` → `{"launched": taskId}`
+ * - `{"lease": taskId, "ms": number}` → `{"leased": taskId}`
+ * - `{"stdin": taskId, "text": string}` → `{"fed": taskId}`; the stream stays open
+ * - Other events: `{"ready": isolationLevels}`, `{"started": taskId}`, `{"exited": taskId}`
  */
 import { createInterface } from 'node:readline';
 import type { Launch } from '../../src/drivers/ports.ts';
 import { ExecDriver } from '../../src/drivers/process/exec-driver.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 
-const tell = (event: unknown) => process.stdout.write(`${JSON.stringify(event)}\n`);
+const emit = (event: unknown) => process.stdout.write(`${JSON.stringify(event)}\n`);
 const silent = () => undefined;
 const driver = new ExecDriver({
   attemptsDirectory: process.argv[2] ?? '',
@@ -19,24 +20,24 @@ const driver = new ExecDriver({
   log: { debug: silent, info: silent, warn: silent, error: silent },
 });
 const capabilities = await driver.start({
-  started: ({ taskId }) => tell({ started: taskId }),
-  exited: ({ taskId }, exit) => tell({ exited: taskId, exit }),
+  started: ({ taskId }) => emit({ started: taskId }),
+  exited: ({ taskId }, exit) => emit({ exited: taskId, exit }),
 });
-tell({ ready: capabilities.isolationLevels });
+emit({ ready: capabilities.isolationLevels });
 
-type Order = { launch: Launch } | { lease: string; ms: number } | { stdin: string; text: string };
+type Command = { launch: Launch } | { lease: string; ms: number } | { stdin: string; text: string };
 
 for await (const line of createInterface({ input: process.stdin })) {
-  // Written by the tests beside this file.
-  const order = JSON.parse(line) as Order;
-  if ('launch' in order) {
-    await driver.launch(order.launch);
-    tell({ launched: order.launch.key.taskId });
-  } else if ('lease' in order) {
-    await driver.renewLease({ taskId: order.lease, attempt: 1 }, order.ms);
-    tell({ leased: order.lease });
+  // The only writer is `DaemonProcess`, which sends these commands.
+  const command = JSON.parse(line) as Command;
+  if ('launch' in command) {
+    await driver.launch(command.launch);
+    emit({ launched: command.launch.key.taskId });
+  } else if ('lease' in command) {
+    await driver.renewLease({ taskId: command.lease, attempt: 1 }, command.ms);
+    emit({ leased: command.lease });
   } else {
-    const stream = await driver.stdin({ taskId: order.stdin, attempt: 1 });
-    stream.write(order.text, () => tell({ fed: order.stdin }));
+    const stream = await driver.stdin({ taskId: command.stdin, attempt: 1 });
+    stream.write(command.text, () => emit({ fed: command.stdin }));
   }
 }

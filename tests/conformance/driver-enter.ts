@@ -1,3 +1,7 @@
+/**
+ * Driver conformance tests for `enter`, which runs a command on a terminal inside a running
+ * attempt.
+ */
 import assert from 'node:assert/strict';
 import { readlink } from 'node:fs/promises';
 import { test } from 'node:test';
@@ -12,20 +16,20 @@ import {
 } from './driver-world.ts';
 import { openScreen } from './screen.ts';
 
-/** Commands on a terminal, run beside the processes of an attempt. */
+/** Registers the `enter` tests at one isolation level. */
 export function enterTests(subject: DriverSubject, level: number): void {
-  const it = (name: string) => `${subject.name}, level ${level}: ${name}`;
+  const title = (name: string) => `${subject.name}, level ${level}: ${name}`;
 
-  test(it('a shell in an attempt has its user, limits, files and environment'), async (t) => {
+  test(title('a shell in an attempt has its user, limits, files and environment'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
-    const look =
+    const inspectScript =
       'id -u; pwd; echo $GREETING; grep -v cpuacct /proc/self/cgroup | sort; grep -E "^(Cap|NoNewPrivs|Seccomp:)" /proc/self/status | grep -v CapBnd; grep "Max file size" /proc/self/limits';
     const attempt = await world.launch(
       [
         'sh',
         '-c',
-        `{ ${look}; } >seen; echo here >/work/file 2>/dev/null || echo here >file; sleep 600`,
+        `{ ${inspectScript}; } >seen; echo here >/work/file 2>/dev/null || echo here >file; sleep 600`,
       ],
       {
         ...launchAt(level),
@@ -38,7 +42,7 @@ export function enterTests(subject: DriverSubject, level: number): void {
     const screen = await openScreen(t, command);
     await screen.run('while ! [ -e file ]; do sleep 0.05; done');
     const seen = await screen.run('cat seen');
-    const now = await screen.run(look);
+    const now = await screen.run(inspectScript);
     assert.equal(now.replace(/NoNewPrivs:\s+\d/, ''), seen.replace(/NoNewPrivs:\s+\d/, ''));
     assert.match(now, /it's me/);
     assert.equal(await screen.run('cat file; echo new >file; cat file'), 'here\nnew');
@@ -47,18 +51,21 @@ export function enterTests(subject: DriverSubject, level: number): void {
     await attempt.exited;
   });
 
-  test(it('a shell gets to a command that has no environment'), async (t) => {
-    const world = await sharedWorld(t, subject);
-    if (!needsLevel(t, world, level)) return;
-    const attempt = await world.launch(['env', '-i', '/bin/sleep', '600'], launchAt(level));
-    await attempt.started;
-    const screen = await openScreen(t, await world.driver.enter(attempt.key, []));
-    assert.equal(await screen.run('echo inside'), 'inside');
-    await world.driver.signal(attempt.key, 'SIGKILL');
-    await attempt.exited;
-  });
+  test(
+    title('a shell can enter an attempt whose command has cleared its environment'),
+    async (t) => {
+      const world = await sharedWorld(t, subject);
+      if (!needsLevel(t, world, level)) return;
+      const attempt = await world.launch(['env', '-i', '/bin/sleep', '600'], launchAt(level));
+      await attempt.started;
+      const screen = await openScreen(t, await world.driver.enter(attempt.key, []));
+      assert.equal(await screen.run('echo inside'), 'inside');
+      await world.driver.signal(attempt.key, 'SIGKILL');
+      await attempt.exited;
+    },
+  );
 
-  test(it('nothing of the way in stays open inside'), async (t) => {
+  test(title('file descriptors used to enter an attempt do not leak into it'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const attempt = await world.launch(['sleep', '600'], launchAt(level));
@@ -71,7 +78,7 @@ export function enterTests(subject: DriverSubject, level: number): void {
   });
 
   test(
-    it('what an attempt preloads, or calls its programs, is not run outside of it'),
+    title("an attempt's preloaded libraries and PATH entries never run outside it"),
     async (t) => {
       const world = await sharedWorld(t, subject);
       if (!needsLevel(t, world, level)) return;
@@ -101,9 +108,9 @@ export function enterTests(subject: DriverSubject, level: number): void {
     },
   );
 
-  test(it('what an attempt has mounted over programs is not run outside of it'), async (t) => {
+  test(title('files that an attempt mounts over executables never run outside it'), async (t) => {
     const world = await sharedWorld(t, subject);
-    // No sandbox lets anybody mount something.
+    // Sandboxes do not allow mounts.
     if (level > 1 || !needsLevel(t, world, level)) return;
     const mount = 'mount --bind "$PWD/evil" "$(command -v setpriv)"; echo mounted; sleep 600';
     const attempt = await world.launch(
@@ -115,7 +122,7 @@ export function enterTests(subject: DriverSubject, level: number): void {
       { ...launchAt(level), env: { PATH: '/usr/bin:/bin' } },
     );
     await attempt.started;
-    await until('it is mounted', async () => (await attempt.stdout()) === 'mounted\n');
+    await until('the file is mounted', async () => (await attempt.stdout()) === 'mounted\n');
     const command = await world.driver.enter(attempt.key, ['/bin/sh', '-c', 'echo in$((1+1))']);
     const screen = await openScreen(t, command);
     const [shown] = await screen.see(/evil|in2/);
@@ -124,28 +131,35 @@ export function enterTests(subject: DriverSubject, level: number): void {
     await attempt.exited;
   });
 
-  test(it('a shell in an attempt ends with it, whatever its command calls itself'), async (t) => {
-    const world = await sharedWorld(t, subject);
-    if (!needsLevel(t, world, level)) return;
-    // As many servers do, it writes its state where its arguments and environment were.
-    const renamed = ['perl', '-e', '$0 = "x" x 9000; $| = 1; print "renamed"; sleep 600'];
-    // With a lease its guard stands beside it.
-    const leased = { ...launchAt(level), leased: true, leaseMs: 600_000 };
-    const attempt = await world.launch(renamed, leased);
-    await attempt.started;
-    await until('it has another name', async () => (await attempt.stdout()) === 'renamed');
-    const screen = await openScreen(t, await world.driver.enter(attempt.key, []));
-    const seconds = uniqueSeconds();
-    await screen.run(`setsid sleep ${seconds} & :`);
-    await world.driver.signal(attempt.key, 'SIGKILL');
-    await attempt.exited;
-    await screen.ended;
-    await untilNoneWith(seconds);
-    await assert.rejects(world.driver.enter(attempt.key, []), { code: 'NOT_FOUND' });
-  });
+  test(
+    title('a shell exits with its attempt, even if the command changed its process title'),
+    async (t) => {
+      const world = await sharedWorld(t, subject);
+      if (!needsLevel(t, world, level)) return;
+      // Like many servers, this command overwrites its arguments and environment with a process
+      // title.
+      const renamed = ['perl', '-e', '$0 = "x" x 9000; $| = 1; print "renamed"; sleep 600'];
+      // A leased attempt also has a lease guard process next to the command.
+      const leased = { ...launchAt(level), leased: true, leaseMs: 600_000 };
+      const attempt = await world.launch(renamed, leased);
+      await attempt.started;
+      await until(
+        'the process title has changed',
+        async () => (await attempt.stdout()) === 'renamed',
+      );
+      const screen = await openScreen(t, await world.driver.enter(attempt.key, []));
+      const seconds = uniqueSeconds();
+      await screen.run(`setsid sleep ${seconds} & :`);
+      await world.driver.signal(attempt.key, 'SIGKILL');
+      await attempt.exited;
+      await screen.ended;
+      await untilNoneWith(seconds);
+      await assert.rejects(world.driver.enter(attempt.key, []), { code: 'NOT_FOUND' });
+    },
+  );
 
   test(
-    it('a command has a terminal of its own, with Ctrl-C and signals, and ends the attempt'),
+    title('a terminal command receives Ctrl-C and signals, and its exit ends the attempt'),
     async (t) => {
       const world = await sharedWorld(t, subject);
       if (!needsLevel(t, world, level)) return;
@@ -175,7 +189,7 @@ export function enterTests(subject: DriverSubject, level: number): void {
   );
 
   if (level < 2) return;
-  test(it('a shell in a sandbox is in its namespaces and behind its filter'), async (t) => {
+  test(title('a shell in a sandbox shares its namespaces and seccomp filter'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const attempt = await world.launch(

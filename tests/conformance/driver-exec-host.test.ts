@@ -1,3 +1,4 @@
+/** Tests the exec driver on different host configurations and with different node settings. */
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { chmod, chown, mkdir, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises';
@@ -10,9 +11,7 @@ import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { until } from '../support/until.ts';
 import { DriverWorld, pidsWith, uniqueSeconds } from './driver-world.ts';
 
-/** What the exec driver makes of different machines and owners. */
-
-const needsRoot = process.getuid?.() === 0 ? false : 'own uids need root';
+const needsRoot = process.getuid?.() === 0 ? false : 'per-attempt uids require root';
 const silent = () => undefined;
 const log = { debug: silent, info: silent, warn: console.warn, error: console.error };
 
@@ -36,14 +35,14 @@ async function startedWorld(
   return world;
 }
 
-/** A folder with links to those of the machine's programs. */
+/** Creates a directory with symlinks to the named programs in /usr/bin. */
 async function directoryOf(t: TestContext, programs: readonly string[]): Promise<string> {
   const directory = await makeDirectory(t);
   for (const program of programs) await symlink(`/usr/bin/${program}`, join(directory, program));
   return directory;
 }
 
-test('without bubblewrap there is no sandbox, and the note says what to install', async (t) => {
+test('without bubblewrap, the sandbox is unavailable and a note names the package', async (t) => {
   const programs = await directoryOf(t, ['sh', 'env', 'mkfifo', 'setsid', 'setpriv', 'unshare']);
   const world = await startedWorld(t, await makeDirectory(t), { programDirectories: [programs] });
   assert.deepEqual(world.capabilities?.isolationLevels, [0, 1]);
@@ -54,7 +53,7 @@ test('without bubblewrap there is no sandbox, and the note says what to install'
   await assert.rejects(world.launch(['true'], { isolationLevel: 2 }), { code: 'UNSATISFIABLE' });
 });
 
-test('a sandbox that does not work is not declared, with its complaint', async (t) => {
+test('a broken sandbox is not advertised, and a note includes its error', async (t) => {
   const programs = await directoryOf(t, ['sh', 'env', 'mkfifo', 'setsid', 'setpriv', 'unshare']);
   await writeFile(
     join(programs, 'bwrap'),
@@ -66,7 +65,7 @@ test('a sandbox that does not work is not declared, with its complaint', async (
   assert.match(world.capabilities?.notes.join() ?? '', /does not work here: .*no user namespaces/);
 });
 
-test('a sandbox that does not isolate is not declared', async (t) => {
+test('a sandbox that does not isolate is not advertised', async (t) => {
   const programs = await directoryOf(t, ['sh', 'env', 'mkfifo', 'setsid', 'setpriv', 'unshare']);
   const fake = '#!/bin/sh\nwhile [ "$1" != -- ]; do shift; done; shift; exec "$@"\n';
   await writeFile(join(programs, 'bwrap'), fake);
@@ -76,20 +75,20 @@ test('a sandbox that does not isolate is not declared', async (t) => {
   assert.match(world.capabilities?.notes.join() ?? '', /isolation check failed/);
 });
 
-test('without a shell there is no level at all, and the driver starts all the same', async (t) => {
+test('without a shell, the driver starts but supports no isolation level', async (t) => {
   const world = await startedWorld(t, await makeDirectory(t), { programDirectories: ['/nowhere'] });
   assert.deepEqual(world.capabilities?.isolationLevels, []);
   assert.match(world.capabilities?.notes.join() ?? '', /sh is not installed/);
   await assert.rejects(world.launch(['true']), { code: 'UNSATISFIABLE' });
 });
 
-test('an owner can switch levels off', async (t) => {
+test('levelMax disables higher isolation levels', async (t) => {
   const world = await startedWorld(t, await makeDirectory(t), { levelMax: 0 });
   assert.deepEqual(world.capabilities?.isolationLevels, [0]);
   assert.equal((await world.run(['true'])).exit.exitCode, 0);
 });
 
-test('attempts below a folder that is closed to others run nevertheless', {
+test('attempts run below a directory that other users cannot traverse', {
   skip: needsRoot,
 }, async (t) => {
   const closed = await makeDirectory(t);
@@ -108,7 +107,9 @@ test('attempts below a folder that is closed to others run nevertheless', {
   assert.equal((await world.run(peek)).stdout, '');
 });
 
-test('a folder inside the shown system stays hidden', { skip: needsRoot }, async (t) => {
+test('a hidden directory stays hidden inside a visible system directory', {
+  skip: needsRoot,
+}, async (t) => {
   await mkdir('/opt', { recursive: true });
   const shown = await makeDirectory(t, '/opt');
   await chmod(shown, 0o755);
@@ -119,7 +120,9 @@ test('a folder inside the shown system stays hidden', { skip: needsRoot }, async
   assert.equal(stdout, `${shown}\n${shown}/open\n${home}\n`);
 });
 
-test('a strict umask of the daemon is no obstacle', { skip: needsRoot }, async (t) => {
+test('a strict daemon umask does not disable any isolation level', {
+  skip: needsRoot,
+}, async (t) => {
   const before = process.umask(0o077);
   t.after(() => process.umask(before));
   const world = await startedWorld(t, await makeDirectory(t));
@@ -127,7 +130,7 @@ test('a strict umask of the daemon is no obstacle', { skip: needsRoot }, async (
   assert.deepEqual(world.capabilities?.isolationLevels, [0, 1, 2]);
 });
 
-test('attempts behind a link into a closed folder run nevertheless', {
+test('attempts run behind a symlink into a private directory', {
   skip: needsRoot,
 }, async (t) => {
   const closed = await makeDirectory(t);
@@ -139,47 +142,48 @@ test('attempts behind a link into a closed folder run nevertheless', {
   assert.deepEqual(world.capabilities?.isolationLevels, [0, 1, 2]);
 });
 
-test('the uids are where the owner wants them', { skip: needsRoot }, async (t) => {
+test('attempt uids start at the configured base', { skip: needsRoot }, async (t) => {
   const uidBase = 2_147_400_000;
   const world = await startedWorld(t, await makeDirectory(t), { uidBase });
   const uid = Number((await world.run(['id', '-u'])).stdout);
   assert.ok(uid >= uidBase && uid < uidBase + 4096, `${uid}`);
 });
 
-test('what attempts left while no daemon saw their end is deleted by the next one', {
+test('files that attempts left while the daemon was down are deleted at startup', {
   skip: needsRoot,
 }, async (t) => {
   const uidBase = 2_147_410_000;
-  const left = await makeDirectory(t);
-  await writeFile(join(left, 'file'), '');
-  for (const path of [join(left, 'file'), left]) await chown(path, uidBase + 2050, uidBase + 2050);
+  const leftover = await makeDirectory(t);
+  await writeFile(join(leftover, 'file'), '');
+  for (const path of [join(leftover, 'file'), leftover])
+    await chown(path, uidBase + 2050, uidBase + 2050);
   await startedWorld(t, await makeDirectory(t), { uidBase });
-  await until('it is gone', async () => !existsSync(left));
+  await until('the leftover directory is deleted', async () => !existsSync(leftover));
 });
 
-test('daemons of one machine do not share uids', { skip: needsRoot }, async (t) => {
+test('daemons on the same host get different uid ranges', { skip: needsRoot }, async (t) => {
   const claims = await makeDirectory(t);
   const one = await makeDirectory(t);
   const two = await makeDirectory(t);
   const base = await claimUidRange(one, claims);
   assert.equal(await claimUidRange(one, claims), base);
-  // As if the second folder had been chosen the same range.
-  const wanted = await claimUidRange(two, claims);
-  await writeFile(join(claims, String(wanted)), one);
+  // Simulate a collision: the first directory already holds the second one's range.
+  const preferred = await claimUidRange(two, claims);
+  await writeFile(join(claims, String(preferred)), one);
   const other = await claimUidRange(two, claims);
-  assert.notEqual(other, wanted);
+  assert.notEqual(other, preferred);
   await rm(one, { recursive: true });
-  assert.equal(await claimUidRange(two, claims), wanted);
+  assert.equal(await claimUidRange(two, claims), preferred);
 });
 
-test('an attempt of another boot of the machine was interrupted by that', async (t) => {
+test('an attempt from an earlier boot is reported as interrupted by the restart', async (t) => {
   const root = await makeDirectory(t);
   const first = await startedWorld(t, root);
   const { key, directory, exited } = await first.launch(['sleep', '30']);
   await first.driver.signal(key, 'SIGKILL');
   await exited;
   await first.driver.stop();
-  await asIfOfAnotherBoot(directory);
+  await simulateReboot(directory);
   await rm(join(directory, 'runner', 'status'), { force: true });
   const second = await startedWorld(t, root);
   assert.equal(await second.driver.adopt(key, directory), 'running');
@@ -187,34 +191,35 @@ test('an attempt of another boot of the machine was interrupted by that', async 
   assert.deepEqual([exit.reason, exit.interrupted], ['the machine was restarted', true]);
 });
 
-test('what an attempt makes of the shutdown of its machine is not its result', async (t) => {
+test('an exit caused by host shutdown counts as an interruption, not as a result', async (t) => {
   const root = await makeDirectory(t);
   const first = await startedWorld(t, root);
   const seconds = uniqueSeconds();
   const script = `trap 'exit 0' TERM; echo ready; sleep ${seconds} & wait`;
   const { key, directory, stdout } = await first.launch(['sh', '-c', script]);
-  await until('it is ready', async () => (await stdout().catch(() => '')) !== '');
+  await until('the command is ready', async () => (await stdout().catch(() => '')) !== '');
   await first.driver.stop();
-  // In this order, as the runner hears it while it waits for the attempt.
+  // Signal the supervisor first, so that it receives SIGTERM while it is still waiting for the
+  // attempt.
   const runner = Number.parseInt(await readFile(join(directory, 'runner', 'claim'), 'utf8'), 10);
   process.kill(runner, 'SIGTERM');
   for (const pid of await pidsWith(seconds)) process.kill(pid, 'SIGTERM');
-  await until('its end is written', async () => {
+  await until('the exit status is written', async () => {
     return (await readFile(join(directory, 'runner', 'status'), 'utf8')).includes('exit ');
   });
-  await asIfOfAnotherBoot(directory);
+  await simulateReboot(directory);
   const second = await startedWorld(t, root);
   assert.equal(await second.driver.adopt(key, directory), 'running');
   const exit = await second.attempt(key, directory).exited;
   assert.deepEqual([exit.reason, exit.interrupted], ['the machine was shut down', true]);
 });
 
-async function asIfOfAnotherBoot(directory: string): Promise<void> {
+async function simulateReboot(directory: string): Promise<void> {
   const claim = await readFile(join(directory, 'runner', 'claim'), 'utf8');
   await writeFile(join(directory, 'runner', 'claim'), claim.replace(/ \S+\n/, ' another-boot\n'));
 }
 
-test('after many starts attempts still run', async (t) => {
+test('attempts still run after repeated driver restarts', async (t) => {
   const root = await makeDirectory(t);
   for (let start = 0; start < 6; start++) {
     const world = await startedWorld(t, root);

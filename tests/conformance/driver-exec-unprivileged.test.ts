@@ -1,12 +1,13 @@
+/** Reruns the exec driver tests as an unprivileged user when the suite runs as root. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { access, constants, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import test from 'node:test';
 
-/** Uid and gid of nobody, on every Linux that has one. */
+/** The conventional uid and gid of the user `nobody` on Linux. */
 const nobody = 65_534;
-/** Side by side where each test has all for itself, as `npm test` runs them; else one after the other. */
+/** As in `npm test`, only tests that are isolated from each other run concurrently. */
 const runs = [
   { more: ['--concurrent', '--max-concurrency=4'], files: ['driver-exec.test.ts'] },
   { more: [], files: ['driver-enter-escape.test.ts'] },
@@ -19,10 +20,14 @@ const runs = [
   },
 ];
 
-/** Can nobody reach this file? */
-async function isOpen(path: string): Promise<boolean> {
-  for (let at = dirname(path); at !== dirname(at); at = dirname(at)) {
-    const { mode } = await stat(at);
+/** Returns whether the user `nobody` can reach the file. */
+async function isAccessible(path: string): Promise<boolean> {
+  for (
+    let directory = dirname(path);
+    directory !== dirname(directory);
+    directory = dirname(directory)
+  ) {
+    const { mode } = await stat(directory);
     if ((mode & 0o001) === 0) return false;
   }
   return access(path, constants.R_OK).then(
@@ -32,11 +37,11 @@ async function isOpen(path: string): Promise<boolean> {
 }
 
 for (const { more, files } of runs) {
-  test(`for a daemon of an ordinary user, too: ${files.map((file) => basename(file)).join(', ')}`, async (t) => {
-    if (process.getuid?.() !== 0) return t.skip('it has just been tested');
+  test(`as an unprivileged user: ${files.map((file) => basename(file)).join(', ')}`, async (t) => {
+    if (process.getuid?.() !== 0) return t.skip('the suite is already running unprivileged');
     const paths = files.map((file) => join(import.meta.dirname, file));
     for (const path of [...paths, process.execPath]) {
-      if (!(await isOpen(path))) return t.skip(`${path} is closed to other users`);
+      if (!(await isAccessible(path))) return t.skip(`${path} is not accessible to other users`);
     }
     const child = spawn(process.execPath, ['test', '--timeout=300000', ...more, ...paths], {
       uid: nobody,

@@ -1,3 +1,4 @@
+/** Runs the driver conformance tests against the exec driver. */
 import { after, describe } from 'node:test';
 import { callTests, commandTests, stdinTests } from './driver-basics.ts';
 import { enterTests } from './driver-enter.ts';
@@ -18,14 +19,19 @@ import { adoptionTests, restartTests } from './driver-restart.ts';
 import { endSharedWorlds } from './driver-world.ts';
 
 const isRoot = process.getuid?.() === 0;
-/** Level 1 is level 0 with limits: where the daemon shares its uid, nothing else goes another way. */
+/**
+ * Level 1 is level 0 plus limits. Without per-attempt uids, the two otherwise share all code paths.
+ */
 const levels = isRoot ? [0, 1, 2] : [1, 2];
-/** What happens here asks nowhere whether there are limits. */
+/** Levels for behaviour that does not depend on whether limits are set, so level 0 adds nothing. */
 const limitedLevels = [1, 2];
-/** What both do alike is shown to root's daemon for each level, and to an ordinary user's for its sandbox. */
-const once = (those: readonly number[]) => (isRoot ? those : [2]);
+/**
+ * Behaviour that is the same for any daemon user runs at every level as root, otherwise only
+ * sandboxed.
+ */
+const levelsForUser = (candidates: readonly number[]) => (isRoot ? candidates : [2]);
 
-describe('a driver', () => {
+describe('the exec driver', () => {
   after(endSharedWorlds);
   callTests(execDriver);
   for (const level of levels) {
@@ -33,11 +39,11 @@ describe('a driver', () => {
     unlimitedTests(execDriver, level);
     enterTests(execDriver, level);
   }
-  for (const level of once(levels)) {
+  for (const level of levelsForUser(levels)) {
     commandTests(execDriver, level);
     pauseTests(execDriver, level);
   }
-  for (const level of once(limitedLevels)) {
+  for (const level of levelsForUser(limitedLevels)) {
     stdinTests(execDriver, level);
     outputTests(execDriver, level);
     restartTests(execDriver, level);

@@ -1,3 +1,4 @@
+/** The exec driver as a subject of the driver conformance tests. */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ExecDriver } from '../../src/drivers/process/exec-driver.ts';

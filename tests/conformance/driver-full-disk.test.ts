@@ -1,3 +1,4 @@
+/** Tests the exec driver on a disk that runs out of space or inodes. */
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { ExecDriver } from '../../src/drivers/process/exec-driver.ts';
@@ -8,7 +9,7 @@ import { DriverWorld } from './driver-world.ts';
 
 const silent = () => undefined;
 
-/** A driver whose attempts are on that disk. */
+/** Creates a driver whose attempts directory is on the given disk. */
 function worldOn(t: TestContext, disk: ReturnType<typeof createSmallDisk>): DriverWorld {
   const driver = new ExecDriver({
     attemptsDirectory: disk.directory,
@@ -23,7 +24,7 @@ function worldOn(t: TestContext, disk: ReturnType<typeof createSmallDisk>): Driv
   return world;
 }
 
-test('whatever is left of a disk, no command fails for want of room before it runs', {
+test('a nearly full disk never marks a command as failed before it runs', {
   skip: whyNoSmallDisks,
 }, async (t) => {
   const disk = createSmallDisk(16);
@@ -32,7 +33,7 @@ test('whatever is left of a disk, no command fails for want of room before it ru
   for (let kibibytes = 0; kibibytes <= 24; kibibytes += 4) {
     const { key, directory } = await world.makeDirectory();
     disk.fill(kibibytes << 10);
-    const how = await world.launchIn(key, directory, ['true'], { isolationLevel }).then(
+    const outcome = await world.launchIn(key, directory, ['true'], { isolationLevel }).then(
       async ({ exited }) => {
         const { interrupted, exitCode, reason } = await exited;
         return interrupted ? 'lost' : `exit ${exitCode} ${reason ?? ''}`;
@@ -40,9 +41,9 @@ test('whatever is left of a disk, no command fails for want of room before it ru
       (error: unknown) => toMusterError(error).code,
     );
     disk.clear();
-    assert.match(how, /^(STORAGE_FULL|lost|exit 0 )$/, `with ${kibibytes} KiB`);
+    assert.match(outcome, /^(STORAGE_FULL|lost|exit 0 )$/, `with ${kibibytes} KiB`);
   }
-  // What fails because it has filled the disk itself has failed, and does not run again.
+  // A command that fills the disk itself counts as failed, not interrupted, so it is not rerun.
   const { key, directory } = await world.makeDirectory();
   const filler = ['sh', '-c', 'cat /dev/zero >x; echo what nobody will read; exit 1'];
   const { exited } = await world.launchIn(key, directory, filler, { isolationLevel });
@@ -51,7 +52,7 @@ test('whatever is left of a disk, no command fails for want of room before it ru
   assert.match(reason, /some of its output could not be written/);
 });
 
-test('who takes all the room that a disk has for files is ended', {
+test("an attempt that exhausts the disk's inodes is killed", {
   skip: whyNoSmallDisks,
 }, async (t) => {
   const disk = createSmallDisk(64, 12_000);

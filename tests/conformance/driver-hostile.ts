@@ -1,3 +1,7 @@
+/**
+ * Driver conformance tests with hostile commands: uid isolation, symlink attacks, forged state and
+ * the sandbox.
+ */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
@@ -23,20 +27,20 @@ import {
   untilNoneWith,
 } from './driver-world.ts';
 
-const needsRoot = process.getuid?.() === 0 ? false : 'own uids need root';
+const needsRoot = process.getuid?.() === 0 ? false : 'per-attempt uids require root';
 
-/** What a hostile command cannot do at any level, where each attempt has its own uid. */
+/** Registers tests of the isolation that per-attempt uids provide at every level. */
 export function ownUidTests(subject: DriverSubject, level: number): void {
-  const at = launchAt(level);
+  const atLevel = launchAt(level);
   const title = (text: string) => `${subject.name}, level ${level}: ${text}`;
 
-  test(title("a command cannot read what is root's"), { skip: needsRoot }, async (t) => {
+  test(title("a command cannot read root's files"), { skip: needsRoot }, async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const secret = join(world.root, 'secret');
     await writeFile(secret, 'secret', { mode: 0o600 });
     const script = `cat '${secret}' /etc/shadow '${world.root}'/active/*/start; ls '${world.root}'; id -u`;
-    const { stdout } = await world.run(['sh', '-c', script], at);
+    const { stdout } = await world.run(['sh', '-c', script], atLevel);
     assert.match(stdout, /^[1-9]\d+\n$/);
   });
 
@@ -46,7 +50,7 @@ export function ownUidTests(subject: DriverSubject, level: number): void {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const victim = await world.launch(['sh', '-c', 'echo secret; sleep 30'], {
-      ...at,
+      ...atLevel,
       env: { PATH: '/usr/bin:/bin', TOKEN: 'secret' },
     });
     await victim.started;
@@ -54,95 +58,105 @@ export function ownUidTests(subject: DriverSubject, level: number): void {
     const script = `cd '${victim.directory}' && pwd; cat '${victim.directory}'/*; cat '${victim.directory}/work/x';
       echo x >'${victim.directory}/work/x'; cat /proc/[0-9]*/environ | tr '\\0' '\\n' | grep TOKEN;
       kill -9 ${supervisor} && echo killed; kill -9 -1`;
-    const attack = await world.run(['sh', '-c', script], at);
+    const attack = await world.run(['sh', '-c', script], atLevel);
     assert.equal(attack.stdout, '');
     await world.driver.signal(victim.key, 'SIGTERM');
     const exit = await victim.exited;
     assert.deepEqual([exit.signal, exit.interrupted], ['SIGTERM', false]);
   });
 
-  test(title('a later attempt cannot read what an earlier one left'), {
+  test(title('an attempt cannot read the files of an earlier attempt'), {
     skip: needsRoot,
   }, async (t) => {
     const world = await makeWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const script = 'umask 0; echo secret >file; chmod 777 . file; echo secret';
-    const first = await world.run(['sh', '-c', script], at);
+    const first = await world.run(['sh', '-c', script], atLevel);
     const next = await world.run(
       ['sh', '-c', `cat '${first.directory}'/std* '${first.directory}'/work/*`],
-      at,
+      atLevel,
     );
     assert.equal(next.stdout, '');
   });
 
-  test(title('what it leaves outside its folder goes with it, and nothing else'), {
+  test(title("cleanup removes an attempt's files outside its directory, and no others"), {
     skip: needsRoot,
   }, async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
-    const mark = `muster-left-${randomUUID()}`;
-    const theirs = await mkdtemp(join(tmpdir(), 'muster-theirs-'));
-    t.after(() => rm(theirs, { recursive: true, force: true }));
-    await writeFile(join(theirs, 'file'), '');
-    // The link and the closed folders are what a deletion could stumble over.
-    const script = `for place in /tmp /var/tmp /dev/shm; do echo x >$place/${mark}; done; ipcmk -M 4096
-      mkdir -p /tmp/${mark}.d/a/b; echo x >/tmp/${mark}.d/a/b/file; ln -s '${theirs}' /tmp/${mark}.d/link
-      ln -s '${theirs}' /tmp/${mark}.link; chmod 0 /tmp/${mark}.d/a/b /tmp/${mark}.d/a /tmp/${mark}.d`;
-    const { exit, directory } = await world.run(['sh', '-c', script], at);
+    const prefix = `muster-left-${randomUUID()}`;
+    const foreign = await mkdtemp(join(tmpdir(), 'muster-theirs-'));
+    t.after(() => rm(foreign, { recursive: true, force: true }));
+    await writeFile(join(foreign, 'file'), '');
+    // Symlinks and directories without permissions are the hard cases for a recursive delete.
+    const script = `for place in /tmp /var/tmp /dev/shm; do echo x >$place/${prefix}; done; ipcmk -M 4096
+      mkdir -p /tmp/${prefix}.d/a/b; echo x >/tmp/${prefix}.d/a/b/file; ln -s '${foreign}' /tmp/${prefix}.d/link
+      ln -s '${foreign}' /tmp/${prefix}.link; chmod 0 /tmp/${prefix}.d/a/b /tmp/${prefix}.d/a /tmp/${prefix}.d`;
+    const { exit, directory } = await world.run(['sh', '-c', script], atLevel);
     assert.equal(exit.exitCode, 0);
-    const left = () =>
-      ['/tmp', '/var/tmp', '/dev/shm'].flatMap((place) =>
-        readdirSync(place).filter((name) => name.startsWith(mark)),
+    const leftovers = () =>
+      ['/tmp', '/var/tmp', '/dev/shm'].flatMap((parent) =>
+        readdirSync(parent).filter((name) => name.startsWith(prefix)),
       );
-    await until('its files are gone', async () => left().length === 0);
+    await until("the attempt's files are removed", async () => leftovers().length === 0);
     const { uid } = await lstat(join(directory, 'work'));
     assert.ok(!readFileSync('/proc/sysvipc/shm', 'latin1').includes(` ${uid} `));
-    assert.deepEqual(readdirSync(theirs), ['file']);
+    assert.deepEqual(readdirSync(foreign), ['file']);
   });
 
-  test(title('a privileged program gives no privilege'), { skip: needsRoot }, async (t) => {
+  test(title('setuid executables grant no privileges'), { skip: needsRoot }, async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const script = 'grep -E "^(NoNewPrivs|CapPrm|CapEff)" /proc/self/status';
-    const { stdout } = await world.run(['sh', '-c', script], at);
+    const { stdout } = await world.run(['sh', '-c', script], atLevel);
     assert.equal(stdout, 'CapPrm:\t0000000000000000\nCapEff:\t0000000000000000\nNoNewPrivs:\t1\n');
   });
 }
 
-/** What protects the daemon and the machine from an attempt that nobody has set limits for. */
+/**
+ * Registers tests of the defaults that protect the daemon and the node from attempts without
+ * limits.
+ */
 export function unlimitedTests(subject: DriverSubject, level: number): void {
   const title = (text: string) => `${subject.name}, level ${level}: ${text}`;
-  const at: Partial<Launch> = { isolationLevel: level };
+  const atLevel: Partial<Launch> = { isolationLevel: level };
 
-  test(title('the kernel takes it before any daemon when there is no memory left'), async (t) => {
+  test(title('the OOM killer prefers an attempt to any daemon'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const script = '(echo 0 >/proc/self/oom_score_adj) 2>/dev/null; cat /proc/self/oom_score_adj';
-    const { stdout } = await world.run(['sh', '-c', `cat /proc/self/oom_score_adj; ${script}`], at);
+    const { stdout } = await world.run(
+      ['sh', '-c', `cat /proc/self/oom_score_adj; ${script}`],
+      atLevel,
+    );
     const [score, afterwards] = stdout.split('\n').map(Number);
     assert.ok(Number(score) >= 500);
-    // What root has set stays.
+    // An unprivileged process cannot lower a score that root has set.
     if (needsRoot === false) assert.equal(afterwards, score);
   });
 
-  test(title('it cannot fill the machine with processes'), { skip: needsRoot }, async (t) => {
+  test(title('an attempt has a default process limit'), { skip: needsRoot }, async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
-    const { stdout } = await world.run(['sh', '-c', 'ulimit -u 2>/dev/null || ulimit -p'], at);
-    const most = Number(stdout);
-    assert.ok(most >= limits.processesDefault && most < limits.processesDefault + 10, stdout);
+    const { stdout } = await world.run(['sh', '-c', 'ulimit -u 2>/dev/null || ulimit -p'], atLevel);
+    const processLimit = Number(stdout);
+    assert.ok(
+      processLimit >= limits.processesDefault && processLimit < limits.processesDefault + 10,
+      stdout,
+    );
   });
 }
 
 /**
- * What a hostile command cannot make the daemon do by the names in its folder, where each attempt has its
- * own uid: the daemon reads and writes there with the rights of root, while the attempt runs and after.
+ * Registers tests of symlink, hard link and FIFO attacks by a command that has its own uid. The
+ * daemon reads and writes the attempt directory as root, both while the attempt runs and
+ * afterwards.
  */
 export function nameTests(subject: DriverSubject, level: number): void {
-  const at = launchAt(level);
+  const atLevel = launchAt(level);
   const title = (text: string) => `${subject.name}, level ${level}: ${text}`;
 
-  test(title('no name in its folder leads the daemon elsewhere, or keeps it waiting'), {
+  test(title('links and FIFOs in the attempt directory cannot redirect or block the daemon'), {
     skip: needsRoot,
   }, async (t) => {
     const world = await makeWorld(t, subject);
@@ -164,12 +178,12 @@ export function nameTests(subject: DriverSubject, level: number): void {
       done)
       echo mine >mine; ln -s '${safe}' folder; ln -s '${safe}/victim' link; ln '${safe}/victim' hard
       until [ -e go ]; do sleep 0.1; done`;
-    const launch = { ...at, stdin: true, leased: true, leaseMs: 600_000 };
+    const launch = { ...atLevel, stdin: true, leased: true, leaseMs: 600_000 };
     const { key, directory, exited } = await world.launch(['sh', '-c', script], launch);
     const stdin = await world.driver.stdin(key);
     const mine = () =>
       Promise.any(['work', 'moved'].map((name) => lstat(join(directory, name, 'mine'))));
-    await until('it has done its worst', async () => (await mine()).isFile());
+    await until('the attack script has run', async () => (await mine()).isFile());
     const ended = exited.then(() => undefined);
     const followers = Array.from({ length: 6 }, () =>
       directories.read(directory, 'stdout', 0, ended),
@@ -194,11 +208,15 @@ export function nameTests(subject: DriverSubject, level: number): void {
   });
 }
 
-/** What only a shared uid's or no sandbox lets a command try: to forge what the daemon believes. */
+/**
+ * Registers tests in which a command forges its state. This requires a shared uid or no sandbox.
+ */
 export function forgeryTests(subject: DriverSubject): void {
   const title = (text: string) => `${subject.name}: ${text}`;
 
-  test(title('links in the place of the output lead nowhere'), { skip: needsRoot }, async (t) => {
+  test(title('a command cannot replace its output files with links or FIFOs'), {
+    skip: needsRoot,
+  }, async (t) => {
     const world = await sharedWorld(t, subject);
     const secret = join(world.root, 'secret');
     await writeFile(secret, 'secret', { mode: 0o600 });
@@ -212,17 +230,18 @@ export function forgeryTests(subject: DriverSubject): void {
     assert.equal(await readFile(secret, 'utf8'), 'secret');
   });
 
-  test(title('a command that feigns its end is ended, and meets nobody else'), {
+  test(title('a command that forges its exit is killed before another attempt reuses its uid'), {
     skip: needsRoot,
   }, async (t) => {
     const world = await makeWorld(t, subject);
     if (!needsLevel(t, world, 2)) return;
     const open = await mkdtemp(join(tmpdir(), 'muster-open-'));
-    // Not its own, or it would go with it.
+    // Create the file here: a file that the attempt owns would be removed when the attempt ends.
     await writeFile(join(open, 'seen'), '');
     for (const path of [open, join(open, 'seen')]) await chmod(path, 0o777);
     t.after(() => rm(open, { recursive: true }));
-    // It has the uid of its supervisor, and speaks in its name; then it waits for the next on that uid.
+    // The command shares its supervisor's uid and impersonates it, then waits for the next attempt
+    // on that uid.
     const script = `
 import ctypes, glob, os, time
 call = ctypes.CDLL(None).syscall
@@ -243,7 +262,9 @@ while out >= 0:
     assert.equal(await readFile(join(open, 'seen'), 'utf8'), '');
   });
 
-  test(title('a command that feigns its end while there is no daemon is ended by the next'), {
+  test(title(
+    'a command that forges its exit while the daemon is down is killed after the restart',
+  ), {
     skip: needsRoot,
   }, async (t) => {
     const world = await makeWorld(t, subject);
@@ -251,7 +272,7 @@ while out >= 0:
     const times = '0m0.00s 0m0.00s\\n';
     const script = `printf '${times}${times}exit 0\\n' >../runner/status; echo done; sleep ${seconds}`;
     const { key, directory, stdout } = await world.launch(['sh', '-c', script]);
-    await until('it has written', async () => (await stdout()) === 'done\n');
+    await until('the forged status is written', async () => (await stdout()) === 'done\n');
     await world.driver.stop();
     const next = new DriverWorld(world.root, subject.create(world.root));
     t.after(() => next.end());
@@ -261,32 +282,32 @@ while out >= 0:
     await untilNoneWith(seconds);
   });
 
-  test(title('a command cannot change what the daemon wrote'), { skip: needsRoot }, async (t) => {
+  test(title("a command cannot modify the daemon's files"), { skip: needsRoot }, async (t) => {
     const world = await sharedWorld(t, subject);
     const script = 'cd ..; rm -f start; mv start x; echo x >>start; chmod 777 start; ls';
     const { stdout } = await world.run(['sh', '-c', script]);
     assert.match(stdout, /^start$/m);
   });
 
-  test(title('a command that stops its supervisor can still be ended'), {
+  test(title('a command that stops its supervisor can still be killed'), {
     skip: needsRoot,
   }, async (t) => {
     const world = await makeWorld(t, subject);
     const script = 'kill -STOP $PPID; echo stopped; sleep 30';
     const attempt = await world.launch(['sh', '-c', script]);
     await attempt.started;
-    await until('its supervisor is stopped', async () => (await attempt.stdout()) === 'stopped\n');
+    await until('the supervisor is stopped', async () => (await attempt.stdout()) === 'stopped\n');
     await world.driver.signal(attempt.key, 'SIGKILL');
     assert.equal((await attempt.exited).signal, 'SIGKILL');
   });
 }
 
-/** What a sandbox keeps away even from a command of the daemon's own user. */
+/** Registers tests of the sandbox, which isolates even a command that runs as the daemon's user. */
 export function sandboxTests(subject: DriverSubject): void {
   const title = (text: string) => `${subject.name}, sandbox: ${text}`;
-  const at: Partial<Launch> = { isolationLevel: 2 };
+  const atLevel: Partial<Launch> = { isolationLevel: 2 };
 
-  test(title('there is no network unless asked for'), async (t) => {
+  test(title('there is no network access unless it is requested'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, 2)) return;
     const server = createServer((socket) => socket.end('hello')).listen(0, '127.0.0.1');
@@ -295,18 +316,19 @@ export function sandboxTests(subject: DriverSubject): void {
     const address = server.address();
     assert.ok(address !== null && typeof address === 'object');
     const script = `import socket; print(socket.create_connection(('127.0.0.1', ${address.port}), 2).recv(9))`;
-    const closed = await world.run(['python3', '-c', script], at);
+    const closed = await world.run(['python3', '-c', script], atLevel);
     assert.match(closed.stderr, /ConnectionRefused|unreachable/);
-    const open = await world.run(['python3', '-c', script], { ...at, network: true });
+    const open = await world.run(['python3', '-c', script], { ...atLevel, network: true });
     assert.equal(open.stdout, "b'hello'\n");
     const resolver = ['test', '-e', '/etc/resolv.conf', '-a', '-d', '/etc/ssl/certs'];
-    assert.equal((await world.run(resolver, { ...at, network: true })).exit.exitCode, 0);
+    assert.equal((await world.run(resolver, { ...atLevel, network: true })).exit.exitCode, 0);
   });
 
-  test(title('the ports of one attempt are free for the next'), async (t) => {
+  test(title('ports used by one attempt are free for the next'), async (t) => {
     const world = await makeWorld(t, subject);
     if (!needsLevel(t, world, 2)) return;
-    // The server closes first: its port stays taken in this network for a minute.
+    // The server closes first, so its port stays in TIME_WAIT in this network namespace for a
+    // minute.
     const script = `
 import socket
 server = socket.socket()
@@ -316,122 +338,123 @@ client = socket.create_connection(('127.0.0.1', 8080))
 server.accept()[0].close()
 print(client.recv(1))`;
     for (const _ of [1, 2]) {
-      const { stdout, stderr } = await world.run(['python3', '-c', script], at);
+      const { stdout, stderr } = await world.run(['python3', '-c', script], atLevel);
       assert.deepEqual([stdout, stderr], ["b''\n", '']);
     }
   });
 
-  test(title("the host's files, processes and devices are out of sight"), async (t) => {
+  test(title("the host's files, processes and devices are hidden"), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, 2)) return;
     const script = `ls -d /home /root /srv /mnt /sys/[!d]* /sys/devices/[!s]* /var/log '${world.root}' ${process.cwd()}; ls / /dev; ls -d /proc/[0-9]*`;
-    const { stdout } = await world.run(['sh', '-c', script], at);
+    const { stdout } = await world.run(['sh', '-c', script], atLevel);
     assert.doesNotMatch(stdout, /home|root|srv|mnt|\/sys\/|log|muster-driver/);
     assert.doesNotMatch(stdout, /^(sd|vd|nvme|mem|kmsg|kvm|fuse|net)/m);
     assert.match(stdout, /^work$/m);
     assert.ok((stdout.match(/^\/proc\/\d+$/gm)?.length ?? 99) <= 4);
   });
 
-  test(title(
-    'a device that is open to a group is open to who has it reserved, and to nobody else',
-  ), {
+  test(title('a group-accessible device is available only to the attempt that reserved it'), {
     skip: needsRoot,
   }, async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, 2)) return;
-    // Where a sandbox shows nothing of its own. It is the device of /dev/full.
+    // The sandbox has no files of its own at this path. The device numbers are those of /dev/full.
     const directory = await mkdtemp('/run/muster-device-');
     t.after(() => rm(directory, { recursive: true }));
     const device = join(directory, 'renderD128');
     execFileSync('mknod', ['-m', '660', device, 'c', '1', '7']);
     const write = ['sh', '-c', `echo x >${device}`];
-    const reserved = await world.run(write, { ...at, devices: [device] });
+    const reserved = await world.run(write, { ...atLevel, devices: [device] });
     assert.match(reserved.stderr, /I\/O error|No space left/);
-    assert.match((await world.run(write, at)).stderr, /nonexistent|No such file|Read-only/i);
+    assert.match((await world.run(write, atLevel)).stderr, /nonexistent|No such file|Read-only/i);
   });
 
-  test(title('the system is read-only, /tmp and the work folder are not'), async (t) => {
-    const world = await sharedWorld(t, subject);
-    if (!needsLevel(t, world, 2)) return;
-    const script = `for at in / /usr /etc /opt /run /var /tmp /var/tmp /dev/shm /work; do
+  test(
+    title('system directories are read-only; temporary and work directories are writable'),
+    async (t) => {
+      const world = await sharedWorld(t, subject);
+      if (!needsLevel(t, world, 2)) return;
+      const script = `for at in / /usr /etc /opt /run /var /tmp /var/tmp /dev/shm /work; do
       (echo x >$at/file) 2>/dev/null && echo $at; done; exit 0`;
-    const { stdout } = await world.run(['sh', '-c', script], at);
-    assert.equal(stdout, '/tmp\n/var/tmp\n/dev/shm\n/work\n');
-    assert.equal((await world.run(['ls', '/tmp'], at)).stdout, '');
-  });
+      const { stdout } = await world.run(['sh', '-c', script], atLevel);
+      assert.equal(stdout, '/tmp\n/var/tmp\n/dev/shm\n/work\n');
+      assert.equal((await world.run(['ls', '/tmp'], atLevel)).stdout, '');
+    },
+  );
 
-  test(title('the user has a name and no power'), async (t) => {
+  test(title('the user has a name and no capabilities'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, 2)) return;
     const script =
       'import os,pwd; print(pwd.getpwuid(os.getuid()).pw_name, os.getuid(), os.getgid(), os.path.expanduser("~"))';
     assert.equal(
-      (await world.run(['python3', '-c', script], at)).stdout,
+      (await world.run(['python3', '-c', script], atLevel)).stdout,
       'muster 1000 1000 /work\n',
     );
     const status = ['grep', '-E', '^(Seccomp|NoNewPrivs|CapEff|CapBnd):', '/proc/self/status'];
-    const { stdout } = await world.run(status, at);
+    const { stdout } = await world.run(status, atLevel);
     assert.match(stdout, /CapEff:\t0+\nCapBnd:\t0+\nNoNewPrivs:\t1\nSeccomp:\t2\n/);
   });
 
-  test(title('the filter refuses namespaces, mounts, keys, bpf and io_uring'), async (t) => {
+  test(title('seccomp denies namespaces, mounts, keyrings, bpf and io_uring'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, 2)) return;
-    const { stdout } = await world.run(['python3', '-c', deniedCalls], at);
-    const refused = Object.fromEntries(
+    const { stdout } = await world.run(['python3', '-c', deniedCalls], atLevel);
+    const denied = Object.fromEntries(
       stdout
         .trim()
         .split('\n')
         .map((line) => line.split(' ')),
     );
-    for (const [name, errno] of Object.entries(refused)) {
+    for (const [name, errno] of Object.entries(denied)) {
       assert.equal(errno, name === 'clone3' ? '38' : '1', name);
     }
-    assert.equal(Object.keys(refused).length, 9);
+    assert.equal(Object.keys(denied).length, 9);
   });
 
-  test(title('its processes can look into each other, and into no others'), async (t) => {
+  test(title('processes can trace each other but nothing outside the attempt'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, 2)) return;
-    const { stdout } = await world.run(['python3', '-c', tracedChild], at);
+    const { stdout } = await world.run(['python3', '-c', tracedChild], atLevel);
     assert.equal(stdout, 'traced\n');
   });
 
-  test(title('it finds its processors, its own name, and who it is'), async (t) => {
+  test(title('a command can list the CPUs and resolve its host name'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, 2)) return;
     const script =
       'import socket; print(open("/sys/devices/system/cpu/possible").read(), socket.gethostbyname(socket.gethostname()))';
-    const { stdout } = await world.run(['python3', '-c', script], at);
+    const { stdout } = await world.run(['python3', '-c', script], atLevel);
     const processors = await readFile('/sys/devices/system/cpu/possible', 'utf8');
     assert.equal(stdout, `${processors} 127.0.0.1\n`);
   });
 
-  test(title('it reads its limits where container engines show them'), async (t) => {
+  test(title('limits are readable under /sys/fs/cgroup, as in a container'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, 2)) return;
     const script =
       'cat /sys/fs/cgroup/memory.max; echo 0 >/sys/fs/cgroup/cgroup.procs && echo open';
-    const { stdout } = await world.run(['sh', '-c', script], { ...at, memoryBytes: 64 << 20 });
-    // Of version 1 of control groups they show nothing.
+    const { stdout } = await world.run(['sh', '-c', script], { ...atLevel, memoryBytes: 64 << 20 });
+    // The files are not exposed with cgroup v1.
     const isShown = world.capabilities?.limits === 'cgroup-v2';
     assert.equal(stdout, isShown ? `${64 << 20}\n` : '');
   });
 
-  test(title('threads and children work under the filter'), async (t) => {
+  test(title('threads and child processes work under the seccomp filter'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, 2)) return;
     const script =
       'import threading,subprocess\nt=threading.Thread(target=lambda: print("thread", flush=True)); t.start(); t.join()\nprint(subprocess.run(["echo","child"],capture_output=True,text=True).stdout)';
-    assert.equal((await world.run(['python3', '-c', script], at)).stdout, 'thread\nchild\n\n');
+    assert.equal((await world.run(['python3', '-c', script], atLevel)).stdout, 'thread\nchild\n\n');
   });
 
-  test(title('folders that the owner hides stay hidden'), async (t) => {
+  test(title("directories that the node's owner hides are not visible"), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, 2)) return;
     await mkdir(join(world.root, 'other'));
     t.after(() => rm(join(world.root, 'other'), { recursive: true, force: true }));
-    const { stdout } = await world.run(['ls', '-d', world.root, '/run/muster-uids'], at);
+    const { stdout } = await world.run(['ls', '-d', world.root, '/run/muster-uids'], atLevel);
     assert.equal(stdout, '');
   });
 }
@@ -448,7 +471,9 @@ print('traced' if attached else os.strerror(ctypes.get_errno()))
 os.kill(child, signal.SIGKILL)
 `;
 
-/** Makes nine forbidden calls by number (x86-64, else arm64) and prints each with its errno. */
+/**
+ * Makes nine denied system calls by number (x86-64 or arm64) and prints each name with its errno.
+ */
 const deniedCalls = `
 import ctypes, os, platform
 libc = ctypes.CDLL(None, use_errno=True)

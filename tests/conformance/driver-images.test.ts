@@ -1,3 +1,4 @@
+/** Tests running container images in the exec driver's sandbox, without a container engine. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -23,8 +24,6 @@ import {
   sharedWorld,
 } from './driver-world.ts';
 
-/** Container images in sandboxes, without an engine. */
-
 const silent = () => undefined;
 const log = { debug: silent, info: silent, warn: console.warn, error: console.error };
 const subject = {
@@ -45,15 +44,15 @@ type Source = Omit<ImageSource, 'isolationLevel'>;
 function bring(
   { driver }: DriverWorld,
   source: Source,
-  tell: (progress: string) => void = () => {},
+  onProgress: (progress: string) => void = () => {},
 ) {
-  return driver.bring({ ...source, isolationLevel: 2 }, tell);
+  return driver.bring({ ...source, isolationLevel: 2 }, onProgress);
 }
 
-/** A world of its own is for who looks at which images are there, and what comes to them. */
-async function start(t: TestContext, makeIts = sharedWorld): Promise<DriverWorld | undefined> {
+/** Starts a driver. A test that inspects the image store or its downloads must pass `makeWorld`. */
+async function start(t: TestContext, createWorld = sharedWorld): Promise<DriverWorld | undefined> {
   if (!needsBusybox(t)) return undefined;
-  const world = await makeIts(t, subject);
+  const world = await createWorld(t, subject);
   return needsLevel(t, world, 2) ? world : undefined;
 }
 
@@ -65,30 +64,33 @@ async function ready(t: TestContext, world: DriverWorld, image: TestImage = {}) 
 describe('an image in a sandbox', () => {
   after(endSharedWorlds);
 
-  test('is all that a command sees, beside its own folder', async (t) => {
+  test("is the command's whole file system, apart from the work directory", async (t) => {
     const world = await start(t);
     if (!world) return;
-    const at = await ready(t, world, { files: { 'app/note': 'from the image' } });
+    const launch = await ready(t, world, { files: { 'app/note': 'from the image' } });
     const { exit, stdout } = await world.run(
       [
         'sh',
         '-c',
         'cat /app/note; echo; ls /; pwd; id -u; echo kept >out; touch /tmp/a /run/b; touch /app/x; exit 7',
       ],
-      at,
+      launch,
     );
     assert.equal(exit.exitCode, 7);
-    // Where busybox needs libraries, they are in the image, too.
+    // If busybox is dynamically linked, the image also contains library directories.
     const seen = stdout.replace(/^lib.*\n/gm, '').split('\n');
     const directories = ['app', 'bin', 'dev', 'etc', 'proc', 'run', 'sys', 'tmp', 'var', 'work'];
     assert.deepEqual(seen, ['from the image', ...directories, '/work', '1000', '']);
   });
 
-  test('can be entered by shells and checks, though it has none of the programs for that', async (t) => {
+  test('can be entered by shells and health checks without containing any tools for it', async (t) => {
     const world = await start(t);
     if (!world) return;
-    const at = await ready(t, world, { config: { WorkingDir: '/app' }, files: { 'app/x': '' } });
-    const attempt = await world.launch(['sh', '-c', 'echo own >/run/own; exec sleep 600'], at);
+    const launch = await ready(t, world, {
+      config: { WorkingDir: '/app' },
+      files: { 'app/x': '' },
+    });
+    const attempt = await world.launch(['sh', '-c', 'echo own >/run/own; exec sleep 600'], launch);
     await attempt.started;
     const check = (command: string) =>
       world.driver.check(attempt.key, ['sh', '-c', command], 60_000);
@@ -99,7 +101,7 @@ describe('an image in a sandbox', () => {
     await attempt.exited;
   });
 
-  test('says what is run, by whom, where and with which variables', async (t) => {
+  test('sets the command, user, working directory and environment variables', async (t) => {
     const world = await start(t);
     if (!world) return;
     const config = {
@@ -109,41 +111,47 @@ describe('an image in a sandbox', () => {
       User: 'web',
       WorkingDir: '/srv/app',
     };
-    const at = { ...(await ready(t, world, { config })), env: { B: 'of the task' } };
-    const [own, asked] = await Promise.all([world.run([], at), world.run(['asked for'], at)]);
+    const launch = { ...(await ready(t, world, { config })), env: { B: 'of the task' } };
+    const [byDefault, withArgument] = await Promise.all([
+      world.run([], launch),
+      world.run(['asked for'], launch),
+    ]);
     const rest = '33:34, web, /srv/app\n';
-    assert.equal(own.stdout, `of the image, of the task, nothing, ${rest}`);
-    assert.equal(asked.stdout, `of the image, of the task, asked for, ${rest}`);
+    assert.equal(byDefault.stdout, `of the image, of the task, nothing, ${rest}`);
+    assert.equal(withArgument.stdout, `of the image, of the task, asked for, ${rest}`);
   });
 
-  test('writes where servers do, for itself alone, and ends by the signal that it names', async (t) => {
+  test('has private writable state directories and is stopped with its StopSignal', async (t) => {
     const world = await start(t);
     if (!world) return;
-    // More than a program writes to: what every Debian has there.
-    const many = Array.from({ length: 3000 }, (_, at) => [`var/lib/dpkg/${at}`, ''] as const);
+    // Every Debian image has this many files under /var, far more than a program writes to.
+    const many = Array.from(
+      { length: 3000 },
+      (_, launch) => [`var/lib/dpkg/${launch}`, ''] as const,
+    );
     const files = {
       ...Object.fromEntries(many),
       'var/log/own': 'of the image\n',
       'data/large/x': 'x'.repeat(2 << 20),
     };
     const config = { Volumes: { '/data': {}, '/etc': {} }, StopSignal: 'SIGQUIT' };
-    const at = await ready(t, world, { files, config });
+    const launch = await ready(t, world, { files, config });
     const write =
       'whoami; echo more >>/var/log/own; echo b >/data/large/b; ls /data/large; ! rm /data/large/x; ! touch /etc/ld.so.preload';
     const wait = 'trap "echo quit; exit 3" QUIT; echo up; while :; do sleep 0.1; done';
-    const attempt = await world.launch(['sh', '-c', `${write}; ${wait}`], at);
-    await until('it is up', async () => (await attempt.stdout()).endsWith('up\n'));
+    const attempt = await world.launch(['sh', '-c', `${write}; ${wait}`], launch);
+    await until('the command has started', async () => (await attempt.stdout()).endsWith('up\n'));
     await world.driver.signal(attempt.key, 'SIGTERM');
     assert.equal((await attempt.exited).exitCode, 3);
     assert.equal(await attempt.stdout(), 'muster\nb\nx\nup\nquit\n');
-    const { stdout } = await world.run(['sh', '-c', 'cat /var/log/own; ls /data/large'], at);
+    const { stdout } = await world.run(['sh', '-c', 'cat /var/log/own; ls /data/large'], launch);
     assert.equal(stdout, 'of the image\nx\n');
   });
 
-  test('shows it nothing more, whatever the image says of itself', async (t) => {
+  test('cannot inject sandbox options through its configuration', async (t) => {
     const world = await start(t);
     if (!world) return;
-    // In the language of bwrap(1): all of this machine, in place of /tmp.
+    // Injected bwrap(1) arguments that would mount the host's root at /tmp.
     const more = '\0--bind\0/\0/tmp';
     const passwd = `me${more}:x:1000:0::/:/bin/sh\n`;
     for (const image of [
@@ -156,12 +164,12 @@ describe('an image in a sandbox', () => {
     }
   });
 
-  test('has volumes where it knows no folder, and none behind a link of its own', async (t) => {
+  test('mounts volumes at new and existing directories, and rejects unusable mount points', async (t) => {
     const world = await start(t);
     if (!world) return;
-    const at = await ready(t, world);
+    const launch = await ready(t, world);
     const write = ['sh', '-c', 'echo kept >/srv/data/a; cat /srv/data/a'];
-    const { stdout } = await world.run(write, { ...at, volumes: { '/srv/data': 'data' } });
+    const { stdout } = await world.run(write, { ...launch, volumes: { '/srv/data': 'data' } });
     assert.equal(stdout, 'kept\n');
     const known = {
       ...(await ready(t, world, { files: { 'usr/share/site/page': 'of the image\n' } })),
@@ -171,9 +179,9 @@ describe('an image in a sandbox', () => {
     const first = await world.run(['sh', '-c', change], known);
     const second = await world.run(['sh', '-c', change], known);
     assert.deepEqual([first.stdout, second.stdout], ['of the image\n', 'mine\n']);
-    const missing = { ...at, volumes: { '/usr/new': 'data' } };
+    const missing = { ...launch, volumes: { '/usr/new': 'data' } };
     await assert.rejects(world.run(['true'], missing), { code: 'INVALID_ARGUMENT' });
-    const file = { ...at, volumes: { '/bin/sh/data': 'data' } };
+    const file = { ...launch, volumes: { '/bin/sh/data': 'data' } };
     await assert.rejects(world.run(['true'], file), { code: 'INVALID_ARGUMENT' });
   });
 
@@ -185,8 +193,14 @@ describe('an image in a sandbox', () => {
       ['/données', 'menü\n'],
       ['/作業/\u012e\u012e', ''],
     ]) {
-      const at = await ready(t, world, { config: { WorkingDir }, files: { 'données/menü': '' } });
-      const { stdout, stderr } = await world.run(['sh', '-c', 'pwd -P; echo * | grep -v "*"'], at);
+      const launch = await ready(t, world, {
+        config: { WorkingDir },
+        files: { 'données/menü': '' },
+      });
+      const { stdout, stderr } = await world.run(
+        ['sh', '-c', 'pwd -P; echo * | grep -v "*"'],
+        launch,
+      );
       assert.equal(stdout, `${WorkingDir}\n${listing}`, stderr);
     }
   });
@@ -196,9 +210,9 @@ describe('an image in a sandbox', () => {
     if (!world) return;
     for (const uid of [2 ** 32, -(2 ** 32)]) {
       const files = { 'etc/passwd': `app:x:${uid}:1::/:/bin/sh\n` };
-      const at = await ready(t, world, { config: { User: 'app' }, files });
+      const launch = await ready(t, world, { config: { User: 'app' }, files });
       const rejection = { code: 'INVALID_ARGUMENT', message: /invalid UID/ };
-      await assert.rejects(world.run(['id', '-u'], at), rejection);
+      await assert.rejects(world.run(['id', '-u'], launch), rejection);
     }
   });
 
@@ -207,12 +221,12 @@ describe('an image in a sandbox', () => {
     if (!world) return;
     const builtIn = ['proc', 'dev', 'tmp', 'work', 'run', 'sys', 'var'];
     const links = { ...Object.fromEntries(builtIn.map((name) => [name, 'etc'])), data: 'proc' };
-    const at = await ready(t, world, { links, config: { Volumes: { '/data': {} } } });
+    const launch = await ready(t, world, { links, config: { Volumes: { '/data': {} } } });
     const script = `stat -c %F ${builtIn.join(' ')} | uniq; ls /etc/passwd /data/self/status`;
-    const { stdout } = await world.run(['sh', '-c', `cd /; ${script}`], at);
+    const { stdout } = await world.run(['sh', '-c', `cd /; ${script}`], launch);
     assert.equal(stdout, 'directory\n/data/self/status\n/etc/passwd\n');
     for (const mountPoint of ['/data', '/data/self']) {
-      const run = world.run(['true'], { ...at, volumes: { [mountPoint]: 'linked' } });
+      const run = world.run(['true'], { ...launch, volumes: { [mountPoint]: 'linked' } });
       await assert.rejects(run, { code: 'INVALID_ARGUMENT', details: /link/ });
     }
   });
@@ -221,11 +235,11 @@ describe('an image in a sandbox', () => {
     const world = await start(t);
     if (!world) return;
     const tooLong = `/${'x'.repeat(300)}`;
-    const at = await ready(t, world);
+    const launch = await ready(t, world);
     for (const fail of [
       () => ready(t, world, { config: { WorkingDir: tooLong } }),
       () => ready(t, world, { config: { WorkingDir: '/a\0b' } }),
-      () => world.run(['true'], { ...at, volumes: { [tooLong]: 'long' } }),
+      () => world.run(['true'], { ...launch, volumes: { [tooLong]: 'long' } }),
     ]) {
       await assert.rejects(fail, (error: unknown) => {
         assert.ok(error instanceof MusterError);
@@ -236,7 +250,7 @@ describe('an image in a sandbox', () => {
     }
   });
 
-  test('is unpacked once, whoever runs it, and stays the same', async (t) => {
+  test('is unpacked once for concurrent requests and cannot be modified', async (t) => {
     const world = await start(t, makeWorld);
     if (!world) return;
     const source = sourceOf(await makeImage(t));
@@ -244,18 +258,21 @@ describe('an image in a sandbox', () => {
     assert.equal(new Set(ids).size, 1);
     const again = await bring(world, {
       ...source,
-      archive: { sha256: String(source.archive?.sha256), fetch: () => assert.fail('it is here') },
+      archive: {
+        sha256: String(source.archive?.sha256),
+        fetch: () => assert.fail('the cached image was fetched again'),
+      },
     });
-    const at = { image: again, isolationLevel: 2 };
+    const launch = { image: again, isolationLevel: 2 };
     const { exit } = await world.run(
       ['sh', '-c', 'echo evil >/etc/passwd; rm -r /bin; ls /bin'],
-      at,
+      launch,
     );
     assert.equal(exit.exitCode, 0);
     assert.deepEqual(await readdir(join(world.root, '.exec', 'images')), ids.slice(0, 1));
   });
 
-  test('may be packed, in the format of Docker or OCI', async (t) => {
+  test('loads from Docker and OCI archives, with or without gzip', async (t) => {
     const world = await start(t, makeWorld);
     if (!world) return;
     for (const isOci of [false, true]) {
@@ -269,22 +286,22 @@ describe('an image in a sandbox', () => {
     }
   });
 
-  test('comes from a registry, and is asked for again only when it has changed', async (t) => {
+  test('is pulled from a registry, and pulled again only if it has changed', async (t) => {
     const world = await start(t, makeWorld);
     if (!world) return;
     const registry = await startRegistry(t, await makeImage(t, { isOci: true }));
     const { name } = registry;
-    const told: string[] = [];
-    const image = await bring(world, { name }, (progress) => told.push(progress));
+    const updates: string[] = [];
+    const image = await bring(world, { name }, (progress) => updates.push(progress));
     const { stdout } = await world.run([], { image, isolationLevel: 2, env: {} });
     assert.equal(stdout, 'its own\n');
-    assert.match(told.at(-1) ?? '', /^fetching 127.*: 100 % of \d+ MiB$/);
+    assert.match(updates.at(-1) ?? '', /^fetching 127.*: 100 % of \d+ MiB$/);
 
     registry.asked.length = 0;
     assert.equal(await bring(world, { name }), image);
     assert.ok(registry.asked.every((line) => line.startsWith('HEAD') || line === 'GET /token'));
     assert.equal(await bring(world, { name: `${name}@${registry.digest}` }), image);
-    // What is here can be run while the registry is away.
+    // A cached image can still run while the registry is unavailable.
     registry.fault = 'busy';
     assert.equal(await bring(world, { name }), image);
     await assert.rejects(bring(world, { name: name.replace(':1', ':2') }), /is busy/);
@@ -292,7 +309,7 @@ describe('an image in a sandbox', () => {
     await assert.rejects(bring(world, { name: name.replace(':1', ':2') }), /image not found/);
   });
 
-  test('comes from another machine when its registry is away, if that is what its digest says', async (t) => {
+  test('is fetched from another node and verified by digest when its registry is unavailable', async (t) => {
     const world = await start(t, makeWorld);
     if (!world) return;
     const directory = await mkdtemp(join(tmpdir(), 'muster-images-'));
@@ -309,29 +326,31 @@ describe('an image in a sandbox', () => {
       details: /nobody has it$/,
     });
     const from = async (store: Pick<ImageStore, 'find' | 'pack'>, change = (it: Buffer) => it) => {
-      const held = await store.find(name);
-      assert.equal(held?.digest, registry.digest);
+      const found = await store.find(name);
+      assert.equal(found?.digest, registry.digest);
       const body = Buffer.concat(await (await store.pack(name)).toArray());
-      return { ...held, node: 'nas', body: Readable.from([change(body)]) };
+      return { ...found, node: 'nas', body: Readable.from([change(body)]) };
     };
     const replaced = (bytes: Buffer) => bytes.toString('latin1').replace('its own', 'not own');
-    const lies = {
-      'another layer': (bytes: Buffer) =>
+    const corruptions = {
+      'modified layer': (bytes: Buffer) =>
         bytes.fill(7, bytes.length - 60_000, bytes.length - 50_000),
-      'another command': (bytes: Buffer) => Buffer.from(replaced(bytes), 'latin1'),
-      'less than all': (bytes: Buffer) => bytes.subarray(0, 40_000),
+      'modified command': (bytes: Buffer) => Buffer.from(replaced(bytes), 'latin1'),
+      'truncated archive': (bytes: Buffer) => bytes.subarray(0, 40_000),
     };
-    for (const [lie, change] of Object.entries(lies)) {
-      const told = bring(world, { name, fromMember: () => from(nas, change) });
-      const refusal = { code: 'UNAVAILABLE', message: /the image from nas does not match/ };
-      await assert.rejects(told, refusal, lie);
+    for (const [corruption, change] of Object.entries(corruptions)) {
+      const pull = bring(world, { name, fromMember: () => from(nas, change) });
+      const digestMismatch = { code: 'UNAVAILABLE', message: /the image from nas does not match/ };
+      await assert.rejects(pull, digestMismatch, corruption);
     }
-    const told: string[] = [];
-    const image = await bring(world, { name, fromMember: () => from(nas) }, (it) => told.push(it));
+    const updates: string[] = [];
+    const image = await bring(world, { name, fromMember: () => from(nas) }, (it) =>
+      updates.push(it),
+    );
     const { stdout } = await world.run([], { image, isolationLevel: 2, env: {} });
     assert.equal(stdout, 'its own\n');
-    assert.match(told[0] ?? '', /^fetching 127.*: \d+ % of .* from nas$/);
-    // Who has it from there can send it, too.
+    assert.match(updates[0] ?? '', /^fetching 127.*: \d+ % of .* from nas$/);
+    // A node that fetched the image from a peer can serve it to other nodes.
     const { driver } = world;
     const second = {
       find: (it: string) => driver.findImage(it),
@@ -341,7 +360,7 @@ describe('an image in a sandbox', () => {
     assert.equal(await other.find(name.replace(/\w{4}$/, '0000')), null);
   });
 
-  test('that a machine gives for a name is that name for whom it was asked, and for nobody else', async (t) => {
+  test('has its name resolved by a peer only for the account that requested it', async (t) => {
     const world = await start(t, makeWorld);
     if (!world) return;
     const directory = await mkdtemp(join(tmpdir(), 'muster-images-'));
@@ -349,24 +368,25 @@ describe('an image in a sandbox', () => {
     const machine = new ImageStore(directory, createSystemClock());
     const registry = await startRegistry(t, await makeImage(t, { isOci: true }));
     await machine.bring({ name: registry.name, isolationLevel: 2 }, silent);
-    const held = await machine.find(registry.name);
-    assert.equal(held?.digest, registry.digest);
+    const found = await machine.find(registry.name);
+    assert.equal(found?.digest, registry.digest);
     const fromMember = async () => ({
       digest: registry.digest,
       sizeBytes: 1,
       node: 'laptop',
       body: await machine.pack(registry.name),
     });
-    const nobody = async () => 'nobody has it';
+    const noPeer = async () => 'nobody has it';
     const name = '127.0.0.1:9/shop/app:1';
     const image = await bring(world, { name, account: 'ann', fromMember });
-    assert.equal(await bring(world, { name, account: 'ann', fromMember: nobody }), image);
-    await assert.rejects(bring(world, { name, account: 'bob', fromMember: nobody }));
-    // Others would believe this machine, which may be the controller's.
+    assert.equal(await bring(world, { name, account: 'ann', fromMember: noPeer }), image);
+    await assert.rejects(bring(world, { name, account: 'bob', fromMember: noPeer }));
+    // The name must not be served to other nodes: they would trust this node, which may be the
+    // controller.
     assert.equal(await world.driver.findImage(name), null);
   });
 
-  test('comes to who wants it, whatever the registry sends that somebody else has it from', async (t) => {
+  test('can be pulled while another registry stalls a pull of the same image', async (t) => {
     const world = await start(t, makeWorld);
     if (!world) return;
     const archive = await makeImage(t, { isOci: true });
@@ -374,18 +394,18 @@ describe('an image in a sandbox', () => {
     const good = await startRegistry(t, archive);
     bad.fault = 'endless';
     const end = new AbortController();
-    const coming = bring(world, { name: bad.name, abort: end.signal });
-    coming.catch(() => {});
-    await until('it is being sent', () => bad.endless > 0);
+    const stalledPull = bring(world, { name: bad.name, abort: end.signal });
+    stalledPull.catch(() => {});
+    await until('the endless download has started', () => bad.endless > 0);
     const image = await bring(world, { name: good.name });
     const { stdout } = await world.run([], { image, isolationLevel: 2, env: {} });
     assert.equal(stdout, 'its own\n');
     end.abort();
-    await coming.catch(() => {});
+    await stalledPull.catch(() => {});
     assert.equal(await bring(world, { name: good.name }), image);
   });
 
-  test('is what the registry says it is, or is not run', async (t) => {
+  test('is rejected if the downloaded bytes do not match the digest', async (t) => {
     const world = await start(t, makeWorld);
     if (!world) return;
     const registry = await startRegistry(t, await makeImage(t, { isOci: true }));
@@ -399,18 +419,18 @@ describe('an image in a sandbox', () => {
     });
   });
 
-  test('that cannot be used is refused, with the reason', async (t) => {
+  test('is rejected with the reason if it is unusable', async (t) => {
     const world = await start(t, makeWorld);
     if (!world) return;
     const path = await makeImage(t);
     const text = `${path}.txt`;
     await writeFile(text, 'this is no image');
-    const cut = `${path}.cut`;
-    await writeFile(cut, readFileSync(path).subarray(0, 100_000));
+    const truncated = `${path}.cut`;
+    await writeFile(truncated, readFileSync(path).subarray(0, 100_000));
     const other = await makeImage(t, { architecture: 's390x' });
     const cases: readonly (readonly [string, RegExp])[] = [
       [text, /damaged|truncated/],
-      [cut, /truncated/],
+      [truncated, /truncated/],
       [other, /is for linux\/s390x/],
     ];
     for (const [archive, details] of cases) {
@@ -422,7 +442,7 @@ describe('an image in a sandbox', () => {
       });
     }
     assert.deepEqual(await readdir(join(world.root, '.exec', 'images')), []);
-    const mute = await ready(t, world, { config: { Cmd: null } });
-    await assert.rejects(world.run([], mute), /no default command/);
+    const noCommand = await ready(t, world, { config: { Cmd: null } });
+    await assert.rejects(world.run([], noCommand), /no default command/);
   });
 });

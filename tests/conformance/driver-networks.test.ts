@@ -1,3 +1,4 @@
+/** Tests that a server in a sandbox's network namespace is reachable only through its node. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
@@ -14,12 +15,10 @@ import { createSystemRandom } from '../../src/lib/system/random.ts';
 import { until } from '../support/until.ts';
 import { DriverWorld, makeRoot, removeRoot } from './driver-world.ts';
 
-/** What listens in a sandbox is reached by its node, and by nobody else. */
-
 const isPossible = process.getuid?.() === 0;
-const options = isPossible ? {} : { skip: 'only root can make networks' };
+const options = isPossible ? {} : { skip: 'creating network namespaces requires root' };
 
-/** Answers with what it can reach itself. */
+/** An HTTP server that responds with the result of its own outbound connection attempt. */
 const server = `
 import http.server, socket, sys
 class Server(http.server.HTTPServer):
@@ -56,7 +55,7 @@ async function rig(t: TestContext) {
       ports: [{ host, container: 8080 }],
     });
     await until(
-      `it answers at ${address}`,
+      `the server responds on ${address}`,
       async () => (await ports.ask(host, 5000, '/')) === null,
     );
     return { host, attempt };
@@ -76,24 +75,24 @@ async function get(ports: LoopbackPorts, port: number, path: string): Promise<st
   return text.split('\r\n\r\n')[1] ?? '';
 }
 
-async function refuses(port: number, address: string): Promise<void> {
+async function assertRefused(port: number, address: string): Promise<void> {
   await assert.rejects(once(connect(port, address), 'connect'), /ECONNREFUSED/);
 }
 
-test('a program is reached wherever it listens, and only through its node', options, async (t) => {
+test('a server on any address is reachable only through its node', options, async (t) => {
   const { world, ports, serve } = await rig(t);
-  // All at the same port: each has a network of its own.
+  // All servers use the same port, because each has its own network namespace.
   const served = await Promise.all(['127.0.0.1', '0.0.0.0', '::1', '::'].map((it) => serve(it)));
   const addresses = Object.values(networkInterfaces()).flatMap((each) => each ?? []);
   for (const { address } of addresses.filter((it) => !it.address.startsWith('fe80'))) {
     for (const port of [8080, ...served.map(({ host }) => host)]) {
-      await refuses(port, address);
+      await assertRefused(port, address);
     }
   }
   const [first] = served;
   assert.ok(first);
   assert.match(await get(ports, first.host, '/'), /unreachable/);
-  // Another daemon finds it, too, until it ends.
+  // The server stays reachable across a daemon restart, until its attempt ends.
   await world.driver.stop();
   assert.match(await get(ports, first.host, '/'), /unreachable/);
   await world.start();
@@ -105,7 +104,7 @@ test('a program is reached wherever it listens, and only through its node', opti
   assert.match((await ports.ask(first.host, 5000)) ?? '', /ECONNREFUSED|nothing is listening/);
 });
 
-test('with a way out it reaches others, and they do not reach it', options, async (t) => {
+test('network access allows outbound connections but no inbound ones', options, async (t) => {
   const { capabilities, ports, serve } = await rig(t);
   if (capabilities.ownNetworks !== 'all') return t.skip('slirp4netns is not installed');
   const run = promisify(execFile);
@@ -114,9 +113,9 @@ test('with a way out it reaches others, and they do not reach it', options, asyn
   const other = createServer((socket) => socket.end('hello')).listen(0, '198.51.100.7');
   t.after(() => other.close());
   await once(other, 'listening');
-  // It listens on TCP.
+  // A TCP server's address is always an AddressInfo.
   const { port } = other.address() as AddressInfo;
   const { host } = await serve('0.0.0.0', true);
   assert.equal(await get(ports, host, `/${port}`), 'hello');
-  await refuses(8080, '198.51.100.7');
+  await assertRefused(8080, '198.51.100.7');
 });

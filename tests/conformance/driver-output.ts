@@ -1,3 +1,7 @@
+/**
+ * Driver conformance tests for output capture when the attempt or another process interferes with
+ * it.
+ */
 import assert from 'node:assert/strict';
 import { readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -13,35 +17,38 @@ import {
   uniqueSeconds,
 } from './driver-world.ts';
 
-/** What attempts print, whatever they and others do to it, at one isolation level. */
+/** Registers the output tests at one isolation level. */
 export function outputTests(subject: DriverSubject, level: number): void {
-  const at = launchAt(level);
+  const atLevel = launchAt(level);
   const title = (text: string) => `${subject.name}, level ${level}: ${text}`;
 
-  test(title('who opens /dev/stdout or /dev/stderr adds to them'), async (t) => {
+  test(title('opening /dev/stdout or /dev/stderr appends to the output'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const script = `echo 1; echo 1 >&2; echo 2 >/dev/stdout; echo 2 >/dev/stderr; echo 3
       echo 3 >&2; (echo 4 | tee /dev/stderr); echo 5`;
-    const { stdout, stderr } = await world.run(['sh', '-c', script], at);
+    const { stdout, stderr } = await world.run(['sh', '-c', script], atLevel);
     assert.deepEqual([stdout, stderr], ['1\n2\n3\n4\n5\n', '1\n2\n3\n4\n']);
   });
 
-  test(title('what an attempt does to its output is no matter of the next'), async (t) => {
-    const world = await makeWorld(t, subject);
-    if (!needsLevel(t, world, level)) return;
-    const script = `import fcntl, os
+  test(
+    title('changing the flags or mode of its output does not affect the next attempt'),
+    async (t) => {
+      const world = await makeWorld(t, subject);
+      if (!needsLevel(t, world, level)) return;
+      const script = `import fcntl, os
 for fd in 1, 2:
     fcntl.fcntl(fd, fcntl.F_SETFL, os.O_NONBLOCK)
     os.fchmod(fd, 0)`;
-    for (let round = 0; round < 2; round++) {
-      assert.equal((await world.run(['python3', '-c', script], at)).exit.exitCode, 0);
-      const { stdout } = await world.run(['seq', '50000'], at);
-      assert.equal(stdout.length, 288_894);
-    }
-  });
+      for (let round = 0; round < 2; round++) {
+        assert.equal((await world.run(['python3', '-c', script], atLevel)).exit.exitCode, 0);
+        const { stdout } = await world.run(['seq', '50000'], atLevel);
+        assert.equal(stdout.length, 288_894);
+      }
+    },
+  );
 
-  test(title('who hides from the end of an attempt does not hold it up'), async (t) => {
+  test(title("a process that escapes cleanup does not delay the attempt's exit"), async (t) => {
     const world = await makeWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const seconds = uniqueSeconds();
@@ -50,20 +57,22 @@ for fd in 1, 2:
     });
     const hidden = `env -i setsid sh -c 'echo hidden; sleep ${seconds}; echo late' & `;
     const hides = `${hidden} until pgrep -f 'sleep ${seconds}$'; do :; done >/dev/null; exit 3`;
-    const { exit, stdout } = await world.run(['sh', '-c', hides], at);
+    const { exit, stdout } = await world.run(['sh', '-c', hides], atLevel);
     assert.deepEqual([exit.exitCode, stdout], [3, 'hidden\n']);
-    assert.equal((await world.run(['echo', 'next'], at)).stdout, 'next\n');
+    assert.equal((await world.run(['echo', 'next'], atLevel)).stdout, 'next\n');
   });
 
-  test(title('output goes on when the process that copies it is killed'), async (t) => {
+  test(title('output capture continues after the copier process is killed'), async (t) => {
     const world = await makeWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const script = 'seq 1000; until [ -e go ]; do sleep 0.1; done; seq 100000; echo end >&2';
-    const attempt = await world.launch(['sh', '-c', script], at);
-    await until('it has printed', async () => (await attempt.stdout()).endsWith('\n1000\n'));
+    const attempt = await world.launch(['sh', '-c', script], atLevel);
+    await until('the first lines are printed', async () =>
+      (await attempt.stdout()).endsWith('\n1000\n'),
+    );
     for (const pid of await copiersOf(world.root)) process.kill(pid, 'SIGKILL');
-    // Then the next one is at work.
-    assert.equal((await world.run(['echo', 'next'], at)).stdout, 'next\n');
+    // Running another attempt ensures that a replacement copier has started.
+    assert.equal((await world.run(['echo', 'next'], atLevel)).stdout, 'next\n');
     await writeFile(join(attempt.directory, 'work', 'go'), '');
     assert.equal((await attempt.exited).exitCode, 0);
     const stdout = await attempt.stdout();
@@ -71,23 +80,20 @@ for fd in 1, 2:
     assert.deepEqual([stdout.length, stderr], [3893 + 588_895, 'end\n']);
   });
 
-  test(
-    title('its supervisor and who copies its output go on when somebody stops them'),
-    async (t) => {
-      const world = await makeWorld(t, subject);
-      if (!needsLevel(t, world, level)) return;
-      const script = 'echo begun; until [ -e go ]; do sleep 0.1; done; echo end';
-      const attempt = await world.launch(['sh', '-c', script], at);
-      await until('it has begun', async () => (await attempt.stdout()) === 'begun\n');
-      const helpers = await copiersOf(world.root);
-      assert.equal(helpers.length, 1);
-      for (const pid of [await subject.supervisorPid(attempt.directory), ...helpers])
-        process.kill(pid, 'SIGSTOP');
-      await writeFile(join(attempt.directory, 'work', 'go'), '');
-      assert.equal((await attempt.exited).exitCode, 0);
-      assert.equal(await attempt.stdout(), 'begun\nend\n');
-    },
-  );
+  test(title('the supervisor and the output copier resume after SIGSTOP'), async (t) => {
+    const world = await makeWorld(t, subject);
+    if (!needsLevel(t, world, level)) return;
+    const script = 'echo begun; until [ -e go ]; do sleep 0.1; done; echo end';
+    const attempt = await world.launch(['sh', '-c', script], atLevel);
+    await until('the command has started', async () => (await attempt.stdout()) === 'begun\n');
+    const helpers = await copiersOf(world.root);
+    assert.equal(helpers.length, 1);
+    for (const pid of [await subject.supervisorPid(attempt.directory), ...helpers])
+      process.kill(pid, 'SIGSTOP');
+    await writeFile(join(attempt.directory, 'work', 'go'), '');
+    assert.equal((await attempt.exited).exitCode, 0);
+    assert.equal(await attempt.stdout(), 'begun\nend\n');
+  });
 }
 
 async function copiersOf(root: string): Promise<readonly number[]> {

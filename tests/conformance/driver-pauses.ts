@@ -1,3 +1,4 @@
+/** Driver conformance tests for pausing and resuming attempts. */
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import { readProcessStat } from '../../src/lib/system/process-table.ts';
@@ -11,53 +12,56 @@ import {
   uniqueSeconds,
 } from './driver-world.ts';
 
-/** How an attempt is stopped where it is, and goes on, at one level. */
+/** Registers the pause tests at one isolation level. */
 export function pauseTests(subject: DriverSubject, level: number): void {
-  const at = launchAt(level);
+  const atLevel = launchAt(level);
   const title = (text: string) => `${subject.name}, level ${level}: ${text}`;
 
-  test(title('a paused attempt stands still with all its processes, and goes on'), async (t) => {
-    const world = await sharedWorld(t, subject);
-    if (!needsLevel(t, world, level)) return;
-    const seconds = uniqueSeconds();
-    const script = `(setsid sleep ${seconds} &); sleep ${seconds} & echo ready; read line; exit 4`;
-    const attempt = await world.launch(['sh', '-c', script], { ...at, stdin: true });
-    const sleepers = async () =>
-      (await pidsWith(`sleep\0${seconds}`)).map((pid) => readProcessStat(pid));
-    const areStopped = async (isStopped: boolean) =>
-      (await sleepers()).every((stat) => stat?.isStopped === isStopped);
-    await until('the family is there', async () => (await sleepers()).length >= 2);
-    await world.driver.setPaused(attempt.key, true);
-    await until('all stand still', () => areStopped(true));
-    const stdin = await world.driver.stdin(attempt.key);
-    stdin.end('go\n');
-    await world.driver.setPaused(attempt.key, false);
-    assert.equal((await attempt.exited).exitCode, 4);
-  });
+  test(
+    title('pausing stops all processes of an attempt, and resuming continues them'),
+    async (t) => {
+      const world = await sharedWorld(t, subject);
+      if (!needsLevel(t, world, level)) return;
+      const seconds = uniqueSeconds();
+      const script = `(setsid sleep ${seconds} &); sleep ${seconds} & echo ready; read line; exit 4`;
+      const attempt = await world.launch(['sh', '-c', script], { ...atLevel, stdin: true });
+      const sleepers = async () =>
+        (await pidsWith(`sleep\0${seconds}`)).map((pid) => readProcessStat(pid));
+      const areStopped = async (isStopped: boolean) =>
+        (await sleepers()).every((stat) => stat?.isStopped === isStopped);
+      await until('all child processes have started', async () => (await sleepers()).length >= 2);
+      await world.driver.setPaused(attempt.key, true);
+      await until('all processes are stopped', () => areStopped(true));
+      const stdin = await world.driver.stdin(attempt.key);
+      stdin.end('go\n');
+      await world.driver.setPaused(attempt.key, false);
+      assert.equal((await attempt.exited).exitCode, 4);
+    },
+  );
 
-  test(title('an attempt that is paused as it begins does not run on'), async (t) => {
+  test(title('an attempt that is paused while starting does not keep running'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const lines = async (attempt: { stdout(): Promise<string> }) =>
       (await attempt.stdout()).split('\n').length;
     const command = ['sh', '-c', 'while :; do echo on; sleep 0.05; done'];
-    const paused = await world.launch(command, at);
+    const paused = await world.launch(command, atLevel);
     await world.driver.setPaused(paused.key, true);
     const before = await lines(paused);
-    const other = await world.launch(command, at);
-    await until('another one has run for a while', async () => (await lines(other)) > 10);
-    // What was on its way still arrives.
+    const other = await world.launch(command, atLevel);
+    await until('a second attempt has run for a while', async () => (await lines(other)) > 10);
+    // Output that was already in flight still arrives.
     assert.ok((await lines(paused)) < before + 5);
   });
 
-  test(title('a paused attempt can be killed, and its lease goes on to hold'), async (t) => {
+  test(title('a paused attempt can be killed, and its lease still expires'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
-    const killed = await world.launch(['sleep', '30'], at);
+    const killed = await world.launch(['sleep', '30'], atLevel);
     await world.driver.setPaused(killed.key, true);
     await world.driver.signal(killed.key, 'SIGKILL');
     assert.equal((await killed.exited).signal, 'SIGKILL');
-    const leased = await world.launch(['sleep', '30'], { ...at, leased: true, leaseMs: 1500 });
+    const leased = await world.launch(['sleep', '30'], { ...atLevel, leased: true, leaseMs: 1500 });
     await world.driver.setPaused(leased.key, true);
     assert.match((await leased.exited).reason ?? '', /lease/);
   });

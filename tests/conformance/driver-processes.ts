@@ -1,3 +1,4 @@
+/** Driver conformance tests for signal delivery, process tree cleanup and usage reporting. */
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import { until } from '../support/until.ts';
@@ -12,43 +13,49 @@ import {
   untilNoneWith,
 } from './driver-world.ts';
 
-/** Two children that stay: one as it is, and one that has left its group, session and parents. */
-function familyScript(seconds: string): string {
+/** Starts four `sleep` processes: two ordinary children, and two daemonised in a new session. */
+function processTreeScript(seconds: string): string {
   return `sleep ${seconds} & (setsid sh -c 'sleep ${seconds} & sleep ${seconds}' &) ; sleep ${seconds} & `;
 }
 
-/** How signals reach an attempt's processes and how all of them end with it, at one level. */
+/** Registers the process tests at one isolation level. */
 export function processTests(subject: DriverSubject, level: number): void {
-  const at = launchAt(level);
+  const atLevel = launchAt(level);
   const title = (text: string) => `${subject.name}, level ${level}: ${text}`;
 
-  test(title('a cancel ends the whole tree, daemonised grandchildren included'), async (t) => {
-    const world = await sharedWorld(t, subject);
-    if (!needsLevel(t, world, level)) return;
-    const seconds = uniqueSeconds();
-    const attempt = await world.launch(['sh', '-c', `${familyScript(seconds)} wait`], at);
-    await until('the family is there', async () => (await sleepers(seconds)) === 4);
-    await world.driver.signal(attempt.key, 'SIGKILL');
-    const exit = await attempt.exited;
-    assert.deepEqual([exit.exitCode, exit.signal, exit.interrupted], [null, 'SIGKILL', false]);
-    await until('the family is gone', async () => (await sleepers(seconds)) === 0);
-  });
+  test(
+    title('cancelling kills the whole process tree, including daemonised grandchildren'),
+    async (t) => {
+      const world = await sharedWorld(t, subject);
+      if (!needsLevel(t, world, level)) return;
+      const seconds = uniqueSeconds();
+      const attempt = await world.launch(
+        ['sh', '-c', `${processTreeScript(seconds)} wait`],
+        atLevel,
+      );
+      await until('all descendants have started', async () => (await sleepers(seconds)) === 4);
+      await world.driver.signal(attempt.key, 'SIGKILL');
+      const exit = await attempt.exited;
+      assert.deepEqual([exit.exitCode, exit.signal, exit.interrupted], [null, 'SIGKILL', false]);
+      await until('all descendants have exited', async () => (await sleepers(seconds)) === 0);
+    },
+  );
 
-  test(title('what a command leaves behind ends with it'), async (t) => {
+  test(title('background processes are killed when the command exits'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const seconds = uniqueSeconds();
-    const { exit } = await world.run(['sh', '-c', `${familyScript(seconds)} exit 3`], at);
+    const { exit } = await world.run(['sh', '-c', `${processTreeScript(seconds)} exit 3`], atLevel);
     assert.equal(exit.exitCode, 3);
-    await until('the family is gone', async () => (await sleepers(seconds)) === 0);
+    await until('all descendants have exited', async () => (await sleepers(seconds)) === 0);
   });
 
-  test(title('SIGTERM reaches every process, and each may take its time'), async (t) => {
+  test(title('SIGTERM reaches every process and lets each shut down gracefully'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const child = "trap 'echo child; exit' TERM; echo ready; while :; do sleep 0.2; done";
     const script = `sh -c "${child}" & trap 'wait; echo parent; exit 5' TERM; echo ready; while :; do sleep 0.2; done`;
-    const attempt = await world.launch(['sh', '-c', script], at);
+    const attempt = await world.launch(['sh', '-c', script], atLevel);
     await hasWritten(attempt, 'ready\nready\n');
     await world.driver.signal(attempt.key, 'SIGTERM');
     const exit = await attempt.exited;
@@ -56,34 +63,37 @@ export function processTests(subject: DriverSubject, level: number): void {
     assert.equal(await attempt.stdout(), 'ready\nready\nchild\nparent\n');
   });
 
-  test(title('a script does not cut off the program in it that saves its work'), async (t) => {
-    const world = await sharedWorld(t, subject);
-    if (!needsLevel(t, world, level)) return;
-    const program =
-      "trap 'sleep 0.3; echo saved; exit' TERM INT; echo ready; while :; do sleep 0.2; done";
-    const scripts = [
-      ['sh', 'sh -c "$0" | cat; echo next'],
-      ['bash', 'trap "echo cleared" EXIT; sh -c "$0"; echo next'],
-    ] as const;
-    const attempts = await Promise.all(
-      scripts.map(([shell, script]) => world.launch([shell, '-c', script, program], at)),
-    );
-    for (const [index, attempt] of attempts.entries()) {
-      await hasWritten(attempt, 'ready\n');
-      const signal = index === 0 ? 'SIGINT' : 'SIGTERM';
-      await world.driver.signal(attempt.key, signal);
-      assert.equal((await attempt.exited).signal, signal);
-    }
-    assert.equal(await attempts[0]?.stdout(), 'ready\nsaved\n');
-    assert.equal(await attempts[1]?.stdout(), 'ready\nsaved\ncleared\n');
-  });
+  test(
+    title("a wrapper script's exit does not interrupt its child's graceful shutdown"),
+    async (t) => {
+      const world = await sharedWorld(t, subject);
+      if (!needsLevel(t, world, level)) return;
+      const program =
+        "trap 'sleep 0.3; echo saved; exit' TERM INT; echo ready; while :; do sleep 0.2; done";
+      const scripts = [
+        ['sh', 'sh -c "$0" | cat; echo next'],
+        ['bash', 'trap "echo cleared" EXIT; sh -c "$0"; echo next'],
+      ] as const;
+      const attempts = await Promise.all(
+        scripts.map(([shell, script]) => world.launch([shell, '-c', script, program], atLevel)),
+      );
+      for (const [index, attempt] of attempts.entries()) {
+        await hasWritten(attempt, 'ready\n');
+        const signal = index === 0 ? 'SIGINT' : 'SIGTERM';
+        await world.driver.signal(attempt.key, signal);
+        assert.equal((await attempt.exited).signal, signal);
+      }
+      assert.equal(await attempts[0]?.stdout(), 'ready\nsaved\n');
+      assert.equal(await attempts[1]?.stdout(), 'ready\nsaved\ncleared\n');
+    },
+  );
 
-  test(title('SIGINT, SIGHUP, SIGUSR1 and SIGUSR2 arrive'), async (t) => {
+  test(title('SIGINT, SIGHUP, SIGUSR1 and SIGUSR2 are delivered'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     for (const signal of ['SIGINT', 'SIGHUP', 'SIGUSR1', 'SIGUSR2'] as const) {
       const script = `trap 'echo ${signal}; exit 6' ${signal.slice(3)}; echo ready; while :; do sleep 0.2; done`;
-      const attempt = await world.launch(['sh', '-c', script], at);
+      const attempt = await world.launch(['sh', '-c', script], atLevel);
       await hasWritten(attempt, 'ready\n');
       await world.driver.signal(attempt.key, signal);
       assert.equal((await attempt.exited).exitCode, 6);
@@ -92,13 +102,13 @@ export function processTests(subject: DriverSubject, level: number): void {
   });
 
   test(
-    title('a signal right after the launch is not lost, and leaves nothing behind'),
+    title('a signal sent right after launch is delivered and leaves no processes'),
     async (t) => {
       const world = await sharedWorld(t, subject);
       if (!needsLevel(t, world, level)) return;
       const seconds = uniqueSeconds();
       for (const signal of ['SIGTERM', 'SIGKILL', 'SIGTERM', 'SIGKILL', 'SIGKILL'] as const) {
-        const attempt = await world.launch(['sleep', seconds], at);
+        const attempt = await world.launch(['sleep', seconds], atLevel);
         await world.driver.signal(attempt.key, signal);
         assert.equal((await attempt.exited).signal, signal);
       }
@@ -106,29 +116,26 @@ export function processTests(subject: DriverSubject, level: number): void {
     },
   );
 
-  test(
-    title('a killed supervisor is noticed and its attempt is ended and called interrupted'),
-    async (t) => {
-      const world = await sharedWorld(t, subject);
-      if (!needsLevel(t, world, level)) return;
-      const seconds = uniqueSeconds();
-      const attempt = await world.launch(['sh', '-c', `${familyScript(seconds)} wait`], at);
-      await until('the family is there', async () => (await sleepers(seconds)) === 4);
-      process.kill(await subject.supervisorPid(attempt.directory), 'SIGKILL');
-      const exit = await attempt.exited;
-      assert.equal(exit.interrupted, true);
-      assert.equal(exit.exitCode, null);
-      assert.equal(exit.reason, 'its supervisor was killed');
-      await until('the family is gone', async () => (await sleepers(seconds)) === 0);
-      assert.equal((await world.run(['sh', '-c', 'exit 4'], at)).exit.exitCode, 4);
-    },
-  );
+  test(title('killing the supervisor ends the attempt and marks it interrupted'), async (t) => {
+    const world = await sharedWorld(t, subject);
+    if (!needsLevel(t, world, level)) return;
+    const seconds = uniqueSeconds();
+    const attempt = await world.launch(['sh', '-c', `${processTreeScript(seconds)} wait`], atLevel);
+    await until('all descendants have started', async () => (await sleepers(seconds)) === 4);
+    process.kill(await subject.supervisorPid(attempt.directory), 'SIGKILL');
+    const exit = await attempt.exited;
+    assert.equal(exit.interrupted, true);
+    assert.equal(exit.exitCode, null);
+    assert.equal(exit.reason, 'its supervisor was killed');
+    await until('all descendants have exited', async () => (await sleepers(seconds)) === 0);
+    assert.equal((await world.run(['sh', '-c', 'exit 4'], atLevel)).exit.exitCode, 4);
+  });
 
-  test(title('signals to the supervisor, but SIGKILL, change nothing'), async (t) => {
+  test(title('the supervisor survives termination signals other than SIGKILL'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const script = 'echo ready; read line; echo "$line"; exit 9';
-    const attempt = await world.launch(['sh', '-c', script], { ...at, stdin: true });
+    const attempt = await world.launch(['sh', '-c', script], { ...atLevel, stdin: true });
     await hasWritten(attempt, 'ready\n');
     const supervisor = await subject.supervisorPid(attempt.directory);
     for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGQUIT', 'SIGPIPE'] as const) {
@@ -139,18 +146,18 @@ export function processTests(subject: DriverSubject, level: number): void {
     assert.equal(await attempt.stdout(), 'ready\ngo on\n');
   });
 
-  test(title('usage tells CPU time and memory while it runs and afterwards'), async (t) => {
+  test(title('usage reports CPU time and peak memory while running and after exit'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const script = 'x = b"x" * 30_000_000\nwhile True: pass';
-    const attempt = await world.launch(['python3', '-c', script], at);
-    await until('it has used a fifth of a second', async () => {
+    const attempt = await world.launch(['python3', '-c', script], atLevel);
+    await until('the attempt has used 200 ms of CPU time', async () => {
       const usage = await world.driver.usage(attempt.key);
       return (usage.cpu_ms ?? 0) >= 200 && (usage.memory_peak_bytes ?? 0) > 30e6;
     });
     await world.driver.signal(attempt.key, 'SIGKILL');
     const { usage, startedAt, endedAt } = await attempt.exited;
-    // Another clock than while it ran, so only the order of magnitude is the same.
+    // The final CPU time comes from a different source, so only its order of magnitude must match.
     assert.ok((usage.cpu_ms ?? 0) >= 100, `cpu_ms ${usage.cpu_ms}`);
     assert.ok((usage.cpu_ms ?? 0) <= (endedAt - startedAt) * 10, `cpu_ms ${usage.cpu_ms}`);
     assert.ok((usage.memory_peak_bytes ?? 0) > 30e6);
@@ -163,7 +170,7 @@ async function sleepers(seconds: string): Promise<number> {
 }
 
 async function hasWritten(attempt: LaunchedAttempt, text: string): Promise<void> {
-  await until(`it wrote ${JSON.stringify(text)}`, async () => {
+  await until(`stdout is ${JSON.stringify(text)}`, async () => {
     return (await attempt.stdout().catch(() => '')) === text;
   });
 }

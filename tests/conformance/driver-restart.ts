@@ -1,3 +1,6 @@
+/**
+ * Driver conformance tests for attempts that outlive their daemon and are adopted by its successor.
+ */
 import assert from 'node:assert/strict';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -21,8 +24,8 @@ import {
   untilNoneWith,
 } from './driver-world.ts';
 
-/** A daemon in a process of its own, and a second driver that takes over from it. */
-async function makeSuccession(
+/** Creates a daemon in a child process, and a second driver to adopt its attempts. */
+async function makeDaemonAndSuccessor(
   t: { after(clean: () => Promise<void>): void },
   subject: DriverSubject,
 ) {
@@ -56,90 +59,104 @@ function launchOf(
   };
 }
 
-type Place = Pick<Launch, 'key' | 'directory'>;
+type AttemptRef = Pick<Launch, 'key' | 'directory'>;
 
-/** An attempt that outlives its daemon. */
-interface LeftAttempt {
+/** A test case whose attempt outlives its daemon. */
+interface RestartCase {
   readonly title: string;
   readonly script: string;
   readonly more?: Partial<Launch>;
-  /** Resolves when its daemon may be killed; default: when that has told of its start. */
-  readonly ready?: (place: Place, daemon: DaemonProcess) => Promise<unknown>;
-  /** When all others are ready, too. */
-  readonly lastly?: (place: Place, daemon: DaemonProcess) => Promise<unknown>;
-  /** While there is no daemon. */
-  readonly alone?: (place: Place) => Promise<void>;
-  /** What the next daemon, which has taken it up, hears of it. */
+  /**
+   * Resolves when the daemon may be killed. Defaults to waiting for the attempt's `started` event.
+   */
+  readonly ready?: (ref: AttemptRef, daemon: DaemonProcess) => Promise<unknown>;
+  /** Runs once all attempts are ready, just before the daemon is killed. */
+  readonly beforeKill?: (ref: AttemptRef, daemon: DaemonProcess) => Promise<unknown>;
+  /** Runs while no daemon is running. */
+  readonly whileDown?: (ref: AttemptRef) => Promise<void>;
+  /** Checks what the next daemon reports after adopting the attempt. */
   readonly check: (next: DriverWorld, attempt: LaunchedAttempt) => Promise<void>;
 }
 
-/** They share a daemon and the next one: to start two for each takes longer than they do. */
-function leftTests(subject: DriverSubject, level: number, all: readonly LeftAttempt[]): void {
-  let left: Promise<readonly [DriverWorld, readonly LaunchedAttempt[]] | null> | undefined;
+/**
+ * Registers the cases. They share one restart, because starting two daemons takes longer than a
+ * case.
+ */
+function registerRestartCases(
+  subject: DriverSubject,
+  level: number,
+  all: readonly RestartCase[],
+): void {
+  let prepared: Promise<readonly [DriverWorld, readonly LaunchedAttempt[]] | null> | undefined;
   for (const [index, { title, check }] of all.entries()) {
     test(`${subject.name}, level ${level}: ${title}`, async (t) => {
-      left ??= leave(subject, level, all);
-      const [next, attempts = []] = (await left) ?? [];
+      prepared ??= restartDaemon(subject, level, all);
+      const [next, attempts = []] = (await prepared) ?? [];
       const attempt = attempts[index];
-      if (!next || !attempt) return t.skip(`isolation level ${level} is missing`);
+      if (!next || !attempt) return t.skip(`isolation level ${level} is not available`);
       await check(next, attempt);
     });
   }
 }
 
-async function leave(subject: DriverSubject, level: number, all: readonly LeftAttempt[]) {
-  const { daemon, successor } = await makeSuccession({ after: endWithSharedWorlds }, subject);
-  const levels = await daemon.heard('ready');
+async function restartDaemon(subject: DriverSubject, level: number, all: readonly RestartCase[]) {
+  const { daemon, successor } = await makeDaemonAndSuccessor(
+    { after: endWithSharedWorlds },
+    subject,
+  );
+  const levels = await daemon.waitForEvent('ready');
   if (!Array.isArray(levels) || !levels.includes(level)) return null;
-  const left = await Promise.all(
+  const prepared = await Promise.all(
     all.map(async (attempt) => ({ ...attempt, place: await successor.makeDirectory() })),
   );
-  for (const { place, script, more } of left) {
-    daemon.tell({ launch: launchOf(place, script, { ...launchAt(level), ...more }) });
+  for (const { place: ref, script, more } of prepared) {
+    daemon.send({ launch: launchOf(ref, script, { ...launchAt(level), ...more }) });
   }
-  const hasStarted = ({ key }: Place) => daemon.heard('started', key.taskId);
-  await Promise.all(left.map(({ place, ready = hasStarted }) => ready(place, daemon)));
-  await Promise.all(left.map(async ({ place, lastly }) => await lastly?.(place, daemon)));
+  const hasStarted = ({ key }: AttemptRef) => daemon.waitForEvent('started', key.taskId);
+  await Promise.all(prepared.map(({ place: ref, ready = hasStarted }) => ready(ref, daemon)));
+  await Promise.all(
+    prepared.map(async ({ place: ref, beforeKill }) => await beforeKill?.(ref, daemon)),
+  );
   await daemon.kill();
-  await Promise.all(left.map(async ({ place, alone }) => await alone?.(place)));
+  await Promise.all(prepared.map(async ({ place: ref, whileDown }) => await whileDown?.(ref)));
   await successor.start();
   const attempts: LaunchedAttempt[] = [];
-  for (const { place } of left) {
-    assert.equal(await successor.driver.adopt(place.key, place.directory), 'running');
-    attempts.push(successor.attempt(place.key, place.directory));
+  for (const { place: ref } of prepared) {
+    assert.equal(await successor.driver.adopt(ref.key, ref.directory), 'running');
+    attempts.push(successor.attempt(ref.key, ref.directory));
   }
   return [successor, attempts] as const;
 }
 
-const go = ({ directory }: Place) => writeFile(join(directory, 'work', 'go'), '');
+const go = ({ directory }: AttemptRef) => writeFile(join(directory, 'work', 'go'), '');
 const untilGo = 'until [ -e go ]; do sleep 0.1; done';
-const stdoutOf = ({ directory }: Place) =>
+const stdoutOf = ({ directory }: AttemptRef) =>
   readFile(join(directory, 'stdout'), 'utf8').catch(() => '');
-const hasPrinted = (place: Place) =>
-  until('it has printed', async () => (await stdoutOf(place)) !== '');
+const hasPrinted = (ref: AttemptRef) =>
+  until('the attempt has printed output', async () => (await stdoutOf(ref)) !== '');
 const countWith = async (text: string) => (await pidsWith(text)).length;
 
-async function endAlone(place: Place): Promise<void> {
-  await go(place);
-  await until('its status is written', () => hasStatus(place.directory));
+async function finishWithoutDaemon(ref: AttemptRef): Promise<void> {
+  await go(ref);
+  await until('the exit status is written', () => hasStatus(ref.directory));
 }
 
-/** What the death of a daemon does to its attempts, at one level: nothing. */
+/** Registers tests that attempts survive a daemon crash, at one isolation level. */
 export function restartTests(subject: DriverSubject, level: number): void {
   const lost = uniqueSeconds();
   const fed = uniqueSeconds();
   const leased = uniqueSeconds();
   const lone = uniqueSeconds();
-  const killSupervisor = async ({ directory }: Place) => {
+  const killSupervisor = async ({ directory }: AttemptRef) => {
     process.kill(await subject.supervisorPid(directory), 'SIGKILL');
   };
   const times = { wentAt: 0, endedBy: 0 };
-  const patient = "trap 'echo bye; exit 8' TERM; echo ready; while :; do sleep 0.2; done";
-  // So many that they are still being ended when the command itself is gone.
+  const gracefulScript = "trap 'echo bye; exit 8' TERM; echo ready; while :; do sleep 0.2; done";
+  // Enough children that some are still being killed after the command itself has exited.
   const children = 40;
-  leftTests(subject, level, [
+  registerRestartCases(subject, level, [
     {
-      title: 'an attempt goes on when its daemon is killed, and the next daemon hears its end',
+      title: 'an attempt survives a daemon crash, and the next daemon reports its exit',
       script: `seq 1000; ${untilGo}; seq 1000; exit 7`,
       async check(next, attempt) {
         const startedAt = await attempt.started;
@@ -154,11 +171,11 @@ export function restartTests(subject: DriverSubject, level: number): void {
       },
     },
     {
-      title: 'an attempt that ends while there is no daemon is told of by the next',
+      title: 'an exit while the daemon is down is reported by the next daemon',
       script: `${untilGo}; exit 3`,
-      async alone(place) {
+      async whileDown(ref) {
         times.wentAt = Date.now();
-        await endAlone(place);
+        await finishWithoutDaemon(ref);
         times.endedBy = Date.now();
       },
       async check(_next, { exited }) {
@@ -168,10 +185,10 @@ export function restartTests(subject: DriverSubject, level: number): void {
       },
     },
     {
-      title: 'what an attempt used and exceeded without a daemon is told, too',
+      title: 'usage and limit violations while the daemon is down are reported',
       script: `${untilGo}; ${memoryEater}`,
       more: { memoryBytes: 16 << 20 },
-      alone: endAlone,
+      whileDown: finishWithoutDaemon,
       async check(next, { exited }) {
         const exit = await exited;
         if (next.capabilities?.limits === 'rlimit') return;
@@ -181,7 +198,7 @@ export function restartTests(subject: DriverSubject, level: number): void {
     },
     {
       title: 'SIGTERM reaches an adopted attempt',
-      script: patient,
+      script: gracefulScript,
       ready: hasPrinted,
       async check(next, { key, exited }) {
         await next.driver.signal(key, 'SIGTERM');
@@ -191,7 +208,7 @@ export function restartTests(subject: DriverSubject, level: number): void {
     },
     {
       title: 'SIGKILL reaches an adopted attempt',
-      script: patient,
+      script: gracefulScript,
       ready: hasPrinted,
       async check(next, { key, exited }) {
         await next.driver.signal(key, 'SIGKILL');
@@ -200,10 +217,11 @@ export function restartTests(subject: DriverSubject, level: number): void {
       },
     },
     {
-      title: 'a supervisor killed while there is no daemon is found by the next',
+      title: 'the next daemon detects a supervisor that was killed in the meantime',
       script: `setsid sleep ${lost} & sleep ${lost}`,
-      ready: () => until('it sleeps', async () => (await countWith(`sleep\0${lost}`)) >= 2),
-      alone: killSupervisor,
+      ready: () =>
+        until('both processes run', async () => (await countWith(`sleep\0${lost}`)) >= 2),
+      whileDown: killSupervisor,
       async check(_next, { exited }) {
         const exit = await exited;
         assert.deepEqual([exit.exitCode, exit.interrupted], [null, true]);
@@ -212,12 +230,12 @@ export function restartTests(subject: DriverSubject, level: number): void {
       },
     },
     {
-      title: 'a stdin that a restart cut off interrupts the attempt',
+      title: 'a restart that disconnects stdin interrupts the attempt',
       script: `sleep ${fed} & cat`,
       more: { stdin: true },
-      async ready(place, daemon) {
-        daemon.tell({ stdin: place.key.taskId, text: 'the first half' });
-        await hasPrinted(place);
+      async ready(ref, daemon) {
+        daemon.send({ stdin: ref.key.taskId, text: 'the first half' });
+        await hasPrinted(ref);
       },
       async check(_next, { exited }) {
         const exit = await exited;
@@ -227,27 +245,29 @@ export function restartTests(subject: DriverSubject, level: number): void {
       },
     },
     {
-      title: 'a lease is kept although the daemon is dead',
+      title: 'a lease is enforced while the daemon is down',
       script: `${`setsid sleep ${leased} & `.repeat(children)}sleep ${leased}`,
       more: { leased: true, leaseMs: 600_000 },
-      ready: () => until('it runs', async () => (await countWith(`sleep\0${leased}`)) > children),
-      async lastly({ key }, daemon) {
-        daemon.tell({ lease: key.taskId, ms: 800 });
-        await daemon.heard('leased', key.taskId);
+      ready: () =>
+        until('all children run', async () => (await countWith(`sleep\0${leased}`)) > children),
+      async beforeKill({ key }, daemon) {
+        daemon.send({ lease: key.taskId, ms: 800 });
+        await daemon.waitForEvent('leased', key.taskId);
       },
-      alone: () => untilNoneWith(`sleep\0${leased}`),
+      whileDown: () => untilNoneWith(`sleep\0${leased}`),
       async check(_next, { exited }) {
         const exit = await exited;
         assert.deepEqual([exit.reason, exit.interrupted], ['its lease ended', true]);
       },
     },
     {
-      title: 'a leased attempt does not outlive daemon and supervisor',
+      title: 'a leased attempt is killed when both its daemon and its supervisor die',
       script: `setsid sleep ${lone} & sleep ${lone}`,
       more: { leased: true, leaseMs: 600_000 },
-      ready: () => until('it runs', async () => (await countWith(`sleep\0${lone}`)) >= 2),
-      async alone(place) {
-        await killSupervisor(place);
+      ready: () =>
+        until('both processes run', async () => (await countWith(`sleep\0${lone}`)) >= 2),
+      async whileDown(ref) {
+        await killSupervisor(ref);
         await untilNoneWith(`sleep\0${lone}`);
       },
       async check(_next, { exited }) {
@@ -257,12 +277,12 @@ export function restartTests(subject: DriverSubject, level: number): void {
   ]);
 }
 
-/** What an adoption never gets wrong, whenever the daemon was killed. */
+/** Registers tests of the adoption guarantees, which hold no matter when the daemon is killed. */
 export function adoptionTests(subject: DriverSubject): void {
   const title = (text: string) => `${subject.name}: ${text}`;
 
   test(
-    title('an attempt that was never launched is unknown, and can be launched then'),
+    title('an attempt that was never launched is unknown and can still be launched'),
     async (t) => {
       const world = await sharedWorld(t, subject);
       const { key, directory } = await world.makeDirectory();
@@ -274,53 +294,53 @@ export function adoptionTests(subject: DriverSubject): void {
     },
   );
 
-  test(title('a stopped driver lets its attempts run, and another takes them up'), async (t) => {
-    const world = await makeWorld(t, subject);
-    const script = 'until [ -e go ]; do sleep 0.1; done; exit 6';
-    const { key, directory, started } = await world.launch(['sh', '-c', script]);
-    await started;
-    await world.driver.stop();
-    const next = new DriverWorld(world.root, subject.create(world.root));
-    t.after(() => next.driver.stop());
-    await next.start();
-    assert.equal(await next.driver.adopt(key, directory), 'running');
-    await assert.rejects(next.driver.adopt(key, directory), { code: 'CONFLICT' });
-    await writeFile(join(directory, 'work', 'go'), '');
-    assert.equal((await next.attempt(key, directory).exited).exitCode, 6);
-    assert.equal(world.exitsOf(key), 0);
-  });
-
   test(
-    title('whenever a daemon is killed, nothing runs twice and nothing is forgotten'),
+    title('attempts keep running after the driver stops, and another driver adopts them'),
     async (t) => {
-      const { root, daemon, successor } = await makeSuccession(t, subject);
-      const places = await Promise.all(Array.from({ length: 40 }, () => successor.makeDirectory()));
-      const script = 'echo ran >>ran; sleep 0.1; exit 5';
-      for (const place of places) daemon.tell({ launch: launchOf(place, script, {}) });
-      const tenth = places[9];
-      assert.ok(tenth);
-      await daemon.heard('started', tenth.key.taskId);
-      await daemon.kill();
-      await successor.start();
-      const known: string[] = [];
-      const unknown: string[] = [];
-      for (const { key, directory } of places) {
-        const found = await successor.driver.adopt(key, directory);
-        if (found === 'running') {
-          known.push(directory);
-          const exit = await successor.attempt(key, directory).exited;
-          assert.deepEqual([exit.exitCode, exit.interrupted], [5, false], JSON.stringify(exit));
-        }
-        if (found === 'unknown') unknown.push(directory);
-        assert.equal(await runs(directory), found === 'running' ? 'ran\n' : '');
-      }
-      for (const directory of unknown) assert.equal(await runs(directory), '');
-      assert.ok(known.includes(tenth.directory), `${known.length} of 40 in ${root}`);
+      const world = await makeWorld(t, subject);
+      const script = 'until [ -e go ]; do sleep 0.1; done; exit 6';
+      const { key, directory, started } = await world.launch(['sh', '-c', script]);
+      await started;
+      await world.driver.stop();
+      const next = new DriverWorld(world.root, subject.create(world.root));
+      t.after(() => next.driver.stop());
+      await next.start();
+      assert.equal(await next.driver.adopt(key, directory), 'running');
+      await assert.rejects(next.driver.adopt(key, directory), { code: 'CONFLICT' });
+      await writeFile(join(directory, 'work', 'go'), '');
+      assert.equal((await next.attempt(key, directory).exited).exitCode, 6);
+      assert.equal(world.exitsOf(key), 0);
     },
   );
+
+  test(title('a daemon crash during launches neither duplicates nor loses attempts'), async (t) => {
+    const { root, daemon, successor } = await makeDaemonAndSuccessor(t, subject);
+    const refs = await Promise.all(Array.from({ length: 40 }, () => successor.makeDirectory()));
+    const script = 'echo ran >>ran; sleep 0.1; exit 5';
+    for (const ref of refs) daemon.send({ launch: launchOf(ref, script, {}) });
+    const tenth = refs[9];
+    assert.ok(tenth);
+    await daemon.waitForEvent('started', tenth.key.taskId);
+    await daemon.kill();
+    await successor.start();
+    const known: string[] = [];
+    const unknown: string[] = [];
+    for (const { key, directory } of refs) {
+      const found = await successor.driver.adopt(key, directory);
+      if (found === 'running') {
+        known.push(directory);
+        const exit = await successor.attempt(key, directory).exited;
+        assert.deepEqual([exit.exitCode, exit.interrupted], [5, false], JSON.stringify(exit));
+      }
+      if (found === 'unknown') unknown.push(directory);
+      assert.equal(await runs(directory), found === 'running' ? 'ran\n' : '');
+    }
+    for (const directory of unknown) assert.equal(await runs(directory), '');
+    assert.ok(known.includes(tenth.directory), `${known.length} of 40 in ${root}`);
+  });
 }
 
-/** What the attempt's runs have each added a line to. */
+/** Reads the file to which each run of the attempt appends one line. */
 async function runs(directory: string): Promise<string> {
   return readFile(join(directory, 'work', 'ran'), 'utf8').catch(() => '');
 }

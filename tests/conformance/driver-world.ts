@@ -1,3 +1,7 @@
+/**
+ * Test harness for the driver conformance tests: starts drivers, launches attempts and finds their
+ * processes.
+ */
 import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { chmod, mkdir, mkdtemp, readFile, rm } from 'node:fs/promises';
@@ -14,13 +18,13 @@ import type {
 import { listPids } from '../../src/lib/system/process-table.ts';
 import { timeoutMs, until } from '../support/until.ts';
 
-/** How the suite makes a driver and reaches behind it. */
+/** A driver under test, with access to the internals that the tests need. */
 export interface DriverSubject {
   readonly name: string;
   create(attemptsDirectory: string): Driver;
-  /** Pid of the process that would tell a later daemon how the attempt ended. */
+  /** Returns the pid of the supervisor, which records the attempt's exit for a later daemon. */
   supervisorPid(directory: string): Promise<number>;
-  /** Program and arguments of a daemon that does what `driver-daemon.ts` says. */
+  /** Executable and arguments of a daemon that implements the protocol of `driver-daemon.ts`. */
   readonly daemonCommand: readonly [string, ...string[]];
 }
 
@@ -29,7 +33,7 @@ export interface LaunchedAttempt {
   readonly directory: string;
   readonly started: Promise<number>;
   readonly exited: Promise<DriverExit>;
-  /** What it has written so far. */
+  /** Reads the output written so far. */
   stdout(): Promise<string>;
   stderr(): Promise<string>;
 }
@@ -40,7 +44,7 @@ interface Watcher {
   exits: number;
 }
 
-/** A started driver with its own attempts folder, and what happened to its attempts. */
+/** A driver with its own attempts directory, and a record of the events of its attempts. */
 export class DriverWorld {
   readonly root: string;
   readonly driver: Driver;
@@ -53,7 +57,9 @@ export class DriverWorld {
     this.driver = driver;
   }
 
-  /** The same driver, for one of several tests that use it: `endAttempts` ends what that one has launched. */
+  /**
+   * Returns a per-test view of the same driver. Its `endAttempts` kills only that test's attempts.
+   */
   share(): DriverWorld {
     const shared = new DriverWorld(this.root, this.driver);
     shared.capabilities = this.capabilities;
@@ -86,26 +92,26 @@ export class DriverWorld {
     return watcher;
   }
 
-  /** Ends what a failed test may have left running. */
+  /** Kills any attempts that a failed test left running. */
   async endAttempts(): Promise<void> {
     for (const key of this.#launched) {
-      // A driver that is stopped already has nothing running.
+      // Ignore errors from a driver that has already stopped.
       if (this.exitsOf(key) === 0) await this.driver.signal(key, 'SIGKILL').catch(() => {});
     }
   }
 
-  /** The same, and stops the driver. */
+  /** Kills the remaining attempts and stops the driver. */
   async end(): Promise<void> {
     await this.endAttempts();
     await this.driver.stop();
   }
 
-  /** How often `exited` was called for it. */
+  /** Returns how many times the driver reported `exited` for the attempt. */
   exitsOf(key: AttemptKey): number {
     return this.#watch(key).exits;
   }
 
-  /** A new attempt's key and folder, as the worker makes them. */
+  /** Creates the key and directory of a new attempt, as the worker does. */
   async makeDirectory(): Promise<{ key: AttemptKey; directory: string }> {
     const key = { taskId: randomUUID(), attempt: 1 };
     const directory = join(this.root, 'active', `${key.taskId}.1`);
@@ -114,7 +120,7 @@ export class DriverWorld {
     return { key, directory };
   }
 
-  /** Launches a command; the rest of the launch has harmless defaults. */
+  /** Launches a command, with defaults for the launch options that `extra` omits. */
   async launch(command: readonly string[], extra: Partial<Launch> = {}): Promise<LaunchedAttempt> {
     const { key, directory } = await this.makeDirectory();
     return this.launchIn(key, directory, command, extra);
@@ -142,7 +148,7 @@ export class DriverWorld {
     return attempt;
   }
 
-  /** An attempt to be heard of, launched or adopted. */
+  /** Returns a handle for observing a launched or adopted attempt. */
   attempt(key: AttemptKey, directory: string): LaunchedAttempt {
     this.#launched.push(key);
     const { started, exited } = this.#watch(key);
@@ -150,14 +156,14 @@ export class DriverWorld {
     return {
       key,
       directory,
-      started: inTime(started.promise, `start of ${name}`),
-      exited: inTime(exited.promise, `end of ${name}`),
+      started: withTimeout(started.promise, `start of ${name}`),
+      exited: withTimeout(exited.promise, `exit of ${name}`),
       stdout: () => readFile(join(directory, 'stdout'), 'utf8'),
       stderr: () => readFile(join(directory, 'stderr'), 'utf8'),
     };
   }
 
-  /** Launches, waits for the end, and gives all that is to see. */
+  /** Runs a command to completion and returns its exit and output. */
   async run(command: readonly string[], extra: Partial<Launch> = {}) {
     const attempt = await this.launch(command, extra);
     const exit = await attempt.exited;
@@ -166,7 +172,7 @@ export class DriverWorld {
   }
 }
 
-/** A driver that has been started; after the test it is stopped and its folder removed. */
+/** Starts a driver. After the test, the driver is stopped and its directory is removed. */
 export async function makeWorld(t: TestContext, subject: DriverSubject): Promise<DriverWorld> {
   const root = await makeRoot();
   const world = new DriverWorld(root, subject.create(root));
@@ -181,9 +187,9 @@ export async function makeWorld(t: TestContext, subject: DriverSubject): Promise
 const shared = new Map<DriverSubject, Promise<DriverWorld>>();
 
 /**
- * A driver that tests use side by side, as tasks do: to start one for each takes longer than most of them.
- * Not for those that stop it, nor for those that wait for what it does the less often the more there is
- * to do, such as to measure the disk. Whoever uses it calls `endSharedWorlds` at the end.
+ * Returns a driver that concurrent tests share, because starting one takes longer than most tests.
+ * Use `makeWorld` instead if the test stops the driver, or waits for a check that runs less often
+ * under load, such as measuring disk usage. The test file must call `endSharedWorlds` at the end.
  */
 export async function sharedWorld(t: TestContext, subject: DriverSubject): Promise<DriverWorld> {
   let started = shared.get(subject);
@@ -204,7 +210,7 @@ async function startWorld(subject: DriverSubject): Promise<DriverWorld> {
 }
 
 const cleaners: (() => Promise<void>)[] = [];
-/** For what several tests share besides. */
+/** Registers cleanup of another shared resource, to be run by `endSharedWorlds`. */
 export const endWithSharedWorlds = (clean: () => Promise<void>) => void cleaners.push(clean);
 
 export async function endSharedWorlds(): Promise<void> {
@@ -217,7 +223,7 @@ export async function endSharedWorlds(): Promise<void> {
   shared.clear();
 }
 
-/** A folder for attempts that every user may go through. */
+/** Creates an attempts directory that every user can traverse. */
 export async function makeRoot(): Promise<string> {
   const root = await mkdtemp(join(tmpdir(), 'muster-driver-'));
   await chmod(root, 0o711);
@@ -228,36 +234,47 @@ export async function removeRoot(root: string): Promise<void> {
   await rm(root, { recursive: true, force: true, maxRetries: 5 });
 }
 
-/** What every launch of a test at this level says. At level 1 there are limits, which are not met. */
+/**
+ * Returns the base launch options for an isolation level. Level 1 gets limits too high to be
+ * reached.
+ */
 export function launchAt(level: number): Partial<Launch> {
   return level === 1
     ? { isolationLevel: 1, memoryBytes: 512 << 20, pids: 400 }
     : { isolationLevel: level };
 }
 
-/** Skips the test on a machine whose driver does not have the level, and says why it has not. */
+/**
+ * Returns whether the driver supports the isolation level. If not, skips the test with the reason.
+ */
 export function needsLevel(t: TestContext, world: DriverWorld, level: number): boolean {
   if (world.capabilities?.isolationLevels.includes(level)) return true;
-  t.skip(world.capabilities?.notes.join('; ') || `isolation level ${level} is missing`);
+  t.skip(world.capabilities?.notes.join('; ') || `isolation level ${level} is not available`);
   return false;
 }
 
-function inTime<Value>(promise: Promise<Value>, what: string): Promise<Value> {
-  const late = Promise.withResolvers<never>();
-  const timer = setTimeout(() => late.reject(new Error(`no ${what} in time`)), timeoutMs);
+function withTimeout<Value>(promise: Promise<Value>, what: string): Promise<Value> {
+  const timeout = Promise.withResolvers<never>();
+  const timer = setTimeout(
+    () => timeout.reject(new Error(`timed out waiting for ${what}`)),
+    timeoutMs,
+  );
   timer.unref();
-  const waited = Promise.race([promise, late.promise]).finally(() => clearTimeout(timer));
-  // Who does not wait for it does not mind.
+  const waited = Promise.race([promise, timeout.promise]).finally(() => clearTimeout(timer));
+  // Avoid an unhandled rejection if the test never awaits this promise.
   waited.catch(() => undefined);
   return waited;
 }
 
-/** Pids of processes with this text in their command line. Zombies have none and do not count. */
+/**
+ * Returns the pids whose command line contains the text. Zombies have no command line and never
+ * match.
+ */
 export async function pidsWith(text: string): Promise<number[]> {
   const pids = (await listPids()).filter((pid) => pid !== process.pid);
   return pids.filter((pid) => {
     try {
-      // No disk is asked: a trip through the thread pool for each would take twice as long.
+      // procfs does no disk I/O, and asynchronous reads through the thread pool take twice as long.
       return readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes(text);
     } catch {
       return false;
@@ -265,17 +282,18 @@ export async function pidsWith(text: string): Promise<number[]> {
   });
 }
 
-/** A killed process is gone a moment after the signal, on a busy machine a long one. */
+/**
+ * Waits until no process matches. On a busy host, a killed process can take a while to disappear.
+ */
 export async function untilNoneWith(text: string): Promise<void> {
-  await until(
-    `no process has ${text} in its command`,
-    async () => (await pidsWith(text)).length === 0,
-  );
+  await until(`no command line contains ${text}`, async () => (await pidsWith(text)).length === 0);
 }
 
-let markCount = 0;
-/** A time to sleep that no other process sleeps: by it a process is found again. */
+let uniqueCount = 0;
+/**
+ * Returns a unique argument for `sleep`, by which a test can find the process in the process list.
+ */
 export function uniqueSeconds(): string {
-  markCount += 1;
-  return `${90_000 + (process.pid % 9000)}.${process.hrtime.bigint() % 1_000_000_000n}${markCount}`;
+  uniqueCount += 1;
+  return `${90_000 + (process.pid % 9000)}.${process.hrtime.bigint() % 1_000_000_000n}${uniqueCount}`;
 }

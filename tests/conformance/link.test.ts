@@ -1,3 +1,4 @@
+/** Tests the control link over real TLS, with well-behaved nodes and with misbehaving peers. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect as connectPlain } from 'node:net';
@@ -23,8 +24,6 @@ import { Queue } from '../../src/tasks/controller/queue.ts';
 import { createThrowawayAuthority } from '../support/throwaway-authority.ts';
 import { until } from '../support/until.ts';
 
-/** The link over real TLS: what an honest node sees, and what all others see. */
-
 type Certified = { nodeId: string; credentials: TlsCredentials };
 const silent = { debug() {}, info() {}, warn() {}, error() {} };
 const clock = createSystemClock();
@@ -36,12 +35,12 @@ const node = await authority.certify('node');
 let queue: Queue;
 let server: LinkServer;
 let listener: TlsListener;
-let refusals: string[];
+let rejections: string[];
 let measurements: string[];
 const cleanUp: (() => unknown)[] = [];
 
 beforeEach(async () => {
-  refusals = [];
+  rejections = [];
   measurements = [];
   const store = createMemoryStore();
   await store.open();
@@ -65,7 +64,7 @@ async function listen(port: number): Promise<void> {
     clock,
     credentials: () => controller.credentials,
     isAllowed: (peer) => peer.nodeId === node.nodeId,
-    refused: (address, reason) => refusals.push(`${address}: ${reason}`),
+    refused: (address, reason) => rejections.push(`${address}: ${reason}`),
   });
   server = new LinkServer({
     listener,
@@ -105,11 +104,11 @@ const registration: DataOf<'register'> = {
   https_port: 7443,
 };
 
-function client(who: Certified, handlers: Partial<LinkClientHandlers>): LinkClient {
+function client(identity: Certified, handlers: Partial<LinkClientHandlers>): LinkClient {
   const made = new LinkClient({
-    dial: createTlsDialer(() => who.credentials),
+    dial: createTlsDialer(() => identity.credentials),
     targets: () => [{ nodeId: controller.nodeId, host: '127.0.0.1', port: listener.port }],
-    envelope: new LinkEnvelope({ senderId: who.nodeId, boot: 'n' }),
+    envelope: new LinkEnvelope({ senderId: identity.nodeId, boot: 'n' }),
     clock,
     random,
     log: silent,
@@ -134,7 +133,7 @@ function client(who: Certified, handlers: Partial<LinkClientHandlers>): LinkClie
   return made;
 }
 
-/** A peer that says what it likes. */
+/** Opens a TLS connection on which a test can send arbitrary bytes. */
 async function rawPeer({ credentials }: Certified, port = listener.port): Promise<TLSSocket> {
   const socket = connect({
     host: '127.0.0.1',
@@ -150,7 +149,7 @@ async function rawPeer({ credentials }: Certified, port = listener.port): Promis
   return socket;
 }
 
-async function answersOf(socket: TLSSocket, count: number): Promise<LinkMessage[]> {
+async function readResponses(socket: TLSSocket, count: number): Promise<LinkMessage[]> {
   let text = '';
   while (text.split('\n').length - 1 < count) {
     const [chunk] = (await once(socket, 'data')) as [Buffer];
@@ -159,7 +158,7 @@ async function answersOf(socket: TLSSocket, count: number): Promise<LinkMessage[
   return text
     .trim()
     .split('\n')
-    .map((answer) => JSON.parse(answer) as LinkMessage);
+    .map((json) => JSON.parse(json) as LinkMessage);
 }
 
 function line(message: Partial<LinkMessage>): string {
@@ -178,10 +177,10 @@ test('a node registers, and its heartbeats renew its lease', async () => {
     });
   });
   assert.equal(queue.nodes()[0]?.state, 'online');
-  assert.ok(measurements.includes(node.nodeId), 'every heartbeat brings measurements');
+  assert.ok(measurements.includes(node.nodeId), 'heartbeats include metrics');
 });
 
-test('a node keeps its lease when what it measured cannot be read', async () => {
+test('a node keeps its lease when its metrics are invalid', async () => {
   let refused = 0;
   let leases = 0;
   const unreadable = { cpu_usage: 'a lot' } as unknown as Record<string, never>;
@@ -196,7 +195,7 @@ test('a node keeps its lease when what it measured cannot be read', async () => 
       message: ({ message_type: type }) => {
         if (type === 'error') refused += 1;
       },
-      // The first answers the registration.
+      // The first lease is the response to the registration.
       lease: () => {
         leases += 1;
         if (leases === 4) resolve();
@@ -207,31 +206,31 @@ test('a node keeps its lease when what it measured cannot be read', async () => 
   assert.equal(queue.nodes()[0]?.state, 'online');
 });
 
-test('a link that is cut is opened again, and the node is suspect in between', async () => {
+test('a dropped link reconnects, and the node is suspect in the meantime', async () => {
   const connected: (() => void)[] = [];
   const next = () => new Promise<void>((resolve) => connected.push(resolve));
   const first = next();
-  let cut = () => {};
-  client(node, { connected: () => connected.shift()?.(), disconnected: () => cut() });
+  let onDisconnect = () => {};
+  client(node, { connected: () => connected.shift()?.(), disconnected: () => onDisconnect() });
   await first;
   const { port } = listener;
   const second = next();
-  const wasCut = new Promise<void>((resolve) => {
-    cut = resolve;
+  const disconnection = new Promise<void>((resolve) => {
+    onDisconnect = resolve;
   });
   await server.stop();
-  await wasCut;
+  await disconnection;
   assert.equal(queue.nodes()[0]?.state, 'suspect');
   await listen(port);
   await second;
   assert.equal(queue.nodes()[0]?.state, 'online');
 });
 
-test('a node that stops on purpose says so', async () => {
+test('a node reports a graceful shutdown', async () => {
   const { promise, resolve } = Promise.withResolvers<void>();
   const link = client(node, { connected: () => resolve() });
   await promise;
-  const heard = new Promise<string>((done) => {
+  const received = new Promise<string>((done) => {
     const original = queue.message.bind(queue);
     queue.message = (nodeId, session, message) => {
       original(nodeId, session, message);
@@ -239,73 +238,78 @@ test('a node that stops on purpose says so', async () => {
     };
   });
   link.stop();
-  assert.equal(await heard, 'stopping');
+  assert.equal(await received, 'stopping');
 });
 
-test('a certificate of another CA, and one of no member, never get a link', async () => {
+test('certificates from another CA and of non-members are rejected', async () => {
   const foreign = await (await createThrowawayAuthority()).certify('node');
-  const stranger = await authority.certify('stranger');
-  for (const who of [foreign, stranger]) {
-    const socket = await rawPeer(who).catch(() => null);
+  const outsider = await authority.certify('stranger');
+  for (const identity of [foreign, outsider]) {
+    const socket = await rawPeer(identity).catch(() => null);
     if (socket && !socket.closed) await once(socket, 'close');
   }
-  assert.equal(refusals.length, 2);
-  assert.match(refusals[1] ?? '', /is not a member/);
+  assert.equal(rejections.length, 2);
+  assert.match(rejections[1] ?? '', /is not a member/);
 });
 
-test('bad lines are counted and answered one by one, and the link goes on', async () => {
+test('each invalid line is counted and gets an error, and the link stays open', async () => {
   const socket = await rawPeer(node);
   socket.write('nonsense\n7\n{"message_type":"surprise","message_id":"x"}\n');
   socket.write(line({ message_type: 'heartbeat', data: {} } as unknown as LinkMessage));
-  const codes = (await answersOf(socket, 4)).map(({ data }) => ('code' in data ? data.code : ''));
+  const codes = (await readResponses(socket, 4)).map(({ data }) =>
+    'code' in data ? data.code : '',
+  );
   assert.deepEqual(codes, ['BAD_JSON', 'BAD_JSON', 'UNKNOWN_TYPE', 'BAD_MESSAGE']);
   socket.write(line({ message_type: 'register', data: registration }));
-  const [ack] = await answersOf(socket, 1);
+  const [ack] = await readResponses(socket, 1);
   assert.equal(ack?.message_type, 'ack');
   const { bad_json, unknown_type, bad_message } = server.counters;
   assert.deepEqual([bad_json, unknown_type, bad_message], [2, 1, 1]);
 });
 
-test('who is refused has an address and a reason in plain words, unless it has hung up', async () => {
-  const gone = connectPlain(listener.port, '127.0.0.1');
-  await once(gone, 'connect');
-  gone.resetAndDestroy();
-  while (refusals.length === 0) await new Promise(setImmediate);
-  const stranger = connectPlain(listener.port, '127.0.0.1');
-  stranger.on('error', () => {});
-  cleanUp.push(() => stranger.destroy());
-  stranger.write('GET / HTTP/1.1\r\n\r\n');
-  await once(stranger, 'close');
-  assert.deepEqual(refusals, ['null: it hung up during the handshake', '127.0.0.1: http request']);
+test('a rejected handshake is reported with its reason, and its address if still known', async () => {
+  const aborted = connectPlain(listener.port, '127.0.0.1');
+  await once(aborted, 'connect');
+  aborted.resetAndDestroy();
+  while (rejections.length === 0) await new Promise(setImmediate);
+  const outsider = connectPlain(listener.port, '127.0.0.1');
+  outsider.on('error', () => {});
+  cleanUp.push(() => outsider.destroy());
+  outsider.write('GET / HTTP/1.1\r\n\r\n');
+  await once(outsider, 'close');
+  assert.deepEqual(rejections, [
+    'null: it hung up during the handshake',
+    '127.0.0.1: http request',
+  ]);
 });
 
-test('a message in the name of another node is refused', async () => {
+test("a message with another node's sender id is rejected", async () => {
   const socket = await rawPeer(node);
   socket.write(line({ message_type: 'register', sender_id: 'other', data: registration }));
-  const [answer] = await answersOf(socket, 1);
-  assert.equal(answer?.message_type === 'error' && answer.data.code, 'WRONG_SENDER');
+  const [response] = await readResponses(socket, 1);
+  assert.equal(response?.message_type === 'error' && response.data.code, 'WRONG_SENDER');
   assert.equal(server.counters.wrong_sender, 1);
 });
 
-test('nothing but a registration is taken before it', async () => {
+test('messages before registration are rejected', async () => {
   const socket = await rawPeer(node);
   socket.write(line({ message_type: 'task_accepted', data: { task_id: 't', attempt: 1 } }));
-  const [answer] = await answersOf(socket, 1);
-  assert.equal(answer?.message_type === 'error' && answer.data.code, 'NOT_REGISTERED');
+  const [response] = await readResponses(socket, 1);
+  assert.equal(response?.message_type === 'error' && response.data.code, 'NOT_REGISTERED');
 });
 
-test('a line that is too long ends the link with an error, and the next link works', async () => {
+test('an overlong line closes the link with an error, and the next link works', async () => {
   const socket = await rawPeer(node);
   socket.write(`{"x":"${'a'.repeat(limits.linkLineBytesMax)}`);
-  const [answer] = await answersOf(socket, 1);
-  assert.equal(answer?.message_type === 'error' && answer.data.code, 'LINE_TOO_LONG');
+  const [response] = await readResponses(socket, 1);
+  assert.equal(response?.message_type === 'error' && response.data.code, 'LINE_TOO_LONG');
   if (!socket.closed) await once(socket, 'close');
   const again = await rawPeer(node);
   again.write(line({ message_type: 'register', data: registration }));
-  assert.equal((await answersOf(again, 1))[0]?.message_type, 'ack');
+  assert.equal((await readResponses(again, 1))[0]?.message_type, 'ack');
 });
 
-test('a peer that sends nothing but garbage is cut off', async () => {
+test('a peer that sends only garbage is disconnected', async () => {
   const socket = await rawPeer(node);
   socket.resume();
   socket.write('garbage\n'.repeat(1000));
@@ -313,61 +317,61 @@ test('a peer that sends nothing but garbage is cut off', async () => {
   assert.ok(server.counters.bad_json >= 100);
 });
 
-test('a member gets a new certificate over its link', async () => {
+test('a member renews its certificate over its link', async () => {
   const socket = await rawPeer(node);
   socket.write(line({ message_type: 'register', data: registration }));
-  await answersOf(socket, 1);
+  await readResponses(socket, 1);
   const signature = `${'A'.repeat(86)}==`;
   socket.write(
     line({ message_type: 'renew', message_id: 'r1', data: { csr_pem: 'CSR', signature } }),
   );
-  const [ack] = await answersOf(socket, 1);
+  const [ack] = await readResponses(socket, 1);
   assert.deepEqual(ack?.data, {
     original_message_id: 'r1',
     result: { certificate_pem: 'renewed CSR' },
   });
 });
 
-test('no question and no answer is lost while a node changes its link', async () => {
+test('no request or response is lost while a node replaces its link', async () => {
   const handlers = { volume_deleted: async () => ({}) };
   let registrations = 0;
   const link: LinkClient = client(node, {
-    message: (message) => void handle(handlers, message, null, (draft) => link.send(draft)),
+    message: (message) => void handle(handlers, message, null, (outgoing) => link.send(outgoing)),
     connected: () => void (registrations += 1),
   });
-  await until('it is registered', () => registrations === 1);
+  await until('the node is registered', () => registrations === 1);
   const renewal = { csr_pem: 'CSR', signature: `${'A'.repeat(86)}==` };
   const changes = 20;
   const isOver = () => registrations > changes;
-  const keepAsking = async (ask: () => Promise<unknown>) => {
-    do await ask();
+  const keepRequesting = async (request: () => Promise<unknown>) => {
+    do await request();
     while (!isOver());
   };
   const change = async () => {
     for (let count = 1; count <= changes; count++) {
       link.renew();
-      await until('it has another link', () => registrations > count);
+      await until('the node has registered on a new link', () => registrations > count);
     }
   };
   await Promise.all([
-    keepAsking(() => queue.links.request(node.nodeId, 'volume_deleted', { name: 'data' })),
-    keepAsking(() => link.request('renew', renewal)),
+    keepRequesting(() => queue.links.request(node.nodeId, 'volume_deleted', { name: 'data' })),
+    keepRequesting(() => link.request('renew', renewal)),
     change(),
   ]);
 });
 
-test('a link is cut when the certificate that opened it counts no more', async () => {
+test('a link is closed when its certificate is no longer accepted', async () => {
   const socket = await rawPeer(node);
   socket.write(line({ message_type: 'register', data: registration }));
-  await answersOf(socket, 1);
+  await readResponses(socket, 1);
   listener.credentialsChanged(() => true);
   socket.write(line({ message_type: 'register', data: registration }));
-  await answersOf(socket, 1);
+  await readResponses(socket, 1);
   listener.credentialsChanged(() => false);
   if (!socket.closed) await once(socket, 'close');
 });
 
-test('of two daemons on a copy of one home the second is refused, and told why', async () => {
+test('a second daemon with a copy of the same data directory is rejected with the reason', async () => {
   const connected: string[] = [];
   const refused = new Promise<LinkMessage>((resolve) => {
     const begin = (boot: string) =>
@@ -387,19 +391,19 @@ test('of two daemons on a copy of one home the second is refused, and told why',
   assert.match(JSON.stringify(data), /another daemon with the identity of this node.*127\.0\.0\.1/);
   assert.deepEqual(connected, ['first']);
   assert.equal(queue.nodes()[0]?.state, 'online');
-  // Once the first is gone, the other one is let in.
+  // The second daemon is accepted once the first has stopped.
   await cleanUp.shift()?.();
-  await until('the second is connected', () => connected.includes('second'));
+  await until('the second daemon is connected', () => connected.includes('second'));
 });
 
-test('a member that talks without end is read in turns, and nothing that it says is lost', async () => {
+test('a member that floods its link is throttled without losing messages', async () => {
   let nowMs = 0;
   const pauses: { readonly ms: number; readonly end: () => void }[] = [];
-  const heard = new Map<string, string[]>();
+  const received = new Map<string, string[]>();
   const slow = new TlsListener({
     host: '127.0.0.1',
     port: 0,
-    // Each line takes a millisecond.
+    // Processing each line advances this clock by one millisecond.
     clock: {
       ...clock,
       now: () => nowMs,
@@ -413,8 +417,8 @@ test('a member that talks without end is read in turns, and nothing that it says
     refused: (_, reason) => assert.fail(reason),
   });
   await slow.start(({ peerNodeId }) => {
-    const lines = heard.get(peerNodeId) ?? [];
-    heard.set(peerNodeId, lines);
+    const lines = received.get(peerNodeId) ?? [];
+    received.set(peerNodeId, lines);
     return {
       lines: (more) => {
         lines.push(...more);
@@ -425,30 +429,30 @@ test('a member that talks without end is read in turns, and nothing that it says
     };
   });
   cleanUp.push(() => slow.stop());
-  const linesOf = ({ nodeId }: Certified) => heard.get(nodeId)?.length ?? 0;
+  const linesOf = ({ nodeId }: Certified) => received.get(nodeId)?.length ?? 0;
   const total = 20_000;
-  const talker = await rawPeer(node, slow.port);
-  const said = Array.from({ length: total }, (_, index) => `${index} ${'x'.repeat(100)}`);
-  talker.write(`${said.join('\n')}\n`);
-  await until('the talker has to wait', () => pauses.length === 1);
+  const flooder = await rawPeer(node, slow.port);
+  const sent = Array.from({ length: total }, (_, index) => `${index} ${'x'.repeat(100)}`);
+  flooder.write(`${sent.join('\n')}\n`);
+  await until('the flooding peer is paused', () => pauses.length === 1);
   const before = linesOf(node);
   const other = await authority.certify('other');
   (await rawPeer(other, slow.port)).write('hello\n');
-  await until('another one is heard', () => linesOf(other) === 1);
-  assert.equal(linesOf(node), before, 'it was read on meanwhile');
+  await until("another peer's line is received", () => linesOf(other) === 1);
+  assert.equal(linesOf(node), before, 'the paused peer was still being read');
   while (linesOf(node) < total) {
     const pause = pauses.shift();
     nowMs += pause?.ms ?? 0;
     pause?.end();
-    await until('it is read on', () => pauses.length > 0 || linesOf(node) === total);
+    await until('reading resumes', () => pauses.length > 0 || linesOf(node) === total);
   }
-  assert.deepEqual(heard.get(node.nodeId), said);
+  assert.deepEqual(received.get(node.nodeId), sent);
 });
 
-test('a member that opens links without end loses its oldest, and others keep theirs', async () => {
+test('a member that exceeds the link limit loses only its oldest link', async () => {
   const sockets: TLSSocket[] = [];
   for (let count = 0; count <= limits.linksPerNodeMax; count++) sockets.push(await rawPeer(node));
-  await until('the first is cut', () => sockets[0]?.closed);
+  await until('the oldest link is closed', () => sockets[0]?.closed);
   assert.deepEqual(
     sockets.slice(1).filter(({ closed }) => closed),
     [],
@@ -458,7 +462,7 @@ test('a member that opens links without end loses its oldest, and others keep th
 test('a node with another link version gets an error that names both versions', async () => {
   const socket = await rawPeer(node);
   socket.write(line({ message_type: 'register', data: { ...registration, link_version: 1 } }));
-  const [response] = await answersOf(socket, 1);
+  const [response] = await readResponses(socket, 1);
   assert.deepEqual(response?.data, {
     code: 'VERSION_MISMATCH',
     message: 'incompatible link protocol versions',

@@ -1,3 +1,6 @@
+/**
+ * Checks the host probe's results on the real host against other sources of the same information.
+ */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { availableParallelism, tmpdir, totalmem } from 'node:os';
@@ -8,8 +11,6 @@ import { MachineGpus } from '../../src/cluster/inventory/probes/machine-gpus.ts'
 import { KernelFiles } from '../../src/lib/linux/kernel-files.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { decodeLine } from '../../src/platform/link/model/line-codec.ts';
-
-/** The probe of this very machine against what else is known of it. */
 
 const clock = createSystemClock();
 const files = new KernelFiles();
@@ -22,17 +23,17 @@ after(async () => {
   await gpus.stop();
 });
 
-const later = (ms: number) => new Promise<void>((resolve) => clock.after(ms, resolve));
+const sleep = (ms: number) => new Promise<void>((resolve) => clock.after(ms, resolve));
 
-/** Two looks, with work between them that must show. */
-async function looked(): Promise<SystemMetrics> {
+/** Samples the metrics twice, with enough CPU work in between to show in the second sample. */
+async function sampleAfterWork(): Promise<SystemMetrics> {
   await probe.metrics();
   for (const endMs = clock.now() + 200; clock.now() < endMs; ) Math.sqrt(clock.now());
-  await later(100);
+  await sleep(100);
   return probe.metrics();
 }
 
-test('the machine is what the system says it is', () => {
+test('the hardware description matches what the operating system reports', () => {
   const { cpu, memory_bytes: memory, kernel, os } = probe.machine();
   assert.ok(cpu.threads >= availableParallelism());
   assert.ok(cpu.cores >= 1 && cpu.cores <= cpu.threads && cpu.sockets <= cpu.cores);
@@ -41,8 +42,8 @@ test('the machine is what the system says it is', () => {
   assert.ok(probe.machine().tools.includes('node') || process.env['PATH'] === undefined);
 });
 
-test('what is measured is plausible', async () => {
-  const metrics = await looked();
+test('the metrics are plausible', async () => {
+  const metrics = await sampleAfterWork();
   const { cpu_usage: cpu = -1, memory_usage: memory = -1, muster, uptime = 0 } = metrics;
   assert.ok(cpu > 0 && cpu <= 100, `${cpu} % of the CPUs after 200 ms of work`);
   assert.ok(memory > 0 && memory < 100);
@@ -51,7 +52,7 @@ test('what is measured is plausible', async () => {
   assert.ok((metrics.disk_free_bytes ?? 0) > 0);
 });
 
-test('everything that is told passes the check of the link', async () => {
+test("the metrics pass the control link's validation", async () => {
   const data = {
     system_metrics: await probe.metrics(),
     gpus: await gpus.gpus(),
@@ -62,10 +63,10 @@ test('everything that is told passes the check of the link', async () => {
   assert.ok(decoded.ok, decoded.ok ? '' : decoded.detail);
 });
 
-test('looking writes nothing and keeps no more descriptors', async () => {
+test('sampling writes nothing to disk and leaks no descriptors', async () => {
   await probe.metrics();
   const { writeBytes, descriptors } = used();
-  for (let looks = 0; looks < 20; looks++) await probe.metrics();
+  for (let sample = 0; sample < 20; sample++) await probe.metrics();
   assert.equal(used().writeBytes, writeBytes);
   assert.ok(used().descriptors <= descriptors);
 });

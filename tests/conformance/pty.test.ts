@@ -1,3 +1,7 @@
+/**
+ * Tests pseudo-terminals with real shells: size, job control, exit status, cleanup and
+ * backpressure.
+ */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { readdir, readFile, readlink } from 'node:fs/promises';
@@ -6,13 +10,13 @@ import { until } from '../support/until.ts';
 import { pidsWith, uniqueSeconds, untilNoneWith } from './driver-world.ts';
 import { openScreen, ptys } from './screen.ts';
 
-test('a shell sees a terminal of its own, in the size that it was given', async (t) => {
+test('a shell gets its own terminal of the requested size', async (t) => {
   const screen = await openScreen(t);
   assert.equal(await screen.run('stty size'), '30 90');
   assert.match(await screen.run('tty'), /^\/dev\/pts\/\d+$/);
 });
 
-test('a change of the size is seen at once, and the program in the foreground is told', async (t) => {
+test('resizing takes effect immediately and sends SIGWINCH to the foreground program', async (t) => {
   const waiting = 'trap "stty size" WINCH; echo ready; while :; do sleep 0.2; done';
   const screen = await openScreen(t, { argv: ['/bin/sh', '-c', waiting] });
   await screen.see(/ready/);
@@ -20,11 +24,11 @@ test('a change of the size is seen at once, and the program in the foreground is
   await screen.see(/41 133/);
 });
 
-test('Ctrl-C ends what is in the foreground and not the shell; jobs go to the back and return', async (t) => {
+test('Ctrl-C interrupts the foreground job but not the shell, and job control works', async (t) => {
   const screen = await openScreen(t);
   const seconds = uniqueSeconds();
   screen.type(`sleep ${seconds}\r`);
-  await until('it sleeps', async () => (await pidsWith(seconds)).length === 1);
+  await until('sleep is running', async () => (await pidsWith(seconds)).length === 1);
   screen.type('\x03');
   await screen.see(/\^C\s+\$ $/);
   screen.type('echo status $?\r');
@@ -45,7 +49,7 @@ test('Ctrl-C ends what is in the foreground and not the shell; jobs go to the ba
   assert.equal(await screen.run('echo back'), 'back');
 });
 
-test('a command inherits its terminal and nothing else', async (t) => {
+test('a command inherits no file descriptors except its terminal', async (t) => {
   const screen = await openScreen(t);
   const listed = await screen.run('ls -l /proc/self/fd');
   const targets = [...listed.matchAll(/(\d+) -> (\S+)/g)].map(([, fd, target]) => ({ fd, target }));
@@ -56,7 +60,7 @@ test('a command inherits its terminal and nothing else', async (t) => {
   assert.doesNotMatch(listed, /ptmx|socket|pipe/);
 });
 
-test('what it is given to read is there, once, and not for its children', async (t) => {
+test('text passed on an extra descriptor is readable and does not leak to children', async (t) => {
   const screen = await openScreen(t, {
     argv: ['/bin/sh', '-c', 'cat <&3; exec 3<&-; exec sh -i'],
     descriptors: [{ kind: 'text', text: "it's here\n" }],
@@ -65,7 +69,7 @@ test('what it is given to read is there, once, and not for its children', async 
   assert.doesNotMatch(await screen.run('ls -l /proc/self/fd'), /3 -> [^/]/);
 });
 
-test('the exit status, or the signal, is what it ended with', async (t) => {
+test('the exit code or signal is reported', async (t) => {
   const screen = await openScreen(t);
   screen.type('echo bye$((1+1)); exit 7\r');
   assert.deepEqual(await screen.ended, { exitCode: 7, signal: null });
@@ -74,44 +78,45 @@ test('the exit status, or the signal, is what it ended with', async (t) => {
   assert.deepEqual(await killed.ended, { exitCode: null, signal: 'SIGKILL' });
 });
 
-test('the last output of a command that ends comes whole', async (t) => {
+test('all output is delivered when a command exits', async (t) => {
   const screen = await openScreen(t, { argv: ['/bin/sh', '-c', 'seq 1 20000; echo end'] });
   await screen.ended;
   await screen.see(/\n20000\r\nend\r\n/);
 });
 
-test('closing ends the whole tree, also what hides from the signal and has left the session', async (t) => {
+test('closing kills all processes, even those that ignore signals or left the session', async (t) => {
   const screen = await openScreen(t);
   const seconds = uniqueSeconds();
   const hidden = `trap "" HUP TERM; sleep ${seconds}; sleep ${seconds}`;
   await screen.run(`(setsid sh -c '${hidden}' &); sh -c '${hidden}' & sleep ${seconds} & :`);
-  await until('they run', async () => (await pidsWith(seconds)).length >= 5);
+  await until('all processes are running', async () => (await pidsWith(seconds)).length >= 5);
   await screen.pty.close();
   await untilNoneWith(seconds);
 });
 
-test('when its daemon dies, a terminal ends with all that runs on it', async (t) => {
+test('a terminal and its processes end when the daemon dies', async (t) => {
   const screen = await openScreen(t);
   const seconds = uniqueSeconds();
   screen.type(`sleep ${seconds}\r`);
-  await until('it sleeps', async () => (await pidsWith(seconds)).length === 1);
-  // What a dead daemon's end of the pipe looks like.
+  await until('sleep is running', async () => (await pidsWith(seconds)).length === 1);
+  // To the helper, a closed pipe looks the same as a dead daemon.
   screen.pty.input.destroy();
   await screen.ended;
   await untilNoneWith(seconds);
 });
 
-test('a program that floods a terminal nobody reads waits, in bounded memory', async (t) => {
+test('unread output blocks the program instead of growing a buffer', async (t) => {
   const screen = await openScreen(t, { argv: ['/bin/sh', '-c', 'echo pid $$; exec yes'] });
   const [, pid = ''] = await screen.see(/pid (\d+)/);
   screen.pty.output.pause();
-  // Field 14 and 15 of its stat: CPU time, which stands still when it waits.
+  // Fields 14 and 15 of /proc/PID/stat are CPU times, which stop increasing while the process is
+  // blocked.
   const cpuOf = async () => {
     const fields = (await readFile(`/proc/${pid}/stat`, 'utf8')).split(' ');
     return `${fields[13]} ${fields[14]}`;
   };
   let last = '';
-  await until('it waits', async () => {
+  await until('the program is blocked', async () => {
     const now = await cpuOf();
     const isSame = now === last;
     last = now;
@@ -121,7 +126,7 @@ test('a program that floods a terminal nobody reads waits, in bounded memory', a
   screen.pty.output.resume();
 });
 
-test('what is typed faster than it is read is neither lost nor in the way of the output', async (t) => {
+test('input that arrives faster than it is read is not lost and does not block output', async (t) => {
   const screen = await openScreen(t, {
     argv: [
       '/bin/sh',
@@ -135,7 +140,7 @@ test('what is typed faster than it is read is neither lost nor in the way of the
   await screen.see(new RegExp(createHash('sha256').update(typed).digest('hex')));
 });
 
-test('a program that is not there is said so', async (t) => {
+test('a missing program exits with status 127', async (t) => {
   const pty = await ptys.open(
     { argv: ['/no/such/program'], env: {}, directory: '/' },
     { columns: 80, rows: 24 },
@@ -145,7 +150,7 @@ test('a program that is not there is said so', async (t) => {
   assert.equal(exitCode, 127);
 });
 
-test('a terminal that cannot be opened is an error that says why, and leaves nothing', async () => {
+test('failing to open a terminal reports the cause and leaves no helper process', async () => {
   const command = { argv: ['/bin/sh'] as const, env: {}, directory: '/no/such/folder' };
   await assert.rejects(ptys.open(command, { columns: 80, rows: 24 }), {
     code: 'UNAVAILABLE',

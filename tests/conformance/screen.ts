@@ -1,3 +1,4 @@
+/** Test helper that types into a pseudo-terminal and waits for its output. */
 import { randomUUID } from 'node:crypto';
 import { finished } from 'node:stream/promises';
 import type { TestContext } from 'node:test';
@@ -6,13 +7,16 @@ import type { Pty, PtyExit, TerminalCommand, TerminalSize } from '../../src/driv
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { timeoutMs } from '../support/until.ts';
 
-/** A terminal as a person at it sees it. */
+/** A pseudo-terminal and the text that it has displayed. */
 export class Screen {
   readonly pty: Pty;
   text = '';
-  /** Resolves when the command is gone and all that it printed is in `text`: they come on different ways. */
+  /**
+   * Resolves once the command has exited and all its output is in `text`. The two arrive
+   * separately.
+   */
   readonly ended: Promise<PtyExit>;
-  /** Where the text was when something was typed last. */
+  /** Length of `text` at the last call of `type`. */
   #typedAt = 0;
   #changed = Promise.withResolvers<void>();
 
@@ -36,28 +40,35 @@ export class Screen {
 
   /** Types a command and resolves with what it printed, without echo and prompt. */
   async run(command: string): Promise<string> {
-    const mark = randomUUID().slice(0, 8);
-    this.type(`echo "$((40+2))${mark}"; ${command}; echo "$((1+1))${mark}"\r`);
-    const [, printed = ''] = await this.see(new RegExp(`42${mark}\\r?\\n([^]*?)2${mark}\\r?\\n`));
+    const marker = randomUUID().slice(0, 8);
+    this.type(`echo "$((40+2))${marker}"; ${command}; echo "$((1+1))${marker}"\r`);
+    const [, printed = ''] = await this.see(
+      new RegExp(`42${marker}\\r?\\n([^]*?)2${marker}\\r?\\n`),
+    );
     return printed.replaceAll('\r', '').trimEnd();
   }
 
   /**
-   * Resolves when the screen has shown something like it since the last typing: what stood there
-   * before is no answer, and keys typed too early meet a shell that is still setting its terminal.
+   * Waits for the pattern in the output since the last `type`. Earlier output is ignored: it is not
+   * a response, and matching it would let a test type while the shell is still configuring its
+   * terminal.
    */
   async see(pattern: RegExp): Promise<RegExpExecArray> {
-    const late = Promise.withResolvers<never>();
+    const timeout = Promise.withResolvers<never>();
     const timer = setTimeout(
       () =>
-        late.reject(new Error(`not seen: ${pattern} in ${JSON.stringify(this.text.slice(-2000))}`)),
+        timeout.reject(
+          new Error(
+            `timed out waiting for ${pattern} in ${JSON.stringify(this.text.slice(-2000))}`,
+          ),
+        ),
       timeoutMs,
     );
     try {
       for (;;) {
         const found = pattern.exec(this.text.slice(this.#typedAt));
         if (found) return found;
-        await Promise.race([this.#changed.promise, late.promise]);
+        await Promise.race([this.#changed.promise, timeout.promise]);
       }
     } finally {
       clearTimeout(timer);

@@ -1,3 +1,4 @@
+/** Store conformance tests for commits: atomicity, ordering, validation and visibility. */
 import assert from 'node:assert/strict';
 import { limits } from '../../src/lib/limits.ts';
 import {
@@ -12,7 +13,7 @@ import {
 } from '../../src/platform/store/testing/records.ts';
 import { storeTest } from './store-engines.ts';
 
-storeTest('what was committed is read back exactly', async (store) => {
+storeTest('committed records are read back unchanged', async (store) => {
   const task = finishedTask(1, { spec: { name: 'render', command: ['true'], env: { A: '1' } } });
   const attempt = newAttempt(1, 1, { reason: 'it broke', startedAt: 5 });
   const audit = newAudit(1, { details: 'by hand' });
@@ -32,16 +33,19 @@ storeTest('what was committed is read back exactly', async (store) => {
   assert.deepEqual(await store.audit({ offset: 0, limit: 10 }), { items: [audit], total: 1 });
 });
 
-storeTest('an update replaces all but id, owner, spec, priority and creation', async (store) => {
-  const task = newTask(1, { spec: { name: 'first', command: ['true'] } });
-  const changed = finishedTask(1, { owner: 'mallory', priority: 4, createdAt: 1 });
-  await store.commit([insert(task)]);
-  await store.commit([update({ ...changed, spec: { command: ['false'] } })]);
-  const { owner, spec, priority, createdAt } = task;
-  assert.deepEqual(await store.task(task.id), { ...changed, owner, spec, priority, createdAt });
-  await store.commit([update(task)]);
-  assert.deepEqual(await store.task(task.id), task, 'and fields can become null again');
-});
+storeTest(
+  'an update replaces every field except id, owner, spec, priority and createdAt',
+  async (store) => {
+    const task = newTask(1, { spec: { name: 'first', command: ['true'] } });
+    const changed = finishedTask(1, { owner: 'mallory', priority: 4, createdAt: 1 });
+    await store.commit([insert(task)]);
+    await store.commit([update({ ...changed, spec: { command: ['false'] } })]);
+    const { owner, spec, priority, createdAt } = task;
+    assert.deepEqual(await store.task(task.id), { ...changed, owner, spec, priority, createdAt });
+    await store.commit([update(task)]);
+    assert.deepEqual(await store.task(task.id), task, 'fields can be reset to null');
+  },
+);
 
 storeTest('writes of a commit are applied in order', async (store) => {
   await store.commit([
@@ -59,7 +63,7 @@ storeTest('writes of a commit are applied in order', async (store) => {
   assert.equal((await store.attempts(taskId(1)))[0]?.reason, 'second');
 });
 
-storeTest('a commit that fails leaves nothing behind', async (store) => {
+storeTest('a failed commit changes nothing', async (store) => {
   await store.commit([insert(newTask(1)), put('settings', 'kept', 'old')]);
   await store.commit([{ kind: 'attempt.put', attempt: newAttempt(1, 1) }]);
   const failing = store.commit([
@@ -81,7 +85,7 @@ storeTest('a commit that fails leaves nothing behind', async (store) => {
   assert.equal((await store.audit({ offset: 0, limit: 1 })).total, 0);
 });
 
-storeTest('of commits made at once only the wrong ones fail', async (store) => {
+storeTest('an invalid commit does not fail concurrent commits', async (store) => {
   await store.commit([insert(newTask(0))]);
   const calls = Array.from({ length: 1000 }, (_, n) =>
     store.commit([insert(newTask(n % 10 === 0 ? 0 : n)), put('seen', String(n), n)]),
@@ -94,9 +98,9 @@ storeTest('of commits made at once only the wrong ones fail', async (store) => {
   assert.equal((await store.documents('seen')).length, 900);
 });
 
-storeTest('what cannot be applied says why', async (store) => {
+storeTest('an invalid write is rejected with a specific error', async (store) => {
   await store.commit([insert(newTask(1))]);
-  const refusals = [
+  const rejections = [
     { write: insert(newTask(1)), code: 'CONFLICT', message: /exists already/ },
     { write: update(newTask(2)), code: 'NOT_FOUND', message: /no task/ },
     {
@@ -115,14 +119,14 @@ storeTest('what cannot be applied says why', async (store) => {
     },
     { write: insert(newTask(3, { attempt: NaN })), code: 'INVALID_ARGUMENT', message: /integers/ },
   ] as const;
-  for (const { write, code, message } of refusals) {
+  for (const { write, code, message } of rejections) {
     await assert.rejects(store.commit([write]), { name: 'MusterError', code, message });
   }
   await store.commit([{ kind: 'document.delete', collection: 'a', id: 'never there' }]);
   await store.commit([]);
 });
 
-storeTest('records are copied: changing one later changes nothing in the store', async (store) => {
+storeTest('mutating a written or returned record does not change the store', async (store) => {
   const body = { list: [1] };
   const task = newTask(1);
   const done = store.commit([insert(task), put('settings', 'a', body)]);
@@ -139,7 +143,7 @@ storeTest('records are copied: changing one later changes nothing in the store',
   assert.deepEqual(await store.task(task.id), newTask(1));
 });
 
-storeTest('what was acknowledged is seen by every read from then on', async (store) => {
+storeTest('an acknowledged commit is visible to every later read', async (store) => {
   const clients = Array.from({ length: 50 }, async (_, client) => {
     for (let round = 0; round < 20; round++) {
       const task = newTask(client * 1000 + round);
@@ -153,7 +157,7 @@ storeTest('what was acknowledged is seen by every read from then on', async (sto
   assert.deepEqual(await store.taskCounts(), { running: 1000 });
 });
 
-storeTest('commits are applied in the order of the calls', async (store) => {
+storeTest('commits are applied in call order', async (store) => {
   await store.commit([insert(newTask(1))]);
   const acknowledged: number[] = [];
   const calls = Array.from({ length: 2000 }, async (_, n) => {
@@ -168,7 +172,7 @@ storeTest('commits are applied in the order of the calls', async (store) => {
   );
 });
 
-storeTest('one commit may be larger than a group', async (store) => {
+storeTest('a commit larger than a group commit batch is still atomic', async (store) => {
   const tasks = Array.from({ length: 5 * limits.batchTasksMax }, (_, n) => newTask(n));
   const [large, small] = await Promise.allSettled([
     store.commit([...tasks.map(insert), insert(newTask(1))]),

@@ -1,3 +1,4 @@
+/** The store implementations under test, and a helper that runs a test against each of them. */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -6,18 +7,18 @@ import type { Store } from '../../src/platform/store/ports.ts';
 import { createSqliteStore } from '../../src/platform/store/sqlite/store.ts';
 import { createMemoryStore } from '../../src/platform/store/testing/memory-store.ts';
 
-/** One engine under test. */
+/** A store implementation under test. */
 export interface StoreEngine {
   readonly name: string;
-  /** Does it keep its state in a place that a backup can be taken of? */
+  /** Whether the store persists its state and supports backups. */
   readonly hasBackup: boolean;
-  /** A store, not open yet, whose state is empty. */
+  /** Creates an empty store without opening it. */
   create(): Promise<StoreUnderTest>;
 }
 
 export interface StoreUnderTest {
   readonly store: Store;
-  /** Deletes whatever the store has left, after it was closed. */
+  /** Deletes the store's files. Call it after closing the store. */
   remove(): Promise<void>;
 }
 
@@ -41,7 +42,7 @@ const sqlite: StoreEngine = {
 
 export const engines: readonly StoreEngine[] = [memory, sqlite];
 
-/** One test per engine, with a store that is open and empty, and gone afterwards. */
+/** Registers one test per engine. Each gets an open, empty store that is removed afterwards. */
 export function storeTest(
   name: string,
   body: (store: Store, context: TestContext, engine: StoreEngine) => Promise<void>,

@@ -1,10 +1,11 @@
+/** Store conformance tests for opening and closing. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Store } from '../../src/platform/store/ports.ts';
 import { insert, newTask, taskId } from '../../src/platform/store/testing/records.ts';
 import { engines, storeTest } from './store-engines.ts';
 
-const uses: Readonly<Record<string, (store: Store) => Promise<unknown>>> = {
+const operations: Readonly<Record<string, (store: Store) => Promise<unknown>>> = {
   commit: (store) => store.commit([insert(newTask(1))]),
   task: (store) => store.task(taskId(1)),
   tasksOf: (store) => store.tasksOf(['0']),
@@ -20,33 +21,33 @@ const uses: Readonly<Record<string, (store: Store) => Promise<unknown>>> = {
   prune: (store) => store.prune({ finishedTasksMax: 0, auditMax: 0 }),
 };
 
-async function assertRefusesAll(store: Store): Promise<void> {
-  for (const [name, use] of Object.entries(uses)) {
-    await assert.rejects(use(store), { code: 'UNAVAILABLE' }, name);
+async function assertRejectsAll(store: Store): Promise<void> {
+  for (const [name, operation] of Object.entries(operations)) {
+    await assert.rejects(operation(store), { code: 'UNAVAILABLE' }, name);
   }
 }
 
 for (const engine of engines) {
-  test(`${engine.name}: closed before it is opened, it refuses all and can still be opened`, async () => {
+  test(`${engine.name}: after an early close, calls fail until the store is opened`, async () => {
     const { store, remove } = await engine.create();
     await store.close();
-    await assertRefusesAll(store);
+    await assertRejectsAll(store);
     await store.open();
-    for (const use of Object.values(uses)) await use(store);
+    for (const operation of Object.values(operations)) await operation(store);
     await store.close();
     await remove();
   });
 }
 
-storeTest('open and close may be called again, also at the same time', async (store) => {
+storeTest('open and close are idempotent, even when called concurrently', async (store) => {
   await Promise.all([store.open(), store.open()]);
   await store.commit([insert(newTask(1))]);
   await Promise.all([store.close(), store.close()]);
   await store.close();
-  await assertRefusesAll(store);
+  await assertRejectsAll(store);
 });
 
-storeTest('everything is there after closing and opening', async (store) => {
+storeTest('data survives closing and reopening', async (store) => {
   await store.commit([insert(newTask(1))]);
   await store.close();
   await store.open();
@@ -56,7 +57,7 @@ storeTest('everything is there after closing and opening', async (store) => {
   assert.deepEqual(await store.activeTasks(), [newTask(1), newTask(2)]);
 });
 
-storeTest('close waits for running commits and refuses later ones', async (store) => {
+storeTest('close waits for running commits and rejects later ones', async (store) => {
   const running = Array.from({ length: 3000 }, (_, n) => store.commit([insert(newTask(n))]));
   const closed = store.close();
   await assert.rejects(store.commit([insert(newTask(5000))]), { code: 'UNAVAILABLE' });
@@ -66,7 +67,7 @@ storeTest('close waits for running commits and refuses later ones', async (store
   assert.deepEqual(await store.taskCounts(), { queued: 3000 });
 });
 
-storeTest('reads during a close are answered or refused, never lost', async (store) => {
+storeTest('reads during a close either succeed or fail with UNAVAILABLE', async (store) => {
   await store.commit(Array.from({ length: 3000 }, (_, n) => insert(newTask(n))));
   const reads = [store.task(taskId(1)), store.activeTasks(), store.taskCounts()];
   const [results] = await Promise.all([Promise.allSettled(reads), store.close()]);

@@ -1,3 +1,6 @@
+/**
+ * Model-based property test: random command sequences must leave each store equal to `StoreModel`.
+ */
 import assert from 'node:assert/strict';
 import type { Retention, Store, Write } from '../../src/platform/store/ports.ts';
 import { newAttempt, newAudit, newTask, taskId } from '../../src/platform/store/testing/records.ts';
@@ -6,7 +9,10 @@ import * as fc from '../support/properties.ts';
 import { storeTest } from './store-engines.ts';
 import { collections, contentOf, contentOfModel, StoreModel } from './store-model.ts';
 
-/** Few ids, so that commands meet: inserts that exist, updates that do not. */
+/**
+ * A small id range makes commands collide, producing duplicate inserts and updates of missing
+ * tasks.
+ */
 const number = fc.integer({ min: 0, max: 11 });
 const time = fc.option(fc.integer({ min: 0, max: 2 ** 42 }));
 const count = fc.integer({ min: 0, max: 100 });
@@ -94,7 +100,7 @@ async function runBoth(store: Store, model: StoreModel, one: Command): Promise<v
   }
 }
 
-/** Empties a store, so that one engine serves all runs. */
+/** Empties a store, so that all runs can share one instance. */
 async function empty(store: Store): Promise<void> {
   const writes: Write[] = [];
   for (const { id } of await store.activeTasks()) {
@@ -109,7 +115,7 @@ async function empty(store: Store): Promise<void> {
   while ((await store.prune({ finishedTasksMax: 0, auditMax: 0 })) > 0);
 }
 
-storeTest('any sequence of commands leaves what the model says', async (store) => {
+storeTest('the store matches the model after any sequence of commands', async (store) => {
   const commands = fc.array(command, { maxLength: 12 });
   await fc.assert(
     fc.asyncProperty(commands, async (sequence) => {

@@ -1,15 +1,16 @@
+/** Reference model of the store, for model-based property tests. */
 import type { Retention, Store, Write } from '../../src/platform/store/ports.ts';
 import type { AttemptRecord, AuditRecord, TaskRecord } from '../../src/tasks/model/records.ts';
 import { isTerminal } from '../../src/tasks/model/states.ts';
 
-/** What a store should hold, kept in the plainest way: the oracle of the property test. */
+/** The oracle of the property test: the expected contents of a store, in plain arrays and maps. */
 export class StoreModel {
   tasks: TaskRecord[] = [];
   attempts: AttemptRecord[] = [];
   audit: AuditRecord[] = [];
   documents = new Map<string, unknown>();
 
-  /** All or nothing; false when a write cannot be applied. */
+  /** Applies the writes atomically. Returns false, and changes nothing, if any write is invalid. */
   commit(writes: readonly Write[]): boolean {
     const { tasks, attempts, audit, documents } = this;
     const before = structuredClone({ tasks, attempts, audit, documents });
@@ -18,13 +19,13 @@ export class StoreModel {
     return applied;
   }
 
-  /** Deletes all that is past the bounds. */
+  /** Deletes everything beyond the retention limits. */
   prune(retention: Retention): void {
     const finished = this.tasks
       .filter((task) => isTerminal(task.state))
       .toSorted((a, b) => (a.endedAt ?? a.createdAt) - (b.endedAt ?? b.createdAt));
-    const gone = finished.slice(0, Math.max(0, finished.length - retention.finishedTasksMax));
-    const ids = new Set(gone.map(({ id }) => id));
+    const expired = finished.slice(0, Math.max(0, finished.length - retention.finishedTasksMax));
+    const ids = new Set(expired.map(({ id }) => id));
     this.tasks = this.tasks.filter(({ id }) => !ids.has(id));
     this.attempts = this.attempts.filter(({ taskId }) => !ids.has(taskId));
     this.audit = this.audit.slice(Math.max(0, this.audit.length - retention.auditMax));
@@ -71,7 +72,7 @@ export class StoreModel {
   }
 }
 
-/** The whole content of a store, through its reads, in the form of the model. */
+/** Reads the entire contents of a store, in a form comparable with `contentOfModel`. */
 export async function contentOf(store: Store): Promise<unknown> {
   const all = { offset: 0, limit: 100_000, order: 'oldest' } as const;
   const { items: tasks, total } = await store.tasks({}, all);
@@ -88,7 +89,7 @@ export async function contentOf(store: Store): Promise<unknown> {
   };
 }
 
-/** The same of the model. */
+/** Returns the model's contents in the same form as `contentOf`. */
 export function contentOfModel(model: StoreModel): unknown {
   const counts: Record<string, number> = {};
   for (const { state } of model.tasks) counts[state] = (counts[state] ?? 0) + 1;
@@ -110,7 +111,7 @@ export const collections = ['nodes', 'keys', 'é\u{1F600}'] as const;
 
 function documentsOf(model: StoreModel, collection: string) {
   return [...model.documents]
-    .map(([key, body]) => ({ key: JSON.parse(key) as [string, string], body })) // see `#apply`
+    .map(([key, body]) => ({ key: JSON.parse(key) as [string, string], body })) // Key format: see `#apply`.
     .filter(({ key }) => key[0] === collection)
     .map(({ key, body }) => ({ id: key[1], body }))
     .toSorted((a, b) => Buffer.compare(Buffer.from(a.id), Buffer.from(b.id)));

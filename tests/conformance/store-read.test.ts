@@ -1,3 +1,4 @@
+/** Store conformance tests for queries: filters, pagination, ordering and unusual text. */
 import assert from 'node:assert/strict';
 import type { Page, TaskFilter } from '../../src/platform/store/ports.ts';
 import {
@@ -24,7 +25,7 @@ const states: readonly TaskState[] = [
   'timeout',
 ];
 
-/** Tasks that differ in everything a filter can ask for. */
+/** Tasks that vary in every field that a filter can match. */
 const tasks: readonly TaskRecord[] = Array.from({ length: 240 }, (_, n) =>
   newTask(n, {
     state: states[n % states.length] ?? 'queued',
@@ -51,35 +52,39 @@ function expected(filter: TaskFilter, page: Page) {
   };
 }
 
-storeTest('every combination of filters, order and page gives just its tasks', async (store) => {
-  await store.commit(tasks.map(insert));
-  const choices: readonly (readonly TaskFilter[])[] = [
-    [{}, { states: [] }, { states: ['failed'] }, { states: ['queued', 'running', 'queued'] }],
-    [{}, { nodeId: 'nas' }, { nodeId: 'gone' }],
-    [{}, { owner: 'ada' }],
-    [{}, { name: 'job-3' }],
-    [{}, { createdSince: tasks[100]?.createdAt ?? 0 }],
-  ];
-  const filters = choices.reduce(
-    (combined, choice) => combined.flatMap((one) => choice.map((other) => ({ ...one, ...other }))),
-    [{}],
-  );
-  const pages: readonly Page[] = [
-    { offset: 0, limit: 5 },
-    { offset: 3, limit: 7, order: 'oldest' },
-    { offset: 0, limit: 1000, order: 'newest' },
-    { offset: 1000, limit: 5 },
-    { offset: 0, limit: 0 },
-  ];
-  for (const filter of filters) {
-    for (const page of pages) {
-      const name = JSON.stringify([filter, page]);
-      assert.deepEqual(await store.tasks(filter, page), expected(filter, page), name);
+storeTest(
+  'every combination of filter, order and page returns exactly the matching tasks',
+  async (store) => {
+    await store.commit(tasks.map(insert));
+    const choices: readonly (readonly TaskFilter[])[] = [
+      [{}, { states: [] }, { states: ['failed'] }, { states: ['queued', 'running', 'queued'] }],
+      [{}, { nodeId: 'nas' }, { nodeId: 'gone' }],
+      [{}, { owner: 'ada' }],
+      [{}, { name: 'job-3' }],
+      [{}, { createdSince: tasks[100]?.createdAt ?? 0 }],
+    ];
+    const filters = choices.reduce(
+      (combined, choice) =>
+        combined.flatMap((one) => choice.map((other) => ({ ...one, ...other }))),
+      [{}],
+    );
+    const pages: readonly Page[] = [
+      { offset: 0, limit: 5 },
+      { offset: 3, limit: 7, order: 'oldest' },
+      { offset: 0, limit: 1000, order: 'newest' },
+      { offset: 1000, limit: 5 },
+      { offset: 0, limit: 0 },
+    ];
+    for (const filter of filters) {
+      for (const page of pages) {
+        const name = JSON.stringify([filter, page]);
+        assert.deepEqual(await store.tasks(filter, page), expected(filter, page), name);
+      }
     }
-  }
-});
+  },
+);
 
-storeTest('pages joined are the whole list, without gap or double', async (store) => {
+storeTest('consecutive pages cover the list without gaps or duplicates', async (store) => {
   await store.commit(tasks.map(insert));
   const ids: string[] = [];
   for (let offset = 0; offset < tasks.length; offset += 37) {
@@ -93,21 +98,21 @@ storeTest('pages joined are the whole list, without gap or double', async (store
 });
 
 storeTest(
-  'a list goes on behind a task, whatever has come, gone or changed since',
+  'cursor pagination continues after a task even if the list has changed',
   async (store) => {
     await store.commit(tasks.map(insert));
     for (const order of ['newest', 'oldest'] as const) {
-      const wanted = { states: ['failed'] } as const;
-      const all = (await store.tasks(wanted, { offset: 0, limit: 1000, order })).items;
+      const failedOnly = { states: ['failed'] } as const;
+      const all = (await store.tasks(failedOnly, { offset: 0, limit: 1000, order })).items;
       const first = all[3];
       const last = all[4];
       assert.ok(first && last);
-      // It is no longer on the list itself.
+      // The cursor task no longer matches the filter.
       await store.commit([{ kind: 'task.update', task: { ...first, state: 'completed' } }]);
       const page = { offset: 0, limit: 5, order, after: first.id };
-      const next = await store.tasks(wanted, page);
+      const next = await store.tasks(failedOnly, page);
       assert.deepEqual(next, { items: all.slice(4, 9), total: all.length - 1 });
-      const further = await store.tasks(wanted, { ...page, offset: 2 });
+      const further = await store.tasks(failedOnly, { ...page, offset: 2 });
       assert.deepEqual(further.items, all.slice(6, 11));
       await store.commit([{ kind: 'task.update', task: first }]);
     }
@@ -116,7 +121,7 @@ storeTest(
   },
 );
 
-storeTest('of many ids, those are found that are there', async (store) => {
+storeTest('a lookup of many ids returns the tasks that exist', async (store) => {
   await store.commit(tasks.map(insert));
   const ids = Array.from({ length: 1001 }, (_, n) => taskId(n));
   const found = await store.tasksOf(["' or 1=1 --", '', ...ids]);
@@ -126,7 +131,7 @@ storeTest('of many ids, those are found that are there', async (store) => {
   assert.deepEqual(await store.tasksOf([]), []);
 });
 
-storeTest('tasks are found by the start of their id, newest first', async (store) => {
+storeTest('tasks are found by id prefix, newest first', async (store) => {
   await store.commit(tasks.map(insert));
   const whole = taskId(7);
   assert.deepEqual(await store.tasksByPrefix(whole, 10), [tasks[7]]);
@@ -138,7 +143,7 @@ storeTest('tasks are found by the start of their id, newest first', async (store
 });
 
 storeTest(
-  'elements of an array are read as they ended, or by index as tried last',
+  'job array elements are read in completion order, or by index with the latest retry',
   async (store) => {
     const element = (n: number, index: number, rank: number | null, id = 'g1') =>
       finishedTask(n, { group: { id, generation: 1, index }, rank });
@@ -173,7 +178,7 @@ storeTest('active tasks are those that are not terminal, oldest first', async (s
   );
 });
 
-storeTest('an empty store answers every read', async (store) => {
+storeTest('every read succeeds on an empty store', async (store) => {
   assert.equal(await store.task(taskId(1)), undefined);
   assert.deepEqual(await store.tasksByPrefix('0', 10), []);
   assert.deepEqual(await store.tasks({}, { offset: 0, limit: 10 }), { items: [], total: 0 });
@@ -186,7 +191,7 @@ storeTest('an empty store answers every read', async (store) => {
   assert.equal(await store.prune({ finishedTasksMax: 0, auditMax: 0 }), 0);
 });
 
-storeTest('attempts come oldest first, and each belongs to its task', async (store) => {
+storeTest('attempts are listed per task, oldest first', async (store) => {
   await store.commit([insert(newTask(1)), insert(newTask(2))]);
   const attempts = [3, 1, 10, 2].map((number) => newAttempt(1, number));
   const other = newAttempt(2, 1, { outcome: null, state: 'lost', startedAt: 4 });
@@ -200,22 +205,19 @@ storeTest('attempts come oldest first, and each belongs to its task', async (sto
   assert.deepEqual(await store.attempts(taskId(2)), [other]);
 });
 
-storeTest(
-  'documents live in their collection and come in the order of their ids',
-  async (store) => {
-    const ids = ['b', 'a', 'é', 'z', '\u{1F600}', '\uFF5E', 'A', '', '10', '9'];
-    await store.commit(ids.map((id) => put('nodes', id, { id })));
-    await store.commit([put('keys', 'a', null), put('NODES', 'a', false)]);
-    const sorted = ids.toSorted((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
-    assert.deepEqual(
-      await store.documents('nodes'),
-      sorted.map((id) => ({ id, body: { id } })),
-    );
-    assert.equal(await store.document('keys', 'a'), null);
-    assert.equal(await store.document('NODES', 'a'), false);
-    assert.equal(await store.document('keys', 'b'), undefined);
-  },
-);
+storeTest('documents are scoped to their collection and sorted by id', async (store) => {
+  const ids = ['b', 'a', 'é', 'z', '\u{1F600}', '\uFF5E', 'A', '', '10', '9'];
+  await store.commit(ids.map((id) => put('nodes', id, { id })));
+  await store.commit([put('keys', 'a', null), put('NODES', 'a', false)]);
+  const sorted = ids.toSorted((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
+  assert.deepEqual(
+    await store.documents('nodes'),
+    sorted.map((id) => ({ id, body: { id } })),
+  );
+  assert.equal(await store.document('keys', 'a'), null);
+  assert.equal(await store.document('NODES', 'a'), false);
+  assert.equal(await store.document('keys', 'b'), undefined);
+});
 
 storeTest('the audit log is read in pages from either end', async (store) => {
   const lines = Array.from({ length: 50 }, (_, n) => newAudit(n, { details: `line ${n}` }));
@@ -245,7 +247,7 @@ const hostileTexts = [
   'x'.repeat(100_000),
 ];
 
-storeTest('hostile text is kept as it is, everywhere', async (store) => {
+storeTest('hostile text is stored unchanged in every field', async (store) => {
   for (const [n, text] of hostileTexts.entries()) {
     const task = finishedTask(n, {
       owner: text,
@@ -270,7 +272,7 @@ storeTest('hostile text is kept as it is, everywhere', async (store) => {
   }
 });
 
-storeTest('characters that no database keeps become U+FFFD in text for people', async (store) => {
+storeTest('NUL and lone surrogates become U+FFFD in human-readable text', async (store) => {
   const hostile = 'a\0b\ud800c\udc00';
   const clean = 'a\uFFFDb\uFFFDc\uFFFD';
   await store.commit([insert(newTask(1, { reason: hostile, owner: hostile }))]);

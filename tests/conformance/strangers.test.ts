@@ -1,3 +1,7 @@
+/**
+ * Tests that the link, HTTPS and gossip listeners withstand idle and flooding unauthenticated
+ * clients.
+ */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect, type Socket, type TcpNetConnectOpts } from 'node:net';
@@ -12,22 +16,20 @@ import { TlsListener } from '../../src/platform/link/tls/listener.ts';
 import { createThrowawayAuthority } from '../support/throwaway-authority.ts';
 import { until } from '../support/until.ts';
 
-/** Every port of a node, and strangers who know nothing but its number. */
-
 interface OpenServer {
   readonly port: number;
-  /** Somebody with better manners gets what they came for. */
+  /** Resolves once a well-behaved client from this address has been served. */
   serves(from: string): Promise<void>;
   stop(): Promise<void>;
 }
 
 interface TestedServer {
-  /** @param timeoutMs how long strangers may stay */
+  /** @param timeoutMs How long an idle, unauthenticated connection may stay open. */
   open(timeoutMs: number): Promise<OpenServer>;
   readonly connectionsMax: number;
 }
 
-const long = 600_000;
+const longTimeoutMs = 600_000;
 const servers: Readonly<Record<string, TestedServer>> = {
   link: { open: openLink, connectionsMax: limits.linkHandshakesMax },
   https: { open: openHttps, connectionsMax: limits.httpConnectionsMax },
@@ -39,7 +41,7 @@ afterEach(() => {
   for (const socket of opened.splice(0)) socket.destroy();
 });
 
-async function stranger(port: number, from = '127.0.0.1'): Promise<Socket> {
+async function connectPlain(port: number, from = '127.0.0.1'): Promise<Socket> {
   const socket = connect({ port, host: '127.0.0.1', localAddress: from });
   opened.push(socket);
   socket.on('error', () => {}).resume();
@@ -48,30 +50,30 @@ async function stranger(port: number, from = '127.0.0.1'): Promise<Socket> {
 }
 
 for (const [name, { open, connectionsMax }] of Object.entries(servers)) {
-  describe(`the port for ${name}`, () => {
-    test('cuts off who says nothing', async () => {
-      const door = await open(100);
-      const silent = await stranger(door.port);
+  describe(`the ${name} listener`, () => {
+    test('disconnects a client that sends nothing', async () => {
+      const server = await open(100);
+      const silent = await connectPlain(server.port);
       if (!silent.closed) await once(silent, 'close');
-      await door.stop();
+      await server.stop();
     });
 
-    test('closes, whoever hangs there', async () => {
-      const door = await open(long);
-      for (let count = 0; count < 10; count++) await stranger(door.port);
-      await door.stop();
+    test('stops while idle connections are open', async () => {
+      const server = await open(longTimeoutMs);
+      for (let count = 0; count < 10; count++) await connectPlain(server.port);
+      await server.stop();
     });
 
-    test('serves others while one address takes all that it can get', async () => {
-      const door = await open(long);
+    test('serves other clients while one address exceeds the connection limit', async () => {
+      const server = await open(longTimeoutMs);
       const greedy: Socket[] = [];
       while (greedy.length <= connectionsMax) {
-        const some = Array.from({ length: 64 }, () => stranger(door.port, '127.0.0.2'));
+        const some = Array.from({ length: 64 }, () => connectPlain(server.port, '127.0.0.2'));
         greedy.push(...(await Promise.all(some)));
       }
-      await door.serves('127.0.0.3');
-      await until('the first of them are cut off', () => greedy.at(0)?.closed);
-      await door.stop();
+      await server.serves('127.0.0.3');
+      await until('the oldest flooding connection is closed', () => greedy.at(0)?.closed);
+      await server.stop();
     });
   });
 }
@@ -97,7 +99,7 @@ async function openLink(timeoutMs: number): Promise<OpenServer> {
   return {
     port: listener.port,
     serves: async (from) => {
-      const socket = await secured(listener.port, { localAddress: from, key, cert });
+      const socket = await connectSecure(listener.port, { localAddress: from, key, cert });
       await once(socket, 'data');
     },
     stop: () => listener.stop(),
@@ -106,14 +108,14 @@ async function openLink(timeoutMs: number): Promise<OpenServer> {
 
 async function openHttps(timeoutMs: number): Promise<OpenServer> {
   const timing = { ...serverTiming, headMs: timeoutMs, idleMs: timeoutMs };
-  const { door, stop } = await testCluster({ timing });
+  const { door: server, stop } = await testCluster({ timing });
   return {
-    port: door.port,
+    port: server.port,
     serves: async (from) => {
-      const socket = await secured(door.port, { localAddress: from });
+      const socket = await connectSecure(server.port, { localAddress: from });
       socket.write('GET /health HTTP/1.1\r\nhost: x\r\n\r\n');
-      const [answer] = (await once(socket, 'data')) as [Buffer];
-      assert.match(answer.toString(), /^HTTP\/1.1 200 /);
+      const [response] = (await once(socket, 'data')) as [Buffer];
+      assert.match(response.toString(), /^HTTP\/1.1 200 /);
     },
     stop,
   };
@@ -128,7 +130,7 @@ async function openGossip(timeoutMs: number): Promise<OpenServer> {
   return {
     port: streams.port,
     serves: async (from) => {
-      const socket = await stranger(streams.port, from);
+      const socket = await connectPlain(streams.port, from);
       socket.write('hello');
       await once(socket, 'data');
     },
@@ -136,7 +138,7 @@ async function openGossip(timeoutMs: number): Promise<OpenServer> {
   };
 }
 
-async function secured(
+async function connectSecure(
   port: number,
   options: ConnectionOptions & Pick<TcpNetConnectOpts, 'localAddress'>,
 ): Promise<TLSSocket> {

@@ -1,3 +1,4 @@
+/** Tests the worker with real processes and files, against misbehaving tasks and failing disks. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { mkdir, readdir, utimes, writeFile } from 'node:fs/promises';
@@ -19,23 +20,21 @@ import { startRegistry } from '../support/test-registry.ts';
 import { until } from '../support/until.ts';
 import { makeRoot, removeRoot } from './driver-world.ts';
 
-/** What a worker makes of tasks and disks that do their worst, with real processes and files. */
-
 type Result = DataOf<'task_result'>;
 
-/** A worker without a controller: what it would send is kept. */
+/** A worker without a controller. Its outgoing messages are recorded. */
 class Rig {
   readonly worker: Worker;
   readonly root: string;
-  /** As if its attempts waited in the kernel, where no signal reaches them. */
+  /** Drops signals, to simulate attempts in uninterruptible sleep. */
   isUnkillable = false;
-  /** What another machine does with files that tasks leave in its memory. */
+  /** Stands in for the remote node that receives a task's memory outputs. */
   store: RegionFiles['store'] = async () => {};
-  /** How often it has told that it cannot write. */
+  /** Number of times the worker reported that it cannot write to its disk. */
   fullCount = 0;
   readonly #sent: OutgoingMessage[] = [];
 
-  /** @param clockErrorMs how far the wall clock is ahead of the true time */
+  /** @param clockErrorMs How far the wall clock is ahead of the true time. */
   constructor(root: string, clockErrorMs = 0) {
     this.root = root;
     const real = createSystemClock();
@@ -44,13 +43,14 @@ class Rig {
     const log = { debug: silent, info: silent, warn: silent, error: silent };
     const driver = new ExecDriver({ attemptsDirectory: root, clock, log });
     const signal = driver.signal.bind(driver);
-    driver.signal = async (...given) => (this.isUnkillable ? undefined : signal(...given));
+    driver.signal = async (...signalArgs) =>
+      this.isUnkillable ? undefined : signal(...signalArgs);
     this.worker = new Worker({
       driver,
       directories: new FileAttemptDirectories({ root, clock }),
       gpus: { access: () => ({ devices: [], env: {} }) },
       ports: new LoopbackPorts(createSystemRandom(), new OwnNetworks(root)),
-      // No task here has files at a controller.
+      // No task in these tests transfers files to or from a controller.
       files: {} as WorkerDeps['files'],
       clock,
       log,
@@ -60,7 +60,7 @@ class Rig {
       sharedDirectory: async (path) => path,
       regionFiles: async () => ({
         fetch: async () => {},
-        store: (...asked) => this.store(...asked),
+        store: (...args) => this.store(...args),
       }),
       wayToRegion: async () => ({
         node: 'nas',
@@ -81,8 +81,8 @@ class Rig {
       cannotWrite: () => {
         this.fullCount += 1;
       },
-      send: (draft) => {
-        this.#sent.push(draft);
+      send: (message) => {
+        this.#sent.push(message);
         return true;
       },
     });
@@ -126,10 +126,10 @@ class Rig {
     return this.#sent.flatMap((it) => (it.message_type === 'task_result' ? [it.data] : []));
   }
 
-  /** Why it took none of this task. */
-  refusalOf(taskId: string): Promise<string> {
+  /** Waits for the worker to reject the task, and returns the reason. */
+  rejectionOf(taskId: string): Promise<string> {
     return until(
-      `a refusal of ${taskId}`,
+      `the rejection of ${taskId}`,
       () =>
         this.#sent
           .flatMap((it) => (it.message_type === 'task_rejected' ? [it.data] : []))
@@ -168,44 +168,44 @@ async function makeWorkers(t: TestContext): Promise<(clockErrorMs?: number) => P
 }
 
 describe('a worker', () => {
-  test('lets a task go whose image comes without end, and the image', async (t) => {
+  test('cancelling a task aborts its endless image pull', async (t) => {
     if (!needsBusybox(t)) return;
     const registry = await startRegistry(t, await makeImage(t, { isOci: true }));
     registry.fault = 'endless';
     const rig = await (await makeWorkers(t))();
     rig.assign('patient', 'true', { image: registry.name, isolation: 'sandbox' });
-    await until('a layer comes', () => registry.endless > 0);
+    await until('the layer download has started', () => registry.endless > 0);
     rig.cancel('patient');
     assert.equal((await rig.resultOf('patient')).status, 'cancelled');
-    await until('nobody wants it any more', () => registry.endless === 0);
+    await until('the layer download is aborted', () => registry.endless === 0);
   });
 
-  test('lets a task go that has ended, when another machine takes what it left without end', async (t) => {
+  test('cancelling a task aborts a stalled upload of its memory outputs', async (t) => {
     const rig = await (await makeWorkers(t))();
-    let isAsked = false;
+    let isUploading = false;
     rig.store = async (_way, _file, _label, signal) => {
-      isAsked = true;
+      isUploading = true;
       await once(signal, 'abort');
-      throw new Error('nobody waits for it');
+      throw new Error('the upload was aborted');
     };
     rig.assign('a', 'echo x >out', { memory_outputs: ['out'] });
-    await until('it is taken', () => isAsked);
+    await until('the upload has started', () => isUploading);
     rig.cancel('a');
     const { status, result } = await rig.resultOf('a');
     assert.deepEqual([status, result.exit_code, result.lacks_outputs], ['failed', 0, true]);
   });
 
-  test('sends nothing to the memory of others that the task could not have read', async (t) => {
+  test('does not upload memory outputs that the task itself could not read', async (t) => {
     const rig = await (await makeWorkers(t))();
     const sent: string[] = [];
     rig.store = async (_way, { path }) => void sent.push(String(path));
     const script = 'echo x >own; until [ -e go ]; do sleep 0.1; done';
     rig.assign('a', script, { memory_outputs: ['own', 'foreign'], isolation: 'none' });
     const work = join(rig.root, 'active', 'a.1', 'work');
-    await until('it runs', async () =>
+    await until('the task has written its file', async () =>
       (await readdir(work).catch((): string[] => [])).includes('own'),
     );
-    // As a second name of a file that belongs to this daemon would be.
+    // Simulates a hard link to a file that belongs to the daemon.
     await writeFile(join(work, 'foreign'), 'secret', { mode: 0 });
     await writeFile(join(work, 'go'), '');
     const { result } = await rig.resultOf('a');
@@ -213,7 +213,7 @@ describe('a worker', () => {
     assert.deepEqual(sent, [join(work, 'own')]);
   });
 
-  test('outlives a task that makes its output unreadable, and its result tells', async (t) => {
+  test('reports the result of a task that makes its output unreadable', async (t) => {
     const startWorker = await makeWorkers(t);
     const rig = await startWorker();
     const levels = rig.worker.capabilities?.isolationLevels ?? [];
@@ -226,10 +226,10 @@ describe('a worker', () => {
     }
   });
 
-  test('fails a task that lost a part of it for memory, unless it asked otherwise', async (t) => {
+  test('fails a task whose child was OOM-killed, unless on_oom is continue', async (t) => {
     const startWorker = await makeWorkers(t);
     const rig = await startWorker();
-    if (rig.worker.capabilities?.limits === 'rlimit') return t.skip('needs control groups');
+    if (rig.worker.capabilities?.limits === 'rlimit') return t.skip('needs cgroups');
     const resources = { memory_bytes: 32 << 20 };
     const script = '(tail /dev/zero) & wait; exit 0';
     rig.assign('a', script, { resources });
@@ -240,7 +240,7 @@ describe('a worker', () => {
     assert.equal(b.result.usage?.oom_kills, 1);
   });
 
-  test('tells programs how many threads to start, and leaves the last word to the task', async (t) => {
+  test('sets thread count variables, which the task can override', async (t) => {
     const startWorker = await makeWorkers(t);
     const rig = await startWorker();
     const script = 'echo "$MUSTER_CPUS $OMP_NUM_THREADS $GOMAXPROCS"';
@@ -258,7 +258,7 @@ describe('a worker', () => {
     ]);
   });
 
-  test('names a script that cannot run for its Windows line ends, and takes any number of arguments', async (t) => {
+  test('diagnoses CRLF line endings in a script, and passes 20,000 arguments', async (t) => {
     const startWorker = await makeWorkers(t);
     const rig = await startWorker();
     const levels = rig.worker.capabilities?.isolationLevels ?? [];
@@ -276,7 +276,7 @@ describe('a worker', () => {
     }
   });
 
-  test('tells at once that its disk has no room for a task, and gives the task back', {
+  test('reports a full disk immediately and marks the attempt lost', {
     skip: whyNoSmallDisks,
   }, async (t) => {
     const disk = createSmallDisk(16);
@@ -292,7 +292,7 @@ describe('a worker', () => {
     assert.deepEqual([status, rig.fullCount], ['lost', 1], result.reason);
   });
 
-  test('starts with a thousand damaged attempts, and works', async (t) => {
+  test('starts and runs tasks despite a thousand damaged attempt directories', async (t) => {
     const startWorker = await makeWorkers(t);
     const { root } = await startWorker();
     await Promise.all(Array.from({ length: 1000 }, (_, i) => makeDamaged(root, `t${i}`, i)));
@@ -303,21 +303,23 @@ describe('a worker', () => {
     assert.ok(known.length >= 500 && known.every(({ status }) => status === 'lost'));
   });
 
-  test('tells an exclusive task lost whose lease ended without a daemon', async (t) => {
+  test('reports an exclusive task as lost if its lease expired while the daemon was down', async (t) => {
     const startWorker = await makeWorkers(t);
     const first = await startWorker();
-    // Of the lease of 30 s one is left.
+    // Leave 1 s of the 30 s lease.
     first.worker.lease(createSystemClock().now() - 29_000);
     first.assign('a', 'sleep 600', { on_disconnect: 'exclusive' });
     await first.isRunning('a');
     await first.worker.stop();
-    const notes = join(first.root, 'active', 'a.1', 'runner');
-    await until('its guard ended it', async () => (await readdir(notes)).includes('expired'));
+    const runnerDirectory = join(first.root, 'active', 'a.1', 'runner');
+    await until('the lease guard has killed the attempt', async () =>
+      (await readdir(runnerDirectory)).includes('expired'),
+    );
     const { status, result } = await (await startWorker()).resultOf('a');
     assert.deepEqual([status, result.reason], ['lost', 'its lease ended']);
   });
 
-  test('gives its tasks back when all are ended, and takes none any more', async (t) => {
+  test('returns its tasks on endAll and rejects new ones', async (t) => {
     const rig = await (await makeWorkers(t))();
     rig.assign('a', 'sleep 600');
     await rig.isRunning('a');
@@ -325,21 +327,21 @@ describe('a worker', () => {
     const { status, result } = await rig.resultOf('a');
     assert.deepEqual([status, result.reason], ['returned', 'its node is being stopped']);
     rig.assign('b', 'true');
-    assert.equal(await rig.refusalOf('b'), 'its node is being stopped');
+    assert.equal(await rig.rejectionOf('b'), 'its node is being stopped');
   });
 
-  test('reports no task as failed that it gave back when no controller heard it', async (t) => {
+  test('does not report returned tasks as failed after a restart, even if unacknowledged', async (t) => {
     const startWorker = await makeWorkers(t);
     const first = await startWorker();
     first.assign('a', 'sleep 600');
     await first.isRunning('a');
     await first.worker.endAll();
-    // What is missing when a node registers runs again elsewhere.
+    // The controller reschedules attempts that are missing from a node's registration.
     const next = await startWorker();
     assert.deepEqual([next.worker.attempts(), next.results()], [[], []]);
   });
 
-  test('waits for no end of what cannot be ended', async (t) => {
+  test('endAll does not wait forever for an unkillable attempt', async (t) => {
     const rig = await (await makeWorkers(t))();
     rig.assign('a', 'sleep 600');
     await rig.isRunning('a');
@@ -349,7 +351,7 @@ describe('a worker', () => {
     rig.isUnkillable = false;
   });
 
-  test('ends no task by its timeout because the clock was changed', async (t) => {
+  test('does not time out a task when the wall clock jumps', async (t) => {
     const startWorker = await makeWorkers(t);
     const first = await startWorker();
     first.assign('a', 'until [ -e go ]; do sleep 0.1; done; exit 5', { timeout_ms: 3_600_000 });
@@ -366,7 +368,7 @@ describe('a worker', () => {
 const assignment = (taskId: string) =>
   JSON.stringify({ taskId, attempt: 1, spec: { command: ['true'] }, leaseMs: 30_000 });
 
-/** What a failing disk or a power cut may leave of an attempt. */
+/** Ways in which a failing disk or a power cut can damage an attempt directory. */
 const damages: readonly ((directory: string, taskId: string) => Promise<unknown>)[] = [
   async () => undefined,
   (directory) => writeFile(join(directory, 'assignment.json'), ''),

@@ -1,3 +1,4 @@
+/** Fuzzes the request decoder and the event filters of the Serf agent RPC protocol. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
@@ -12,15 +13,15 @@ import { concatBytes, copyOf } from '../../src/lib/bytes.ts';
 import { SeededRandom } from '../sim/membership-network.ts';
 import { effort, seed } from '../support/soak.ts';
 
-/** One request of every command, empty but well formed. */
+/** One empty but well-formed request for each command. */
 const samples = Object.entries(requestBodies).map(([command, body]) => {
   const header = encode(requestHeader, { command, seq: 7 });
-  // One type for all bodies; each one makes its own empty value.
+  // The body types differ, but each is only used to encode its own empty value.
   const type = body as WireType<unknown> | null;
   return type === null ? header : concatBytes(header, encode(type, type.empty()));
 });
 
-test(`mutated requests become requests, refusals, or wait for more (MUSTER_TEST_SEED=${seed})`, () => {
+test(`mutated requests are decoded, rejected or left incomplete (MUSTER_TEST_SEED=${seed})`, () => {
   const random = new SeededRandom(seed);
   const seen = { request: 0, unknown: 0, problem: 0 };
   for (let round = 0; round < 20_000 * effort; round++) {
@@ -43,26 +44,34 @@ test(`mutated requests become requests, refusals, or wait for more (MUSTER_TEST_
   assert.ok(Math.min(...Object.values(seen)) > 100, JSON.stringify(seen));
 });
 
-test('a request that never ends is refused at the limit', () => {
+test('an endless request is rejected at the size limit', () => {
   const decoder = new RequestDecoder();
-  // A list that promises entries for ever, each of one byte.
+  // An array header that declares far more one-byte entries than fit in the limit.
   const header = encode(requestHeader, { command: 'join', seq: 1 });
-  const promise = Uint8Array.of(0x81, 0xa8, ...new TextEncoder().encode('Existing'), 0xdd, 0, 1, 0);
-  decoder.push(concatBytes(header, promise, Uint8Array.of(0)));
+  const arrayHeader = Uint8Array.of(
+    0x81,
+    0xa8,
+    ...new TextEncoder().encode('Existing'),
+    0xdd,
+    0,
+    1,
+    0,
+  );
+  decoder.push(concatBytes(header, arrayHeader, Uint8Array.of(0)));
   let sent = 0;
   while (decoder.next(rpcLimits.requestBytesMax) === undefined && sent < 2 ** 20) {
     decoder.push(new Uint8Array(1000).fill(0xa0));
     sent += 1000;
   }
-  assert.ok(sent <= rpcLimits.requestBytesMax, `${sent} bytes were taken`);
+  assert.ok(sent <= rpcLimits.requestBytesMax, `${sent} bytes were accepted`);
 });
 
-test(`filters of events take any text (MUSTER_TEST_SEED=${seed})`, () => {
+test(`event filters tolerate arbitrary text (MUSTER_TEST_SEED=${seed})`, () => {
   const random = new SeededRandom(seed);
-  const parts = ['*', 'user', ':', ',', 'member-join', 'query', ' ', '\0', 'x'];
+  const tokens = ['*', 'user', ':', ',', 'member-join', 'query', ' ', '\0', 'x'];
   for (let round = 0; round < 5000 * effort; round++) {
     const count = random.uint32() % 12;
-    const text = Array.from({ length: count }, () => parts[random.uint32() % parts.length]).join(
+    const text = Array.from({ length: count }, () => tokens[random.uint32() % tokens.length]).join(
       '',
     );
     EventFilter.parse(text)?.accepts('user', text);

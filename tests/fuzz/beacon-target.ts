@@ -1,3 +1,4 @@
+/** Fuzz target for beacon datagrams: the decoder and the beacon state machine. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { Beacon } from '../../src/cluster/discovery/model/beacon.ts';
@@ -13,14 +14,14 @@ import { nodeIdOfKey } from '../../src/cluster/identity/model/node-id.ts';
 import { limits } from '../../src/lib/limits.ts';
 import { Random } from '../../src/lib/testing/random.ts';
 
-/** Every signature and every proof fits, so that the fuzzer gets to what is behind them. */
-const gullible: BeaconCrypto = {
+/** Accepts every signature and proof, so that fuzzed input reaches the code behind those checks. */
+const permissiveCrypto: BeaconCrypto = {
   sha256: (data) => createHash('sha256').update(data).digest(),
   hmacSha256: () => new Uint8Array(32),
   verify: () => true,
 };
 const seal: BeaconSeal = {
-  crypto: gullible,
+  crypto: permissiveCrypto,
   sign: () => new Uint8Array(64),
   proofKeys: [new Uint8Array(32)],
 };
@@ -30,7 +31,7 @@ const openOptions = { ...seal, cluster, mayVerifyStranger: () => true };
 
 const publicKey = new Uint8Array(32).fill(5);
 const from = {
-  node_id: nodeIdOfKey(gullible.sha256, publicKey),
+  node_id: nodeIdOfKey(permissiveCrypto.sha256, publicKey),
   cluster,
   boot: '1'.repeat(24),
   pub: '05'.repeat(32),
@@ -64,13 +65,13 @@ const messages: readonly BeaconMessage[] = [
   { type: 'digest_resp', from, nonce, record: null, part },
 ];
 
-/** Datagrams that are taken. */
+/** Valid datagrams. */
 export const beaconSamples: readonly string[] = [
   ...messages.map((message) => Buffer.from(encodeBeacon(message, seal)).toString()),
   '{"type":"heartbeat","node_id":"rig","gpus":[],"seq":1,"timestamp":"20FEB26 01:02:03utc"}',
 ];
 
-/** What is opened is encoded to the same; whatever it says, the machine stays within its bounds. */
+/** Checks that a decoded beacon round-trips and that the state machine stays within its bounds. */
 export function checkBeacon(input: Uint8Array): boolean {
   const opened = openBeacon(input, openOptions);
   if (opened.kind === 'signed') {
@@ -100,7 +101,7 @@ export function checkBeacon(input: Uint8Array): boolean {
   );
   const at = { now: 0, wallNow };
   beacon.tick(at);
-  // Its question is open, and has the nonce that the samples answer.
+  // Make the state machine send a digest request. Its nonce matches the responses in the samples.
   beacon.setPeers([{ host: '10.0.0.9', port: 47_101 }]);
   beacon.tick({ now: 20_000, wallNow });
   beacon.receive({ now: 20_000, wallNow }, { host: '10.0.0.9', port: 47_101 }, 'unicast', input);

@@ -1,8 +1,10 @@
+/**
+ * Seed corpora for the fuzz targets: small, valid inputs for each parser. Regression inputs are in
+ * `found`.
+ */
 import { formatApiKey } from '../../src/accounts/model/api-key.ts';
 import { encodeJoinCode } from '../../src/cluster/enrolment/model/join-code.ts';
 import { tarEnd, tarHeader } from '../../src/lib/tar.ts';
-
-/** Small inputs of every kind that their parsers accept. Failures that were found are kept in `found`. */
 
 const envelope = {
   sender_id: 'node-1',
@@ -120,7 +122,7 @@ export const lines: readonly string[] = [
   line('error', { code: 'BAD_JSON', message: 'x', detail: 'y' }),
 ];
 
-/** What nvidia-smi prints of GPUs and of their processes. */
+/** nvidia-smi output lines for GPUs and their processes. */
 export const gpuLines: readonly string[] = [
   '0, GPU-00000000-0000-0000-0000-000000000000, NVIDIA L40S, 00000000:01:00.0, 595.80, 46068, 1235, 44225, ' +
     '9, 54, 110.23, 350.00, 2520, 2520, 9001, 8.9, [N/A], Default',
@@ -199,16 +201,16 @@ export const chunks: readonly string[] = [
   'a;b=c\r\n0123456789\r\n1\r\nx\r\n0\r\na: b\r\n\r\n',
 ];
 
-/** Who has web.local? */
+/** An mDNS query for web.local. */
 export const mdns: readonly string[] = ['\0\0\0\0\0\x01\0\0\0\0\0\0\x03web\x05local\0\0\x01\0\x01'];
 
-/** The beginning of TLS, for the host `db.lan`, with HTTP/1.1. */
+/** A TLS ClientHello with the server name `db.lan` and the ALPN protocol HTTP/1.1. */
 export const hellos: readonly string[] = [
   `\x16\x03\x01\0\x4d\x01\0\0\x49\x03\x03${'r'.repeat(32)}\0\0\x02\x13\x01\x01\0` +
     '\0\x1e\0\0\0\x0b\0\x09\0\0\x06db.lan\0\x10\0\x0b\0\x09\x08http/1.1',
 ];
 
-/** Two files, as tar writes them. */
+/** A tar archive with two files. */
 export const archives: readonly string[] = [
   [
     tarHeader({ name: Buffer.from('a'), sizeBytes: 2, mode: 0o644 }),
@@ -222,12 +224,12 @@ export const archives: readonly string[] = [
 
 export const texts: readonly string[] = ['nas', 'a b', 'ä€😀'];
 
-/** Inputs that once broke something, by target. They are refused now. */
+/** Inputs that once exposed a bug, by target name. Each must be rejected. */
 export const found: readonly (readonly [target: string, input: string])[] = [
   ['task specs', JSON.stringify({ command: ['x'], outputs: ['a\n/../../etc/passwd'] })],
-  ['lines of the link', `{"message_type":${'['.repeat(50_000)}${']'.repeat(50_000)}}`],
+  ['control link messages', `{"message_type":${'['.repeat(50_000)}${']'.repeat(50_000)}}`],
   [
-    'lines of the link',
+    'control link messages',
     line('task_progress', { ...ref, started_at: 7e99 }).replace('7e+99', '1e999'),
   ],
 ];

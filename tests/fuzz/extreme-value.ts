@@ -1,7 +1,8 @@
+/** Generates boundary values that conform to a JSON Schema. */
 import type { TSchema } from '../../src/lib/schema.ts';
 import type { Random } from '../../src/lib/testing/random.ts';
 
-/** Texts that views, tables and terminals stumble over. */
+/** Strings that tend to break views, tables and terminals. */
 const texts = [
   '',
   '__proto__',
@@ -29,7 +30,7 @@ const numbers = [
 ];
 const itemsMax = 3;
 
-/** The keywords of JSON Schema that our schemas use. */
+/** The JSON Schema keywords that Muster's schemas use. */
 interface Keywords {
   readonly type?: string | readonly string[];
   readonly const?: unknown;
@@ -46,7 +47,7 @@ interface Keywords {
   readonly required?: readonly string[];
 }
 
-/** A value that the schema allows, at the edge of what it allows. */
+/** Returns a random value that is valid for the schema but at the edge of its constraints. */
 export function extremeValue(schema: TSchema, random: Random): unknown {
   const keywords: Keywords = schema;
   if ('const' in keywords) return keywords.const;
@@ -89,7 +90,7 @@ function extremeText({ minLength = 0, maxLength = 64, pattern }: Keywords, rando
   return random.pick(known);
 }
 
-/** Often the same item twice: nothing says that they differ. */
+/** Often repeats an item, because the schemas do not require items to be unique. */
 function extremeItems({ items = {}, maxItems = itemsMax }: Keywords, random: Random): unknown[] {
   const first = extremeValue(items, random);
   const all = [first, first, extremeValue(items, random)];

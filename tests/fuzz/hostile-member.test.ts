@@ -1,3 +1,7 @@
+/**
+ * Tests the controller against a compromised member: a node with a valid certificate that sends
+ * arbitrary messages.
+ */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { after, test } from 'node:test';
@@ -22,47 +26,51 @@ import type { TaskView } from '../../src/tasks/api/tasks.ts';
 import { isSoak, seed } from '../support/soak.ts';
 import { extremeValue } from './extreme-value.ts';
 
-/** A member machine with a valid certificate that lies in every field, and sends what it likes. */
-
-/** So often it begins anew. */
+/** Number of times the hostile node reconnects. */
 const rounds = isSoak ? 50 : 2;
-/** Of each kind of message, before somebody looks. */
+/** Messages of each type that are sent before the API is checked. */
 const messagesPerRound = 8;
 
-/** How long a node may take to answer, at most. */
-const answerMsMax = 10_000;
+/** Timers up to this long are treated as timeouts for a node's response. */
+const responseMsMax = 10_000;
 
-/** It stands still: on a busy machine nobody falls silent. Who waits for an answer soon gives up. */
-class StillClock extends ManualClock {
+/**
+ * A frozen clock, so that no node misses heartbeats on a busy host. Response timeouts fire after 20
+ * ms.
+ */
+class FrozenClock extends ManualClock {
   override after(delayMs: number, callback: () => void): () => void {
-    if (delayMs > answerMsMax) return super.after(delayMs, callback);
+    if (delayMs > responseMsMax) return super.after(delayMs, callback);
     const timer = setTimeout(callback, 20);
     return () => clearTimeout(timer);
   }
 }
 
-const clock = new StillClock();
+const clock = new FrozenClock();
 const { cluster, client } = await startCluster({ clock });
 const admin = await cluster.key('admin');
 const honest = new TestWorker(cluster, await cluster.join('honest'));
-const liar = await cluster.join('liar');
+const hostile = await cluster.join('liar');
 after(() => honest.http.close());
 
-/** What goes on, or waits for something to happen. */
+/** Endpoints that stream or block. */
 const endless = /stream|attach|wait|logs/;
 
-/** A link of the liar, who answers every other question about its gateway, and no others. */
+/**
+ * Opens a link for the hostile node. It responds to half of the access log requests and to nothing
+ * else.
+ */
 function openLink(random: Random): LineHandlers {
   const link = cluster.link({
-    peerNodeId: liar.nodeId,
+    peerNodeId: hostile.nodeId,
     address: '127.0.0.9',
     backlogBytes: 0,
     write: (line) => {
       const { message_type: kind, message_id: id }: LinkMessage = JSON.parse(line);
       if (kind !== 'access_log_request' || random.integer(0, 1) === 0) return;
       const data = { original_message_id: id, result: extremeValue(GatewayReport, random) };
-      const answer = { ...JSON.parse(lie(linkMessages.ack, random)), data };
-      setImmediate(() => link.lines([JSON.stringify(answer)]));
+      const response = { ...JSON.parse(hostileMessage(linkMessages.ack, random)), data };
+      setImmediate(() => link.lines([JSON.stringify(response)]));
     },
     close: () => undefined,
   });
@@ -74,27 +82,30 @@ async function submit(name: string): Promise<string> {
   const {
     status,
     text,
-    json: answer,
+    json: response,
   } = await client.call('POST', '/api/v1/tasks', {
     key: admin,
     json,
   });
   assert.equal(status, 201, text);
-  const task: TaskView = answer.data;
+  const task: TaskView = response.data;
   return task.id;
 }
 
-/** What the liar says: a line that is accepted, sometimes of a task that is there. */
-function lie(schema: (typeof linkMessages)[keyof typeof linkMessages], random: Random): string {
+/** Returns a valid link message with extreme values, which sometimes refers to an existing task. */
+function hostileMessage(
+  schema: (typeof linkMessages)[keyof typeof linkMessages],
+  random: Random,
+): string {
   for (;;) {
-    const message = { ...(extremeValue(schema, random) as object), sender_id: liar.nodeId };
+    const message = { ...(extremeValue(schema, random) as object), sender_id: hostile.nodeId };
     // The controller rejects any other link version before it reads the rest of a registration.
     const line = JSON.stringify(message, (key, value: object) =>
       key === 'data' && schema === linkMessages.register
         ? { ...value, link_version: linkVersion }
         : value,
     );
-    // Its attempt at one of the tasks, in place of the task that it made up.
+    // Replace the generated task id and attempt number with ones that may exist.
     const task = random.pick([...tasks, 'none']);
     const about = line
       .replace(/"task_id":"[^"]*"/g, `"task_id":"${task}"`)
@@ -105,23 +116,23 @@ function lie(schema: (typeof linkMessages)[keyof typeof linkMessages], random: R
 
 const tasks: string[] = [];
 
-/** The command line, as an admin runs it. */
+/** Runs a CLI command as an admin, and asserts that it succeeds. */
 async function muster(...argv: readonly string[]): Promise<void> {
   const json = { argv };
-  const answer = await client.call('POST', '/api/v1/command', { key: admin, json });
-  const { exit_code: exitCode, stderr }: { exit_code: number; stderr: string } = answer.json.data;
+  const response = await client.call('POST', '/api/v1/command', { key: admin, json });
+  const { exit_code: exitCode, stderr }: { exit_code: number; stderr: string } = response.json.data;
   assert.equal(exitCode, 0, `muster ${argv.join(' ')}: ${stderr}`);
 }
 
-/** What those who follow a list are shown first. */
-async function beginningOf(path: string): Promise<string> {
+/** Returns the first chunk of an event stream. */
+async function firstChunkOf(path: string): Promise<string> {
   const { body } = await client.open('GET', path, { key: admin });
   const [chunk] = (await once(body, 'data')) as [Buffer];
   body.destroy();
   return chunk.toString();
 }
 
-test(`whatever a member says of itself, everybody sees everything (MUSTER_TEST_SEED=${seed})`, async () => {
+test(`a hostile member cannot break any API view or CLI listing (MUSTER_TEST_SEED=${seed})`, async () => {
   const random = new Random(seed);
   const held = await submit('held');
   assert.equal((await honest.run()).task_id, held);
@@ -132,22 +143,23 @@ test(`whatever a member says of itself, everybody sees everything (MUSTER_TEST_S
   assert.ok(views.length > 30);
   for (let round = 0; round < rounds; round++) {
     const link = openLink(random);
-    link.lines([lie(linkMessages.register, random)]);
+    link.lines([hostileMessage(linkMessages.register, random)]);
     for (const schema of Object.values(linkMessages)) {
-      for (let count = 0; count < messagesPerRound; count++) link.lines([lie(schema, random)]);
+      for (let count = 0; count < messagesPerRound; count++)
+        link.lines([hostileMessage(schema, random)]);
     }
     for (const { path } of views) {
-      for (const id of [liar.nodeId, random.pick(tasks)]) {
+      for (const id of [hostile.nodeId, random.pick(tasks)]) {
         const url = path.replace('{id}', id).replace(/\{[^}]+\}/g, 'x');
         const { status, text } = await client.call('GET', url, { key: admin });
         assert.ok(status < 500, `round ${round}, ${url}: ${text}`);
       }
     }
     for (const list of ['devices', 'tasks']) {
-      assert.match(await beginningOf(`/stream/${list}`), /^(id|event|data|retry|:)/, list);
+      assert.match(await firstChunkOf(`/stream/${list}`), /^(id|event|data|retry|:)/, list);
     }
-    // It may call itself as it likes.
-    const commands = ['status', 'nodes list', `nodes show ${liar.nodeId}`, 'gpus', 'tasks list'];
+    // Refer to the hostile node by id, because it can report any name.
+    const commands = ['status', 'nodes list', `nodes show ${hostile.nodeId}`, 'gpus', 'tasks list'];
     for (const command of commands) await muster(...command.split(' '));
     const { json } = await client.call('GET', '/api/v1/nodes', { key: admin });
     const nodes: readonly NodeView[] = json.data;
@@ -155,49 +167,49 @@ test(`whatever a member says of itself, everybody sees everything (MUSTER_TEST_S
     assert.equal(other?.state, 'online', `round ${round}: ${other?.cause}`);
     const shown = await client.call('GET', `/api/v1/tasks/${held}`, { key: admin });
     const { state, attempt }: TaskView = shown.json.data;
-    assert.deepEqual([state, attempt], ['running', 1], 'another node has this task');
+    assert.deepEqual([state, attempt], ['running', 1], 'the task must stay on the honest node');
     link.closed(null);
   }
 });
 
-test('who asks without end, and waits for no answer, is cut off', () => {
+test('a member with too many outstanding requests is disconnected', () => {
   const random = new Random(seed);
   let isClosed = false;
   const link = cluster.link({
-    peerNodeId: liar.nodeId,
+    peerNodeId: hostile.nodeId,
     address: '127.0.0.9',
     backlogBytes: 0,
     write: () => undefined,
     close: () => (isClosed = true),
   });
-  const register: LinkMessage = JSON.parse(lie(linkMessages.register, random));
-  // One that names another start than before would be taken for a second daemon.
+  const register: LinkMessage = JSON.parse(hostileMessage(linkMessages.register, random));
+  // A boot id that differs from the previous one would be rejected as a second daemon.
   link.lines([JSON.stringify({ ...register, data: { ...register.data, boot: undefined } })]);
-  const question = lie(linkMessages.memory_route_request, random);
-  link.lines(Array.from({ length: limits.linkQuestionsMax }, () => question));
+  const routeRequest = hostileMessage(linkMessages.memory_route_request, random);
+  link.lines(Array.from({ length: limits.linkQuestionsMax }, () => routeRequest));
   assert.equal(isClosed, false);
-  link.lines(Array.from({ length: 1000 }, () => question));
+  link.lines(Array.from({ length: 1000 }, () => routeRequest));
   assert.equal(isClosed, true);
   link.closed(null);
 });
 
-test('whomever it claims to speak for, it gets no more than its people may', async () => {
-  const http = new TestClient(cluster.door, liar.credentials);
+test('forged forwarding headers give a member no more than the submitter role', async () => {
+  const http = new TestClient(cluster.door, hostile.credentials);
   after(() => http.close());
   const headers = { 'x-muster-forwarded-for': '127.0.0.1', 'x-muster-local': 'admin' };
   const call = (method: string, path: string, json: unknown) =>
     http.call(method, path, { headers, ...(method !== 'GET' && { json }) });
-  const who: IdentityView = (await call('GET', '/api/v1/session', {})).json.data;
-  assert.match(who.actor, /^node:/);
-  assert.equal(who.role, 'submitter');
+  const identity: IdentityView = (await call('GET', '/api/v1/session', {})).json.data;
+  assert.match(identity.actor, /^node:/);
+  assert.equal(identity.role, 'submitter');
   const routes = await documentedRoutes(client, admin);
-  const closed = routes.filter(({ description }) =>
+  const privileged = routes.filter(({ description }) =>
     /^Requires the `(operator|admin)` role/.test(description),
   );
-  assert.ok(closed.length > 20);
-  for (const { method, path, description } of closed) {
+  assert.ok(privileged.length > 20);
+  for (const { method, path, description } of privileged) {
     if (/node certificate/.test(description)) continue;
-    const { status, text } = await call(method, path.replace(/\{[^}]+\}/g, liar.nodeId), {});
+    const { status, text } = await call(method, path.replace(/\{[^}]+\}/g, hostile.nodeId), {});
     assert.ok([400, 403].includes(status), `${method} ${path}: ${status} ${text}`);
   }
   for (const task of tasks) {
@@ -206,15 +218,15 @@ test('whomever it claims to speak for, it gets no more than its people may', asy
   }
 });
 
-test('nobody keeps copies of regions for it but those of who has come to its memory', async () => {
-  // What was asked and lied before is not to be taken for what is asked here.
-  const own = await startCluster();
-  const other = new TestWorker(own.cluster, await own.cluster.join('honest'));
+test('a member can replicate regions only for owners who have accessed its memory', async () => {
+  // Use a new cluster, so that messages from the earlier tests cannot affect this one.
+  const fresh = await startCluster();
+  const other = new TestWorker(fresh.cluster, await fresh.cluster.join('honest'));
   after(() => other.http.close());
-  const primary = await own.cluster.join('liar');
+  const primary = await fresh.cluster.join('liar');
   const memory = { port: 1, ticket: 'ticket:1', lent_bytes: 2 ** 30, used_bytes: 0 };
-  const answers = new Map<string, (answer: LinkMessage) => void>();
-  const link = own.cluster.link({
+  const pending = new Map<string, (response: LinkMessage) => void>();
+  const link = fresh.cluster.link({
     peerNodeId: primary.nodeId,
     address: '127.0.0.9',
     backlogBytes: 0,
@@ -222,51 +234,52 @@ test('nobody keeps copies of regions for it but those of who has come to its mem
     write: (line) => {
       const message: LinkMessage = JSON.parse(line);
       const about = { original_message_id: message.message_id, result: memory };
-      if (message.message_type === 'memory_access_request') setImmediate(() => say('ack', about));
+      if (message.message_type === 'memory_access_request') setImmediate(() => send('ack', about));
       if (message.message_type !== 'ack' && message.message_type !== 'error') return;
-      answers.get(message.data.original_message_id ?? '')?.(message);
+      pending.get(message.data.original_message_id ?? '')?.(message);
     },
   });
   let count = 0;
-  const say = (kind: string, data: object) => {
+  const send = (kind: string, data: object) => {
     count += 1;
     const about = { message_type: kind, message_id: `m${count}`, timestamp: '' };
     const { promise, resolve } = Promise.withResolvers<LinkMessage>();
-    answers.set(`m${count}`, resolve);
+    pending.set(`m${count}`, resolve);
     link.lines([JSON.stringify({ ...about, sender_id: primary.nodeId, target_id: 'c', data })]);
     return promise;
   };
-  await say('register', registration);
+  await send('register', registration);
   const handle = `${primary.nodeId.slice(0, 4)}000000000001`;
   const copyFor = (owner: string) =>
-    say('replica_placement_request', { handle, owner, size_bytes: 1 });
-  const key = await own.cluster.key('submitter');
-  const who: IdentityView = (await own.client.call('GET', '/api/v1/session', { key })).json.data;
-  for (const owner of ['user:anna', who.actor, 'node:honest']) {
+    send('replica_placement_request', { handle, owner, size_bytes: 1 });
+  const key = await fresh.cluster.key('submitter');
+  const identity: IdentityView = (await fresh.client.call('GET', '/api/v1/session', { key })).json
+    .data;
+  for (const owner of ['user:anna', identity.actor, 'node:honest']) {
     const { message_type: kind, data } = await copyFor(owner);
     assert.deepEqual([kind, 'code' in data && data.code], ['error', 'PERMISSION_DENIED'], owner);
   }
   const json = { node: primary.nodeId, size_bytes: 1 };
-  const { status, text } = await own.client.call('POST', '/api/v1/memory/access', { key, json });
+  const { status, text } = await fresh.client.call('POST', '/api/v1/memory/access', { key, json });
   assert.equal(status, 200, text);
   assert.equal((await copyFor('user:anna')).message_type, 'error');
-  const [copied, asked] = await Promise.all([
-    copyFor(who.actor),
+  const [copied, accessRequest] = await Promise.all([
+    copyFor(identity.actor),
     other.answer('memory_access_request', { ...memory, holding: 'none' }),
   ]);
   assert.equal(copied.message_type, 'ack', JSON.stringify(copied));
-  // The other machine goes by this, and not by what the primary says.
-  assert.deepEqual(asked, {
-    principal: `replica:${primary.nodeId}\n${handle}\n0\n${who.actor}`,
+  // The backup node trusts this principal from the controller, not what the primary claims.
+  assert.deepEqual(accessRequest, {
+    principal: `replica:${primary.nodeId}\n${handle}\n0\n${identity.actor}`,
     handle,
   });
   link.closed(null);
 });
 
-test('it can be removed by the command line, whatever it has said', async () => {
+test('the CLI can remove a hostile member regardless of what it reported', async () => {
   const random = new Random(seed);
-  openLink(random).lines([lie(linkMessages.register, random)]);
-  await muster('nodes', 'remove', liar.nodeId, '--yes');
+  openLink(random).lines([hostileMessage(linkMessages.register, random)]);
+  await muster('nodes', 'remove', hostile.nodeId, '--yes');
   const { text } = await client.call('GET', '/api/v1/nodes', { key: admin });
-  assert.ok(!text.includes(liar.nodeId), text);
+  assert.ok(!text.includes(hostile.nodeId), text);
 });

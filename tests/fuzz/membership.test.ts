@@ -1,3 +1,7 @@
+/**
+ * Fuzzes the gossip protocol with mutated captures of real Serf agents, random bytes and crafted
+ * attacks.
+ */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
@@ -60,7 +64,7 @@ function bytesOf(hex: string): Uint8Array {
   return new Uint8Array(Buffer.from(hex, 'hex'));
 }
 
-/** Changes, cuts, repeats or lengthens bytes somewhere. */
+/** Randomly overwrites, truncates, duplicates or appends bytes. */
 function mutate(bytes: Uint8Array, random: SeededRandom): Uint8Array {
   let result = copyOf(bytes);
   for (let edits = 1 + (random.uint32() % 4); edits > 0; edits--) {
@@ -81,7 +85,7 @@ function garbage(random: SeededRandom): Uint8Array {
   return Uint8Array.from({ length: random.uint32() % 400 }, () => random.uint32());
 }
 
-test(`mutated packets of real agents neither break a node nor fill its memory (MUSTER_TEST_SEED=${seed})`, () => {
+test(`mutated Serf packets neither crash a node nor exhaust its memory (MUSTER_TEST_SEED=${seed})`, () => {
   const random = new SeededRandom(seed);
   const serf = newSerf(open, random);
   const packets = [...captured.plain.packets, ...captured.compressed.packets].map(bytesOf);
@@ -99,7 +103,7 @@ test(`mutated packets of real agents neither break a node nor fill its memory (M
   assert.equal(serf.state, 'alive');
 });
 
-test(`10,000 packets of garbage leave nothing behind but their count, key or not (MUSTER_TEST_SEED=${seed})`, () => {
+test(`10,000 random packets only change counters, with or without a key (MUSTER_TEST_SEED=${seed})`, () => {
   for (const wire of [open, keyed()]) {
     const random = new SeededRandom(seed);
     const serf = newSerf(wire, random);
@@ -108,19 +112,19 @@ test(`10,000 packets of garbage leave nothing behind but their count, key or not
     serf.drain();
     const stats = serf.stats();
     assert.equal(stats.packets, 10_000);
-    const refused = ['packet.key', 'packet.label', 'packet.malformed'].map(
+    const rejected = ['packet.key', 'packet.label', 'packet.malformed'].map(
       (name) => stats[name] ?? 0,
     );
     if (wire.keyRing !== null)
       assert.equal(
-        refused.reduce((sum, count) => sum + count),
+        rejected.reduce((sum, count) => sum + count),
         10_000,
       );
     assert.equal(stats.members, 1);
   }
 });
 
-test('a small packet that would become large is refused unread', () => {
+test('a decompression bomb is rejected', () => {
   const serf = newSerf(open, new SeededRandom(1));
   const buf = compressLzw(new Uint8Array(1_000_000).fill(65));
   const bomb = encodeMessage(messageTypes.compressed, compressed, { algo: 0, buf });
@@ -128,7 +132,7 @@ test('a small packet that would become large is refused unread', () => {
   assert.equal(serf.stats()['packet.malformed'], 1);
 });
 
-test('messages wrapped in each other without end are refused', () => {
+test('deeply nested compound messages are rejected', () => {
   const serf = newSerf(open, new SeededRandom(1));
   let nested = Uint8Array.of(messageTypes.nack, 0x80);
   for (let depth = 0; depth < 50; depth++) {
@@ -138,7 +142,7 @@ test('messages wrapped in each other without end are refused', () => {
   assert.equal(serf.stats()['packet.malformed'], 1);
 });
 
-test('another label, another key and no key are told apart', () => {
+test('a wrong label is counted separately from a wrong or missing key', () => {
   const serf = newSerf(keyed(), new SeededRandom(1));
   const message = Uint8Array.of(messageTypes.nack, 0x80);
   const send = (wire: WireSettings) => {
@@ -157,7 +161,7 @@ test('another label, another key and no key are told apart', () => {
   assert.equal(stats.packets, 4);
 });
 
-test(`mutated streams end in a message or a problem, or wait for more (MUSTER_TEST_SEED=${seed})`, () => {
+test(`mutated streams are decoded, rejected or left incomplete (MUSTER_TEST_SEED=${seed})`, () => {
   const random = new SeededRandom(seed);
   const streams = [...captured.plain.streams, ...captured.compressed.streams].map(bytesOf);
   const serf = newSerf(open, random);
@@ -179,7 +183,7 @@ test(`mutated streams end in a message or a problem, or wait for more (MUSTER_TE
   assert.ok(problems > 50);
 });
 
-test('a stream that promises gigabytes is refused at its header', () => {
+test('a stream that declares gigabytes is rejected at its header', () => {
   for (const hex of ['0affffffff', '0682a54e6f646573ceffffffffac5573657253746174654c656e00']) {
     assert.equal(
       new StreamDecoder(hex.startsWith('0a') ? keyed() : open).push(bytesOf(hex))?.type,
@@ -188,7 +192,7 @@ test('a stream that promises gigabytes is refused at its header', () => {
   }
 });
 
-test(`tags, snapshots and expressions take any text (MUSTER_TEST_SEED=${seed})`, () => {
+test(`tags, snapshots and expressions tolerate arbitrary text (MUSTER_TEST_SEED=${seed})`, () => {
   const random = new SeededRandom(seed);
   for (let i = 0; i < 5000 * effort; i++) {
     const bytes = garbage(random);
@@ -200,7 +204,7 @@ test(`tags, snapshots and expressions take any text (MUSTER_TEST_SEED=${seed})`,
   }
 });
 
-test('an expression made to run for years ends', () => {
+test('expressions that cause catastrophic backtracking terminate', () => {
   for (const evil of ['^(a+)+$', '(a|a)*b', '(.*)*x', '((a{1,30}){1,30})*b', '(a?){1000}a{1000}']) {
     matchesExpression(evil, 'a'.repeat(500));
   }

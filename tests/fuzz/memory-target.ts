@@ -1,3 +1,4 @@
+/** Fuzz target for the remote memory protocol: feeds client bytes to a `MemorySession`. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { copyOf } from '../../src/lib/bytes.ts';
@@ -19,7 +20,7 @@ const golden: readonly { readonly name: string; readonly bytes: string }[] = JSO
 const framesNamed = (...names: readonly string[]) =>
   names.map((name) => golden.find((each) => each.name.startsWith(name))?.bytes ?? '').join('');
 
-/** What a client sends, in hexadecimal digits. */
+/** Valid client byte streams, in hexadecimal. */
 export const memorySamples: readonly string[] = [
   framesNamed('PING', 'ALLOC', 'WRITE', 'READ', 'CAS', 'ADD', 'STAT', 'GRANT', 'LIST', 'FREE'),
   framesNamed('ALLOC', 'REALLOC', 'BATCH', 'PING'),
@@ -29,19 +30,19 @@ export const memorySamples: readonly string[] = [
 const lentBytes = 64 << 20;
 const answers = new Answers();
 
-/** What the memory of a node answers to these pieces, as one text. */
-function answerTo(pieces: readonly Uint8Array[]): Buffer {
+/** Feeds the chunks to a new session and returns its concatenated responses. */
+function responsesTo(chunks: readonly Uint8Array[]): Buffer {
   let key = 0x03040506_0708;
   const regions = new Regions({ node: 0x0102, newKey: () => key++, isFree: () => true });
   regions.lentBytes = lentBytes;
-  const said: Uint8Array[] = [];
+  const output: Uint8Array[] = [];
   let isEnded = false;
   const wire = {
     write: (bytes: Uint8Array, length: number) => {
-      said.push(copyOf(bytes, 0, length));
+      output.push(copyOf(bytes, 0, length));
       return length;
     },
-    pause: () => assert.fail('it waits for nobody'),
+    pause: () => assert.fail('the session must not pause'),
     resume: () => {},
     end: () => void (isEnded = true),
   };
@@ -52,27 +53,33 @@ function answerTo(pieces: readonly Uint8Array[]): Buffer {
     askOthers: (_head: unknown, _payload: unknown, done: (code: number) => void) =>
       done(memoryErrors.NOTFOUND),
   };
-  const conversation = new MemorySession({ regions, guide, answers, wire }, 'key:ci', true);
-  for (const piece of pieces) {
-    if (!isEnded) conversation.received(piece, 0);
-    assert.ok(regions.usedBytes <= lentBytes && conversation.keptBytes <= 1 << 20);
+  const session = new MemorySession({ regions, guide, answers, wire }, 'key:ci', true);
+  for (const chunk of chunks) {
+    if (!isEnded) session.received(chunk, 0);
+    assert.ok(regions.usedBytes <= lentBytes && session.keptBytes <= 1 << 20);
   }
-  conversation.closed();
-  return Buffer.concat(said);
+  session.closed();
+  return Buffer.concat(output);
 }
 
-/** Says the same however the input is cut, in whole frames. True: without an error. */
-export function checkMemory(input: Uint8Array, cut: (bytes: Uint8Array) => Uint8Array[]): boolean {
+/**
+ * Checks that the responses are whole frames and do not depend on how the input is split. Returns
+ * true if there is at least one response and none is an error.
+ */
+export function checkMemory(
+  input: Uint8Array,
+  split: (bytes: Uint8Array) => Uint8Array[],
+): boolean {
   const bytes = Buffer.from(new TextDecoder().decode(input), 'hex');
-  const said = answerTo([bytes]);
-  assert.ok(said.equals(answerTo(cut(bytes))));
+  const output = responsesTo([bytes]);
+  assert.ok(output.equals(responsesTo(split(bytes))));
   let errors = 0;
-  for (let at = 0; at < said.length; ) {
-    assert.equal(said.readUInt32BE(at), frameMagic);
-    const { command, size } = readHeader(viewOf(said), at);
+  for (let at = 0; at < output.length; ) {
+    assert.equal(output.readUInt32BE(at), frameMagic);
+    const { command, size } = readHeader(viewOf(output), at);
     if (command === commands.ERROR) errors += 1;
     at += headerBytes + size;
-    assert.ok(at <= said.length);
+    assert.ok(at <= output.length);
   }
-  return said.length > 0 && errors === 0;
+  return output.length > 0 && errors === 0;
 }

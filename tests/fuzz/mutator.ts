@@ -1,6 +1,7 @@
+/** Mutates valid samples into hostile inputs, at the JSON, text and byte levels. */
 import type { Random } from '../../src/lib/testing/random.ts';
 
-/** Values that parsers stumble over. */
+/** Values that tend to break parsers. */
 const hostileValues: readonly unknown[] = [
   null,
   true,
@@ -62,10 +63,13 @@ const hostileKeys = [
   'x'.repeat(5000),
 ];
 const keysMax = 40;
-/** Copies of one item; once in an input, since copies of copies would fill the memory. */
+/**
+ * Maximum copies of one item. An input is expanded only once, since nested copies would exhaust
+ * memory.
+ */
 const copiesMax = 1500;
 
-/** Makes hostile inputs out of samples; the same random numbers make the same inputs. */
+/** Generates hostile inputs from samples. The same random sequence gives the same inputs. */
 export class Mutator {
   readonly #random: Random;
   readonly #samples: readonly string[];
@@ -78,7 +82,7 @@ export class Mutator {
     this.#areJson = samples.every((sample) => /^\{.*\}$/.test(sample));
   }
 
-  /** As bytes, not all of which are UTF-8. */
+  /** Returns the next input, which may be invalid UTF-8. */
   next(): Uint8Array {
     let text = this.#random.pick(this.#samples);
     const isJson = this.#areJson;
@@ -134,7 +138,7 @@ export class Mutator {
     return JSON.stringify(changed) ?? 'null';
   }
 
-  /** Goes down a few levels at random, and changes what it finds there. */
+  /** Descends a random path of at most `levels` levels, and mutates the value at its end. */
   #mutateValue(value: unknown, levels: number): unknown {
     const random = this.#random;
     if (typeof value !== 'object' || value === null || levels === 0 || random.chance(0.1)) {

@@ -1,3 +1,4 @@
+/** Fuzzes every parser in `targets.ts`, with limits on time and memory. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
@@ -6,11 +7,11 @@ import { effort, seed } from '../support/soak.ts';
 import { found } from './corpora.ts';
 import { targets } from './targets.ts';
 
-/** For each target. */
+/** Number of inputs per target. */
 const inputCount = 300 * effort;
-/** No input is worth more time than this, on a machine as busy as may be. */
+/** An input that takes longer than this counts as a hang, even on a busy host. */
 const hangMs = 60_000;
-/** A parser that needs more memory than this does not bound its input. */
+/** Heap limit of the worker thread. A parser that exceeds it does not bound its input. */
 const memoryMiB = 256;
 
 interface Outcome {
@@ -35,7 +36,7 @@ for (const target of targets) {
     const watch = setInterval(() => {
       const now = Atomics.load(progress, 0);
       if (now === last)
-        worker.emit('error', new Error(`hangs with MUSTER_TEST_SEED=${seed + now}`));
+        worker.emit('error', new Error(`the parser hangs with MUSTER_TEST_SEED=${seed + now}`));
       last = now;
     }, hangMs);
     try {
@@ -51,7 +52,7 @@ for (const target of targets) {
   });
 }
 
-test('inputs that once broke something are refused', async () => {
+test('regression inputs are rejected', async () => {
   for (const [name, input] of found) {
     const target = targets.find((each) => each.name === name);
     assert.equal(await target?.check(encode(input)), false, name);

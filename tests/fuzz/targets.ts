@@ -1,3 +1,7 @@
+/**
+ * The fuzz targets: Muster's parsers of untrusted input, each with the invariants that it must
+ * keep.
+ */
 import assert from 'node:assert/strict';
 import { posix } from 'node:path';
 import { formatApiKey, parseApiKey } from '../../src/accounts/model/api-key.ts';
@@ -32,18 +36,21 @@ import { beaconSamples, checkBeacon } from './beacon-target.ts';
 import * as corpora from './corpora.ts';
 import { checkMemory, memorySamples } from './memory-target.ts';
 
-/** One parser of bytes from outside. */
+/** A parser of untrusted bytes. */
 export interface Target {
   readonly name: string;
-  /** Inputs that it accepts. */
+  /** Valid inputs. */
   readonly samples: readonly string[];
-  /** Gives it these bytes. True when it accepts them; throws when it does what it must never do. */
+  /** Parses the input. Returns whether it was accepted, and throws if an invariant is violated. */
   check(input: Uint8Array): boolean | Promise<boolean>;
 }
 
 const text = (input: Uint8Array) => new TextDecoder().decode(input);
 
-/** A refusal is one of our errors with this code, and says what to do. */
+/**
+ * Returns whether `parse` succeeds. It may only throw a MusterError with a message and one of the
+ * codes.
+ */
 function accepts(codes: readonly string[], parse: () => unknown): boolean {
   try {
     parse();
@@ -67,22 +74,24 @@ function checkLine(input: Uint8Array): boolean {
   return false;
 }
 
-/** Cuts the input where its own bytes say, so that a failure needs nothing else to be replayed. */
-function pieces(input: Uint8Array): Uint8Array[] {
-  const parts: Uint8Array[] = [];
+/**
+ * Splits the input at offsets derived from its bytes, so that the input alone reproduces a failure.
+ */
+function splitIntoChunks(input: Uint8Array): Uint8Array[] {
+  const slices: Uint8Array[] = [];
   for (let at = 0; at < input.length; ) {
     const length = 1 + ((input[at] ?? 0) % 13);
-    parts.push(input.subarray(at, at + length));
+    slices.push(input.subarray(at, at + length));
     at += length;
   }
-  return parts;
+  return slices;
 }
 
 function checkStream(input: Uint8Array): boolean {
   const whole = new LineSplitter(64).push(input);
   const splitter = new LineSplitter(64);
   const lines: string[] = [];
-  for (const part of pieces(input)) {
+  for (const part of splitIntoChunks(input)) {
     const more = splitter.push(part);
     if (more === null) {
       assert.equal(whole, null);
@@ -98,7 +107,7 @@ function checkEvents(input: Uint8Array): boolean {
   const whole = new SseDecoder().push(input);
   const decoder = new SseDecoder();
   assert.deepEqual(
-    pieces(input).flatMap((part) => decoder.push(part)),
+    splitIntoChunks(input).flatMap((part) => decoder.push(part)),
     whole,
   );
   return whole.length > 0;
@@ -140,7 +149,10 @@ function checkTaskSpec(input: Uint8Array): boolean {
   }
   const paths = [...(value.inputs ?? []).map(({ path }) => path), ...(value.outputs ?? [])];
   for (const path of paths) {
-    assert.ok(posix.join('/work', path).startsWith('/work/'), `${JSON.stringify(path)} leads out`);
+    assert.ok(
+      posix.join('/work', path).startsWith('/work/'),
+      `${JSON.stringify(path)} escapes /work`,
+    );
     assert.ok(!path.includes('\0'));
   }
   assert.ok(Buffer.byteLength(JSON.stringify(value)) <= limits.specBytesMax);
@@ -168,7 +180,8 @@ function checkCertificate(input: Uint8Array): boolean {
   const { cn, alt, serial } = names as Record<string, unknown>;
   if (typeof cn !== 'string' || typeof alt !== 'string' || typeof serial !== 'string') return false;
   const certificate = { subject: { CN: cn }, subjectaltname: alt, serialNumber: serial };
-  // Node gives more of a certificate; these are the parts that its owner can choose.
+  // Node's certificates have more fields, but these are the ones that the certificate's owner
+  // controls.
   const peer = readPeerCertificate(certificate);
   if (!peer.ok) return false;
   assert.match(peer.value.nodeId, /^[0-9a-f]{32}$/);
@@ -190,7 +203,7 @@ function checkRunnerFiles(input: Uint8Array): boolean {
   return report !== undefined || claim !== undefined;
 }
 
-/** What is accepted passes the check of the link, however hostile the driver. */
+/** Any accepted line must pass the control link's validation, whatever the GPU driver prints. */
 function checkGpuLine(input: Uint8Array): boolean {
   const gpu = parseGpuLine(text(input), gpuQueryFields);
   const process = parseProcessLine(text(input));
@@ -205,7 +218,10 @@ function checkPrintable(input: Uint8Array): boolean {
   return shown === text(input);
 }
 
-/** A replica reads what is passed on as the gateway has read it: one request, with the same end. */
+/**
+ * Guards against request smuggling: the forwarded head must parse as one request with the same
+ * framing.
+ */
 function checkRequest(input: Uint8Array): boolean {
   const request = readRequest(Buffer.from(input).toString('latin1'));
   if (request instanceof HeadProblem) return false;
@@ -226,7 +242,7 @@ function checkChunks(input: Uint8Array): boolean {
   const end = whole.read(input, 0);
   const reader = new BodyReader({ kind: 'chunked' });
   let at = 0;
-  for (const part of pieces(input)) {
+  for (const part of splitIntoChunks(input)) {
     const read = reader.read(part, 0);
     if (read < 0) {
       assert.equal(end, -1);
@@ -239,12 +255,12 @@ function checkChunks(input: Uint8Array): boolean {
   return whole.isDone;
 }
 
-/** What has been read of the beginning stays so, whatever comes behind it. */
+/** A result parsed from a prefix of the input must equal the result for the whole input. */
 function checkHello(input: Uint8Array): boolean {
   const bytes = Buffer.from(input);
   const whole = new ClientHelloReader().read(bytes);
   const reader = new ClientHelloReader();
-  for (const part of pieces(input)) {
+  for (const part of splitIntoChunks(input)) {
     const soFar = reader.read(Buffer.from(part));
     if (soFar === undefined) continue;
     assert.deepEqual(soFar, whole);
@@ -276,24 +292,24 @@ async function checkTar(input: Uint8Array): Promise<boolean> {
     }
   };
   const whole = await attempt([input]);
-  assert.deepEqual(await attempt(pieces(input)), whole);
+  assert.deepEqual(await attempt(splitIntoChunks(input)), whole);
   return (whole?.length ?? 0) > 0;
 }
 
 export const targets: readonly Target[] = [
-  { name: 'heads of requests', samples: corpora.requests, check: checkRequest },
-  { name: 'bodies in chunks', samples: corpora.chunks, check: checkChunks },
-  { name: 'beginnings of TLS', samples: corpora.hellos, check: checkHello },
+  { name: 'HTTP request heads', samples: corpora.requests, check: checkRequest },
+  { name: 'chunked HTTP bodies', samples: corpora.chunks, check: checkChunks },
+  { name: 'TLS ClientHello messages', samples: corpora.hellos, check: checkHello },
   { name: 'multicast DNS', samples: corpora.mdns, check: checkMdns },
-  { name: 'archives of images', samples: corpora.archives, check: checkTar },
-  { name: 'lines of the link', samples: corpora.lines, check: checkLine },
-  { name: 'the byte stream of the link', samples: corpora.streams, check: checkStream },
+  { name: 'image archives', samples: corpora.archives, check: checkTar },
+  { name: 'control link messages', samples: corpora.lines, check: checkLine },
+  { name: 'control link byte streams', samples: corpora.streams, check: checkStream },
   { name: 'beacons', samples: beaconSamples, check: checkBeacon },
   { name: 'join codes', samples: corpora.joinCodes, check: checkJoinCode },
   { name: 'API keys', samples: corpora.apiKeys, check: checkApiKey },
   { name: 'task specs', samples: corpora.specs, check: checkTaskSpec },
   { name: 'muster.toml', samples: corpora.configs, check: checkConfig },
-  { name: 'names in certificates', samples: corpora.certificates, check: checkCertificate },
+  { name: 'certificate names', samples: corpora.certificates, check: checkCertificate },
   {
     name: 'durations',
     samples: corpora.durations,
@@ -301,12 +317,12 @@ export const targets: readonly Target[] = [
   },
   { name: 'sizes', samples: corpora.sizes, check: (input) => checkNumber(input, parseSize) },
   { name: 'server-sent events', samples: corpora.events, check: checkEvents },
-  { name: 'files of a runner', samples: corpora.runnerFiles, check: checkRunnerFiles },
-  { name: 'lines of nvidia-smi', samples: corpora.gpuLines, check: checkGpuLine },
+  { name: 'supervisor status files', samples: corpora.runnerFiles, check: checkRunnerFiles },
+  { name: 'nvidia-smi output', samples: corpora.gpuLines, check: checkGpuLine },
   {
-    name: 'frames of remote memory',
+    name: 'remote memory frames',
     samples: memorySamples,
-    check: (input) => checkMemory(input, pieces),
+    check: (input) => checkMemory(input, splitIntoChunks),
   },
-  { name: 'texts that are shown', samples: corpora.texts, check: checkPrintable },
+  { name: 'text for display', samples: corpora.texts, check: checkPrintable },
 ];

@@ -1,9 +1,10 @@
+/** Tests RE2 tag filter matching, with JavaScript's RegExp as the oracle for the shared syntax. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../../tests/support/properties.ts';
 import { matchesExpression } from './expression.ts';
 
-/** Expressions that mean the same to RE2 and to JavaScript. */
+/** Expressions that have the same meaning in RE2 and JavaScript. */
 const { expression } = fc.letrec<{ expression: string; part: string }>((tie) => ({
   part: fc.oneof(
     { depthSize: 'small' },
@@ -19,7 +20,7 @@ const { expression } = fc.letrec<{ expression: string; part: string }>((tie) => 
     .map((parts) => parts.join('')),
 }));
 
-test('matches what JavaScript matches', () => {
+test("agrees with JavaScript's RegExp on the shared syntax", () => {
   const text = fc.string({
     unit: fc.constantFrom('a', 'b', 'c', '1', ' ', '.', '\n'),
     maxLength: 12,
@@ -32,7 +33,7 @@ test('matches what JavaScript matches', () => {
   );
 });
 
-test('knows the flags and escapes of RE2', () => {
+test('supports RE2 flags and escapes', () => {
   assert.ok(matchesExpression('(?i)^WEB-\\d+$', 'web-12'));
   assert.ok(!matchesExpression('^WEB', 'web'));
   assert.ok(matchesExpression('(?s)a.b', 'a\nb'));
