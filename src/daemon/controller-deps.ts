@@ -16,16 +16,16 @@ import { alertChannels } from '../observability/alerts/channels.ts';
 import { gossipKeys, isKeyPinned, textOf } from '../platform/config/model/config.ts';
 import { isNodeAt } from '../platform/link/tls/connection.ts';
 import { TlsListener } from '../platform/link/tls/listener.ts';
+import type { NodeContext } from '../platform/node/context.ts';
 import { openSecretBox } from '../services/secrets/secret-box.ts';
 import { filesToKeep } from '../tasks/controller/retention.ts';
 import { FileBlobs } from '../tasks/files/blob-store.ts';
 import type { ControllerDeps } from './controller/controller.ts';
-import type { NodeContext } from './node/context.ts';
 
 /** What of this node its controller needs. */
 type Surroundings = Pick<
   ControllerDeps,
-  'gossipCounts' | 'useGossipKeys' | 'prune' | 'followCa' | 'requested'
+  'gossipCounts' | 'useGossipKeys' | 'prune' | 'followCa' | 'onJoinRequest'
 >;
 
 /** This machine, as a controller sits on it. */

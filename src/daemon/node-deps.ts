@@ -13,7 +13,7 @@ import { createSystemClock } from '../lib/system/clock.ts';
 import { createSystemRandom } from '../lib/system/random.ts';
 import { type Config, listOf, textOf } from '../platform/config/model/config.ts';
 import { HttpsJoinClient } from '../platform/link/controller-client.ts';
-import type { NodeDeps } from './node/context.ts';
+import type { NodeDeps } from '../platform/node/context.ts';
 
 /** This machine, as a member of a cluster uses it. */
 export function createNodeDeps(home: string, config: Config): NodeDeps {

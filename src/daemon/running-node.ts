@@ -1,22 +1,27 @@
 import { join, resolve } from 'node:path';
 import type { AgentRpcServer } from '../cluster/gossip/agent-rpc/server.ts';
+import type { AgentOperations } from '../cluster/gossip/node/agent.ts';
 import { forgetMembership } from '../cluster/identity/membership-file.ts';
 import { keepOwnAddress } from '../cluster/identity/node/membership.ts';
 import { nodeSocketPath } from '../lib/data-directory.ts';
 import { version } from '../lib/executable.ts';
+import { startInOrder } from '../lib/lifecycle.ts';
 import { WebSocketAcceptor } from '../lib/net/websocket-channel.ts';
 import { ownSecret } from '../lib/system/private-files.ts';
 import { groupSocketOf } from '../lib/system/unix-accounts.ts';
 import { textOf } from '../platform/config/model/config.ts';
 import type { ApiServer } from '../platform/http/server.ts';
+import type { NodeContext } from '../platform/node/context.ts';
+import type { NodeModule } from '../platform/node/module.ts';
 import type { Store } from '../platform/store/ports.ts';
 import { consoleDirectory } from '../web/console-files.ts';
 import type { Controller } from './controller/controller.ts';
 import type { OpenControllerDeps } from './controller-deps.ts';
 import type { DaemonReport } from './model/start-report.ts';
-import type { NodeContext } from './node/context.ts';
 import { addNodeEndpoints } from './node/host.ts';
-import { letGo, Node } from './node/node.ts';
+import type { LocalController } from './node/modules.ts';
+import { Node } from './node/node.ts';
+import { runShutdownSteps } from './node/shutdown.ts';
 
 /** What is behind `RunningNode`. */
 interface RunningNodeDeps {
@@ -37,23 +42,23 @@ export class RunningNode {
   #controllerDeps: OpenControllerDeps | null = null;
   #controller: Controller | null = null;
   #door: ApiServer | null = null;
-  #agentServer: AgentRpcServer | null = null;
   #stopping: Promise<void> | null = null;
 
   constructor(parts: RunningNodeDeps) {
     const { home, context, store } = parts;
     this.#parts = parts;
     this.#node = new Node(context, {
-      controller: () => this.#controller,
+      controller: () => this.#controller && localController(this.#controller),
       workerDeps: async () => (await import('./worker-deps.ts')).createWorkerDeps(home, context),
-      credentialsChanged: () => this.#credentialsChanged(),
+      openAgentServer: (agent) => this.#openAgentServer(agent),
+      onCredentialsChanged: () => this.#credentialsChanged(),
       async backup(directory) {
         if (!store) throw new Error('only the operations of a controller call this');
         const { createBackup } = await import('../cluster/backup.ts');
         const target = resolve(directory);
         return { directory: target, files: await createBackup(home, store, target, context.clock) };
       },
-      stop: () => void this.stop(),
+      stopDaemon: () => void this.stop(),
     });
   }
 
@@ -68,7 +73,7 @@ export class RunningNode {
 
   /** What its owner has to know of how tasks run here; null: nothing. */
   get exposure(): string | null {
-    return this.#node.exposure;
+    return this.#node.worker?.status.exposure() ?? null;
   }
 
   async start(): Promise<void> {
@@ -81,10 +86,7 @@ export class RunningNode {
       ports.https = this.#door.port;
       if (this.#controllerDeps)
         await keepOwnAddress(this.#parts.context, this.#controllerDeps.controllerDeps.address());
-      await this.#node.start();
-      // Last: its clients may stop the node.
-      await this.#openAgentServer();
-      this.#node.certificate.start();
+      await startInOrder(Object.values(this.#node.modules));
       log.info('the node is up', { node: membership().node.name, id: identity.nodeId, version });
     } catch (error) {
       await this.stop();
@@ -100,26 +102,20 @@ export class RunningNode {
 
   async #stop(): Promise<void> {
     const { home, context, store, unlock } = this.#parts;
-    const { certificate, gossip, beacon } = this.#node;
-    certificate.stop();
-    // Others hear of it while the rest is let go.
-    const saidGoodbye = (async () => {
-      await this.#agentServer?.stop();
-      await gossip.stop();
-    })();
-    saidGoodbye.catch(() => {});
-    const parts = {
-      beacon: () => beacon.stop(),
-      worker: () => this.#node.stopWorker(),
-      door: () => this.#door?.stop(),
+    // Gossip leaves in the background. Waiting for it late keeps it from using up the deadline.
+    const { gossip, ...others } = this.#node.modules;
+    const modules = Object.entries<NodeModule>(others).toReversed();
+    const steps = {
+      ...Object.fromEntries(modules.map(([name, module]) => [name, () => module.stop?.()])),
+      apiServer: () => this.#door?.stop(),
       controller: () => this.#controller?.close(),
       controllerDeps: () => this.#controllerDeps?.release(),
-      gossip: () => saidGoodbye,
+      gossip: () => gossip.stop?.(),
       store: () => store?.close(),
       membership: () => (this.#node.hasLeft ? forgetMembership(home) : undefined),
       lock: unlock,
     };
-    await letGo(parts, context);
+    await runShutdownSteps(steps, context);
     context.log.info('the node has stopped');
     this.#stopped.resolve();
   }
@@ -127,20 +123,21 @@ export class RunningNode {
   /** Its code is loaded on controllers only: a worker has no use for its memory. */
   async #openController(store: Store): Promise<void> {
     const { home, context, report } = this.#parts;
-    const { gossip, certificate } = this.#node;
+    const { gossip, useKeys } = this.#node.modules.gossip;
+    const { certificate } = this.#node.modules.pki;
     const { openControllerDeps } = await import('./controller-deps.ts');
     const { openController } = await import('./controller/controller.ts');
     this.#controllerDeps = await openControllerDeps(home, context, {
       gossipCounts: () => gossip.serf?.stats() ?? {},
-      requested({ name, source: address, digits }) {
+      onJoinRequest({ name, source: address, digits }) {
         context.log.info('a machine asks to be let in', { name, address });
         if (digits !== null) report({ request: { name, address, digits } });
       },
-      useGossipKeys: (keys) => this.#node.useKeys(keys),
+      useGossipKeys: useKeys,
       followCa: (controller) => {
         // It certifies this node already, while it opens.
         this.#controller = controller;
-        const { facts, state } = controller.ca;
+        const { facts, state } = controller.modules.pki.ca;
         return certificate.follow(facts, state.caPhase === 'handover');
       },
       prune: (name) => gossip.prune(name),
@@ -149,7 +146,7 @@ export class RunningNode {
     context.ports.link = this.#controllerDeps.listener()?.port ?? 0;
     const members = () => gossip.views();
     const network = () => this.#node.network();
-    addNodeEndpoints(this.#controller.operations.answers, this.#node, { members, network });
+    addNodeEndpoints(this.#controller.endpoints, this.#node, { members, network });
   }
 
   async #createServer(): Promise<ApiServer> {
@@ -176,38 +173,39 @@ export class RunningNode {
         daemon: node,
         nodeLog,
         self: () => membership().node,
-        members: () => node.gossip.views(),
+        members: () => node.modules.gossip.gossip.views(),
         network: () => node.network(),
-        measured: () => node.measured(),
-        controllers: () => node.controllers().map(({ node_id: id, https }) => ({ id, https })),
+        measured: () => node.worker?.inventory.measured() ?? null,
+        controllers: () =>
+          node.modules.discovery.controllers().map(({ node_id: id, https }) => ({ id, https })),
       });
     }
     const { createControllerServer } = await import('./routes/controller-app.ts');
-    const { operations, queue, enrolment, identities } = controller;
-    return createControllerServer({
-      ...options,
-      operations,
-      version,
-      identities,
-      storeHealth: () => queue.storeHealth(),
-      memberOf: (certificate) => enrolment.memberOf(certificate),
-    });
+    return createControllerServer({ ...options, controller, version });
   }
 
   /** Serf's agent RPC, where the owner of the node wants it. Rejects when the port is taken. */
-  async #openAgentServer(): Promise<void> {
+  async #openAgentServer(agent: AgentOperations): Promise<AgentRpcServer | null> {
     const { home, context } = this.#parts;
     const port = context.config['ports.agent_rpc'].text;
-    if (port === null) return;
+    if (port === null) return null;
     const { openAgentServer } = await import('../cluster/gossip/agent-rpc/server.ts');
     const authKey = await ownSecret(join(home, 'agent-rpc.key'), context.random);
-    const { agent } = this.#node;
-    this.#agentServer = await openAgentServer({ ...context, agent, port: Number(port), authKey });
+    return await openAgentServer({ ...context, agent, port: Number(port), authKey });
   }
 
   #credentialsChanged(): void {
-    const { isTrusted } = this.#node.certificate;
+    const { isTrusted } = this.#node.modules.pki.certificate;
     this.#door?.replaceCredentials(this.#parts.context.credentials(), isTrusted);
     this.#controllerDeps?.listener()?.credentialsChanged(isTrusted);
   }
+}
+
+function localController({ modules }: Controller): LocalController {
+  return {
+    certify: modules.joining.certify,
+    instance: modules.cluster.instance,
+    onGossipMembers: modules.gossip.onGossipMembers,
+    onBeacons: (nodeIds) => modules.scheduler.queue.beaconsHeard(nodeIds),
+  };
 }

@@ -17,6 +17,7 @@ import type { Log } from '../lib/ports/log.ts';
 import { lockHome } from '../lib/system/directory-lock.ts';
 import { createBoundedLog, createTappedLog, OwnLog } from '../observability/logs/node-log.ts';
 import { type Config, textOf } from '../platform/config/model/config.ts';
+import type { NodeContext, NodeDeps } from '../platform/node/context.ts';
 import {
   attemptsRoot,
   makeRoomToStart,
@@ -27,7 +28,6 @@ import {
 import type { Store } from '../platform/store/ports.ts';
 import type { DaemonArguments } from './config.ts';
 import type { DaemonReport } from './model/start-report.ts';
-import type { NodeContext, NodeDeps } from './node/context.ts';
 import { createNodeDeps } from './node-deps.ts';
 import { RunningNode } from './running-node.ts';
 

@@ -20,11 +20,11 @@ import { detachedProcesses } from '../lib/system/detached-processes.ts';
 import { serviceKeysIn } from '../lib/system/private-files.ts';
 import { HttpsControllerFiles } from '../platform/link/controller-client.ts';
 import { createTlsDialer } from '../platform/link/tls/connection.ts';
+import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
 import { attemptsRoot, pathOfTasks } from '../platform/store/data-directory.ts';
 import { FileAttemptDirectories } from '../tasks/files/attempt-directories.ts';
 import { FileBlobs } from '../tasks/files/blob-store.ts';
 import { defaultTiming } from '../tasks/model/timing.ts';
-import type { NodeContext, NodeWorkerDeps } from './node/context.ts';
 
 /** This machine, as a worker uses it. */
 export async function createWorkerDeps(

@@ -50,8 +50,8 @@ const layerPatterns: readonly (readonly [RegExp, Layer])[] = [
   [/\/api(\/|\.ts$)/, 'api'],
   [/\/model\/|^src\/lib\/[^/]+$/, 'model'],
   [/\/ports(\/|\.ts$)/, 'ports'],
-  [/\/controller(\/|\.ts$)/, 'controller'],
-  [/\/node(\/|\.ts$)/, 'node'],
+  [/\/controller(\/|(-module)?\.ts$)/, 'controller'],
+  [/\/node(\/|(-module)?\.ts$)/, 'node'],
   [/\/routes(\/|\.ts$)/, 'routes'],
   [/^src\/(platform\/http|gateway\/proxy|memory\/server|cluster\/gossip\/agent-rpc)\//, 'routes'],
   [/^src\/daemon\/|\/(main|memberlist)\.ts$/, 'wiring'],
@@ -71,6 +71,9 @@ const allowedLayers: Readonly<Record<Layer, readonly Layer[]>> = {
   console: ['client', 'model'],
   wiring: ['adapter', 'api', 'cli', 'client', 'controller', 'node', 'routes', 'ports', 'model'],
 };
+
+/** The layers that may import from src/daemon, which also has its own endpoints and commands. */
+const daemonImporters: readonly Layer[] = ['api', 'cli', 'client', 'wiring'];
 
 /** The only packages that the model layer may import. None of them performs I/O. */
 const purePackages =
@@ -111,10 +114,17 @@ function checkImport(path: string, layer: Layer, specifier: string): string | un
   }
   const target = posix.join(posix.dirname(path), specifier);
   if (isTest(target)) return `${specifier} is for tests only`;
+  if (isDaemon(target) && !isDaemon(path) && !daemonImporters.includes(layer)) {
+    return `features may not import ${specifier}: the daemon depends on features, not the reverse`;
+  }
   const allowed = [layer, ...allowedLayers[layer]];
   const targetLayer = layerOf(target);
   if (targetLayer !== undefined && allowed.includes(targetLayer)) return undefined;
   return `${layer} code may import only ${allowed.join(', ')}, not ${specifier}: depend on an interface in ports, or move the code`;
+}
+
+function isDaemon(path: string): boolean {
+  return path.startsWith('src/daemon/');
 }
 
 interface Import {

@@ -112,9 +112,9 @@ test('the sign-in form works without scripts and redirects to the requested page
 test('five wrong passwords throttle the address, but its existing sessions stay valid', async () => {
   await createUser('victor');
   const cookie = await cookieFor('victor');
-  const { operations } = cluster;
+  const { accounts } = cluster.modules;
   const from = (source: string) =>
-    operations.signin.signIn(
+    accounts.signin.signIn(
       { principal: null, source },
       { name: 'victor', password: 'no', remember: false },
       null,
@@ -266,7 +266,7 @@ test('changes and failed sign-ins are audited, rate-limited and without password
   for (let i = 0; i < tries; i++) {
     const caller = { principal: null, source: `198.51.100.${i}` };
     const wanted = { name: 'correct horse battery', password: 'x', remember: false };
-    await assert.rejects(cluster.operations.signin.signIn(caller, wanted, null));
+    await assert.rejects(cluster.modules.accounts.signin.signIn(caller, wanted, null));
   }
   const pages = await Promise.all(
     [1, 2].map((page) => client.call('GET', `/api/v1/audit?page=${page}`, { key })),

@@ -94,7 +94,7 @@ test('a pending operation fails if the caller loses its role in the meantime', a
     source: 'test',
     mayStill: () => isAdmin,
   };
-  const { answers } = cluster.operations;
+  const { endpoints: answers } = cluster;
   // Both operations wait before they commit: one hashes the password, one queues behind joins and
   // leaves.
   const changes = [

@@ -1,10 +1,10 @@
 /** HTTP routes that set and clear the session cookie: the `/session` API and the sign-in form. */
 import type { FastifyRequest } from 'fastify';
-import type { Operations } from '../../daemon/controller/operations.ts';
 import { sessionCookieName } from '../../gateway/model/cookie-redactor.ts';
 import { limits } from '../../lib/limits.ts';
 import { nullable, Time, Type } from '../../lib/schema.ts';
 import { isoTime } from '../../lib/wall-time.ts';
+import type { ControllerEndpoints } from '../../platform/controller/module.ts';
 import { closed, refTo } from '../../platform/http/api/endpoint.ts';
 import { askedBy } from '../../platform/http/api/handlers.ts';
 import type { App } from '../../platform/http/app-types.ts';
@@ -17,7 +17,7 @@ import { about, answers } from '../../platform/http/route-schema.ts';
 import type { FailedSignins, SigninGuard } from '../../platform/http/signin-throttle.ts';
 import { Session } from '../api/sessions.ts';
 import { sessionIdOf } from '../controller/sessions.ts';
-import type { Credentials } from '../controller/signin.ts';
+import type { Credentials, SigninOperations } from '../controller/signin.ts';
 
 const SigninBody = Type.Object(
   {
@@ -31,11 +31,16 @@ const SigninBody = Type.Object(
 );
 const SignedIn = Type.Object({ user: nullable(Type.String()), expires_at: Time });
 
+interface SessionOperations {
+  readonly signin: SigninOperations;
+  readonly endpoints: ControllerEndpoints;
+}
+
 /**
  * Registers the sign-in and sign-out API routes. The other session routes are declared as
  * endpoints.
  */
-export function sessionRoutes(app: App, operations: Operations, guard: SigninGuard): void {
+export function sessionRoutes(app: App, operations: SessionOperations, guard: SigninGuard): void {
   app.post(
     '/session',
     {
@@ -96,7 +101,7 @@ const SigninForm = Type.Object({
 });
 
 interface SigninPageDeps {
-  readonly operations: Operations;
+  readonly operations: SessionOperations;
   readonly failedSignins: FailedSignins;
   readonly signinGuard: SigninGuard;
 }
@@ -178,7 +183,7 @@ const endedSessionCookie = sessionCookie('', 0);
  */
 async function signIn(
   request: FastifyRequest,
-  { signin }: Operations,
+  { signin }: SessionOperations,
   guard: SigninGuard,
   credentials: Credentials,
 ) {
@@ -192,7 +197,7 @@ async function signIn(
 }
 
 /** Ends the caller's session. Rejects with NOT_FOUND if the caller did not use a session. */
-async function signOut({ caller }: FastifyRequest, operations: Operations) {
+async function signOut({ caller }: FastifyRequest, operations: SessionOperations) {
   const id = sessionIdOf(caller) ?? 'current';
-  return await operations.answers.ask('DELETE /sessions/:id', { id }, askedBy(caller));
+  return await operations.endpoints.ask('DELETE /sessions/:id', { id }, askedBy(caller));
 }

@@ -2,9 +2,10 @@
  * Runs `muster doctor`: collects facts about the host, clock and network, and passes them to
  * `diagnose`.
  */
-import type { NodeDeps } from '../../daemon/node/context.ts';
+
 import { type MusterError, toMusterError } from '../../lib/errors.ts';
 import { gossipKeys, listOf, textOf } from '../../platform/config/model/config.ts';
+import type { NodeDeps } from '../../platform/node/context.ts';
 import type { NetworkView, RunningNodeView } from '../discovery/api.ts';
 import { overhear } from '../discovery/node/discover.ts';
 import type { JoinAnswer } from '../enrolment/model/join-messages.ts';

@@ -2,9 +2,8 @@
  * HTTP routes for enrolment: joining, certificate renewal and downloads of the Muster executable.
  */
 import type { FastifyReply } from 'fastify';
-import type { Operations } from '../../daemon/controller/operations.ts';
 import { PlatformField } from '../../install/api.ts';
-import { installScript } from '../../install/controller.ts';
+import { installScript, type ProgramOperations } from '../../install/controller.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { programName } from '../../lib/executable.ts';
 import type { ProgramFile } from '../../lib/ports/process.ts';
@@ -22,6 +21,7 @@ import {
 import type { FailedSignins } from '../../platform/http/signin-throttle.ts';
 import { cutWithoutRights } from '../../platform/http/streams.ts';
 import { JoinAnswerSchema, JoinOfferSchema, JoinProgressSchema } from './api.ts';
+import type { JoinOperations } from './controller/operations.ts';
 import {
   JoinByApproval,
   JoinByCode,
@@ -34,9 +34,8 @@ import {
 /**
  * Registers the public routes for machines that have not joined yet or have no valid certificate.
  */
-export function joinRoutes(app: App, operations: Operations, failedSignins: FailedSignins): void {
-  const { join } = operations;
-  renewalRoute(app, operations, failedSignins);
+export function joinRoutes(app: App, join: JoinOperations, failedSignins: FailedSignins): void {
+  renewalRoute(app, join, failedSignins);
   app.post(
     '/join/redeem',
     {
@@ -104,7 +103,7 @@ export function joinRoutes(app: App, operations: Operations, failedSignins: Fail
   );
 }
 
-function renewalRoute(app: App, { join }: Operations, failedSignins: FailedSignins): void {
+function renewalRoute(app: App, join: JoinOperations, failedSignins: FailedSignins): void {
   app.post(
     '/join/renew',
     {
@@ -142,12 +141,12 @@ const Invitation = Type.Object(
 /**
  * Registers the routes that serve the Muster executable to cluster members and to invited machines.
  */
-export function programRoutes(app: App, operations: Operations): void {
-  routesForMembers(app, operations);
-  routesForInvited(app, operations);
+export function programRoutes(app: App, programs: ProgramOperations, join: JoinOperations): void {
+  routesForMembers(app, programs);
+  routesForInvited(app, join);
 }
 
-function routesForMembers(app: App, { programs }: Operations): void {
+function routesForMembers(app: App, programs: ProgramOperations): void {
   app.get(
     '/executables/:platform/file',
     {
@@ -166,7 +165,7 @@ function routesForMembers(app: App, { programs }: Operations): void {
   );
 }
 
-function routesForInvited(app: App, { join }: Operations): void {
+function routesForInvited(app: App, join: JoinOperations): void {
   app.get(
     '/join/install.sh',
     {

@@ -112,3 +112,13 @@ export interface SecretBox {
   /** Returns null unless the text was encrypted under this name with this key. */
   open(name: string, sealed: string): string | null;
 }
+
+/** A running controller, as seen by the detection of clones. */
+export interface OwnController {
+  /** The controller's boot id and uptime. */
+  running(): { readonly boot: string; readonly uptime_ms: number };
+  /** True if the controller has no task that it could start a second time. */
+  readonly isIdle: boolean;
+  /** Reports that a newer clone is running at this address and must stop. */
+  copyFound(at: string): void;
+}

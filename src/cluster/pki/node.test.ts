@@ -1,7 +1,7 @@
 /** Tests certificate renewal on a node. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { NodeContext } from '../../daemon/node/context.ts';
+import type { NodeContext } from '../../platform/node/context.ts';
 import { ManualClock, testIdentity } from '../enrolment/testing/cluster.ts';
 import { OwnCertificate } from './node.ts';
 import { testAuthority } from './testing/certificates.ts';

@@ -1,9 +1,9 @@
 /** Keeps a node's certificate and trusted CAs up to date. */
 import { X509Certificate } from 'node:crypto';
-import type { NodeContext } from '../../daemon/node/context.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { matches } from '../../lib/validate.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
+import type { NodeContext } from '../../platform/node/context.ts';
 import { renewalStatement } from '../enrolment/model/approval.ts';
 import {
   type ClusterFacts,

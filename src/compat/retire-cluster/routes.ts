@@ -8,13 +8,13 @@ import type { InputOf, Route } from '../../api.ts';
 import type { StatusView } from '../../cluster/api.ts';
 import type { GpuView, NodeView } from '../../cluster/nodes/api.ts';
 import { nodeStates } from '../../cluster/nodes/model/liveness.ts';
-import type { Operations } from '../../daemon/controller/operations.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import type { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { Type } from '../../lib/schema.ts';
 import type { AlertView } from '../../observability/alerts/model/alert.ts';
 import type { EventView } from '../../observability/events/api.ts';
+import type { ControllerEndpoints } from '../../platform/controller/module.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import type { ShowError } from '../../platform/http/error-handler.ts';
@@ -36,9 +36,9 @@ export const showErrorLines: ShowError = (reply, error) =>
   void reply.type(textFormats.text).send(errorLines(error));
 
 /** Registers `/text/*`, for shell scripts and text browsers. */
-export function textRoutes(app: App, operations: Operations, stopping: AbortSignal): void {
+export function textRoutes(app: App, endpoints: ControllerEndpoints, stopping: AbortSignal): void {
   const call = <Where extends Route>(request: FastifyRequest, at: Where, input: InputOf<Where>) =>
-    operations.answers.ask(at, input, { caller: request.caller, life: () => stopping });
+    endpoints.ask(at, input, { caller: request.caller, life: () => stopping });
   const schemaOf = (summary: string) => ({
     ...about('text', summary, 'viewer', 'Use the Accept header to request CSV or TSV.'),
     response: answersContent('lines', ...Object.values(textFormats)),

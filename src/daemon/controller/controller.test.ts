@@ -12,12 +12,13 @@ test('opened and closed 200 times, a controller leaves no handle and no memory',
   const { controllerDeps: deps, release } = await testControllerDeps(store, createSystemClock());
   const openAndClose = async () => {
     const controller = await openController(store, deps);
-    const [task] = await controller.queue.submit('local', [
+    const { queue } = controller.modules.scheduler;
+    const [task] = await queue.submit('local', [
       { command: ['true'], queue_if_unsatisfiable: true },
     ]);
-    await controller.queue.cancel(task?.id ?? '', 'it was a test');
+    await queue.cancel(task?.id ?? '', 'it was a test');
     await controller.close();
-    return new WeakRef(controller);
+    return new WeakRef(queue);
   };
   await openAndClose();
   const handles = () => readdirSync('/proc/self/fd').length;

@@ -1,7 +1,7 @@
-import type { IdentitySource } from '../../accounts/ports.ts';
 import { sessionRoutes, signinPages } from '../../accounts/routes/sessions.ts';
 import { joinRoutes, programRoutes } from '../../cluster/enrolment/routes.ts';
 import { deviceRoutes, deviceStream } from '../../cluster/inventory/routes.ts';
+import { membershipRoutes } from '../../cluster/routes.ts';
 import { hypercoreRoutes } from '../../compat/hypercore/routes/spawn.ts';
 import { showErrorLines, textRoutes } from '../../compat/retire-cluster/routes.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -13,7 +13,7 @@ import { metricsRoutes, RequestMetrics } from '../../observability/metrics/route
 import { userOf } from '../../platform/http/api/caller.ts';
 import { type AppDeps, createApp } from '../../platform/http/app.ts';
 import type { App } from '../../platform/http/app-types.ts';
-import { Authenticator, type MemberOf, Peers } from '../../platform/http/authenticate.ts';
+import { Authenticator, Peers } from '../../platform/http/authenticate.ts';
 import { type Around, endpointRoutes } from '../../platform/http/endpoint-routes.ts';
 import { errorHandler } from '../../platform/http/error-handler.ts';
 import { describeApi } from '../../platform/http/openapi.ts';
@@ -25,7 +25,7 @@ import {
 import { BodyDeadline } from '../../platform/http/read-body.ts';
 import { ApiServer, type ApiServerOptions, serverTiming } from '../../platform/http/server.ts';
 import { FailedSignins, SigninGuard } from '../../platform/http/signin-throttle.ts';
-import type { StoreHealth } from '../../tasks/controller/queue.ts';
+import { internalTaskRoutes } from '../../tasks/routes/internal.ts';
 import { logRoutes, nodeLogRoutes } from '../../tasks/routes/logs.ts';
 import {
   blobRoutes,
@@ -38,80 +38,87 @@ import { connectionRoutes, terminalRoutes } from '../../tasks/terminals/routes.t
 import { commandRoutes } from '../../web/routes/commands.ts';
 import { consoleRoutes } from '../../web/routes/console.ts';
 import { pageRoutes, showErrorPage } from '../../web/routes/pages.ts';
-import type { Operations } from '../controller/operations.ts';
-import { internalRoutes } from './internal.ts';
+import type { Controller } from '../controller/controller.ts';
 
 export interface ControllerAppDeps extends AppDeps {
-  readonly operations: Operations;
+  readonly controller: Controller;
   readonly clock: Clock;
   readonly failedSignins: FailedSignins;
   readonly console: ConsoleFiles;
   readonly channels: ChannelAcceptor;
   readonly version: string;
   authorities(): ClusterAuthorities;
-  storeHealth(): StoreHealth;
   readonly stopping: AbortSignal;
 }
 
 /** The door of a controller: every route there is. */
 export function createControllerApp(deps: ControllerAppDeps): App {
-  const { operations, stopping } = deps;
+  const { controller, stopping } = deps;
+  const { modules, endpoints } = controller;
+  const { tasks, logs, liveTasks } = modules.tasks.operations;
   const signinGuard = new SigninGuard(deps.clock, deps.failedSignins);
   const app = createApp(deps);
   const requests = new RequestMetrics(app);
-  const metrics = { prometheus: operations.prometheus, requests };
+  const metrics = { prometheus: modules.metrics.operations, requests };
   const apiDocument = describeApi(app, deps.version);
-  healthRoutes(app, deps.storeHealth);
+  healthRoutes(app, () => modules.scheduler.queue.storeHealth());
   authorityRoutes(app, deps.authorities);
   app.register(async (api: App) => apiRoutes(api, deps, signinGuard), { prefix: '/api/v1' });
   app.get('/api/v1/openapi.json', { schema: { hide: true, needs: 'viewer' } }, async () =>
     apiDocument(),
   );
-  eventStream(app, operations.events, stopping);
-  deviceStream(app, operations.devices, stopping);
-  taskStream(app, operations.liveTasks, stopping);
+  eventStream(app, modules.eventLog.operations, stopping);
+  deviceStream(app, modules.inventory.operations, stopping);
+  taskStream(app, liveTasks, stopping);
   metricsRoutes(app, metrics);
-  mcpRoutes(app, deps);
-  hypercoreRoutes(app, deps);
+  mcpRoutes(app, { ...deps, endpoints, operations: { tasks, logs } });
+  hypercoreRoutes(app, { ...deps, operations: { endpoints, logs } });
   app.register(
     async (text: App) => {
       text.setErrorHandler(errorHandler(showErrorLines));
-      textRoutes(text, operations, stopping);
+      textRoutes(text, endpoints, stopping);
       metricsRoutes(text, metrics);
     },
     { prefix: '/text' },
   );
-  internalRoutes(app, operations, stopping);
-  connectionRoutes(app, deps);
-  terminalRoutes(app, deps);
+  internalTaskRoutes(app, modules.tasks.operations, stopping);
+  membershipRoutes(app, { leave: modules.nodes.leave, running: modules.cluster.instance.running });
+  connectionRoutes(app, { ...deps, operations: modules.terminals.operations });
+  terminalRoutes(app, { ...deps, operations: modules.terminals.operations });
   consoleRoutes(app, deps.console);
   app.register(async (pages: App) => {
     pages.setErrorHandler(errorHandler(showErrorPage));
     pageRoutes(pages, apiDocument);
-    signinPages(pages, { ...deps, signinGuard });
+    signinPages(pages, {
+      ...deps,
+      signinGuard,
+      operations: { signin: modules.accounts.signin, endpoints },
+    });
   });
   return app;
 }
 
 /** Adds the routes under `/api/v1`. */
 function apiRoutes(api: App, deps: ControllerAppDeps, signinGuard: SigninGuard): void {
-  const { operations, stopping } = deps;
-  endpointRoutes(api, operations.answers, stopping, {
+  const { controller, stopping } = deps;
+  const { modules, endpoints } = controller;
+  const { tasks, files, logs } = modules.tasks.operations;
+  endpointRoutes(api, endpoints, stopping, {
     'POST /users/:name/password': countFailures(signinGuard),
   });
-  taskRoutes(api, operations);
-  logRoutes(api, operations, stopping);
-  outputRoutes(api, operations);
-  keptRoutes(api, operations, stopping);
-  groupArchiveRoutes(api, operations, stopping);
-  nodeLogRoutes(api, operations.nodeLogs, stopping);
-  deviceRoutes(api, operations.devices);
-  commandRoutes(api, operations.commands, stopping);
-  sessionRoutes(api, operations, signinGuard);
-  joinRoutes(api, operations, deps.failedSignins);
-  programRoutes(api, operations);
-  blobRoutes(api, operations);
-  stdinRoutes(api, operations);
+  taskRoutes(api, tasks);
+  logRoutes(api, logs, stopping);
+  outputRoutes(api, files);
+  keptRoutes(api, files, stopping);
+  groupArchiveRoutes(api, modules.arrays.operations(), stopping);
+  nodeLogRoutes(api, modules.nodeLogs.operations, stopping);
+  deviceRoutes(api, modules.inventory.operations);
+  commandRoutes(api, modules.web.operations, stopping);
+  sessionRoutes(api, { signin: modules.accounts.signin, endpoints }, signinGuard);
+  joinRoutes(api, modules.joining.join, deps.failedSignins);
+  programRoutes(api, modules.install.operations, modules.joining.join);
+  blobRoutes(api, files);
+  stdinRoutes(api, files);
 }
 
 /** Who changes their own password says the current one, which others may be guessing. */
@@ -125,16 +132,14 @@ function countFailures(guard: SigninGuard): NonNullable<Around[string]> {
 }
 
 export interface ControllerServerOptions extends ApiServerOptions {
-  readonly operations: Operations;
+  readonly controller: Controller;
   readonly version: string;
-  storeHealth(): StoreHealth;
-  memberOf: MemberOf;
-  readonly identities: IdentitySource;
 }
 
 /** The REST API, the pages and the local socket of a controller. */
 export function createControllerServer(options: ControllerServerOptions): ApiServer {
   const { clock, timing = serverTiming } = options;
+  const { accounts, joining } = options.controller.modules;
   const stopping = new AbortController();
   const bodies = new BodyDeadline(clock, timing);
   const failedSignins = new FailedSignins(clock);
@@ -143,9 +148,9 @@ export function createControllerServer(options: ControllerServerOptions): ApiSer
     authenticator: new Authenticator({
       clock,
       failedSignins,
-      peers: new Peers(options.memberOf),
-      identities: options.identities,
-      refused: (source, what) => void options.operations.signin.refused(source, what),
+      peers: new Peers((certificate) => joining.enrolment.memberOf(certificate)),
+      identities: accounts.identities,
+      refused: (source, what) => void accounts.signin.refused(source, what),
     }),
     bodies,
     failedSignins,

@@ -21,6 +21,7 @@ import type { ConsoleFiles } from '../../lib/ports/process.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import type { Alerts } from '../../observability/alerts/controller/alerts.ts';
 import type { AlertChannel } from '../../observability/alerts/ports.ts';
+import type { ControllerEndpoints } from '../../platform/controller/module.ts';
 import type { ForwardTarget } from '../../platform/http/forwarder.ts';
 import { type ApiServer, type ServerTiming, serverTiming } from '../../platform/http/server.ts';
 import type { Store } from '../../platform/store/ports.ts';
@@ -29,7 +30,7 @@ import type { Services } from '../../services/controller/services.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
 import { consoleDirectory } from '../../web/console-files.ts';
 import { type ControllerDeps, openController } from '../controller/controller.ts';
-import type { Operations } from '../controller/operations.ts';
+import type { ControllerModules } from '../controller/modules.ts';
 import { addNodeEndpoints } from '../node/host.ts';
 import { createControllerServer } from '../routes/controller-app.ts';
 import { createForwardingServer } from '../routes/forwarding-server.ts';
@@ -41,7 +42,8 @@ export interface TestCluster {
   readonly store: Store;
   readonly queue: Queue;
   readonly enrolment: Enrolment;
-  readonly operations: Operations;
+  readonly modules: ControllerModules;
+  readonly endpoints: ControllerEndpoints;
   readonly services: Services;
   readonly sessions: Sessions;
   readonly alerts: Alerts;
@@ -111,9 +113,11 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
   const controller = await openController(store, sat.controllerDeps);
   const hostCalls: string[] = [];
   const here = { members: () => [testMember], network: () => testNetwork };
-  addNodeEndpoints(controller.operations.answers, hostOf(hostCalls), here);
-  const { ca, enrolment, identities, keys, operations, queue } = controller;
-  controller.linkServer.counters.bad_json = 2;
+  addNodeEndpoints(controller.endpoints, hostOf(hostCalls), here);
+  const { modules, endpoints } = controller;
+  const { enrolment } = modules.joining;
+  const { keys, sessions } = modules.accounts;
+  modules.link.counters.bad_json = 2;
   const credentials = {
     keyPem,
     certificatePem: membership.certificate_pem,
@@ -131,12 +135,9 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
     channels: new WebSocketAcceptor(clock),
     console: consoleFiles,
     credentials: () => credentials,
-    authorities: () => ({ ...membership, ...ca.facts }),
-    operations,
+    authorities: () => ({ ...membership, ...modules.pki.ca.facts }),
+    controller,
     version: '1.2.3',
-    storeHealth: () => queue.storeHealth(),
-    memberOf: (certificate) => enrolment.memberOf(certificate),
-    identities,
   });
   await door.start();
   address.https = `127.0.0.1:${door.port}`;
@@ -144,13 +145,14 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
     home,
     door,
     store,
-    queue,
+    queue: modules.scheduler.queue,
     enrolment,
-    operations,
-    services: controller.services,
-    sessions: controller.sessions,
-    alerts: controller.alerts,
-    metrics: controller.metrics,
+    modules,
+    endpoints,
+    services: modules.services.services,
+    sessions,
+    alerts: modules.alerts.alerts,
+    metrics: modules.nodes.metrics,
     log,
     caPem: membership.ca_pem,
     credentials,

@@ -84,7 +84,7 @@ export async function testControllerDeps(
     useGossipKeys: async () => {},
     prune: () => {},
     followCa: async () => {},
-    requested: () => {},
+    onJoinRequest: () => {},
     ...given,
   };
   const release = async () => {

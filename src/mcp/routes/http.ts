@@ -1,9 +1,9 @@
 /** The `/mcp` route, which serves the Model Context Protocol over Streamable HTTP. */
 import { Readable } from 'node:stream';
-import type { Operations } from '../../daemon/controller/operations.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { Type } from '../../lib/schema.ts';
+import type { ControllerEndpoints } from '../../platform/controller/module.ts';
 import { cappedCaller, requireRole } from '../../platform/http/api/caller.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';
@@ -28,13 +28,14 @@ const Query = Type.Object(
 export function mcpRoutes(
   app: App,
   deps: {
-    readonly operations: Operations;
+    readonly operations: ToolContext['operations'];
+    readonly endpoints: ControllerEndpoints;
     readonly version: string;
     readonly log: Log;
     readonly stopping: AbortSignal;
   },
 ): void {
-  const { operations, version, log, stopping } = deps;
+  const { operations, endpoints, version, log, stopping } = deps;
   app.post(
     path,
     // Each tool requires the scope of the equivalent REST route.
@@ -56,7 +57,7 @@ export function mcpRoutes(
         caller,
         log,
         life: signal,
-        ask: (at, input) => operations.answers.ask(at, input, { caller, life: () => signal }),
+        ask: (at, input) => endpoints.ask(at, input, { caller, life: () => signal }),
       };
       const response = await serveMcp(mcpRequest, body, context, version);
       reply.code(response.status).headers(Object.fromEntries(response.headers));

@@ -178,7 +178,7 @@ test('a viewer can neither list nor call tools that make changes', async () => {
 
 test('a scoped API key lists only the tools in its scopes', async () => {
   const keySpec = { name: 'metrics-only', role: 'operator', scopes: ['nodes'] } as const;
-  const { answers } = cluster.operations;
+  const { endpoints: answers } = cluster;
   const { key } = await answers.ask(
     'POST /keys',
     { ...keySpec, scopes: ['nodes'] },

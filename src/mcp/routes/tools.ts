@@ -2,7 +2,6 @@
 import type { InputOf, OutputOf, Route } from '../../api.ts';
 import type { HistoryView } from '../../cluster/nodes/api.ts';
 import { nodeStates } from '../../cluster/nodes/model/liveness.ts';
-import type { Operations } from '../../daemon/controller/operations.ts';
 import type { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Log } from '../../lib/ports/log.ts';
@@ -13,7 +12,9 @@ import type { KnownCaller } from '../../platform/http/api/caller.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
 import type { OutputStreamName } from '../../tasks/api/logs.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
+import type { LogOperations } from '../../tasks/controller/logs/logs.ts';
 import { withoutSecrets } from '../../tasks/controller/task-views.ts';
+import type { TaskOperations } from '../../tasks/controller/tasks.ts';
 import { TaskSpec } from '../../tasks/model/spec.ts';
 import { isTerminal, taskStates } from '../../tasks/model/states.ts';
 
@@ -431,7 +432,7 @@ async function taskTexts(context: ToolContext, task: TaskView): Promise<readonly
 
 /** The dependencies of a tool for one request. */
 export interface ToolContext {
-  readonly operations: Operations;
+  readonly operations: { readonly tasks: TaskOperations; readonly logs: LogOperations };
   readonly caller: KnownCaller;
   /** Calls an API endpoint with the caller's permissions. */
   ask<Where extends Route>(at: Where, input: InputOf<Where>): Promise<OutputOf<Where>>;

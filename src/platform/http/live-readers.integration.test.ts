@@ -78,7 +78,7 @@ test('a stalled reader is disconnected and does not delay other readers', async 
   for await (const { event } of readSse(body)) {
     if (event === 'heartbeat') continue;
     change();
-    if (cluster.operations.devices.counts.readers === 1) break;
+    if (cluster.modules.inventory.operations.counts.readers === 1) break;
   }
   socket.destroy();
   for (const worker of workers) await worker.http.close();

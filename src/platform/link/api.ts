@@ -122,6 +122,20 @@ export type LinkHandlers<From> = {
   ) => Kind extends Question ? Promise<AnswerTo<Kind>> : void;
 };
 
+/** Combines the handlers of several modules. Throws if two modules handle the same message type. */
+export function mergeLinkHandlers<From>(
+  modules: readonly { readonly linkHandlers?: LinkHandlers<From> }[],
+): LinkHandlers<From> {
+  const merged: LinkHandlers<From> = {};
+  for (const { linkHandlers = {} } of modules) {
+    const duplicate = Object.keys(linkHandlers).find((kind) => Object.hasOwn(merged, kind));
+    if (duplicate !== undefined)
+      throw new Error(`two modules handle the link message ${duplicate}`);
+    Object.assign(merged, linkHandlers);
+  }
+  return merged;
+}
+
 /** Whether this message type expects a response. */
 export function isQuestion(kind: MessageType): kind is Question {
   return Object.hasOwn(responseSchemas, kind);

@@ -1,7 +1,6 @@
 /** HTTP routes that read and follow task output and daemon logs. */
 import { isUtf8 } from 'node:buffer';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import type { Operations } from '../../daemon/controller/operations.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import { type Static, Type } from '../../lib/schema.ts';
@@ -59,7 +58,7 @@ const LogQuery = Type.Object(
   closed,
 );
 
-export function logRoutes(app: App, { logs }: Operations, stopping: AbortSignal): void {
+export function logRoutes(app: App, logs: LogOperations, stopping: AbortSignal): void {
   app.get(
     '/tasks/:id/logs',
     {

@@ -2,7 +2,6 @@
  * HTTP routes for task files: outputs, retained files, job array archives and content-addressed
  * blobs.
  */
-import type { Operations } from '../../daemon/controller/operations.ts';
 import { limits } from '../../lib/limits.ts';
 import { Count, Type } from '../../lib/schema.ts';
 import { knownCaller } from '../../platform/http/api/caller.ts';
@@ -23,6 +22,8 @@ import {
   streamingRoutes,
   type Take,
 } from '../../platform/http/streams.ts';
+import type { GroupOperations } from '../arrays/controller/operations.ts';
+import type { FileOperations } from '../controller/files.ts';
 import { Sha256 } from '../model/spec.ts';
 
 const OutputParams = Type.Object({
@@ -30,7 +31,7 @@ const OutputParams = Type.Object({
   '*': Type.String({ description: 'Path of the file in the working directory' }),
 });
 
-export function outputRoutes(app: App, { files }: Operations): void {
+export function outputRoutes(app: App, files: FileOperations): void {
   // An explicit HEAD route, because Fastify's default would read the whole file and discard it.
   app.head(
     '/tasks/:id/outputs/*',
@@ -95,7 +96,7 @@ const RetainedQuery = Type.Object(
 /**
  * Registers the route for files that a task retained on its node when its outputs were not stored.
  */
-export function keptRoutes(app: App, { files }: Operations, stopping: AbortSignal): void {
+export function keptRoutes(app: App, files: FileOperations, stopping: AbortSignal): void {
   app.get(
     '/tasks/:id/retained-files/*',
     {
@@ -128,7 +129,7 @@ export function keptRoutes(app: App, { files }: Operations, stopping: AbortSigna
 }
 
 /** Registers the route that downloads all results of a job array. */
-export function groupArchiveRoutes(app: App, { groups }: Operations, stopping: AbortSignal): void {
+export function groupArchiveRoutes(app: App, groups: GroupOperations, stopping: AbortSignal): void {
   const type = 'application/zip';
   app.get(
     '/groups/:id/archive',
@@ -161,7 +162,7 @@ export function groupArchiveRoutes(app: App, { groups }: Operations, stopping: A
 const BlobParams = Type.Object({ sha256: Sha256 });
 
 /** Registers the routes for blobs, which are files addressed by their SHA-256 hash. */
-export function blobRoutes(app: App, { files }: Operations): void {
+export function blobRoutes(app: App, files: FileOperations): void {
   app.head(
     '/blobs/:sha256',
     {

@@ -1,5 +1,4 @@
 /** HTTP routes that submit tasks, stream the task list and receive standard input. */
-import type { Operations } from '../../daemon/controller/operations.ts';
 import { limits } from '../../lib/limits.ts';
 import { Count, Type } from '../../lib/schema.ts';
 import { knownCaller } from '../../platform/http/api/caller.ts';
@@ -17,7 +16,9 @@ import {
 } from '../../platform/http/route-schema.ts';
 import { streamingRoutes } from '../../platform/http/streams.ts';
 import { Spec, Task, taskFilter } from '../api/tasks.ts';
+import type { FileOperations } from '../controller/files.ts';
 import type { LiveTaskOperations } from '../controller/live-tasks.ts';
+import type { TaskOperations } from '../controller/tasks.ts';
 import { taskFilterOf } from '../controller/tasks.ts';
 
 const Batch = Type.Object(
@@ -43,7 +44,7 @@ const FollowQuery = Type.Object({ ...taskFilter, ...pageFields, ...liveFields },
 /**
  * Registers the submission routes. A request repeated with its idempotency key creates no new task.
  */
-export function taskRoutes(app: App, { tasks }: Operations): void {
+export function taskRoutes(app: App, tasks: TaskOperations): void {
   app.post(
     '/tasks',
     {
@@ -123,7 +124,7 @@ export function taskStream(app: App, live: LiveTaskOperations, stopping: AbortSi
   );
 }
 
-function retryRoute(app: App, tasks: Operations['tasks']): void {
+function retryRoute(app: App, tasks: TaskOperations): void {
   app.post(
     '/tasks/:id/retry',
     {
@@ -147,7 +148,7 @@ function retryRoute(app: App, tasks: Operations['tasks']): void {
   );
 }
 
-export function stdinRoutes(app: App, { files }: Operations): void {
+export function stdinRoutes(app: App, files: FileOperations): void {
   streamingRoutes(app, (scope) => {
     scope.put(
       '/tasks/:id/stdin',

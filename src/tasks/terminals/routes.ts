@@ -1,6 +1,5 @@
 /** WebSocket routes for terminals and for connections to the ports of tasks. */
 import type { FastifyRequest } from 'fastify';
-import type { Operations } from '../../daemon/controller/operations.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { ChannelAcceptor } from '../../lib/ports/network.ts';
@@ -38,7 +37,7 @@ const AttachQuery = Type.Object(
 );
 
 export interface TerminalRoutesDeps {
-  readonly operations: Pick<Operations, 'terminals'>;
+  readonly operations: { readonly terminals: TerminalOperations };
   readonly channels: ChannelAcceptor;
   readonly stopping: AbortSignal;
 }
@@ -131,7 +130,7 @@ function parseArgv(json: string): readonly string[] {
 }
 
 export interface ConnectionRoutesDeps {
-  readonly operations: Pick<Operations, 'connections'>;
+  readonly operations: { readonly connections: ConnectionOperations };
   readonly channels: ChannelAcceptor;
   readonly stopping: AbortSignal;
 }

@@ -1,9 +1,9 @@
 /** Short-lived beacon sessions that find clusters and members without a running daemon. */
 import { generateKeyPairSync, sign } from 'node:crypto';
-import type { NodeDeps } from '../../../daemon/node/context.ts';
 import { version } from '../../../lib/executable.ts';
 import { limits } from '../../../lib/limits.ts';
 import { beaconsAreOn, gossipKeys } from '../../../platform/config/model/config.ts';
+import type { NodeDeps } from '../../../platform/node/context.ts';
 import type { JoinAnswer } from '../../enrolment/model/join-messages.ts';
 import { nodeIdOfKey } from '../../identity/model/node-id.ts';
 import type { NodeIdentity } from '../../identity/ports.ts';

@@ -1,5 +1,5 @@
 /** The daemon's beacon, built from the node's identity, membership and configuration. */
-import type { NodeContext } from '../../../daemon/node/context.ts';
+
 import { version } from '../../../lib/executable.ts';
 import {
   beaconsAreOn,
@@ -8,6 +8,7 @@ import {
   paceOf,
   textOf,
 } from '../../../platform/config/model/config.ts';
+import type { NodeContext } from '../../../platform/node/context.ts';
 import type { Hearing } from '../../doctor/model/facts.ts';
 import type { ControllerAddress } from '../../enrolment/model/join-messages.ts';
 import { type Address, addressText, splitHostPort } from '../../gossip/model/swim/address.ts';

@@ -4,12 +4,13 @@
  * `GossipKeeper` is stopped, running, or waiting to reopen after a restart or a lost name conflict.
  * It has at most one Serf node at a time, and runs its background tasks sequentially.
  */
-import type { NodeContext } from '../../../daemon/node/context.ts';
+
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { version } from '../../../lib/executable.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import { gossipKeys, paceOf, textOf } from '../../../platform/config/model/config.ts';
+import type { NodeContext } from '../../../platform/node/context.ts';
 import {
   doctorQuery,
   encodeDoctorAnswer,

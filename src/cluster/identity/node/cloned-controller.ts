@@ -1,10 +1,12 @@
 /**
  * Detects a second controller that runs with this node's identity, and stops the newer of the two.
  */
-import type { NodeContext } from '../../../daemon/node/context.ts';
+
 import { MusterError } from '../../../lib/errors.ts';
+import type { NodeContext } from '../../../platform/node/context.ts';
 import type { ControllerAddress } from '../../enrolment/model/join-messages.ts';
 import { type Address, addressText } from '../../gossip/model/swim/address.ts';
+import type { OwnController } from '../ports.ts';
 import { keepOwnAddress } from './membership.ts';
 
 /**
@@ -17,15 +19,6 @@ const cloneWaitMs = 1000;
  * node.
  */
 const probeIntervalMs = 1000;
-
-export interface OwnController {
-  /** The controller's boot id and uptime. */
-  running(): { readonly boot: string; readonly uptime_ms: number };
-  /** True if the controller has no task that it could start a second time. */
-  readonly isIdle: boolean;
-  /** Reports that a newer clone is running at this address and must stop. */
-  copyFound(at: string): void;
-}
 
 interface CloneGuardDeps {
   controller(): OwnController | null;

@@ -4,9 +4,9 @@
  */
 import { X509Certificate } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import type { NodeContext } from '../../../daemon/node/context.ts';
 import { toMusterError } from '../../../lib/errors.ts';
 import type { Log } from '../../../lib/ports/log.ts';
+import type { NodeContext } from '../../../platform/node/context.ts';
 import type { ControllerAddress, JoinAnswer } from '../../enrolment/model/join-messages.ts';
 import { trustedCas } from '../../pki/model/ca-rotation.ts';
 import type { Validity } from '../../pki/model/certificates.ts';

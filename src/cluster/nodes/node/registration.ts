@@ -1,11 +1,12 @@
 /**
  * Builds a worker's `register` message, including its allowed isolation levels and automatic tags.
  */
-import type { NodeContext, NodeWorkerDeps } from '../../../daemon/node/context.ts';
+
 import type { DriverCapabilities } from '../../../drivers/ports.ts';
 import { version } from '../../../lib/executable.ts';
 import { type Config, listOf, paceOf, textOf } from '../../../platform/config/model/config.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
+import type { NodeContext, NodeWorkerDeps } from '../../../platform/node/context.ts';
 import { features } from '../../../tasks/model/placement/demand.ts';
 import { isolationLevels } from '../../../tasks/model/spec.ts';
 import type { Gpu, MachineProfile } from '../../inventory/model/schemas.ts';

@@ -5,11 +5,11 @@
 import { randomBytes } from 'node:crypto';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { InputOf, OutputOf, Route } from '../../../api.ts';
-import type { Operations } from '../../../daemon/controller/operations.ts';
 import { errorMeanings, MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { optional, type Static, type TSchema, Type } from '../../../lib/schema.ts';
+import type { ControllerEndpoints } from '../../../platform/controller/module.ts';
 import { type KnownCaller, knownCaller } from '../../../platform/http/api/caller.ts';
 import { closed, type RoleRequirement } from '../../../platform/http/api/endpoint.ts';
 import type { AppDeps } from '../../../platform/http/app.ts';
@@ -18,6 +18,7 @@ import { requireOwnPage } from '../../../platform/http/browser-security.ts';
 import { errorHandler, type ShowError } from '../../../platform/http/error-handler.ts';
 import { lifeOf } from '../../../platform/http/streams.ts';
 import type { ServiceView } from '../../../services/api.ts';
+import type { LogOperations } from '../../../tasks/controller/logs/logs.ts';
 import { TaskSpec } from '../../../tasks/model/spec.ts';
 
 /**
@@ -56,7 +57,7 @@ type SpawnRequest = Static<typeof SpawnRequest>;
 const WorkloadRequest = Type.Object({ id: Type.String({ maxLength: 128 }) }, closed);
 
 interface WorkloadDeps {
-  readonly operations: Operations;
+  readonly operations: { readonly logs: LogOperations; readonly endpoints: ControllerEndpoints };
   readonly clock: Clock;
 }
 
@@ -174,8 +175,8 @@ class Workloads {
   }
 
   #call<Where extends Route>(at: Where, input: InputOf<Where>): Promise<OutputOf<Where>> {
-    const { answers } = this.#deps.operations;
-    return answers.ask(at, input, { caller: this.#caller, life: () => this.#signal });
+    const { endpoints } = this.#deps.operations;
+    return endpoints.ask(at, input, { caller: this.#caller, life: () => this.#signal });
   }
 }
 

@@ -30,7 +30,7 @@ export interface LinkSession {
 export class Links {
   readonly #sessions = new Map<string, LinkSession>();
   /** Those whose place another has taken, and of which node they are. */
-  readonly #formers = new Map<LinkSession, string>();
+  readonly #formers = new Map<LinkSession, { readonly nodeId: string; cancelTimer(): void }>();
   /** What nodes that are away are to hear, oldest first. */
   #waiting: { readonly nodeId: string; readonly draft: OutgoingMessage }[] = [];
   readonly #clock: Clock;
@@ -67,8 +67,8 @@ export class Links {
     const older = this.#sessions.get(nodeId);
     this.#sessions.set(nodeId, session);
     if (older && older.id !== session.id) {
-      this.#formers.set(older, nodeId);
-      this.#clock.after(formerLinkMs, () => this.#endFormer(older));
+      const cancelTimer = this.#clock.after(formerLinkMs, () => this.#endFormer(older));
+      this.#formers.set(older, { nodeId, cancelTimer });
     }
     for (const { draft } of this.#waiting.filter((one) => one.nodeId === nodeId))
       session.send(draft);
@@ -76,7 +76,13 @@ export class Links {
   }
 
   #endFormer(session: LinkSession): void {
+    this.#formers.get(session)?.cancelTimer();
     if (this.#formers.delete(session)) session.close();
+  }
+
+  /** Closes all replaced links now and cancels their timers. */
+  closeReplaced(): void {
+    for (const session of this.#formers.keys()) this.#endFormer(session);
   }
 
   /** It is closed already, unless a newer one has taken its place. */
@@ -88,7 +94,7 @@ export class Links {
 
   /** Nothing more is heard of this node, by any of its links. */
   close(nodeId: string): void {
-    for (const [former, of] of this.#formers) if (of === nodeId) this.#endFormer(former);
+    for (const [former, of] of this.#formers) if (of.nodeId === nodeId) this.#endFormer(former);
     const session = this.#sessions.get(nodeId);
     if (session === undefined) return;
     session.close();

@@ -1,5 +1,7 @@
+/** Internal routes that nodes call to deliver task output and to fetch images and standard input. */
+
 import { imageHeaders } from '../../drivers/images/model/reference.ts';
-import { Count, Type } from '../../lib/schema.ts';
+import { Type } from '../../lib/schema.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import { success } from '../../platform/http/envelope.ts';
@@ -12,19 +14,30 @@ import {
   uploadBody,
 } from '../../platform/http/route-schema.ts';
 import { lifeOf, sendPieces, streamingRoutes, type Take } from '../../platform/http/streams.ts';
-import type { Operations } from '../controller/operations.ts';
+import type { FileOperations } from '../controller/files.ts';
+import type { Images } from '../controller/images.ts';
+import type { LogOperations } from '../controller/logs/logs.ts';
 
 const StreamQuery = Type.Object({ offset_bytes: Type.Integer({ minimum: 0, default: 0 }) }, closed);
 const AttemptQuery = Type.Object({ attempt: Type.Integer({ minimum: 1 }) }, closed);
 
-/** What nodes call in the course of their work. */
-export function internalRoutes(app: App, operations: Operations, stopping: AbortSignal): void {
+interface InternalOperations {
+  readonly files: FileOperations;
+  readonly images: Images;
+  readonly logs: LogOperations;
+}
+
+export function internalTaskRoutes(
+  app: App,
+  operations: InternalOperations,
+  stopping: AbortSignal,
+): void {
   streamingRoutes(app, (scope) => {
     scope.post(
       '/internal/streams/:id',
       {
         schema: {
-          ...about('internal', 'Send output that the controller asked for', 'node'),
+          ...about('internal', 'Upload output that the controller requested', 'node'),
           params: IdParams,
           querystring: StreamQuery,
           body: uploadBody,
@@ -39,36 +52,11 @@ export function internalRoutes(app: App, operations: Operations, stopping: Abort
       },
     );
   });
-  streamingRoutes(app, (scope) => {
-    scope.post(
-      '/internal/leave',
-      {
-        schema: {
-          ...about('internal', 'Leave the cluster for good', 'node'),
-          response: answers(200, Type.Object({})),
-        },
-      },
-      async (request) => {
-        await operations.leave(request.caller);
-        return success(request, {});
-      },
-    );
-  });
-  app.get(
-    '/internal/controller',
-    {
-      schema: {
-        ...about('internal', 'Which start of the controller is this?', 'node'),
-        response: answers(200, Type.Object({ boot: Type.String(), uptime_ms: Count })),
-      },
-    },
-    async (request) => success(request, operations.running()),
-  );
   stdinRoute(app, operations, stopping);
   imageRoute(app, operations, stopping);
 }
 
-function imageRoute(app: App, operations: Operations, stopping: AbortSignal): void {
+function imageRoute(app: App, operations: InternalOperations, stopping: AbortSignal): void {
   app.get(
     '/internal/tasks/:id/image',
     {
@@ -77,7 +65,7 @@ function imageRoute(app: App, operations: Operations, stopping: AbortSignal): vo
         ...about('internal', 'Read the image of an attempt from a node that has it', 'node'),
         params: IdParams,
         querystring: AttemptQuery,
-        response: answersContent('an archive, as `docker save` writes it', octets),
+        response: answersContent('an archive in the format of `docker save`', octets),
       },
     },
     async (request, reply) => {
@@ -94,7 +82,7 @@ function imageRoute(app: App, operations: Operations, stopping: AbortSignal): vo
   );
 }
 
-function stdinRoute(app: App, operations: Operations, stopping: AbortSignal): void {
+function stdinRoute(app: App, operations: InternalOperations, stopping: AbortSignal): void {
   app.get(
     '/internal/tasks/:id/stdin',
     {
@@ -103,15 +91,18 @@ function stdinRoute(app: App, operations: Operations, stopping: AbortSignal): vo
         ...about('internal', 'Read the standard input of a running attempt', 'node'),
         params: IdParams,
         querystring: AttemptQuery,
-        response: answersContent('its bytes as they come; the end is the end of input', octets),
+        response: answersContent(
+          'the input as it arrives; the response ends when the input ends',
+          octets,
+        ),
       },
     },
     async (request, reply) => {
       const { caller, params, query } = request;
-      const life = lifeOf(reply, stopping);
-      const pieces = await operations.files.readStdin(caller, params.id, query.attempt, life);
+      const signal = lifeOf(reply, stopping);
+      const chunks = await operations.files.readStdin(caller, params.id, query.attempt, signal);
       const read = async (take: Take) => {
-        for await (const piece of pieces) await take(piece);
+        for await (const chunk of chunks) await take(chunk);
       };
       return await sendPieces(reply, { 'content-type': octets }, read, stopping, true);
     },

@@ -30,7 +30,6 @@ import type {
 } from '../../lib/ports/network.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
 import type { MemoryProcesses, RegionFiles } from '../../memory/ports.ts';
-import type { Config } from '../../platform/config/model/config.ts';
 import type { AttemptDirectories } from '../../tasks/ports/attempt-directories.ts';
 import type { Blobs } from '../../tasks/ports/blobs.ts';
 import type {
@@ -38,6 +37,7 @@ import type {
   ControllerTarget,
   JoinClient,
 } from '../../tasks/ports/controller-client.ts';
+import type { Config } from '../config/model/config.ts';
 
 /** What a node has of the machine that it is on, to be a member of a cluster. */
 export interface NodeDeps {

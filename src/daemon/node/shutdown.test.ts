@@ -1,7 +1,8 @@
+/** Tests for the shutdown deadline. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
-import { letGo } from './node.ts';
+import { runShutdownSteps } from './shutdown.ts';
 
 function setup() {
   const clock = new ManualClock();
@@ -11,13 +12,13 @@ function setup() {
   return { clock, lines, log: { debug: add, info: add, warn: add, error: add } };
 }
 
-test('a part that hangs or fails keeps none of the others from being stopped', async () => {
+test('a shutdown step that hangs or fails does not prevent the other steps', async () => {
   const { clock, lines, log } = setup();
   const stopped: string[] = [];
   const hanging = Promise.withResolvers<void>();
-  const going = letGo(
+  const shutdown = runShutdownSteps(
     {
-      door: () => {
+      server: () => {
         hanging.resolve();
         return new Promise(() => {});
       },
@@ -29,9 +30,9 @@ test('a part that hangs or fails keeps none of the others from being stopped', a
   );
   await hanging.promise;
   clock.advance(5000);
-  await going;
+  await shutdown;
   assert.deepEqual(stopped, ['store']);
   assert.equal(lines.length, 2);
-  assert.match(lines.join('\n'), /did not stop in time .*door.*\n.*failed to stop .*gossip/);
+  assert.match(lines.join('\n'), /did not stop in time .*server.*\n.*failed to stop .*gossip/);
   assert.equal(clock.timerCount, 0);
 });

@@ -1,8 +1,9 @@
+/** Tests for `throttle`. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { calmly } from './node.ts';
+import { throttle } from './throttle.ts';
 
-test('what is asked for without end is done at once, and then once per pause', () => {
+test('a throttled function runs immediately, and then once per interval', () => {
   const timers: (() => void)[] = [];
   const clock = {
     now: () => 0,
@@ -13,17 +14,17 @@ test('what is asked for without end is done at once, and then once per pause', (
     },
   };
   let done = 0;
-  const ask = calmly(clock, 250, () => {
+  const call = throttle(clock, 250, () => {
     done += 1;
     if (done === 2) throw new Error('once');
   });
-  ask();
+  call();
   assert.equal(done, 1);
-  for (let asked = 0; asked < 1000; asked++) ask();
+  for (let i = 0; i < 1000; i++) call();
   assert.equal(done, 1);
   assert.throws(() => timers.shift()?.(), /once/);
   assert.equal(done, 2);
-  ask();
+  call();
   timers.shift()?.();
   assert.equal(done, 3);
   timers.shift()?.();

@@ -1,0 +1,93 @@
+/** Controller module for users, API keys, sessions, host accounts and the audit log. */
+
+import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
+import type { ClusterCa } from '../cluster/pki/controller.ts';
+import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
+import type { Queue } from '../tasks/controller/queue.ts';
+import { audit as auditEndpoints } from './api/audit.ts';
+import { keys as keyEndpoints } from './api/keys.ts';
+import { sessions as sessionEndpoints } from './api/sessions.ts';
+import { users as userEndpoints } from './api/users.ts';
+import { Audit, auditOperations } from './controller/audit.ts';
+import { type HostSigninDeps, HostSignins } from './controller/host-signins.ts';
+import { Identities } from './controller/identities.ts';
+import { Keys, keyOperations } from './controller/keys.ts';
+import { Sessions, sessionOperations } from './controller/sessions.ts';
+import { SigninOperations } from './controller/signin.ts';
+import { Users, userOperations } from './controller/users.ts';
+import type { Passwords } from './ports.ts';
+
+export interface AccountsAdapters {
+  readonly passwords: Passwords;
+  /** The operating system accounts that may sign in, or null if none may. */
+  readonly hostAccounts: Pick<HostSigninDeps, 'accounts' | 'roles'> | null;
+}
+
+interface AccountsDeps {
+  readonly ca: ClusterCa;
+  readonly enrolment: Enrolment;
+  later(): { readonly queue: Queue };
+}
+
+export function accountsModule(
+  context: ControllerContext & AccountsAdapters,
+  { ca, enrolment, later }: AccountsDeps,
+) {
+  const { store, clock, random, node, passwords, hostAccounts, consoleOrigin } = context;
+  const audit = new Audit(store, clock);
+  const keys = new Keys({ store, clock, random, authority: ca });
+  const sessions = new Sessions({ store, clock, random });
+  const users = new Users({ store, clock, passwords });
+  const hostSignins =
+    hostAccounts &&
+    new HostSignins({
+      ...hostAccounts,
+      clock,
+      // Accounts keep the node's original name, because their tasks and keys are owned under it.
+      node: () => enrolment.node(node().id)?.formerNames?.at(-1) ?? node().name,
+      isTaken: (name) => users.find(name) !== undefined,
+      dependents: () =>
+        [...sessions.list().map(({ record }) => record), ...keys.list()].flatMap(
+          ({ user }) => user ?? [],
+        ),
+    });
+  const identities = new Identities(keys, sessions, users, hostSignins);
+  const signin = new SigninOperations({ sessions, users, hostSignins, audit });
+
+  /**
+   * Returns the account that an owner belongs to: a user's API key belongs to the user. The result
+   * includes a creation time or id, which distinguishes it from earlier holders of the same name.
+   */
+  function accountOf(owner: string): string {
+    const [, kind, name = ''] = /^(user|key|node):(.*)$/s.exec(owner) ?? [];
+    switch (kind) {
+      case 'user':
+        return `${owner}/${users.find(name)?.createdAt ?? 0}`;
+      case 'key': {
+        const { user = null, createdAt = 0 } = keys.named(name) ?? {};
+        return user === null ? `${owner}/${createdAt}` : accountOf(`user:${user}`);
+      }
+      case 'node':
+        return `node:${enrolment.listNodes().findLast((one) => one.name === name)?.id ?? name}`;
+      default:
+        return owner;
+    }
+  }
+
+  const module: ControllerModule = {
+    async start() {
+      await keys.start();
+      await sessions.start();
+      await users.start();
+      await hostSignins?.start();
+    },
+    stop: () => hostSignins?.stop(),
+    addEndpoints: (endpoints) =>
+      endpoints
+        .add(auditEndpoints, auditOperations(store))
+        .add(keyEndpoints, keyOperations({ keys, identities }))
+        .add(sessionEndpoints, sessionOperations({ sessions, identities, consoleOrigin }))
+        .add(userEndpoints, userOperations({ ...later(), users, sessions, identities })),
+  };
+  return { ...module, audit, keys, sessions, users, identities, signin, accountOf };
+}

@@ -1,0 +1,52 @@
+/** Controller module for the status of the cluster and of the controller itself. */
+
+import type { Alerts } from '../observability/alerts/controller/alerts.ts';
+import type { Events } from '../observability/events/controller.ts';
+import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
+import type { Queue } from '../tasks/controller/queue.ts';
+import type { Retention } from '../tasks/controller/retention.ts';
+import type { Uploads } from '../tasks/controller/uploads.ts';
+import type { Blobs } from '../tasks/ports/blobs.ts';
+import { type ControllerView, cluster as clusterEndpoints } from './api.ts';
+import { clusterOperations } from './controller.ts';
+import type { OwnController } from './identity/ports.ts';
+import type { ClusterCa } from './pki/controller.ts';
+
+interface ClusterDeps {
+  readonly ca: ClusterCa;
+  readonly alerts: Alerts;
+  readonly events: Events;
+  readonly queue: Queue;
+  readonly retention: Retention;
+  readonly uploads: Uploads;
+  controllers(): readonly ControllerView[];
+}
+
+export function clusterModule(
+  context: ControllerContext & { readonly blobs: Blobs },
+  deps: ClusterDeps,
+) {
+  const { clock, boot, cluster, node, blobs } = context;
+  const { alerts, events, queue } = deps;
+  const operations = clusterOperations({ ...deps, clock, cluster, node, blobs });
+  const startedMs = clock.now();
+  /** Used to decide which of two controllers with the same identity keeps running. */
+  const instance: OwnController = {
+    running: () => ({ boot, uptime_ms: Math.round(clock.now() - startedMs) }),
+    get isIdle() {
+      const [task] = queue.dispatcher.activeTasks();
+      return task === undefined;
+    },
+    copyFound(at) {
+      const { id, name } = node();
+      const cause = `a copy of this controller was started and has to stop: what it did stays at ${at}`;
+      const subject = { node: name, nodeId: id, taskId: null, at: clock.wallNow() };
+      events.record([{ kind: 'cluster', what: 'copy_found', cause, ...subject }]);
+      alerts.copyFound(at);
+    },
+  };
+  const module: ControllerModule = {
+    addEndpoints: (endpoints) => endpoints.add(clusterEndpoints, operations),
+  };
+  return { ...module, instance, status: async () => await operations.status({}, {}) };
+}

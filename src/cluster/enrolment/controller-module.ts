@@ -1,0 +1,93 @@
+/** Controller module for enrolment: join codes, join requests and node certificates. */
+
+import type { Identities } from '../../accounts/controller/identities.ts';
+import type { ProgramOperations } from '../../install/controller.ts';
+import { toMusterError } from '../../lib/errors.ts';
+import type { Neighbourhood } from '../../lib/ports/network.ts';
+import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
+import type { Services } from '../../services/controller/services.ts';
+import type { ControllerView } from '../api.ts';
+import type { NodeRecord } from '../identity/model/node-record.ts';
+import type { ClusterCa } from '../pki/controller.ts';
+import { joining } from './api.ts';
+import type { JoinRequestInfo, RenewalRequest } from './controller/admission.ts';
+import { Enrolment } from './controller/enrolment.ts';
+import { JoinOperations, joiningOperations } from './controller/operations.ts';
+import type { ClusterFacts } from './model/join-messages.ts';
+
+export interface EnrolmentAdapters {
+  readonly neighbourhood: Neighbourhood;
+  /** Called when a machine is waiting for approval to join. */
+  onJoinRequest(request: JoinRequestInfo): void;
+}
+
+interface EnrolmentDeps {
+  readonly ca: ClusterCa;
+  readonly programs: ProgramOperations;
+  onMemberChanged(node: NodeRecord): void;
+  later(): {
+    readonly identities: Identities;
+    readonly services: Services;
+    clusterInfo(): ClusterFacts;
+  };
+}
+
+export function enrolmentModule(
+  context: ControllerContext & EnrolmentAdapters,
+  deps: EnrolmentDeps,
+) {
+  const { store, clock, random, log, cluster, neighbourhood } = context;
+  const { ca, programs, onMemberChanged, later } = deps;
+  const enrolment = new Enrolment({
+    store,
+    authority: ca,
+    clock,
+    random,
+    cluster,
+    neighbourhood,
+    facts: () => later().clusterInfo(),
+    isService: (name) => later().services.find(name) !== undefined,
+    mayInvite: (creator) => later().identities.mayInvite(creator),
+    onRequest: context.onJoinRequest,
+    onChanged: onMemberChanged,
+  });
+
+  function controllers(): readonly ControllerView[] {
+    const { id, name } = context.node();
+    const { link, https } = context.address();
+    return [{ id, name, link, https }];
+  }
+
+  /** Issues a new certificate for the controller's own node, in PEM. */
+  async function certify(
+    request: RenewalRequest,
+    addresses: readonly string[],
+    names: readonly string[],
+  ): Promise<string> {
+    return (await enrolment.renew(context.node().id, request, addresses, names)).certificate_pem;
+  }
+
+  const module: ControllerModule = {
+    start: () => enrolment.start(),
+    stop: () => enrolment.stop(),
+    addEndpoints: (endpoints) =>
+      endpoints.add(joining, joiningOperations({ enrolment, controllers })),
+    linkHandlers: {
+      async renew({ addresses, https_port: httpsPort, ...request }, nodeId) {
+        const claim = addresses && httpsPort ? { addresses, httpsPort } : null;
+        const { certificate_pem } = await enrolment.renewClaimed(nodeId, request, claim);
+        return { certificate_pem };
+      },
+    },
+    onRegister(nodeId, { name }) {
+      if (name === undefined) return [];
+      enrolment.nodeNamesItself(nodeId, name).catch((error: unknown) => {
+        const problem = toMusterError(error).message;
+        log.warn('could not apply the configured name of a node', { nodeId, name, problem });
+      });
+      return [];
+    },
+  };
+  const join = new JoinOperations(enrolment, programs);
+  return { ...module, enrolment, join, controllers, certify };
+}

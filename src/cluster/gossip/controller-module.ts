@@ -1,0 +1,61 @@
+/** Controller module for gossip: key rotation, and membership changes that affect scheduling. */
+import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
+import type { Queue } from '../../tasks/controller/queue.ts';
+import { newGossipKey } from '../enrolment/controller/create-cluster.ts';
+import type { Enrolment } from '../enrolment/controller/enrolment.ts';
+import { decodeNodeTags } from '../nodes/model/node-tags.ts';
+import { GossipKeyChange } from './controller/key-rotation.ts';
+import type { Member } from './model/serf/serf-types.ts';
+
+export interface GossipAdapters {
+  /** The gossip encryption keys, primary first. Empty if gossip is not encrypted. */
+  gossipKeys(): readonly string[];
+  /** True if this node's configuration sets the key, so that the cluster cannot rotate it. */
+  readonly isGossipKeyPinned: boolean;
+  /** Installs and persists these keys. The first one becomes the primary key. */
+  useGossipKeys(keys: readonly string[]): Promise<void>;
+  /** Makes all gossip members forget a member that has failed or left. */
+  prune(name: string): void;
+}
+
+interface GossipModuleDeps {
+  readonly enrolment: Enrolment;
+  readonly queue: Queue;
+  broadcastClusterInfo(): void;
+}
+
+export function gossipModule(
+  context: ControllerContext & GossipAdapters,
+  { enrolment, queue, broadcastClusterInfo }: GossipModuleDeps,
+) {
+  const { store, clock, log, random, gossipKeys, isGossipKeyPinned } = context;
+  const keyRotation = new GossipKeyChange({
+    store,
+    clock,
+    log,
+    keys: () => (isGossipKeyPinned || gossipKeys().length === 0 ? null : gossipKeys()),
+    newKey: () => newGossipKey(random),
+    use: context.useGossipKeys,
+    tell: broadcastClusterInfo,
+  });
+
+  /** Passes the member list to the scheduler, and prunes nodes that were removed or renamed. */
+  function onGossipMembers(members: readonly Member[]): void {
+    queue.gossipHeard(members, context.node().name);
+    for (const { name, tags, status } of members) {
+      const id = decodeNodeTags(tags)?.id;
+      const isDown = status === 'failed' || status === 'left';
+      const node = isDown && id !== undefined ? enrolment.node(id) : undefined;
+      if (node && (node.state === 'removed' || node.name !== name)) context.prune(name);
+    }
+  }
+
+  const module: ControllerModule = {
+    start: () => keyRotation.start(),
+    stop: () => keyRotation.stop(),
+    onMemberChanged({ state }) {
+      if (state === 'removed') keyRotation.begin();
+    },
+  };
+  return { ...module, keyRotation, onGossipMembers };
+}

@@ -1,0 +1,84 @@
+/** Node module for gossip membership and the operations behind Serf's agent RPC. */
+
+import { version } from '../../lib/executable.ts';
+import { throttle } from '../../lib/throttle.ts';
+import { isKeyPinned } from '../../platform/config/model/config.ts';
+import type { NodeContext } from '../../platform/node/context.ts';
+import type { NodeModule } from '../../platform/node/module.ts';
+import type { OwnBeacon } from '../discovery/node/local-beacon.ts';
+import { nodeTagNames } from '../nodes/model/node-tags.ts';
+import type { Member } from './model/serf/serf-types.ts';
+import { AgentOperations } from './node/agent.ts';
+import { defaultGossipPort, Gossip } from './node/gossip.ts';
+
+/**
+ * Minimum interval between two evaluations of the member list. It may have thousands of entries,
+ * and a malicious member can generate events without limit.
+ */
+const membersIntervalMs = 250;
+
+interface GossipModuleDeps {
+  /** Called after the members have changed, at most once per `membersIntervalMs`. */
+  onMembers(members: () => readonly Member[]): void;
+  stopDaemon(): void;
+  later(): { readonly beacon: OwnBeacon };
+}
+
+export function gossipModule(
+  context: NodeContext,
+  { onMembers, stopDaemon, later }: GossipModuleDeps,
+) {
+  const { config, clock, log } = context;
+  const agent = new AgentOperations({
+    serf: () => gossip.running(),
+    log,
+    version,
+    ownTags: nodeTagNames,
+    resolve: (address) => context.resolve(address, defaultGossipPort),
+    stop: stopDaemon,
+  });
+  const membersChanged = throttle(clock, membersIntervalMs, () =>
+    onMembers(() => gossip.members()),
+  );
+  const gossip: Gossip = new Gossip(context, {
+    changed(change, member) {
+      agent.handlers.memberChanged(change, member);
+      membersChanged();
+    },
+    heard: agent.handlers,
+    hears: (nodeId) => later().beacon.hears(nodeId),
+    alsoAt: () => later().beacon.gossipAddresses(),
+    keysChanged: (keys) => void saveKeys(keys),
+  });
+
+  /** Persists the keys for the next start. Never rejects. */
+  async function saveKeys([key = '', ...others]: readonly string[]): Promise<void> {
+    if (isKeyPinned(config)) return;
+    const keys = { gossip_key: key, other_gossip_keys: others };
+    await context.changeMembership((current) => ({ ...current, ...keys }));
+  }
+
+  /** Installs and persists these keys. The first one becomes the primary key. */
+  async function useKeys(keys: readonly string[]): Promise<void> {
+    await saveKeys(keys);
+    gossip.useKeys(keys);
+  }
+
+  let leaving: Promise<void> | undefined;
+
+  /** Starts the slow leave broadcast in the background, once `after` resolves. `stop` waits for it. */
+  function beginLeave(after?: Promise<void>): void {
+    leaving ??= Promise.resolve(after).then(() => gossip.stop());
+    leaving.catch(() => {});
+  }
+
+  const module: NodeModule = {
+    start: () => gossip.start(),
+    async stop() {
+      beginLeave();
+      await leaving;
+    },
+    onConnected: () => gossip.seek(),
+  };
+  return { ...module, gossip, agent, useKeys, beginLeave };
+}

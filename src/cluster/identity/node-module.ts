@@ -1,0 +1,76 @@
+/** Node module that keeps the stored membership up to date and detects a cloned controller. */
+
+import { isDeepStrictEqual } from 'node:util';
+import { defectOf } from '../../lib/errors.ts';
+import { gossipKeys } from '../../platform/config/model/config.ts';
+import type { DataOf } from '../../platform/link/model/messages.ts';
+import type { NodeContext } from '../../platform/node/context.ts';
+import type { NodeModule } from '../../platform/node/module.ts';
+import type { Gossip } from '../gossip/node/gossip.ts';
+import type { OwnCertificate } from '../pki/node.ts';
+import { CopiedController } from './node/cloned-controller.ts';
+import type { OwnController } from './ports.ts';
+
+interface IdentityDeps {
+  readonly gossip: Gossip;
+  readonly certificate: OwnCertificate;
+  /** Null if the controller runs on another machine. */
+  controller(): OwnController | null;
+  /** Called when the list of removed nodes has changed. */
+  onNodesRemoved(): void;
+  stopDaemon(): void;
+}
+
+export function identityModule(context: NodeContext, deps: IdentityDeps) {
+  const { config, log, identity, membership, changeMembership } = context;
+  const { gossip, certificate, controller } = deps;
+  const cloneGuard = new CopiedController(context, {
+    controller,
+    own: () => membership().controllers.find(({ node_id: id }) => id === identity.nodeId),
+    stop: deps.stopDaemon,
+  });
+
+  /** The controller also sends this on registration, so a node that was offline catches up. */
+  async function applyClusterInfo({
+    node_name: name,
+    ...info
+  }: DataOf<'cluster_info'>): Promise<void> {
+    if (name !== undefined) await applyName(name);
+    await applyRemovedNodes(info.removed_nodes);
+    if (controller()) return;
+    // The CAs are applied separately, because the node first needs a certificate that they accept.
+    const { ca_pem, former_cas, ...others } = { other_gossip_keys: [], ...info };
+    await changeMembership((current) => ({ ...current, ...others }));
+    gossip.useKeys(gossipKeys(config, membership()));
+    await certificate.follow({
+      ...(ca_pem !== undefined && { ca_pem }),
+      ...(former_cas !== undefined && { former_cas }),
+    });
+  }
+
+  /** This node's servers reject these nodes from now on, and close their open connections. */
+  async function applyRemovedNodes(ids: readonly string[] | undefined): Promise<void> {
+    if (ids === undefined || isDeepStrictEqual(ids, membership().removed_nodes ?? [])) return;
+    await changeMembership((current) => ({ ...current, removed_nodes: [...ids] }));
+    deps.onNodesRemoved();
+  }
+
+  async function applyName(name: string): Promise<void> {
+    const { name: former } = membership().node;
+    if (name === former) return;
+    await changeMembership((current) => ({ ...current, node: { ...current.node, name } }));
+    log.info('node renamed', { name, former });
+    gossip.renamed();
+    await certificate.renamed();
+  }
+
+  const module: NodeModule = {
+    start: () => cloneGuard.settle(),
+    linkHandlers: {
+      cluster_info(info) {
+        void applyClusterInfo(info).catch((error: unknown) => log.error(...defectOf(error)));
+      },
+    },
+  };
+  return { ...module, cloneGuard };
+}

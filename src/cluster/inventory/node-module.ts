@@ -1,0 +1,79 @@
+/** Node modules that probe the hardware and report measurements to the controller. */
+
+import { listOf } from '../../platform/config/model/config.ts';
+import type { LinkClient } from '../../platform/link/node.ts';
+import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
+import type { NodeModule } from '../../platform/node/module.ts';
+import { defaultTiming } from '../../tasks/model/timing.ts';
+import type { Worker } from '../../tasks/node/worker.ts';
+import type { MeasuredMachine } from '../discovery/model/descriptor.ts';
+import { ClockDrift, Measuring } from './node.ts';
+
+/** Runs the hardware probes, which the other worker modules read from their start on. */
+export function probesModule({ probe, gpus }: NodeWorkerDeps): NodeModule {
+  return {
+    async start() {
+      await Promise.all([probe.start(), gpus.start()]);
+    },
+    async stop() {
+      await gpus.stop();
+      probe.stop();
+    },
+  };
+}
+
+interface InventoryDeps {
+  readonly link: LinkClient;
+  later(): { readonly worker: Worker };
+}
+
+/** Measures load and clock drift. Must start after the tasks module has created its directory. */
+export function inventoryModule(
+  { config, clock, log }: NodeContext,
+  adapters: NodeWorkerDeps,
+  { link, later }: InventoryDeps,
+) {
+  const { probe, gpus, driver, directories, askTimeServer } = adapters;
+  const drift = new ClockDrift({
+    clock,
+    servers: listOf(config, 'ntp.servers'),
+    ask: askTimeServer,
+  });
+  const measuring = new Measuring({
+    probe,
+    gpus,
+    driver,
+    clock,
+    log,
+    heartbeatMs: defaultTiming.heartbeatMs,
+    clockDrift: () => drift.seconds,
+    canWrite: () => directories.isWritable,
+    running: () => later().worker.running(),
+    send: (message) => link.send(message),
+  });
+  /** Free disk space at startup. Null before that. */
+  let diskBytes: number | null = null;
+
+  /** The latest measurement of this machine, or null before startup. */
+  function measured(): MeasuredMachine | null {
+    if (diskBytes === null) return null;
+    const { system_metrics: metrics, gpus: measuredGpus = [] } = measuring.latest;
+    return { machine: probe.machine(), gpus: measuredGpus, metrics };
+  }
+
+  const module: NodeModule = {
+    async start() {
+      diskBytes = await probe.diskFreeBytes();
+      await measuring.measure();
+      drift.start();
+    },
+    stop() {
+      measuring.stop();
+      drift.stop();
+    },
+    linkHandlers: { metrics_request: (request) => measuring.requested(request) },
+    // Users see the node's metrics without waiting for the first heartbeat.
+    onConnected: () => void link.send({ message_type: 'metrics', data: measuring.latest }),
+  };
+  return { ...module, measuring, measured, diskBytes: () => diskBytes };
+}

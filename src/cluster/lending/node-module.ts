@@ -1,0 +1,87 @@
+/** Node module that applies the owner's lending rules and reports the lending state. */
+
+import { parseSize } from '../../lib/size.ts';
+import type { Config } from '../../platform/config/model/config.ts';
+import type { LinkClient } from '../../platform/link/node.ts';
+import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
+import type { NodeModule } from '../../platform/node/module.ts';
+import type { Measuring } from '../inventory/node.ts';
+import type { LendingRules, LendingState } from './model/rules.ts';
+import { freelyLent } from './model/rules.ts';
+import { Lending } from './node.ts';
+
+interface LendingModuleDeps {
+  readonly link: LinkClient;
+  readonly measuring: Measuring;
+  /** Called after the lending state has changed. */
+  onChanged(): void;
+}
+
+export function lendingModule(
+  { config, clock, log, membership }: NodeContext,
+  adapters: NodeWorkerDeps,
+  { link, measuring, onChanged }: LendingModuleDeps,
+) {
+  const { cpus, memoryBytes } = adapters.capacity();
+  /** The state that was last sent to the controller. */
+  let sent: LendingState | null = null;
+  const lending = new Lending({
+    clock,
+    log,
+    file: adapters.lendingFile,
+    presence: adapters.presence,
+    folders: adapters.sharedDirectories,
+    zone: (wallMs) => -new Date(wallMs).getTimezoneOffset(),
+    machine: { milliCpus: Math.floor(cpus * 1000), memoryBytes },
+    defaults: defaultRules(config, membership().node.roles.includes('controller')),
+    isPhone: adapters.probe.deviceInfo().platform === 'android',
+    async measure() {
+      await measuring.measure();
+      return measuring.latest.system_metrics;
+    },
+    changed() {
+      // Notify the controller first, so that it does not place evicted tasks here again.
+      sendState();
+      onChanged();
+    },
+  });
+
+  function sendState(): void {
+    const { state } = lending;
+    if (state !== sent && link.send({ message_type: 'lending', data: state })) sent = state;
+  }
+
+  /** Returns the state for a `register` message, and records it as sent. */
+  function stateForRegistration(): LendingState {
+    sent = lending.state;
+    return sent;
+  }
+
+  const module: NodeModule = {
+    start: () => lending.start(),
+    stop: () => lending.stop(),
+    linkHandlers: {
+      lending_request: ({ change, actor, source }) =>
+        lending.change(change, { isOwner: false, actor: `${actor} at ${source}` }),
+    },
+    // Retries until the state has been sent.
+    onHeartbeat: sendState,
+  };
+  return { ...module, lending, stateForRegistration };
+}
+
+/**
+ * The rules that apply until the machine's owner sets any.
+ * @param isController Cluster admins may change the rules of a controller, because their role was
+ *   granted on that machine.
+ */
+function defaultRules(config: Config, isController: boolean): LendingRules {
+  const { text: cpus } = config['worker.cpus'];
+  const { text: memory } = config['worker.memory'];
+  return {
+    ...freelyLent,
+    cpus: cpus === null ? null : Number(cpus),
+    memory_bytes: memory === null ? null : parseSize(memory),
+    admins: isController,
+  };
+}

@@ -1,0 +1,60 @@
+/** Node module that builds the `register` and `heartbeat` messages from the other modules' state. */
+
+import type { NodeGateway } from '../../gateway/node.ts';
+import { isoTimeOrNull } from '../../lib/wall-time.ts';
+import type { DataOf } from '../../platform/link/model/messages.ts';
+import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
+import type { NodeModule } from '../../platform/node/module.ts';
+import type { Worker } from '../../tasks/node/worker.ts';
+import type { Measuring } from '../inventory/node.ts';
+import type { LendingState } from '../lending/model/rules.ts';
+import { allowedLevels, exposureOf, registration } from './node/registration.ts';
+
+interface StatusDeps {
+  readonly worker: Worker;
+  readonly measuring: Measuring;
+  readonly gateway: NodeGateway;
+  /** Free disk space at startup. Null before that. */
+  diskBytes(): number | null;
+  lendingState(): LendingState;
+}
+
+export function statusModule(context: NodeContext, adapters: NodeWorkerDeps, deps: StatusDeps) {
+  const { worker, measuring, gateway } = deps;
+  const isolationMin = context.config['worker.isolation_min'].text;
+
+  function register(): DataOf<'register'> {
+    const { capabilities } = worker;
+    const diskBytes = deps.diskBytes();
+    if (diskBytes === null || !capabilities)
+      throw new Error('the worker must start before its link');
+    return registration(context, adapters, {
+      lending: deps.lendingState(),
+      measured: measuring.latest,
+      diskBytes,
+      driver: capabilities.driver,
+      isolationLevels: allowedLevels(capabilities, isolationMin),
+      hasOwnNetworks: capabilities.ownNetworks !== undefined,
+      attempts: worker.attempts(),
+      gatewayPort: gateway.port,
+    });
+  }
+
+  function heartbeat(): DataOf<'heartbeat'> {
+    return {
+      ...measuring.latest,
+      status: 'online',
+      active_tasks: worker.activeCount,
+      last_activity: isoTimeOrNull(worker.lastActivityAt),
+    };
+  }
+
+  /** A warning for the owner about weak task isolation on this node, or null. */
+  function exposure(): string | null {
+    const { capabilities } = worker;
+    return capabilities && exposureOf(capabilities, isolationMin);
+  }
+
+  const module: NodeModule = {};
+  return { ...module, register, heartbeat, exposure };
+}

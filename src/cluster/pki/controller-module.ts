@@ -1,0 +1,62 @@
+/** Controller module for the cluster CA and its rotation. */
+
+import type { Keys } from '../../accounts/controller/keys.ts';
+import type { Events } from '../../observability/events/controller.ts';
+import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
+import type { Queue } from '../../tasks/controller/queue.ts';
+import type { Enrolment } from '../enrolment/controller/enrolment.ts';
+import type { GossipKeyChange } from '../gossip/controller/key-rotation.ts';
+import type { AuthorityKeys, SigningAuthority } from '../identity/ports.ts';
+import { ca as caEndpoints } from './api.ts';
+import { ClusterCa, caOperations } from './controller.ts';
+
+/** The CA that currently signs, and the keys of all CAs that the cluster trusts. */
+export interface OpenAuthority {
+  readonly signing: SigningAuthority;
+  readonly keys: AuthorityKeys;
+}
+
+interface PkiDeps {
+  readonly authority: OpenAuthority;
+  readonly events: Events;
+  /** Applies the current CAs to the local node. Never rejects. */
+  followCa(): Promise<void>;
+  later(): {
+    readonly enrolment: Enrolment;
+    readonly keys: Keys;
+    readonly queue: Queue;
+    readonly keyRotation: GossipKeyChange;
+    broadcastClusterInfo(): void;
+  };
+}
+
+export function pkiModule(context: ControllerContext, deps: PkiDeps) {
+  const { store, clock, log, cluster, node } = context;
+  const { authority, events, followCa, later } = deps;
+  const ca = new ClusterCa({
+    store,
+    clock,
+    log,
+    cluster,
+    signing: authority.signing,
+    keys: authority.keys,
+    replaceAuthority: (replace) => later().enrolment.replaceAuthority(replace),
+    isAnyoneBehind() {
+      const { queue, enrolment } = later();
+      return queue.nodes().some(({ id, state }) => {
+        const isExpected = state !== 'offline' && state !== 'left';
+        return isExpected && id !== node().id && !enrolment.hasMoved(id);
+      });
+    },
+    follow: followCa,
+    tell: () => later().broadcastClusterInfo(),
+    changeGossipKey: () => later().keyRotation.begin(),
+    happened: (all) => events.record(all),
+  });
+  const module: ControllerModule = {
+    start: () => ca.start(),
+    stop: () => ca.stop(),
+    addEndpoints: (endpoints) => endpoints.add(caEndpoints, caOperations({ ...later(), ca })),
+  };
+  return { ...module, ca };
+}

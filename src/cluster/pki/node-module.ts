@@ -1,0 +1,34 @@
+/** Node module that renews the node's certificate and follows CA rotations. */
+
+import type { LinkClient } from '../../platform/link/node.ts';
+import type { NodeContext } from '../../platform/node/context.ts';
+import type { NodeModule } from '../../platform/node/module.ts';
+import type { ControllerAddress } from '../enrolment/model/join-messages.ts';
+import { type Certifier, OwnCertificate } from './node.ts';
+
+interface PkiDeps {
+  /** Null if the controller runs on another machine. */
+  controller(): Certifier | null;
+  /** Null if this node has no control link. */
+  link(): { readonly link: LinkClient; isConnected(): boolean } | null;
+  controllers(): readonly ControllerAddress[];
+  /** Called when the node's certificate or its trusted CAs have changed. */
+  changed(isNewCertificate: boolean): void;
+}
+
+export function pkiModule(context: NodeContext, deps: PkiDeps) {
+  const certificate = new OwnCertificate(context, {
+    ...deps,
+    link() {
+      const current = deps.link();
+      return (
+        current && {
+          isConnected: current.isConnected(),
+          renew: async (request) => (await current.link.request('renew', request)).certificate_pem,
+        }
+      );
+    },
+  });
+  const module: NodeModule = { start: () => certificate.start(), stop: () => certificate.stop() };
+  return { ...module, certificate };
+}

@@ -1,0 +1,42 @@
+/** Internal routes that nodes call to leave the cluster and to identify a controller. */
+
+import { Count, Type } from '../lib/schema.ts';
+import type { Caller } from '../platform/http/api/caller.ts';
+import type { App } from '../platform/http/app-types.ts';
+import { success } from '../platform/http/envelope.ts';
+import { about, answers } from '../platform/http/route-schema.ts';
+import { streamingRoutes } from '../platform/http/streams.ts';
+import type { OwnController } from './identity/ports.ts';
+
+interface MembershipRoutesDeps extends Pick<OwnController, 'running'> {
+  /** Removes the calling node from the cluster. */
+  leave(caller: Caller): Promise<void>;
+}
+
+export function membershipRoutes(app: App, { leave, running }: MembershipRoutesDeps): void {
+  streamingRoutes(app, (scope) => {
+    scope.post(
+      '/internal/leave',
+      {
+        schema: {
+          ...about('internal', 'Leave the cluster permanently', 'node'),
+          response: answers(200, Type.Object({})),
+        },
+      },
+      async (request) => {
+        await leave(request.caller);
+        return success(request, {});
+      },
+    );
+  });
+  app.get(
+    '/internal/controller',
+    {
+      schema: {
+        ...about('internal', 'Show the boot id and uptime of the controller', 'node'),
+        response: answers(200, Type.Object({ boot: Type.String(), uptime_ms: Count })),
+      },
+    },
+    async (request) => success(request, running()),
+  );
+}

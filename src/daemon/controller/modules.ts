@@ -1,0 +1,210 @@
+/** The ordered list of controller modules, and the dependencies between them. See ../README.md. */
+
+import { type AccountsAdapters, accountsModule } from '../../accounts/controller-module.ts';
+import { clusterModule } from '../../cluster/controller-module.ts';
+import {
+  type EnrolmentAdapters,
+  enrolmentModule,
+} from '../../cluster/enrolment/controller-module.ts';
+import { type GossipAdapters, gossipModule } from '../../cluster/gossip/controller-module.ts';
+import { inventoryModule } from '../../cluster/inventory/controller-module.ts';
+import { type NodesAdapters, nodesModule } from '../../cluster/nodes/controller-module.ts';
+import { type OpenAuthority, pkiModule } from '../../cluster/pki/controller-module.ts';
+import { type GatewayAdapters, gatewayModule } from '../../gateway/controller-module.ts';
+import { type InstallAdapters, installModule } from '../../install/controller-module.ts';
+import { memoryModule } from '../../memory/controller-module.ts';
+import { type AlertsAdapters, alertsModule } from '../../observability/alerts/controller-module.ts';
+import { eventsModule } from '../../observability/events/controller-module.ts';
+import {
+  type NodeLogsAdapters,
+  nodeLogsModule,
+} from '../../observability/logs/controller-module.ts';
+import {
+  type MetricsAdapters,
+  metricsModule,
+} from '../../observability/metrics/controller-module.ts';
+import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
+import { type LinkAdapters, linkModule } from '../../platform/link/controller-module.ts';
+import { type ServicesAdapters, servicesModule } from '../../services/controller-module.ts';
+import { type SecretsAdapters, secretsModule } from '../../services/secrets/controller-module.ts';
+import { volumesModule } from '../../services/volumes/controller-module.ts';
+import { arraysModule } from '../../tasks/arrays/controller-module.ts';
+import {
+  notificationsModule,
+  queueModule,
+  type TasksAdapters,
+  tasksModule,
+} from '../../tasks/controller-module.ts';
+import { schedulesModule } from '../../tasks/schedules/controller-module.ts';
+import { terminalsModule } from '../../tasks/terminals/controller-module.ts';
+import { type WebAdapters, webModule } from '../../web/controller-module.ts';
+
+/** The adapters that the modules need from the machine. */
+export type ControllerAdapters = AccountsAdapters &
+  AlertsAdapters &
+  EnrolmentAdapters &
+  GatewayAdapters &
+  GossipAdapters &
+  InstallAdapters &
+  LinkAdapters &
+  MetricsAdapters &
+  NodeLogsAdapters &
+  NodesAdapters &
+  SecretsAdapters &
+  ServicesAdapters &
+  TasksAdapters &
+  WebAdapters;
+
+/** All controller modules by name. The keys are in start order. */
+export type ControllerModules = ReturnType<typeof createControllerModules>;
+
+/** Constructs all modules without starting them. `later` supplies what is constructed further down. */
+export function createControllerModules(
+  context: ControllerContext & ControllerAdapters,
+  authority: OpenAuthority,
+  followCa: () => Promise<void>,
+) {
+  const eventLog = eventsModule(context);
+  const { events } = eventLog;
+  const install = installModule(context);
+  const pki = pkiModule(context, {
+    authority,
+    events,
+    followCa,
+    later: () => ({
+      enrolment,
+      queue,
+      keys: accounts.keys,
+      keyRotation: gossip.keyRotation,
+      broadcastClusterInfo,
+    }),
+  });
+  const { ca } = pki;
+  const joining = enrolmentModule(context, {
+    ca,
+    programs: install.operations,
+    onMemberChanged(node) {
+      for (const module of list) module.onMemberChanged?.(node);
+    },
+    later: () => ({ identities, services: services.services, clusterInfo: nodes.clusterInfo }),
+  });
+  const { enrolment, controllers } = joining;
+  const accounts = accountsModule(context, { ca, enrolment, later: () => ({ queue }) });
+  const { audit, identities, accountOf } = accounts;
+
+  const notifications = notificationsModule(context, { events });
+  const { notices } = notifications;
+  const scheduling = () => ({ queue, tasks: tasks.operations.tasks });
+  const volumes = volumesModule(context, {
+    accountOf,
+    later: () => ({ ...scheduling(), ...starters }),
+  });
+  const services = servicesModule(context, {
+    volumes: volumes.volumes,
+    later: () => ({ ...scheduling(), gateways: gateway.gateways }),
+  });
+  const arrays = arraysModule(context, { notices, later: scheduling });
+  const schedules = schedulesModule(context, { later: scheduling });
+  const starters = {
+    services: services.services,
+    groups: arrays.groups,
+    schedules: schedules.schedules,
+  };
+  const scheduler = queueModule(context, {
+    reconcilers: [services.services, arrays.groups, schedules.schedules, notices],
+    volumes: volumes.volumes,
+    users: accounts.users,
+    accountOf,
+    events,
+    notices,
+    later: () => ({ alerts: alerts.alerts }),
+  });
+  const { queue } = scheduler;
+  const secrets = secretsModule(context, { starters, queue, later: scheduling });
+  const tasks = tasksModule(context, {
+    queue,
+    events,
+    enrolment,
+    accounts,
+    starters,
+    notices,
+    secrets: secrets.secrets,
+    volumes: volumes.volumes,
+  });
+  const terminals = terminalsModule(context, { audit, queue, tasks: tasks.operations.tasks });
+  const gateway = gatewayModule(context, { ca, enrolment, queue, services: services.services });
+  const memory = memoryModule(context, { ca, enrolment, identities, queue });
+
+  const nodes = nodesModule(context, { ca, enrolment, identities, audit, queue });
+  const { broadcastClusterInfo } = nodes;
+  const inventory = inventoryModule(context, { queue, metrics: nodes.metrics });
+  const gossip = gossipModule(context, { enrolment, queue, broadcastClusterInfo });
+  const link = linkModule(context, {
+    enrolment,
+    queue,
+    metrics: nodes.metrics,
+    modules: () => list,
+  });
+  const alerts = alertsModule(context, {
+    events,
+    queue,
+    services: services.services,
+    certificates: gateway.certificates,
+  });
+  const cluster = clusterModule(context, {
+    ca,
+    events,
+    queue,
+    controllers,
+    alerts: alerts.alerts,
+    retention: tasks.retention,
+    uploads: tasks.uploads,
+  });
+  const nodeLogs = nodeLogsModule(context, { queue, logs: tasks.logs, quota: tasks.logQuota });
+  const metrics = metricsModule(context, {
+    queue,
+    events,
+    status: cluster.status,
+    services: services.services,
+    alerts: alerts.alerts,
+    gateways: gateway.gateways,
+    live: { devices: inventory.operations.counts, tasks: tasks.operations.liveTasks.counts },
+    linkCounts: () => ({ ...link.counters }),
+  });
+
+  // Modules start in this order and stop in reverse.
+  const modules = {
+    eventLog,
+    install,
+    // Before `pki`, whose start may renew the certificate of the local node.
+    joining,
+    pki,
+    accounts,
+    // A node that registers receives the messages of `nodes`, `gateway` and `services` in this order.
+    nodes,
+    gateway,
+    volumes,
+    services,
+    arrays,
+    schedules,
+    secrets,
+    memory,
+    // After the modules whose state it reads, because the commit loop runs from here on.
+    scheduler,
+    tasks,
+    terminals,
+    alerts,
+    notifications,
+    inventory,
+    cluster,
+    nodeLogs,
+    metrics,
+    web: webModule(context),
+    // Stops before `scheduler`, so that no messages arrive during the last commit.
+    link,
+    // Distributes keys over the control links.
+    gossip,
+  };
+  const list: readonly ControllerModule[] = Object.values(modules);
+  return modules;
+}

@@ -1,0 +1,118 @@
+/** The ordered list of modules that every node runs. See ../README.md. */
+
+import { discoveryModule } from '../../cluster/discovery/node-module.ts';
+import type { Member } from '../../cluster/gossip/model/serf/serf-types.ts';
+import type { AgentOperations } from '../../cluster/gossip/node/agent.ts';
+import { gossipModule } from '../../cluster/gossip/node-module.ts';
+import { identityModule } from '../../cluster/identity/node-module.ts';
+import type { OwnController } from '../../cluster/identity/ports.ts';
+import type { Certifier } from '../../cluster/pki/node.ts';
+import { pkiModule } from '../../cluster/pki/node-module.ts';
+import { startInOrder, stopInReverse } from '../../lib/lifecycle.ts';
+import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
+import type { NodeModule } from '../../platform/node/module.ts';
+import { createWorkerModules, type WorkerModules } from './worker-modules.ts';
+
+/** The controller, as seen by the node that it runs on. */
+export interface LocalController extends Certifier {
+  readonly instance: OwnController;
+  onGossipMembers(members: readonly Member[]): void;
+  onBeacons(nodeIds: ReadonlySet<string>): void;
+}
+
+/** What the node modules need from the daemon. */
+export interface NodeModulesDeps {
+  /** Null if the controller runs on another machine. */
+  controller(): LocalController | null;
+  /** Loads the adapters that only a worker needs. */
+  workerDeps(): Promise<NodeWorkerDeps>;
+  /** Starts the agent RPC server. Returns null if it is disabled. */
+  openAgentServer(agent: AgentOperations): Promise<{ stop(): Promise<void> } | null>;
+  /** Called when the node's certificate or its trusted CAs have changed. */
+  onCredentialsChanged(): void;
+  stopDaemon(): void;
+}
+
+/** All node modules by name. The keys are in start order. */
+export type NodeModules = ReturnType<typeof createNodeModules>;
+
+/** Constructs all modules without starting them. `later` supplies what is constructed further down. */
+export function createNodeModules(context: NodeContext, deps: NodeModulesDeps) {
+  const { controller, stopDaemon } = deps;
+  /** Null before the worker starts, and on a node without the worker role. */
+  let worker: WorkerModules | null = null;
+  const workerList = (): readonly NodeModule[] => Object.values(worker ?? {});
+  const notifyWorker = (isNewCertificate: boolean) => {
+    for (const module of workerList()) module.onCredentialsChanged?.(isNewCertificate);
+  };
+
+  const gossip = gossipModule(context, {
+    onMembers(members) {
+      controller()?.onGossipMembers(members());
+      if (worker && discovery.isControllerVisible()) worker.controlLink.link.retryNow();
+    },
+    stopDaemon,
+    later: () => discovery,
+  });
+  const discovery = discoveryModule(context, {
+    gossip: gossip.gossip,
+    measured: () => worker?.inventory.measured() ?? null,
+    onBeacons: (nodeIds) => controller()?.onBeacons(nodeIds),
+    later: () => identity,
+  });
+  const { controllers } = discovery;
+  const pki = pkiModule(context, {
+    controller,
+    controllers,
+    link: () => worker?.controlLink ?? null,
+    changed(isNewCertificate) {
+      deps.onCredentialsChanged();
+      notifyWorker(isNewCertificate);
+    },
+  });
+  const identity = identityModule(context, {
+    gossip: gossip.gossip,
+    certificate: pki.certificate,
+    controller: () => controller()?.instance ?? null,
+    onNodesRemoved: () => notifyWorker(false),
+    stopDaemon,
+  });
+  const workerRole: NodeModule = {
+    async start() {
+      if (!context.membership().node.roles.includes('worker')) return;
+      const adapters = await deps.workerDeps();
+      worker = createWorkerModules(context, adapters, { controllers, nodeModules: () => list });
+      await startInOrder(workerList());
+    },
+    stop: () => stopInReverse(workerList()),
+    async endWorkloads() {
+      await Promise.all(
+        workerList()
+          .toReversed()
+          .map(async (module) => await module.endWorkloads?.()),
+      );
+    },
+  };
+  let agentServer: { stop(): Promise<void> } | null = null;
+  const agentRpc: NodeModule = {
+    async start() {
+      agentServer = await deps.openAgentServer(gossip.agent);
+    },
+    // The other members learn of the shutdown while the remaining modules stop.
+    stop: () => gossip.beginLeave(agentServer?.stop()),
+  };
+
+  // Modules start in this order and stop in reverse.
+  const modules = {
+    gossip,
+    discovery,
+    // Before the worker, so that a cloned controller stops before it runs any task.
+    identity,
+    worker: { ...workerRole, modules: () => worker },
+    // After the worker, because RPC clients may stop the daemon.
+    agentRpc,
+    pki,
+  };
+  const list: readonly NodeModule[] = Object.values(modules);
+  return modules;
+}

@@ -1,0 +1,87 @@
+/** The ordered list of modules that run only on workers. See ../README.md. */
+
+import type { ControllerAddress } from '../../cluster/enrolment/model/join-messages.ts';
+import { inventoryModule, probesModule } from '../../cluster/inventory/node-module.ts';
+import { lendingModule } from '../../cluster/lending/node-module.ts';
+import { statusModule } from '../../cluster/nodes/node-module.ts';
+import { driversModule } from '../../drivers/node-module.ts';
+import { gatewayModule } from '../../gateway/node-module.ts';
+import { memoryModule } from '../../memory/node-module.ts';
+import { nodeLogModule } from '../../observability/logs/node-module.ts';
+import { controllerClientModule, linkModule } from '../../platform/link/node-module.ts';
+import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
+import type { NodeModule } from '../../platform/node/module.ts';
+import { tasksModule } from '../../tasks/node-module.ts';
+import { terminalsModule } from '../../tasks/terminals/node-module.ts';
+
+interface WorkerModulesDeps {
+  /** The current addresses of the controllers, most likely first. */
+  controllers(): readonly ControllerAddress[];
+  /** The modules that every node runs. They also receive link messages and hooks. */
+  nodeModules(): readonly NodeModule[];
+}
+
+/** All worker modules by name. The keys are in start order. */
+export type WorkerModules = ReturnType<typeof createWorkerModules>;
+
+/** Constructs all modules without starting them. `later` supplies what is constructed further down. */
+export function createWorkerModules(
+  context: NodeContext,
+  adapters: NodeWorkerDeps,
+  { controllers, nodeModules }: WorkerModulesDeps,
+) {
+  const controlLink = linkModule(context, adapters, {
+    controllers,
+    modules: () => [...list, ...nodeModules()],
+    later: () => ({
+      register: status.register,
+      heartbeat: status.heartbeat,
+      message: (message) => worker.message(message),
+      lease: (sentMs) => worker.lease(sentMs),
+    }),
+  });
+  const { link } = controlLink;
+  const controllerClient = controllerClientModule(adapters, controlLink.apiTarget);
+  const { client } = controllerClient;
+  const inventory = inventoryModule(context, adapters, { link, later: () => ({ worker }) });
+  const { measuring, diskBytes } = inventory;
+  const lending = lendingModule(context, adapters, {
+    link,
+    measuring,
+    onChanged: () => tasks.applyLending(),
+  });
+  const tasks = tasksModule(context, adapters, {
+    link,
+    client,
+    measuring,
+    lending: lending.lending,
+  });
+  const { worker } = tasks;
+  const gateway = gatewayModule(context, adapters, { link });
+  const status = statusModule(context, adapters, {
+    worker,
+    measuring,
+    diskBytes,
+    gateway: gateway.gateway,
+    lendingState: lending.stateForRegistration,
+  });
+
+  // Modules start in this order and stop in reverse.
+  const modules = {
+    controllerClient,
+    probes: probesModule(adapters),
+    lending,
+    tasks,
+    drivers: driversModule(context, adapters, { client }),
+    terminals: terminalsModule(context, adapters, { client, worker }),
+    inventory,
+    gateway,
+    memory: memoryModule(context, adapters, { link, measuring, worker, lending: lending.lending }),
+    nodeLog: nodeLogModule(context, { client }),
+    status,
+    // Last, because the registration reports the state of all the others.
+    controlLink,
+  };
+  const list: readonly NodeModule[] = Object.values(modules);
+  return modules;
+}

@@ -1,0 +1,36 @@
+/** Node module for the controller's requests about the driver's images and volumes. */
+
+import { toMusterError } from '../lib/errors.ts';
+import type { DataOf } from '../platform/link/model/messages.ts';
+import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
+import type { NodeModule } from '../platform/node/module.ts';
+import type { ControllerClient } from '../tasks/ports/controller-client.ts';
+
+export function driversModule(
+  { log }: NodeContext,
+  { driver }: NodeWorkerDeps,
+  { client }: { readonly client: ControllerClient },
+): NodeModule {
+  /** Never rejects: on failure, the receiver sees the stream end early. */
+  async function sendImage({ name, stream_id: streamId }: DataOf<'image_request'>): Promise<void> {
+    try {
+      await client.sendOutput(streamId, await driver.packImage(name), 0);
+    } catch (error) {
+      log.warn('an image could not be sent', { name, problem: toMusterError(error).message });
+    }
+  }
+
+  return {
+    linkHandlers: {
+      async image_info_request({ name }) {
+        const found = await driver.findImage(name);
+        return { digest: found?.digest ?? null, size_bytes: found?.sizeBytes ?? 0 };
+      },
+      image_request: (request) => void sendImage(request),
+      async volume_deleted({ name }) {
+        await driver.removeVolume(name);
+        return {};
+      },
+    },
+  };
+}

@@ -1,0 +1,18 @@
+/** Controller module that serves Muster executables to joining and upgrading nodes. */
+
+import type { ProgramFiles } from '../lib/ports/process.ts';
+import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
+import { programs as programEndpoints } from './api.ts';
+import { ProgramOperations } from './controller.ts';
+
+export interface InstallAdapters {
+  readonly programs: ProgramFiles;
+}
+
+export function installModule({ programs, clock }: ControllerContext & InstallAdapters) {
+  const operations = new ProgramOperations(programs, clock);
+  const module: ControllerModule = {
+    addEndpoints: (endpoints) => endpoints.add(programEndpoints, operations.endpoints),
+  };
+  return { ...module, operations };
+}

@@ -1,0 +1,56 @@
+/** Controller module for remote memory: region placement, access checks and replica records. */
+
+import type { Identities } from '../accounts/controller/identities.ts';
+import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
+import type { ClusterCa } from '../cluster/pki/controller.ts';
+import { toMusterError } from '../lib/errors.ts';
+import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
+import type { Queue } from '../tasks/controller/queue.ts';
+import { memory as memoryEndpoints } from './api.ts';
+import { Memory } from './controller/memory.ts';
+import { ReplicaRecords } from './controller/replica-records.ts';
+
+interface MemoryModuleDeps {
+  readonly ca: ClusterCa;
+  readonly enrolment: Enrolment;
+  readonly identities: Identities;
+  readonly queue: Queue;
+}
+
+export function memoryModule(
+  { store, clock, log }: ControllerContext,
+  { ca, enrolment, identities, queue }: MemoryModuleDeps,
+): ControllerModule {
+  const replicas = new ReplicaRecords(store);
+  const memory = new Memory({
+    tasks: queue.dispatcher,
+    queue,
+    links: queue.links,
+    identities,
+    replicas,
+    clock,
+    record: (nodeId) => enrolment.node(nodeId),
+    members: () => enrolment.listNodes().filter(({ state }) => state === 'active'),
+    caPem: () => ca.facts.ca_pem,
+  });
+  return {
+    start: () => replicas.start(),
+    addEndpoints: (endpoints) => endpoints.add(memoryEndpoints, memory.operations()),
+    linkHandlers: {
+      auth_request: async (request, nodeId) => memory.callerOf(request, nodeId),
+      memory_route_request: (request) => memory.placeFor(request),
+      replica_claim_request: (request, nodeId) => memory.claim(request, nodeId),
+      replica_placement_request: (request, nodeId) => memory.backupFor(request, nodeId),
+      region_access_request: (request, nodeId) => memory.accessFor(request, nodeId),
+    },
+    onMemberChanged({ state }) {
+      if (state !== 'removed') return;
+      replicas
+        .forget((id) => enrolment.node(id)?.state === 'active')
+        .catch((error: unknown) => {
+          const problem = toMusterError(error).message;
+          log.warn('could not delete the replica records of removed nodes', { problem });
+        });
+    },
+  };
+}

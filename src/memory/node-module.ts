@@ -1,0 +1,170 @@
+/** Node module that supervises the memory servers for RAM and GPU memory. */
+
+import { addressText } from '../cluster/gossip/model/swim/address.ts';
+import type { Measuring } from '../cluster/inventory/node.ts';
+import type { Lending } from '../cluster/lending/node.ts';
+import { toHex } from '../lib/bytes.ts';
+import { MusterError } from '../lib/errors.ts';
+import { version } from '../lib/executable.ts';
+import { parseSize } from '../lib/size.ts';
+import { textOf } from '../platform/config/model/config.ts';
+import type { AnswerTo } from '../platform/link/api.ts';
+import type { DataOf } from '../platform/link/model/messages.ts';
+import type { LinkClient } from '../platform/link/node.ts';
+import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
+import type { NodeModule } from '../platform/node/module.ts';
+import type { Worker } from '../tasks/node/worker.ts';
+import { NodeMemory, type NodeMemoryDeps } from './node.ts';
+import type { MemoryProcesses, MemoryQuestion } from './ports.ts';
+
+/** The fraction of memory that is lent unless the owner configures an amount. */
+const defaultLentFraction = 0.25;
+/** Memory in use is reported to the scheduler in steps of this size. */
+const heldStepBytes = 64 << 20;
+
+interface MemoryModuleDeps {
+  readonly link: LinkClient;
+  readonly lending: Lending;
+  readonly measuring: Measuring;
+  readonly worker: Worker;
+}
+
+export function memoryModule(
+  context: NodeContext,
+  adapters: NodeWorkerDeps,
+  { link, lending, measuring, worker }: MemoryModuleDeps,
+): NodeModule {
+  const { config, clock, log, random, credentials, identity, place, ports } = context;
+
+  function create(processes: MemoryProcesses, gpu?: NodeMemoryDeps['gpu']): NodeMemory {
+    const { text: port } = config['ports.memory'];
+    const configuredPort = port === null ? null : Number(port);
+    return new NodeMemory({
+      clock,
+      log,
+      version,
+      credentials,
+      processes,
+      ...(gpu && { gpu }),
+      nodeId: identity.nodeId,
+      place: { host: textOf(config, 'bind'), port: gpu ? 0 : configuredPort },
+      lentBytes: lentBytes(context, 'memory.lend', adapters.capacity().memoryBytes),
+      server: `https://${addressText({ host: place.self, port: ports.https })}`,
+      newTicket: () => toHex(random.bytes(16)),
+      ask: (request) => forwardToController(link, request),
+      changed() {
+        if (!gpu) void lending.hold(Math.round(ram.use.usedBytes / heldStepBytes) * heldStepBytes);
+      },
+    });
+  }
+
+  /** Selects the GPU with the most free memory among those that no task uses. */
+  function freeGpu(): { readonly bus: string; readonly lentBytes: number } | null {
+    const held = new Set(worker.attempts().flatMap(({ gpus = [] }) => gpus));
+    const free = (measuring.latest.gpus ?? [])
+      .filter(({ vendor, state = 'ok' }) => vendor === 'nvidia' && state === 'ok')
+      .filter((gpu) => !held.has(gpu.uuid ?? '') && gpu.compute_mode === undefined)
+      .toSorted((a, b) => (b.memory_free_bytes ?? 0) - (a.memory_free_bytes ?? 0));
+    const [{ bus, memory_total_bytes: total = 0 } = {}] = free;
+    return bus === undefined
+      ? null
+      : { bus, lentBytes: lentBytes(context, 'memory.lend_gpu', total) };
+  }
+
+  const ram = create(adapters.memories);
+  const vram = create(adapters.gpuMemories, freeGpu);
+  const servers = [ram, vram];
+  return {
+    async start() {
+      await Promise.all(servers.map((server) => server.start()));
+    },
+    stop() {
+      for (const server of servers) server.stop();
+    },
+    linkHandlers: {
+      async memory_access_request({ principal, is_gpu: isGpu = false, handle }) {
+        const memory = isGpu ? vram : ram;
+        if (isGpu) await memory.ready();
+        const { port, use } = memory;
+        if (port === 0) throw notLent();
+        const ticket = memory.ticketFor(principal);
+        const holding = handle === undefined ? {} : { holding: await memory.holdingOf(handle) };
+        return { port, ticket, lent_bytes: use.lentBytes, used_bytes: use.usedBytes, ...holding };
+      },
+      region_list_request: ({ is_gpu: isGpu = false }) => listRegions(isGpu ? vram : ram),
+    },
+    onCredentialsChanged() {
+      for (const server of servers) server.credentialsChanged();
+    },
+    endWorkloads() {
+      for (const server of servers) server.end();
+    },
+  };
+}
+
+function lentBytes(
+  { config, membership }: NodeContext,
+  key: 'memory.lend' | 'memory.lend_gpu',
+  totalBytes: number,
+): number {
+  if (!membership().node.roles.includes('memory')) return 0;
+  const { text } = config[key];
+  if (text !== null) return parseSize(text);
+  // `memory.lend = 0` also disables GPU memory unless `memory.lend_gpu` is set.
+  const ram = config['memory.lend'].text;
+  return ram !== null && parseSize(ram) === 0 ? 0 : Math.floor(totalBytes * defaultLentFraction);
+}
+
+async function listRegions(memory: NodeMemory): Promise<AnswerTo<'region_list_request'>> {
+  const regions = await memory.list();
+  return {
+    lent_bytes: memory.use.lentBytes,
+    used_bytes: memory.use.usedBytes,
+    regions: regions.map((region) => ({
+      handle: region.handle,
+      owner: region.owner,
+      label: region.label,
+      seconds: region.seconds,
+      size_bytes: region.sizeBytes,
+      is_persistent: region.isPersistent,
+      replicas: region.replicas,
+      replicas_in_sync: region.replicasNow,
+      is_backup: region.isBackup,
+      lease: (['connection', 'time', 'until_freed'] as const)[region.lease] ?? 'until_freed',
+    })),
+  };
+}
+
+/** Sends a memory server's request to the controller, and returns the response as text. */
+async function forwardToController(link: LinkClient, request: MemoryQuestion): Promise<string> {
+  if (request.kind === 'route') {
+    const { node, size, handle, isGpu } = request;
+    const optional = { ...(handle !== '' && { handle }), ...(isGpu && { is_gpu: true }) };
+    return (await link.request('memory_route_request', { node, size_bytes: size, ...optional }))
+      .address;
+  }
+  if (request.kind === 'claim') {
+    const claim = { handle: request.handle, ...request.claim };
+    return JSON.stringify((await link.request('replica_claim_request', claim)).record);
+  }
+  if (request.kind === 'backup') {
+    const { handle, owner, size } = request;
+    return JSON.stringify(
+      await link.request('replica_placement_request', { handle, owner, size_bytes: size }),
+    );
+  }
+  return (await link.request('auth_request', authRequest(request))).name;
+}
+
+function authRequest(
+  request: Extract<MemoryQuestion, { readonly kind: 'key' | 'node' | 'still' }>,
+): DataOf<'auth_request'> {
+  if (request.kind === 'node') return { node_id: request.nodeId };
+  return request.kind === 'key' ? { key: request.key } : { name: request.name };
+}
+
+function notLent(): MusterError {
+  return new MusterError('NOT_FOUND', 'this node lends no memory to programs', {
+    suggestion: 'the owner of the node can set memory.lend in muster.toml',
+  });
+}

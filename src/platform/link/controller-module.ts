@@ -1,0 +1,67 @@
+/** Controller module that accepts control links and dispatches their messages to the other modules. */
+
+import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts';
+import type { NodeMetrics } from '../../cluster/nodes/controller.ts';
+import type { PeerIdentity } from '../../cluster/pki/model/certificates.ts';
+import type { LineListener } from '../../lib/ports/network.ts';
+import type { Queue } from '../../tasks/controller/queue.ts';
+import type { ControllerContext, ControllerModule } from '../controller/module.ts';
+import { mergeLinkHandlers } from './api.ts';
+import { LinkServer } from './controller/server.ts';
+import { LinkEnvelope } from './model/line-codec.ts';
+
+/** Decides which peers may open a control link, and is notified of rejected connections. */
+export interface LinkMembers {
+  isAllowed(peer: PeerIdentity): boolean;
+  refused(address: string | null, reason: string): void;
+}
+
+export interface LinkAdapters {
+  /** Creates the listener for control links. */
+  listener(members: LinkMembers): LineListener;
+}
+
+interface LinkModuleDeps {
+  readonly enrolment: Enrolment;
+  readonly queue: Queue;
+  readonly metrics: NodeMetrics;
+  /** All controller modules, in list order. Available once they have been constructed. */
+  modules(): readonly ControllerModule[];
+}
+
+export function linkModule(
+  context: ControllerContext & LinkAdapters,
+  { enrolment, queue, metrics, modules }: LinkModuleDeps,
+) {
+  const { clock, log, boot, node } = context;
+  // Filled in by `start`, because the other modules may not exist yet.
+  const handlers = {};
+  const server: LinkServer = new LinkServer({
+    listener: context.listener({
+      isAllowed: (peer) => enrolment.mayLink(peer),
+      refused(address, reason) {
+        server.counters.refused_peer += 1;
+        log.warn('a link was refused', address === null ? { reason } : { address, reason });
+      },
+    }),
+    queue,
+    envelope: new LinkEnvelope({ senderId: node().id, boot }),
+    clock,
+    log,
+    handlers,
+    measured: (nodeId, measurement) => metrics.record(nodeId, measurement),
+    registered: (nodeId, registration) =>
+      modules().flatMap((module) => module.onRegister?.(nodeId, registration) ?? []),
+  });
+  const module: ControllerModule = {
+    async start() {
+      Object.assign(handlers, mergeLinkHandlers(modules()));
+      await server.start();
+    },
+    async stop() {
+      await server.stop();
+      queue.links.closeReplaced();
+    },
+  };
+  return { ...module, counters: server.counters };
+}

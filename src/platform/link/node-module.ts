@@ -1,0 +1,101 @@
+/** Node modules for the connections to the controller: the control link and the HTTP client. */
+
+import type { ControllerAddress } from '../../cluster/enrolment/model/join-messages.ts';
+import { splitHostPort } from '../../cluster/gossip/model/swim/address.ts';
+import type { ControllerTarget } from '../../tasks/ports/controller-client.ts';
+import { paceOf } from '../config/model/config.ts';
+import type { NodeContext, NodeWorkerDeps } from '../node/context.ts';
+import type { NodeModule } from '../node/module.ts';
+import { handle, mergeLinkHandlers } from './api.ts';
+import { LinkEnvelope } from './model/line-codec.ts';
+import type { OutgoingMessage } from './model/messages.ts';
+import { LinkClient, type LinkClientHandlers } from './node.ts';
+
+interface LinkModuleDeps {
+  /** The current addresses of the controllers, most likely first. */
+  controllers(): readonly ControllerAddress[];
+  /** All modules of the node. Available once they have been constructed. */
+  modules(): readonly NodeModule[];
+  /** `message` receives the messages that no module handles. */
+  later(): Pick<LinkClientHandlers, 'register' | 'heartbeat' | 'message' | 'lease'>;
+}
+
+/** Maintains the control link and dispatches its messages to the other modules. */
+export function linkModule(
+  context: NodeContext,
+  { dial }: NodeWorkerDeps,
+  { controllers, modules, later }: LinkModuleDeps,
+) {
+  const { identity, boot, config, clock, random, log, place, ports } = context;
+  let handlers = mergeLinkHandlers<void>([]);
+  let connectedTo: string | null = null;
+
+  /** A controller on this machine is reached at the local address, not the advertised one. */
+  function targetOf(
+    controller: ControllerAddress,
+    kind: 'link' | 'https',
+  ): ControllerTarget | null {
+    const target = splitHostPort(controller[kind]);
+    if (!target) return null;
+    const local = controller.node_id === identity.nodeId && { host: place.self, port: ports[kind] };
+    return { nodeId: controller.node_id, ...target, ...local };
+  }
+
+  /** The API server of the connected controller, or null while the link is down. */
+  function apiTarget(): ControllerTarget | null {
+    const controller = controllers().find(({ node_id: id }) => id === connectedTo);
+    return controller ? targetOf(controller, 'https') : null;
+  }
+
+  const link: LinkClient = new LinkClient({
+    dial,
+    targets: () => controllers().flatMap((controller) => targetOf(controller, 'link') ?? []),
+    envelope: new LinkEnvelope({ senderId: identity.nodeId, boot }),
+    clock,
+    random,
+    log,
+    heartbeatMs: paceOf(config).heartbeatMs,
+    handlers: {
+      register: () => later().register(),
+      heartbeat() {
+        for (const module of modules()) module.onHeartbeat?.();
+        return later().heartbeat();
+      },
+      message(message) {
+        const reply = (response: OutgoingMessage) => void link.send(response);
+        if (!handle(handlers, message, undefined, reply)) later().message(message);
+      },
+      lease: (sentMs) => later().lease(sentMs),
+      connected(controllerId) {
+        connectedTo = controllerId;
+        for (const module of modules()) module.onConnected?.();
+      },
+      disconnected() {
+        connectedTo = null;
+      },
+    },
+  });
+  const module: NodeModule = {
+    start() {
+      handlers = mergeLinkHandlers(modules());
+      link.start();
+    },
+    stop: () => link.stop(),
+    onCredentialsChanged(isNewCertificate) {
+      if (isNewCertificate) link.renew();
+    },
+    // Runs before the tasks are killed, so that the controller does not place them here again.
+    endWorkloads: () => link.sayGoodbye(),
+  };
+  return { ...module, link, apiTarget, isConnected: () => connectedTo !== null };
+}
+
+/** Owns the HTTP client for file transfers and streams to the connected controller. */
+export function controllerClientModule(
+  { controllerServer }: NodeWorkerDeps,
+  apiTarget: () => ControllerTarget | null,
+) {
+  const client = controllerServer(apiTarget);
+  const module: NodeModule = { stop: () => client.stop() };
+  return { ...module, client };
+}

@@ -1,0 +1,32 @@
+/** Controller module for job arrays. */
+import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
+import type { Notices } from '../controller/notifications.ts';
+import type { Queue } from '../controller/queue.ts';
+import type { TaskOperations } from '../controller/tasks.ts';
+import type { Blobs } from '../ports/blobs.ts';
+import { groups as groupEndpoints } from './api.ts';
+import { Groups } from './controller/arrays.ts';
+import { GroupOperations } from './controller/operations.ts';
+
+interface ArraysDeps {
+  readonly notices: Notices;
+  later(): { readonly queue: Queue; readonly tasks: TaskOperations };
+}
+
+export function arraysModule(
+  { store, clock, blobs }: ControllerContext & { readonly blobs: Blobs },
+  { notices, later }: ArraysDeps,
+) {
+  const groups = new Groups(store, () => later().queue.wake(), notices);
+  let created: GroupOperations | undefined;
+  /** Available once all modules have been constructed. */
+  const operations = () => {
+    created ??= new GroupOperations({ ...later(), groups, store, clock, blobs });
+    return created;
+  };
+  const module: ControllerModule = {
+    start: () => groups.start(),
+    addEndpoints: (endpoints) => endpoints.add(groupEndpoints, operations().endpoints),
+  };
+  return { ...module, groups, operations };
+}

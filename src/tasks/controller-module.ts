@@ -1,0 +1,201 @@
+/**
+ * Controller modules for tasks. There are three, because other features are constructed between
+ * them: job arrays need notifications, the queue needs job arrays, and the task API needs secrets,
+ * which need the queue.
+ */
+
+import type { Identities } from '../accounts/controller/identities.ts';
+import type { Keys } from '../accounts/controller/keys.ts';
+import type { Users } from '../accounts/controller/users.ts';
+import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
+import { defectOf } from '../lib/errors.ts';
+import { limits } from '../lib/limits.ts';
+import type { OwnProcess } from '../lib/ports/process.ts';
+import type { Alerts } from '../observability/alerts/controller/alerts.ts';
+import type { AlertChannel } from '../observability/alerts/ports.ts';
+import type { Events } from '../observability/events/controller.ts';
+import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
+import { CallerQuota } from '../platform/http/controller/caller-quota.ts';
+import type { Services } from '../services/controller/services.ts';
+import type { Secrets } from '../services/secrets/controller.ts';
+import type { Volumes } from '../services/volumes/controller.ts';
+import { files as fileEndpoints } from './api/files.ts';
+import { tasks as taskEndpoints } from './api/tasks.ts';
+import type { Groups } from './arrays/controller/arrays.ts';
+import { FileOperations } from './controller/files.ts';
+import { Images } from './controller/images.ts';
+import { LiveTaskOperations } from './controller/live-tasks.ts';
+import { LogOperations, Logs } from './controller/logs/logs.ts';
+import { browserChannel, Notices } from './controller/notifications.ts';
+import { Queue, type Reconciler } from './controller/queue.ts';
+import { type FilesKept, Retention } from './controller/retention.ts';
+import { StdinSpool } from './controller/stdin-spool.ts';
+import { TaskOperations } from './controller/tasks.ts';
+import { Uploads } from './controller/uploads.ts';
+import type { AccountOf } from './model/scheduler/active-tasks.ts';
+import type { Blobs } from './ports/blobs.ts';
+import type { Schedules } from './schedules/controller.ts';
+
+export interface TasksAdapters {
+  readonly blobs: Blobs;
+  readonly filesKept: FilesKept;
+  /** Absolute path of the directory that buffers the standard input of tasks. */
+  readonly stdinDirectory: string;
+  readonly alertChannels: readonly AlertChannel[];
+  readonly ownProcess: OwnProcess;
+}
+
+type Context = ControllerContext & TasksAdapters;
+
+/** Sends notifications when tasks and job arrays finish. */
+export function notificationsModule(context: Context, { events }: { readonly events: Events }) {
+  const { store, clock, log, cluster, alertChannels, consoleOrigin } = context;
+  const notices = new Notices({
+    store,
+    clock,
+    log,
+    channels: [...alertChannels, browserChannel(clock, (all) => events.record(all))],
+    cluster: { id: cluster.id, name: cluster.name },
+    consoleOrigin,
+  });
+  const module: ControllerModule = { start: () => notices.start(), stop: () => notices.stop() };
+  return { ...module, notices };
+}
+
+interface QueueDeps {
+  /** Run in this order in every turn of the commit loop. */
+  readonly reconcilers: readonly Reconciler[];
+  readonly volumes: Volumes;
+  readonly users: Users;
+  readonly accountOf: AccountOf;
+  readonly events: Events;
+  readonly notices: Notices;
+  later(): { readonly alerts: Alerts };
+}
+
+/** Runs the scheduler and the commit loop. */
+export function queueModule(context: Context, deps: QueueDeps) {
+  const { store, clock, random, boot, log, ownProcess } = context;
+  const { reconcilers, volumes, users, accountOf, events, notices, later } = deps;
+  const queue = new Queue({
+    store,
+    clock,
+    random,
+    boot,
+    reconcilers,
+    volumes,
+    accountOf,
+    memoryBytes: ownProcess.memoryBytesMax,
+    happened(all) {
+      events.record(all);
+      later().alerts.heard(all);
+      notices.wake();
+    },
+    failed: (error) => log.error(...defectOf(error)),
+    onDropped: (dropped) =>
+      log.warn('dropped invalid entries from the response of a node', { ...dropped }),
+  });
+  const module: ControllerModule = {
+    async start() {
+      queue.limit(users.limits());
+      await queue.start();
+    },
+    stop: () => queue.stop(),
+  };
+  return { ...module, queue };
+}
+
+interface TasksDeps {
+  readonly queue: Queue;
+  readonly events: Events;
+  readonly enrolment: Enrolment;
+  readonly accounts: {
+    readonly keys: Keys;
+    readonly users: Users;
+    readonly identities: Identities;
+  };
+  readonly starters: {
+    readonly services: Services;
+    readonly groups: Groups;
+    readonly schedules: Schedules;
+  };
+  readonly secrets: Secrets;
+  readonly volumes: Volumes;
+  readonly notices: Notices;
+}
+
+/** Serves tasks with their files, logs, images and standard input, and prunes their history. */
+export function tasksModule(context: Context, { accounts, starters, ...deps }: TasksDeps) {
+  const { store, clock, log, node, blobs, filesKept, stdinDirectory } = context;
+  const { queue, events, enrolment } = deps;
+  const { keys, users, identities } = accounts;
+  const { links } = queue;
+
+  function neededFiles(): ReadonlySet<string> {
+    const { services, groups, schedules } = starters;
+    const forFutureTasks = [services, groups, schedules].flatMap((one) => one.neededFiles());
+    return queue.neededFiles().union(new Set(forFutureTasks));
+  }
+
+  const { accountBytesMax } = filesKept;
+  const uploads = new Uploads({ blobs, clock, accountBytesMax, neededFiles });
+  const stdin = new StdinSpool(stdinDirectory, queue, clock, uploads);
+  const retention = new Retention({ store, blobs, clock, log, filesKept, uploads, neededFiles });
+  const logs = new Logs(queue, links, clock);
+  /** Shared by the followers of task logs and node logs. */
+  const logQuota = new CallerQuota(limits.logFollowersMax);
+  const tasks = new TaskOperations({
+    ...deps,
+    ...starters,
+    keys,
+    users,
+    identities,
+    store,
+    clock,
+    uploads,
+    retention,
+  });
+  const places = new CallerQuota(limits.keptReadersMax);
+  const operations = {
+    tasks,
+    files: new FileOperations({
+      blobs,
+      uploads,
+      identities,
+      stdin,
+      tasks,
+      retention,
+      links,
+      logs,
+      places,
+    }),
+    logs: new LogOperations(logs, tasks, logQuota),
+    images: new Images({
+      queue,
+      links,
+      logs,
+      tasks,
+      clock,
+      node,
+      record: (nodeId) => enrolment.node(nodeId),
+    }),
+    liveTasks: new LiveTaskOperations({
+      clock,
+      events,
+      read: (filter, page) => tasks.read(filter, page),
+    }),
+  };
+  const module: ControllerModule = {
+    async start() {
+      await stdin.start();
+      retention.start();
+    },
+    async stop() {
+      retention.stop();
+      await stdin.stop();
+    },
+    addEndpoints: (endpoints) =>
+      endpoints.add(fileEndpoints, operations.files.endpoints).add(taskEndpoints, tasks.endpoints),
+  };
+  return { ...module, operations, uploads, retention, logs, logQuota };
+}

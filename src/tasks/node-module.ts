@@ -1,0 +1,133 @@
+/** Node module that runs attempts and manages their retained files and the input cache. */
+
+import type { Measuring } from '../cluster/inventory/node.ts';
+import type { LendingState } from '../cluster/lending/model/rules.ts';
+import type { Lending } from '../cluster/lending/node.ts';
+import { allowedLevels } from '../cluster/nodes/node/registration.ts';
+import type { AttemptKey } from '../drivers/ports.ts';
+import { parseDuration } from '../lib/duration.ts';
+import { toMusterError } from '../lib/errors.ts';
+import { textOf } from '../platform/config/model/config.ts';
+import type { LinkClient } from '../platform/link/node.ts';
+import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
+import type { NodeModule } from '../platform/node/module.ts';
+import type { LentNow } from './model/executor.ts';
+import { KeptFileSender } from './node/collect-outcome.ts';
+import { cacheOf } from './node/prepare-attempt.ts';
+import { Worker } from './node/worker.ts';
+import type { ControllerClient } from './ports/controller-client.ts';
+
+/** Cached inputs are deleted after they have been unused for this long. */
+const cacheMs = 24 * 3600 * 1000;
+/** Replaces `cacheMs` while disk space is low. */
+const lowDiskCacheMs = 60_000;
+const cacheSweepMs = 3600 * 1000;
+
+interface TasksDeps {
+  readonly link: LinkClient;
+  readonly client: ControllerClient;
+  readonly lending: Lending;
+  readonly measuring: Measuring;
+}
+
+export function tasksModule(
+  { config, clock, log, membership }: NodeContext,
+  adapters: NodeWorkerDeps,
+  { link, client, lending, measuring }: TasksDeps,
+) {
+  const { driver, gpus, directories, cache } = adapters;
+  const retained = new KeptFileSender({ directories, files: client, log });
+  const worker = new Worker({
+    driver,
+    gpus,
+    directories,
+    files: client,
+    ports: adapters.ownPorts,
+    clock,
+    log,
+    nodeName: () => membership().node.name,
+    baseEnv: adapters.baseEnv,
+    regionFiles: adapters.regionFiles,
+    lend: (capabilities) => ({
+      ...lentNow(lending.state),
+      drivers: new Set([capabilities.driver]),
+      isolationLevels: new Set(allowedLevels(capabilities, config['worker.isolation_min'].text)),
+      graceMsMax: parseDuration(textOf(config, 'worker.grace_max')),
+    }),
+    secretsOf: (key) => fetchSecrets(link, key),
+    wayToRegion: ({ taskId: task_id, attempt }, region) =>
+      link.request('region_access_request', { task_id, attempt, ...region }),
+    sharedDirectory: (path, isWhole) =>
+      adapters.sharedDirectories.find(path, lending.state.rules.directories ?? [], isWhole),
+    cannotWrite: () => void measuring.tell(),
+    register: () => link.renew(),
+    send: (message) => link.send(message),
+  });
+  const applyLending = () => worker.lent(lentNow(lending.state));
+  let cancelSweep: (() => void) | undefined;
+
+  function scheduleSweep(): void {
+    cancelSweep = clock.after(cacheSweepMs, () => {
+      void cache.sweep(clock.wallNow() - cacheMs, () => false).catch(() => {});
+      scheduleSweep();
+    });
+  }
+
+  /** Deletes retained and cached files if low disk space would keep tasks away. Never rejects. */
+  async function freeDiskSpace(): Promise<void> {
+    try {
+      if (await directories.makeRoom()) return;
+      await cache.sweep(clock.wallNow() - lowDiskCacheMs, () => false);
+    } catch (error) {
+      log.debug('disk cleanup failed', { problem: toMusterError(error).message });
+    }
+  }
+
+  const module: NodeModule = {
+    async start() {
+      await cache.start();
+      await worker.start();
+      applyLending();
+      scheduleSweep();
+    },
+    async stop() {
+      cancelSweep?.();
+      await worker.stop();
+    },
+    linkHandlers: {
+      attempt_deleted: ({ task_id: taskId, attempt }) => void worker.forget({ taskId, attempt }),
+      retained_list_request: (request) => retained.list(request),
+      retained_files_request: (request) => void retained.send(request),
+      log_request: (request) => void worker.sendOutput(request),
+      async cache_deleted({ account, name }) {
+        await driver.removeCache(cacheOf(account, name));
+        return {};
+      },
+    },
+    onConnected: () => worker.connected(),
+    // Measures for the next heartbeat, because a heartbeat must never wait for the disk.
+    onHeartbeat: () => void freeDiskSpace().then(() => measuring.measure()),
+    endWorkloads: () => worker.endAll(),
+  };
+  return { ...module, worker, applyLending };
+}
+
+async function fetchSecrets(
+  link: LinkClient,
+  { taskId, attempt }: AttemptKey,
+): Promise<Readonly<Record<string, string>>> {
+  const { values } = await link.request('secrets_request', { task_id: taskId, attempt });
+  const decoded = Object.entries(values).map(
+    ([name, value]) => [name, Buffer.from(value, 'base64').toString()] as const,
+  );
+  return Object.fromEntries(decoded);
+}
+
+/** Converts the lending state to the form that the executor uses. */
+function lentNow({ is_open: isOpen, reasons, cpus, memory_bytes, rules }: LendingState): LentNow {
+  return {
+    capacity: { milliCpus: Math.floor(cpus * 1000), memoryBytes: memory_bytes },
+    closedBecause: isOpen ? null : reasons.join('; '),
+    whenClosed: rules.when_closed,
+  };
+}

@@ -1,0 +1,41 @@
+/** Node module for terminals and forwarded TCP connections. */
+
+import { toMusterError } from '../../lib/errors.ts';
+import { textOf } from '../../platform/config/model/config.ts';
+import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
+import type { NodeModule } from '../../platform/node/module.ts';
+import type { Worker } from '../node/worker.ts';
+import type { ControllerClient } from '../ports/controller-client.ts';
+import { NodeTerminals, serveConnection } from './node.ts';
+
+interface TerminalsDeps {
+  readonly client: ControllerClient;
+  readonly worker: Worker;
+}
+
+export function terminalsModule(
+  { config, log }: NodeContext,
+  { ptys, driver, loginCommand }: NodeWorkerDeps,
+  { client, worker }: TerminalsDeps,
+): NodeModule {
+  const isShellAllowed = textOf(config, 'worker.shell') === 'on';
+  const terminals = new NodeTerminals({
+    ptys,
+    driver,
+    log,
+    nodeCommand: (command) => (isShellAllowed ? loginCommand(command) : null),
+    dial: (terminalId) => client.openChannel('terminals', terminalId),
+  });
+  return {
+    stop: () => terminals.stop(),
+    linkHandlers: {
+      terminal_request: (request) => terminals.serve(request),
+      connection_request(request) {
+        const dial = () => client.openChannel('connections', request.connection_id);
+        void serveConnection(dial, () => worker.connect(request)).catch((error: unknown) => {
+          log.debug('a connection failed', { problem: toMusterError(error).message });
+        });
+      },
+    },
+  };
+}
