@@ -1,10 +1,11 @@
+/** The entry point of the executable. It runs either the CLI or one of Muster's subprocesses. */
 import type { Subprocess } from './lib/executable.ts';
 
 /**
- * The program: the command line of a person, and each part of Muster that is a process of its own. All is
- * loaded by its literal name, so that it can be built into one file, and only when it is needed.
+ * Each import is dynamic, so that it loads only when needed, and uses a literal path, so that the
+ * bundler includes it in the executable.
  */
-const parts: Readonly<Record<Subprocess, () => Promise<unknown>>> = {
+const subprocesses: Readonly<Record<Subprocess, () => Promise<unknown>>> = {
   __daemon: async () => (await import('./daemon/main.ts')).runAsProcess(process.argv.slice(3)),
   __certificates: () => import('./cluster/pki/x509/helper.ts'),
   __terminal: () => import('./drivers/pty/helper.ts'),
@@ -21,21 +22,21 @@ const parts: Readonly<Record<Subprocess, () => Promise<unknown>>> = {
   },
 };
 
-const [word = ''] = process.argv.slice(2);
-if (isPart(word)) await parts[word]();
+const [firstArgument = ''] = process.argv.slice(2);
+if (isSubprocess(firstArgument)) await subprocesses[firstArgument]();
 else {
   const { runCommandLine } = await import('./cli/command-line.ts');
   const { ownProcess } = await import('./cli/environment.ts');
-  const surroundings = ownProcess({
+  const environment = ownProcess({
     daemon: () => import('./daemon/main.ts'),
     commands: () => import('./daemon/commands.ts'),
     config: () => import('./daemon/config.ts'),
   });
-  const exitCode = await runCommandLine(process.argv.slice(2), surroundings);
-  // oxlint-disable-next-line eslint/no-restricted-properties -- a command may have left something open
+  const exitCode = await runCommandLine(process.argv.slice(2), environment);
+  // oxlint-disable-next-line eslint/no-restricted-properties -- a command may leave handles open
   process.exit(exitCode);
 }
 
-function isPart(text: string): text is Subprocess {
-  return Object.hasOwn(parts, text);
+function isSubprocess(text: string): text is Subprocess {
+  return Object.hasOwn(subprocesses, text);
 }

@@ -1,12 +1,12 @@
 /**
- * What Muster uses of its runtime beyond Node's interface. Its own types (@types/bun) would also change
- * those of node:tls, to something that the lint rules cannot read.
+ * Declares the Bun APIs that Muster uses in addition to Node's. Bun's own types (@types/bun) would
+ * also change the types of node:tls in a way that the lint rules cannot process.
  */
 declare namespace Bun {
-  /** Terminal columns. */
+  /** Returns the width in terminal columns. */
   function stringWidth(text: string): number;
   interface FileSink {
-    /** A promise where the bytes have to wait for room. */
+    /** Returns a promise under backpressure. */
     write(data: string | Uint8Array): number | Promise<number>;
     flush(): number | Promise<number>;
     end(): number | Promise<number>;
@@ -19,10 +19,10 @@ declare namespace Bun {
   interface Subprocess {
     readonly stdout: ReadableStream<Uint8Array>;
     readonly exited: Promise<number>;
-    /** Once it has ended; in microseconds. */
+    /** Available after the process has exited. CPU time is in microseconds. */
     resourceUsage(): { readonly cpuTime: { readonly total: bigint } } | undefined;
   }
-  /** @param options.timeout in ms: then it is ended */
+  /** @param options.timeout The process is killed after this many milliseconds. */
   function spawn(
     command: readonly string[],
     options: { readonly stdout: 'pipe'; readonly stderr: 'ignore'; readonly timeout: number },
@@ -38,7 +38,7 @@ declare namespace Bun {
   }
   interface BuildOptions {
     readonly entrypoints: readonly string[];
-    /** Paths in the result are relative to it. */
+    /** Output paths are relative to this directory. */
     readonly root: string;
     readonly outdir?: string;
     readonly target: 'bun';
@@ -57,18 +57,21 @@ declare namespace Bun {
       readonly autoloadBunfig: boolean;
     };
   }
-  /** Rejects with an AggregateError of what is wrong. */
+  /** Rejects with an AggregateError that lists the build errors. */
   function build(options: BuildOptions): Promise<unknown>;
-  /** A connection of the runtime itself. */
+  /** Bun's native socket. */
   interface Socket<Data> {
     data: Data;
     readonly remoteAddress?: string;
-    /** Below 0: it is closed. */
+    /** Negative if the socket is closed. */
     readonly fd: number;
-    /** Returns how many of them the system has taken; below 0: it is closed. */
+    /**
+     * Returns the number of bytes that the kernel accepted, or a negative number if the socket is
+     * closed.
+     */
     write(bytes: Uint8Array, start?: number, length?: number): number;
     end(): void;
-    /** Closes it at once. */
+    /** Closes the socket immediately. */
     terminate(): void;
     pause(): void;
     resume(): void;
@@ -78,29 +81,29 @@ declare namespace Bun {
     open(socket: Socket<Data>): void;
     data(socket: Socket<Data>, bytes: Buffer): void;
     drain(socket: Socket<Data>): void;
-    /** The other end says no more. */
+    /** The peer has closed its sending side. */
     end(socket: Socket<Data>): void;
     close(socket: Socket<Data>, error?: Error | null): void;
     error(socket: Socket<Data>, error: Error): void;
     connectError(socket: Socket<Data>, error: Error): void;
   }
-  type SocketPlace =
+  type SocketAddress =
     | { readonly hostname: string; readonly port: number; readonly reusePort?: boolean }
     | { readonly unix: string }
-    /** A socket that is connected already, or about to be. */
+    /** An existing socket that is connected or connecting. */
     | { readonly fd: number };
   function connect<Data>(
-    options: SocketPlace & { readonly socket: SocketHandlers<Data>; readonly data: Data },
+    options: SocketAddress & { readonly socket: SocketHandlers<Data>; readonly data: Data },
   ): Promise<Socket<Data>>;
   interface Listener {
     readonly port: number;
     readonly fd: number;
-    /** @param closesAll also the connections that it has accepted */
+    /** @param closesAll Also closes the accepted connections. */
     stop(closesAll: boolean): void;
   }
-  /** Throws when the place cannot be had. The data of a connection is undefined before it is set. */
+  /** Throws if the address cannot be bound. A connection's `data` is undefined until it is set. */
   function listen<Data>(
-    options: SocketPlace & {
+    options: SocketAddress & {
       readonly socket: SocketHandlers<Data>;
       readonly tls?: {
         readonly key: string;
@@ -111,14 +114,14 @@ declare namespace Bun {
       };
     },
   ): Listener;
-  /** Collects garbage, now. */
+  /** Runs the garbage collector. */
   function gc(isSynchronous: boolean): void;
 }
 
 interface RequestInit {
-  /** The path of a socket, instead of the network. */
+  /** The path of a Unix socket to connect to instead of the URL's host. */
   readonly unix?: string;
-  /** False: it may take as long as it likes. */
+  /** False disables the timeout. */
   readonly timeout?: boolean;
 }
 
@@ -148,7 +151,7 @@ declare module 'bun:ffi' {
       ) => Types[Functions[Name]['returns']]['result'];
     };
   };
-  /** Where it is, for as long as somebody refers to it. */
+  /** Returns the array's address, which is valid only while the array is referenced. */
   export function ptr(data: NodeJS.TypedArray): Pointer;
   export class JSCallback {
     constructor(callback: (...args: never[]) => unknown, type: FFIFunction);
@@ -164,13 +167,13 @@ declare module 'bun:ffi' {
   export function toArrayBuffer(address: Pointer, offset: number, length: number): ArrayBuffer;
 }
 
-// Any of them may be a Buffer, and the lint rules refuse what is deprecated.
+// Any Uint8Array may be a Buffer. Marking `slice` as deprecated makes the linter reject it.
 interface Uint8Array<TArrayBuffer extends ArrayBufferLike> {
-  /** @deprecated that of a Buffer is no copy: take `copyOf` (src/lib/bytes.ts), or `subarray` */
+  /** @deprecated `Buffer.slice` does not copy. Use `copyOf` (src/lib/bytes.ts) or `subarray`. */
   slice(start?: number, end?: number): Uint8Array<ArrayBuffer>;
 }
 
-// Imported `with { type: 'text' }`, such files are part of the program.
+// These files are imported `with { type: 'text' }` and embedded in the executable.
 declare module '*.sh' {
   const text: string;
   export default text;

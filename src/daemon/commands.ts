@@ -1,3 +1,7 @@
+/**
+ * Operations that CLI commands run in their own process, without a daemon: restore, discovery and
+ * doctor.
+ */
 import { existsSync } from 'node:fs';
 import { hostSigninFacts } from '../accounts/pam/pam-accounts.ts';
 import { type RestoredBackup, restoreBackup as restore, stateProblem } from '../cluster/backup.ts';
@@ -21,7 +25,7 @@ import { createNodeDeps } from './node-deps.ts';
 
 export { removeState } from '../platform/store/data-directory.ts';
 
-/** Brings a backup back into an empty data folder; see `restoreBackup` of the stores. */
+/** Restores a backup into an empty data directory. See `restoreBackup` in cluster/backup.ts. */
 export async function restoreBackup(directory: string, home: string): Promise<RestoredBackup> {
   const marks = await readMachineMarks(process.env);
   const findStore = async () => storePath(textOf(await readConfig(directory), 'store'), home);
@@ -29,28 +33,30 @@ export async function restoreBackup(directory: string, home: string): Promise<Re
 }
 
 /**
- * Listens for clusters, and tells them that a machine wants to join. Takes the arguments of the daemon that
- * will join. Rejects with CONFLICT when this machine is a member already.
+ * Listens for clusters and announces that this machine wants to join.
+ * @param argv The arguments of the daemon that will join.
+ * @throws CONFLICT if this machine is already a member.
  */
 export async function discover(
   argv: readonly string[],
-  onHeard: (found: DiscoveryView) => void,
+  onUpdate: (found: DiscoveryView) => void,
 ): Promise<DiscoveryView> {
-  const given = readArguments(argv);
+  const args = readArguments(argv);
   const home = ownHome();
-  if (!given.isNewIdentity) await refuseMember(home);
-  return await listen(createNodeDeps(home, await readConfig(home, given)), onHeard);
+  if (!args.isNewIdentity) await refuseMember(home);
+  return await listen(createNodeDeps(home, await readConfig(home, args)), onUpdate);
 }
 
 /**
- * Examines this machine and its network, whether or not the node runs. Rejects with INVALID_CONFIG.
- * @param running what the node here tells; null: it does not run
+ * Examines this machine and its network, whether or not the node is running.
+ * @param running The status reported by the local node, or null if it is not running.
+ * @throws INVALID_CONFIG
  */
 export async function examine(running: RunningNodeView | null): Promise<DoctorReport> {
-  const own = ownHome();
-  // Who has no node of his own uses that of root.
-  const isOwn = process.env['MUSTER_HOME'] || existsSync(membershipPath(own));
-  const home = isOwn || !existsSync(rootHome) ? own : rootHome;
+  const userHome = ownHome();
+  // A user without a node of their own examines root's node.
+  const hasUserNode = process.env['MUSTER_HOME'] || existsSync(membershipPath(userHome));
+  const home = hasUserNode || !existsSync(rootHome) ? userHome : rootHome;
   const machine = createNodeDeps(home, await readConfig(home));
   const { config, clock, random } = machine;
   const findStore = () => storePath(textOf(config, 'store'), home);

@@ -1,3 +1,4 @@
+/** Reads the daemon's arguments, configuration and data directory. */
 import { resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { musterHome } from '../lib/data-directory.ts';
@@ -6,33 +7,33 @@ import { type Config, type ConfigSources, loadConfig } from '../platform/config/
 import { settings } from '../platform/config/model/settings.ts';
 import { readConfigFile } from '../platform/store/data-directory.ts';
 
-/** MUSTER_HOME, absolute. Throws INVALID_CONFIG. */
+/** Returns the absolute path of the data directory (MUSTER_HOME). Throws INVALID_CONFIG. */
 export function ownHome(): string {
   return resolve(musterHome(process.env, process.getuid?.()));
 }
 
-/** What a daemon was started with. */
+/** The daemon's parsed command-line arguments. */
 export interface DaemonArguments {
-  /** Values of the flags of `settings`, by flag. */
+  /** The values of the flags that correspond to `settings`, by flag. */
   readonly flags: ConfigSources['flags'];
   readonly configPath: string | null;
-  /** The data folder was moved here from another machine on purpose. */
+  /** The data directory was deliberately moved here from another machine. */
   readonly isMoved: boolean;
-  /** It is to join now: then it must not be a member already. */
+  /** The node must join a cluster now, and fails if it is already a member. */
   readonly isJoining: boolean;
-  /** Sets the old identity aside: for a node that was removed from its cluster. */
+  /** Archives the old identity, so that a node that was removed from its cluster can join again. */
   readonly isNewIdentity: boolean;
-  /** Changes that a damage of the store has made unreadable are given up. */
+  /** Discards changes that are unreadable because the store is damaged. */
   readonly acceptsLoss: boolean;
 }
 
 /** Throws INVALID_ARGUMENT. */
 export function readArguments(argv: readonly string[]): DaemonArguments {
   const known = settings.flatMap(({ flag }) => flag ?? []);
-  const own = ['moved', 'join', 'new-identity', 'accept-loss'];
+  const switches = ['moved', 'join', 'new-identity', 'accept-loss'];
   const options: Record<string, { type: 'string' | 'boolean' }> = {};
   for (const flag of ['--config', ...known]) options[flag.slice(2)] = { type: 'string' };
-  for (const name of own) options[name] = { type: 'boolean' };
+  for (const name of switches) options[name] = { type: 'boolean' };
   try {
     const { values } = parseArgs({ args: [...argv], options, strict: true });
     const textAt = (flag: string) => values[flag.slice(2)]?.toString();
@@ -46,7 +47,7 @@ export function readArguments(argv: readonly string[]): DaemonArguments {
     };
   } catch (error) {
     const details = error instanceof Error ? error.message : String(error);
-    throw new MusterError('INVALID_ARGUMENT', 'the flags are not right', {
+    throw new MusterError('INVALID_ARGUMENT', 'invalid daemon arguments', {
       details,
       suggestion: 'see: muster up --help',
       cause: error,
@@ -54,7 +55,10 @@ export function readArguments(argv: readonly string[]): DaemonArguments {
   }
 }
 
-/** The settings of all sources. Rejects with INVALID_CONFIG, INVALID_ARGUMENT. */
+/**
+ * Merges flags, environment variables and the configuration file. Rejects with INVALID_CONFIG or
+ * INVALID_ARGUMENT.
+ */
 export async function readConfig(
   home: string,
   { flags = {}, configPath = null }: Partial<DaemonArguments> = {},

@@ -1,3 +1,4 @@
+/** Creates the real adapters for the controller modules. */
 import { join } from 'node:path';
 import { hostRoles } from '../accounts/controller/host-signins.ts';
 import { PamAccounts } from '../accounts/pam/pam-accounts.ts';
@@ -22,16 +23,16 @@ import { filesToKeep } from '../tasks/controller/retention.ts';
 import { FileBlobs } from '../tasks/files/blob-store.ts';
 import type { ControllerDeps } from './controller/controller.ts';
 
-/** What of this node its controller needs. */
-type Surroundings = Pick<
+/** The controller's callbacks into the node that it runs on. */
+type NodeCallbacks = Pick<
   ControllerDeps,
   'gossipCounts' | 'useGossipKeys' | 'prune' | 'followCa' | 'onJoinRequest'
 >;
 
-/** This machine, as a controller sits on it. */
+/** The controller's adapters, and the means to release them. */
 export interface OpenControllerDeps {
   readonly controllerDeps: ControllerDeps;
-  /** For links; the port is known once the controller is open. */
+  /** The control link listener. Its port is known once the controller has started. */
   listener(): TlsListener | null;
   release(): Promise<void>;
 }
@@ -40,7 +41,7 @@ export interface OpenControllerDeps {
 export async function openControllerDeps(
   home: string,
   context: NodeContext,
-  around: Surroundings,
+  callbacks: NodeCallbacks,
 ): Promise<OpenControllerDeps> {
   const { config, clock, random, log, boot, nodeLog, membership, ports, place } = context;
   const { env } = process;
@@ -52,7 +53,7 @@ export async function openControllerDeps(
   const roles = hostRoles(config);
   let listener: TlsListener | null = null;
   const controllerDeps: ControllerDeps = {
-    ...around,
+    ...callbacks,
     clock,
     random,
     log,
@@ -109,7 +110,7 @@ export async function openControllerDeps(
   };
 }
 
-/** Loaded with the first command: a controller that nobody asks for one has no use for it. */
+/** Loads the CLI on first use, because most controllers never run a console command. */
 export const commandLine: CommandLine = {
   run: async (line) => (await import('../cli/remote-command.ts')).runGuestLine(line),
 };

@@ -1,3 +1,4 @@
+/** The daemon's entry point. */
 import { writeSync } from 'node:fs';
 import { nodeSocketPath } from '../lib/data-directory.ts';
 import { errorMeanings, MusterError, toErrorData, toMusterError } from '../lib/errors.ts';
@@ -15,29 +16,32 @@ import type { DaemonReport } from './model/start-report.ts';
 import { startNode } from './start.ts';
 
 /**
- * Runs a node until it is stopped by a signal or over its socket; resolves with the exit code.
- * Flags: those of `settings`, and --config FILE, --moved, --new-identity, --accept-loss, --join. Whom to join
- * stands in MUSTER_JOIN, since arguments are shown to every user of the machine.
+ * Runs a node until a signal or a request on its local socket stops it. Resolves with the exit
+ * code.
+ *
+ * Accepts the flags of `settings`, and --config FILE, --moved, --new-identity, --accept-loss and
+ * --join. The join target is passed in MUSTER_JOIN, because all users of the machine can see
+ * arguments.
  */
 export async function main(
   argv: readonly string[],
   report: (report: DaemonReport) => void,
 ): Promise<number> {
-  const given = readArguments(argv);
+  const args = readArguments(argv);
   const home = ownHome();
-  // Asked first, so that a folder that cannot be the home of a node has nothing in it then.
+  // Validate the socket path first, so that nothing is written to an unusable directory.
   nodeSocketPath(home);
-  const config = await readConfig(home, given);
+  const config = await readConfig(home, args);
   const { log, path: logPath } = openLog(home, textOf(config, 'log.level'));
   survive(log);
   const node = await startNode({
-    ...given,
+    ...args,
     home,
     config,
     log,
     logPath,
     report,
-    join: joinTarget(given.isJoining),
+    join: joinTarget(args.isJoining),
   });
   stopOnSignals(() => void node.stop());
   const keepMemory = returnIdleMemory(createSystemClock());
@@ -46,18 +50,21 @@ export async function main(
   return 0;
 }
 
-/** Without --join it counts at the first start alone: a container has the same variables at every start. */
+/**
+ * Without --join, MUSTER_JOIN applies only to the first start, because a container has the same
+ * environment on every start.
+ */
 function joinTarget(isJoining: boolean): string | null {
   const target = process.env['MUSTER_JOIN']?.trim() ?? '';
   if (target !== '') return target;
   if (!isJoining) return null;
-  throw new MusterError('INVALID_ARGUMENT', 'whom to join was not said', {
+  throw new MusterError('INVALID_ARGUMENT', 'no join code or controller address was given', {
     suggestion:
-      'give a join code (`muster nodes invite` there shows one) or an address: muster join HOST',
+      'run muster join with an address or a join code; `muster nodes invite` creates a code',
   });
 }
 
-/** As a process of its own: reports go to the descriptor that MUSTER_READY_FD names. */
+/** Runs the daemon as a separate process. Reports go to the file descriptor in MUSTER_READY_FD. */
 export async function runAsProcess(argv: readonly string[]): Promise<void> {
   const readyFd = Number(process.env['MUSTER_READY_FD'] ?? Number.NaN);
   delete process.env['MUSTER_READY_FD'];
@@ -68,15 +75,17 @@ export async function runAsProcess(argv: readonly string[]): Promise<void> {
     try {
       writeSync(readyFd, `${JSON.stringify(line)}\n`);
     } catch {
-      // Whoever started us has gone; the node runs all the same.
+      // The parent process has exited. The node keeps running.
     }
   };
   try {
     process.exitCode = await main(argv, report);
   } catch (error) {
-    const shown = toErrorData(toMusterError(error));
-    report({ error: shown });
-    process.stderr.write(`${JSON.stringify({ level: 'error', msg: shown.message, ...shown })}\n`);
-    process.exitCode = errorMeanings[shown.code].exitCode;
+    const errorData = toErrorData(toMusterError(error));
+    report({ error: errorData });
+    process.stderr.write(
+      `${JSON.stringify({ level: 'error', msg: errorData.message, ...errorData })}\n`,
+    );
+    process.exitCode = errorMeanings[errorData.code].exitCode;
   }
 }

@@ -1,3 +1,4 @@
+/** Creates the real adapters that every node needs. */
 import { LanSockets } from '../cluster/discovery/lan-sockets.ts';
 import { createBeaconCrypto, createKeyRing, createNonceSource } from '../cluster/gossip/cipher.ts';
 import { snapshotPath, TextSnapshot } from '../cluster/gossip/snapshot-file.ts';
@@ -15,7 +16,6 @@ import { type Config, listOf, textOf } from '../platform/config/model/config.ts'
 import { HttpsJoinClient } from '../platform/link/controller-client.ts';
 import type { NodeDeps } from '../platform/node/context.ts';
 
-/** This machine, as a member of a cluster uses it. */
 export function createNodeDeps(home: string, config: Config): NodeDeps {
   const clock = createSystemClock();
   return {

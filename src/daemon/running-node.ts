@@ -1,3 +1,7 @@
+/**
+ * Starts and stops everything in the daemon: the controller if there is one, the API server and the
+ * node modules.
+ */
 import { join, resolve } from 'node:path';
 import type { AgentRpcServer } from '../cluster/gossip/agent-rpc/server.ts';
 import type { AgentOperations } from '../cluster/gossip/node/agent.ts';
@@ -23,37 +27,36 @@ import type { LocalController } from './node/modules.ts';
 import { Node } from './node/node.ts';
 import { runShutdownSteps } from './node/shutdown.ts';
 
-/** What is behind `RunningNode`. */
 interface RunningNodeDeps {
   readonly home: string;
   readonly context: NodeContext;
-  /** Open on a controller, null elsewhere; closed with the node. */
+  /** An open store on a controller, and null on other nodes. Closed when the node stops. */
   readonly store: Store | null;
-  /** Tells whoever started the daemon. */
+  /** Sends a report to the process that started the daemon. */
   readonly report: (report: DaemonReport) => void;
   readonly unlock: () => Promise<void>;
 }
 
-/** A node with its doors, and the controller that may sit on it. Started once, stopped once. */
+/** A node with its servers and, optionally, a controller. An instance starts and stops once. */
 export class RunningNode {
-  readonly #parts: RunningNodeDeps;
+  readonly #deps: RunningNodeDeps;
   readonly #node: Node;
   readonly #stopped = Promise.withResolvers<void>();
   #controllerDeps: OpenControllerDeps | null = null;
   #controller: Controller | null = null;
-  #door: ApiServer | null = null;
+  #apiServer: ApiServer | null = null;
   #stopping: Promise<void> | null = null;
 
-  constructor(parts: RunningNodeDeps) {
-    const { home, context, store } = parts;
-    this.#parts = parts;
+  constructor(deps: RunningNodeDeps) {
+    const { home, context, store } = deps;
+    this.#deps = deps;
     this.#node = new Node(context, {
       controller: () => this.#controller && localController(this.#controller),
       workerDeps: async () => (await import('./worker-deps.ts')).createWorkerDeps(home, context),
       openAgentServer: (agent) => this.#openAgentServer(agent),
       onCredentialsChanged: () => this.#credentialsChanged(),
       async backup(directory) {
-        if (!store) throw new Error('only the operations of a controller call this');
+        if (!store) throw new Error('only a controller can create a backup');
         const { createBackup } = await import('../cluster/backup.ts');
         const target = resolve(directory);
         return { directory: target, files: await createBackup(home, store, target, context.clock) };
@@ -62,30 +65,30 @@ export class RunningNode {
     });
   }
 
-  /** Resolves when the node has stopped, for whatever reason. */
+  /** Resolves when the node has stopped for any reason. */
   get stopped(): Promise<void> {
     return this.#stopped.promise;
   }
 
   get isController(): boolean {
-    return this.#parts.store !== null;
+    return this.#deps.store !== null;
   }
 
-  /** What its owner has to know of how tasks run here; null: nothing. */
+  /** A warning for the owner about weak task isolation on this node, or null. */
   get exposure(): string | null {
     return this.#node.worker?.status.exposure() ?? null;
   }
 
   async start(): Promise<void> {
-    const { context, store } = this.#parts;
+    const { context, store } = this.#deps;
     const { membership, ports, log, identity } = context;
     try {
       if (store) await this.#openController(store);
-      this.#door = await this.#createServer();
-      await this.#door.start();
-      ports.https = this.#door.port;
+      this.#apiServer = await this.#createServer();
+      await this.#apiServer.start();
+      ports.https = this.#apiServer.port;
       if (this.#controllerDeps)
-        await keepOwnAddress(this.#parts.context, this.#controllerDeps.controllerDeps.address());
+        await keepOwnAddress(this.#deps.context, this.#controllerDeps.controllerDeps.address());
       await startInOrder(Object.values(this.#node.modules));
       log.info('the node is up', { node: membership().node.name, id: identity.nodeId, version });
     } catch (error) {
@@ -94,20 +97,20 @@ export class RunningNode {
     }
   }
 
-  /** Lets go of everything; attempts keep running. Idempotent. Never rejects. */
+  /** Releases all resources. Attempts keep running. Idempotent, and never rejects. */
   stop(): Promise<void> {
     this.#stopping ??= this.#stop();
     return this.#stopping;
   }
 
   async #stop(): Promise<void> {
-    const { home, context, store, unlock } = this.#parts;
+    const { home, context, store, unlock } = this.#deps;
     // Gossip leaves in the background. Waiting for it late keeps it from using up the deadline.
     const { gossip, ...others } = this.#node.modules;
     const modules = Object.entries<NodeModule>(others).toReversed();
     const steps = {
       ...Object.fromEntries(modules.map(([name, module]) => [name, () => module.stop?.()])),
-      apiServer: () => this.#door?.stop(),
+      apiServer: () => this.#apiServer?.stop(),
       controller: () => this.#controller?.close(),
       controllerDeps: () => this.#controllerDeps?.release(),
       gossip: () => gossip.stop?.(),
@@ -120,9 +123,9 @@ export class RunningNode {
     this.#stopped.resolve();
   }
 
-  /** Its code is loaded on controllers only: a worker has no use for its memory. */
+  /** Imports the controller's code dynamically, so that it uses no memory on other nodes. */
   async #openController(store: Store): Promise<void> {
-    const { home, context, report } = this.#parts;
+    const { home, context, report } = this.#deps;
     const { gossip, useKeys } = this.#node.modules.gossip;
     const { certificate } = this.#node.modules.pki;
     const { openControllerDeps } = await import('./controller-deps.ts');
@@ -130,12 +133,12 @@ export class RunningNode {
     this.#controllerDeps = await openControllerDeps(home, context, {
       gossipCounts: () => gossip.serf?.stats() ?? {},
       onJoinRequest({ name, source: address, digits }) {
-        context.log.info('a machine asks to be let in', { name, address });
+        context.log.info('join request received', { name, address });
         if (digits !== null) report({ request: { name, address, digits } });
       },
       useGossipKeys: useKeys,
       followCa: (controller) => {
-        // It certifies this node already, while it opens.
+        // The controller may have to issue this node's certificate before it has finished starting.
         this.#controller = controller;
         const { facts, state } = controller.modules.pki.ca;
         return certificate.follow(facts, state.caPhase === 'handover');
@@ -150,7 +153,7 @@ export class RunningNode {
   }
 
   async #createServer(): Promise<ApiServer> {
-    const { home, context } = this.#parts;
+    const { home, context } = this.#deps;
     const { config, clock, log, credentials, membership, nodeLog } = context;
     const node = this.#node;
     const options = {
@@ -184,9 +187,9 @@ export class RunningNode {
     return createControllerServer({ ...options, controller, version });
   }
 
-  /** Serf's agent RPC, where the owner of the node wants it. Rejects when the port is taken. */
+  /** Starts Serf's agent RPC server if it is configured. Rejects if the port is in use. */
   async #openAgentServer(agent: AgentOperations): Promise<AgentRpcServer | null> {
-    const { home, context } = this.#parts;
+    const { home, context } = this.#deps;
     const port = context.config['ports.agent_rpc'].text;
     if (port === null) return null;
     const { openAgentServer } = await import('../cluster/gossip/agent-rpc/server.ts');
@@ -196,7 +199,7 @@ export class RunningNode {
 
   #credentialsChanged(): void {
     const { isTrusted } = this.#node.modules.pki.certificate;
-    this.#door?.replaceCredentials(this.#parts.context.credentials(), isTrusted);
+    this.#apiServer?.replaceCredentials(this.#deps.context.credentials(), isTrusted);
     this.#controllerDeps?.listener()?.credentialsChanged(isTrusted);
   }
 }

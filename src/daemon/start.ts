@@ -1,3 +1,7 @@
+/**
+ * The daemon's startup: locks the data directory, loads the identity, creates or joins a cluster,
+ * and starts the node.
+ */
 import { mkdir } from 'node:fs/promises';
 import { refuseHalfRestored } from '../cluster/backup.ts';
 import type { JoinAnswer } from '../cluster/enrolment/model/join-messages.ts';
@@ -36,14 +40,17 @@ interface StartOptions extends DaemonArguments {
   readonly home: string;
   readonly config: Config;
   readonly log: Log;
-  /** The file it goes to; null: somebody else keeps it. */
+  /** The log file, or null if the log goes elsewhere, such as to the journal. */
   readonly logPath: string | null;
-  /** Join code or address for a node that is no member yet; null: it makes a cluster. */
+  /**
+   * A join code or address for a node that is not yet a member. If null, the node creates a
+   * cluster.
+   */
   readonly join: string | null;
   report(report: DaemonReport): void;
 }
 
-/** Starts a node: finds out who it is, becomes a member if it is none, starts its parts. */
+/** Starts a node. If it is not yet a member of a cluster, it first creates or joins one. */
 export async function startNode(options: StartOptions): Promise<RunningNode> {
   const { home, config, log, join, isJoining, report } = options;
   await mkdir(home, { recursive: true, mode: 0o700 });
@@ -56,17 +63,17 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
     const marks = await readMachineMarks(process.env);
     const wallNow = machine.clock.wallNow();
     const identity = await ownIdentity({ home, log, marks, wallNow }, options);
-    const kept = () => readMembership(home, identity);
-    const known = isJoining
-      ? await (await import('../cluster/enrolment/node.ts')).refuseMember(kept(), wallNow)
-      : await kept();
-    const isController = known?.node.roles.includes('controller') ?? join === null;
-    if (known && isController) await refuseSecond(known);
+    const readStored = () => readMembership(home, identity);
+    const stored = isJoining
+      ? await (await import('../cluster/enrolment/node.ts')).refuseMember(readStored(), wallNow)
+      : await readStored();
+    const isController = stored?.node.roles.includes('controller') ?? join === null;
+    if (stored && isController) await refuseSecond(stored);
     const store = isController ? await openStore({ path, acceptsLoss: options.acceptsLoss }) : null;
-    const membership = known ?? (await becomeMember(options, machine, identity, store));
+    const membership = stored ?? (await becomeMember(options, machine, identity, store));
     const context = contextOf(options, machine, identity, membership);
     const { https, gossip, link } = context.ports;
-    // 0 means any that is free.
+    // Port 0 means any free port.
     const ports = [https, gossip, ...(store ? [link] : [])].filter((port) => port > 0);
     const place = {
       host: textOf(config, 'bind'),
@@ -74,7 +81,7 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
       attemptsDirectory: await attemptsRoot(home),
     };
     for (const attempt of await takeBackPorts(place, machine.clock)) {
-      log.warn('a task was ended: it had taken a port of this node', { attempt });
+      log.warn('killed a task that was listening on a port of this node', { attempt });
     }
     const node = new RunningNode({ home, context, store, report, unlock });
     await node.start();
@@ -85,7 +92,7 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
     }
     report({
       ready: true,
-      created: !known && join === null,
+      created: !stored && join === null,
       node: membership.node.name,
       ...(node.exposure !== null && { warning: node.exposure }),
     });
@@ -96,7 +103,7 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
   }
 }
 
-/** The first of a new cluster, or one more of another. */
+/** Creates a new cluster or joins an existing one. */
 async function becomeMember(
   { home, config, join, log, report }: StartOptions,
   machine: NodeDeps,
@@ -104,7 +111,7 @@ async function becomeMember(
   store: Store | null,
 ): Promise<JoinAnswer> {
   if (join !== null) await refuseAuthority(home);
-  // Asked before this machine is a member of anything, so that a wrong address leaves nothing behind.
+  // Check before joining, so that a wrong address leaves no membership behind.
   const { link, https, gossip } = portsOf(config);
   await checkPorts(textOf(config, 'bind'), [https, gossip, ...(store ? [link] : [])]);
   let membership: JoinAnswer;
@@ -115,16 +122,19 @@ async function becomeMember(
     const { KeptAuthorities } = await import('../cluster/pki/x509/authority-store.ts');
     const authorities = new KeptAuthorities(home, machine.clock, machine.place.domain);
     membership = await createCluster(
-      { ...machine, store, identity, makeAuthority: (...about) => authorities.first(...about) },
+      { ...machine, store, identity, makeAuthority: (...args) => authorities.first(...args) },
       wantedCluster(config, machine.place),
     );
   } else {
     const { joinCluster } = await import('../cluster/enrolment/node.ts');
     membership = await joinCluster(machine, identity, join ?? '', (digits, cluster) => {
-      // The log is all that people see of a node in a container.
-      const asked = { digits, cluster };
-      log.info('asked to be let in: compare the digits there, then `muster nodes approve`', asked);
-      report(asked);
+      // Also log the digits, because the log is the only output of a node in a container.
+      const approval = { digits, cluster };
+      log.info(
+        'waiting for approval: compare the digits on the controller, then run `muster nodes approve`',
+        approval,
+      );
+      report(approval);
     });
   }
   await saveMembership(home, identity, membership);
@@ -132,7 +142,7 @@ async function becomeMember(
 }
 
 function portsOf(config: Config): NodeContext['ports'] {
-  const port = (door: 'https' | 'link' | 'gossip') => Number(textOf(config, `ports.${door}`));
+  const port = (name: 'https' | 'link' | 'gossip') => Number(textOf(config, `ports.${name}`));
   return { https: port('https'), link: port('link'), gossip: port('gossip') };
 }
 

@@ -1,3 +1,4 @@
+/** Creates the real adapters that a worker needs. */
 import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import { isTermux } from '../cluster/inventory/model/platform-detection.ts';
@@ -26,7 +27,6 @@ import { FileAttemptDirectories } from '../tasks/files/attempt-directories.ts';
 import { FileBlobs } from '../tasks/files/blob-store.ts';
 import { defaultTiming } from '../tasks/model/timing.ts';
 
-/** This machine, as a worker uses it. */
 export async function createWorkerDeps(
   home: string,
   context: NodeContext,

@@ -181,7 +181,9 @@ describe('a node under attack from unauthenticated clients and hostile members',
       await untilClosed(socket);
       assert.deepEqual(messages(), []);
     }
-    await until('the rejection is logged', () => controller.log().includes('a link was refused'));
+    await until('the rejection is logged', () =>
+      controller.log().includes('control link rejected'),
+    );
   });
 
   test('returns an error for each invalid line from a member and keeps the connection open', async () => {

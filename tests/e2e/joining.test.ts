@@ -160,7 +160,7 @@ describe('joining a cluster', () => {
     await node.kill();
     await node.up();
     await until('the controller logs the rejected link', () =>
-      first.log().includes('a link was refused'),
+      first.log().includes('control link rejected'),
     );
     await until('the removed node logs the rejection', () =>
       node.log().includes('closed the link at once'),

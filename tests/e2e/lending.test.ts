@@ -53,7 +53,7 @@ describe('lending', () => {
     await controller.untilTask(id, 'runs', ({ state }) => state === 'running');
     await laptop.expect('lend', 'off');
     await until('the task is reported as paused', async () =>
-      (await reasonOf(id)).startsWith('paused: its owner'),
+      (await reasonOf(id)).startsWith('paused: lending is turned off'),
     );
     const pausedS = secondsSinceBoot();
     await laptop.stop();

@@ -238,7 +238,7 @@ describe('gossip membership', () => {
     await first.untilTask(id, 'runs', ({ state }) => state === 'running');
     const rejected = await second.muster(['leave', '--yes']);
     assert.equal(rejected.exitCode, 1);
-    assert.match(rejected.stderr, /tasks run on this node/);
+    assert.match(rejected.stderr, /tasks are running on this node/);
     const left = await second.muster(['leave', '--yes', '--force']);
     assert.equal(left.exitCode, 0, left.stderr);
     await first.untilTask(id, 'is queued again', ({ state }) => state === 'queued');

@@ -1,3 +1,4 @@
+/** Tests that closing a controller releases its resources. */
 import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
 import { test } from 'node:test';
@@ -6,7 +7,7 @@ import { createMemoryStore } from '../../platform/store/testing/memory-store.ts'
 import { testControllerDeps } from '../testing/controller-deps.ts';
 import { openController } from './controller.ts';
 
-test('opened and closed 200 times, a controller leaves no handle and no memory', async () => {
+test('opening and closing a controller 200 times leaks no file descriptors or memory', async () => {
   const store = createMemoryStore();
   await store.open();
   const { controllerDeps: deps, release } = await testControllerDeps(store, createSystemClock());
@@ -29,7 +30,7 @@ test('opened and closed 200 times, a controller leaves no handle and no memory',
   await new Promise(setImmediate);
   Bun.gc(true);
   const left = closed.filter((controller) => controller.deref() !== undefined).length;
-  // The runtime takes some numbers on its stack for addresses.
+  // The garbage collector scans the stack conservatively, so a few may survive.
   assert.ok(left <= 5, `${left} of them are still in memory`);
   await store.close();
   await release();

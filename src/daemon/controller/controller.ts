@@ -49,9 +49,9 @@ export async function openController(store: Store, deps: ControllerDeps): Promis
   const cluster = await readCluster(store);
   const authority = cluster && (await deps.openAuthority(cluster));
   if (!cluster || !authority) {
-    throw new MusterError('INVALID_CONFIG', 'this controller has lost its cluster', {
-      details: cluster ? 'the key of its CA is not here' : 'the store knows no cluster',
-      suggestion: 'bring it back from a backup: muster restore FOLDER',
+    throw new MusterError('INVALID_CONFIG', 'the cluster state of this controller is missing', {
+      details: cluster ? 'the CA key is missing' : 'the store contains no cluster',
+      suggestion: 'restore a backup: muster restore DIRECTORY',
     });
   }
   const consoleOrigin = () => `https://${deps.address().https}`;

@@ -1,14 +1,15 @@
+/** The progress reports that a starting daemon sends to its parent. */
 import type { ErrorData } from '../../lib/errors.ts';
 
 /**
- * What a daemon tells whoever started it while it comes up: in the same process through a callback, else
- * as one JSON object per line on the file descriptor that `MUSTER_READY_FD` names. `ready` and `error`
- * are the last there; after `ready` everything else is asked for over the local socket.
+ * Delivered through a callback in the same process, or as one JSON object per line on the file
+ * descriptor in `MUSTER_READY_FD`. On that descriptor, `ready` or `error` is the last report;
+ * further information is available on the local socket.
  */
 export type DaemonReport =
-  /** It waits for somebody to approve it, who must see the same six digits. */
+  /** The node is waiting for approval. The approver must see the same six digits. */
   | { readonly digits: string; readonly cluster: string }
-  /** A machine asks to be let in; the same six digits are shown there. Comes after `ready`. */
+  /** Another machine requests to join, and shows the same six digits. Sent after `ready`. */
   | {
       readonly request: {
         readonly name: string;
@@ -16,7 +17,10 @@ export type DaemonReport =
         readonly digits: string;
       };
     }
-  /** `created`: this very start made a new cluster. `node`: its name. `warning`: what its owner must know. */
+  /**
+   * `created`: this start created a new cluster. `node`: the node's name. `warning`: a message for
+   * its owner.
+   */
   | {
       readonly ready: true;
       readonly created: boolean;

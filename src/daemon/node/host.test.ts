@@ -1,3 +1,4 @@
+/** Tests for the local-socket endpoints. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Audit, conductWith } from '../../accounts/controller/audit.ts';
@@ -9,18 +10,18 @@ import { createMemoryStore } from '../../platform/store/testing/memory-store.ts'
 import { host } from '../api.ts';
 import { type Host, hostOperations } from './host.ts';
 
-test('a node can be stopped when the disk takes no line of the audit log', async () => {
+test('a node can be stopped when the disk is too full for the audit log', async () => {
   const store = createMemoryStore();
   await store.open();
   store.commit = () => Promise.reject(new MusterError('STORAGE_FULL', 'the disk is full'));
-  // Nothing else is asked of it.
+  // The test calls only `shutdown`.
   const daemon = { shutdown: async () => ({ tasks_left_running: 2 }) } as unknown as Host;
   const audit = new Audit(store, new ManualClock());
-  const answers = new EndpointHandlers(conductWith(audit)).add(host, hostOperations(daemon));
+  const endpoints = new EndpointHandlers(conductWith(audit)).add(host, hostOperations(daemon));
   const caller: Caller = {
     principal: { kind: 'local', actor: 'local', role: 'admin' },
     source: 'local',
   };
-  const answer = await answers.ask('POST /node/shutdown', {}, askedBy(caller));
-  assert.deepEqual(answer, { tasks_left_running: 2 });
+  const response = await endpoints.ask('POST /node/shutdown', {}, askedBy(caller));
+  assert.deepEqual(response, { tasks_left_running: 2 });
 });

@@ -1,3 +1,7 @@
+/**
+ * Handlers for the endpoints that every node serves itself: shutdown, leave, lending, members and
+ * network.
+ */
 import { type NetworkView, network } from '../../cluster/discovery/api.ts';
 import { type MemberView, members } from '../../cluster/gossip/api.ts';
 import type { LendingChange, LendingState } from '../../cluster/lending/model/rules.ts';
@@ -13,24 +17,26 @@ import {
   state,
 } from '../api.ts';
 
-/** The daemon that answers, as far as its own machine's user may steer it. */
+/** The operations that a local user can perform on the daemon. */
 export interface Host {
-  /** Writes a consistent copy of the state into the folder. */
+  /** Writes a consistent copy of the cluster state to the directory. */
   backup(directory: string): Promise<BackupView>;
-  /** Answers first, then the daemon ends. */
+  /** Resolves first, and then stops the daemon. */
   shutdown(options: { readonly killTasks: boolean }): Promise<ShutdownView>;
-  /** How this machine is lent. Throws CONFLICT when it runs no tasks. */
+  /** Returns the lending state. Throws CONFLICT if the node is not a worker. */
   lending(): LendingState;
-  /** Its owner wants it so. Rejects with CONFLICT, INVALID_ARGUMENT. */
+  /**
+   * Changes the lending rules as the machine's owner. Rejects with CONFLICT or INVALID_ARGUMENT.
+   */
   changeLending(change: LendingChange): Promise<LendingState>;
   /**
-   * Leaves the cluster for good, and answers before the daemon ends. `force`: also when tasks run here, or
-   * no controller can be told. Rejects with CONFLICT, UNAVAILABLE.
+   * Leaves the cluster permanently, resolves, and then stops the daemon. With `force`, leaves even
+   * if tasks are running or no controller is reachable. Rejects with CONFLICT or UNAVAILABLE.
    */
   leave(options: { readonly force: boolean }): Promise<LeaveView>;
 }
 
-/** What only the person at the machine may do. */
+/** Handlers for the endpoints that are available only on the local socket. */
 export function hostOperations(host: Host): Operations<typeof hostEndpoints, unknown> {
   return {
     shutdown: ({ kill_tasks: killTasks = false }) => host.shutdown({ killTasks }),
@@ -40,36 +46,36 @@ export function hostOperations(host: Host): Operations<typeof hostEndpoints, unk
   };
 }
 
-/** The same, of a node that keeps the state of the cluster. */
+/** Handlers for the local-socket endpoints that exist only on a controller. */
 function stateOperations(host: Host): Operations<typeof state, unknown> {
   return { backup: ({ directory }) => host.backup(directory) };
 }
 
-/** What a controller answers besides its own: it is a node, too. */
+/** Adds the node endpoints to a controller, which is also a node. */
 export function addNodeEndpoints<Call>(
-  answers: EndpointHandlers<Call>,
+  endpoints: EndpointHandlers<Call>,
   host: Host,
-  here: Surroundings,
+  peers: PeerView,
 ): void {
-  answers
+  endpoints
     .add(hostEndpoints, hostOperations(host))
     .add(state, stateOperations(host))
-    .add(members, memberOperations(here))
-    .add(network, networkOperations(here));
+    .add(members, memberOperations(peers))
+    .add(network, networkOperations(peers));
 }
 
-/** What the node that answers sees around it. */
-export interface Surroundings {
-  /** Who takes part in gossip. */
+/** The local node's view of its peers. */
+export interface PeerView {
+  /** The gossip members. */
   members(): readonly MemberView[];
-  /** Who is heard on the local networks. */
+  /** The nodes whose beacons arrive on the local networks. */
   network(): NetworkView;
 }
 
-export function memberOperations(here: Surroundings): Operations<typeof members, unknown> {
-  return { list: () => here.members().toSorted((a, b) => compareNames(a.name, b.name)) };
+export function memberOperations(peers: PeerView): Operations<typeof members, unknown> {
+  return { list: () => peers.members().toSorted((a, b) => compareNames(a.name, b.name)) };
 }
 
-export function networkOperations(here: Surroundings): Operations<typeof network, unknown> {
-  return { show: () => here.network() };
+export function networkOperations(peers: PeerView): Operations<typeof network, unknown> {
+  return { show: () => peers.network() };
 }

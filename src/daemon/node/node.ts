@@ -57,7 +57,7 @@ export class Node implements Host {
 
   #lending() {
     if (this.worker) return this.worker.lending.lending;
-    throw new MusterError('CONFLICT', 'this machine is not lent: it runs no tasks', {
+    throw new MusterError('CONFLICT', 'lending is not available: this node is not a worker', {
       details: `its roles are ${this.#context.membership().node.roles.join(', ')}`,
     });
   }
@@ -80,8 +80,8 @@ export class Node implements Host {
     }
     const running = this.worker?.tasks.worker.activeCount ?? 0;
     if (running > 0 && !force) {
-      throw new MusterError('CONFLICT', 'tasks run on this node', {
-        details: `${running} of them`,
+      throw new MusterError('CONFLICT', 'tasks are running on this node', {
+        details: `running tasks: ${running}`,
         suggestion:
           'wait for them (muster nodes drain NAME), or use --force to stop and reschedule them',
       });
@@ -96,7 +96,7 @@ export class Node implements Host {
   /** Requests removal from the controller. With `force`, a failure returns false and does not throw. */
   async #requestRemoval(force: boolean): Promise<boolean> {
     try {
-      if (!this.worker) throw new MusterError('UNAVAILABLE', 'this node has no link');
+      if (!this.worker) throw new MusterError('UNAVAILABLE', 'this node has no control link');
       await this.worker.controllerClient.client.leave();
       return true;
     } catch (error) {

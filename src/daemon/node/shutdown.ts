@@ -26,11 +26,11 @@ export async function runShutdownSteps(
     try {
       const stopped = (async () => void (await stop()))();
       if ((await Promise.race([stopped, timeout.promise])) === 'timeout') {
-        log.warn('a part of the node did not stop in time', { part });
+        log.warn('a module did not stop in time', { part });
         stopped.catch(() => {});
       }
     } catch (error) {
-      log.error('a part of the node failed to stop', {
+      log.error('a module failed to stop', {
         part,
         problem: toMusterError(error).message,
       });

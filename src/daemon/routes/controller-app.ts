@@ -1,3 +1,6 @@
+/**
+ * The controller's API server: the declared endpoints of all modules, and the hand-written routes.
+ */
 import { sessionRoutes, signinPages } from '../../accounts/routes/sessions.ts';
 import { joinRoutes, programRoutes } from '../../cluster/enrolment/routes.ts';
 import { deviceRoutes, deviceStream } from '../../cluster/inventory/routes.ts';
@@ -51,7 +54,7 @@ export interface ControllerAppDeps extends AppDeps {
   readonly stopping: AbortSignal;
 }
 
-/** The door of a controller: every route there is. */
+/** Creates the HTTP application with all of a controller's routes. */
 export function createControllerApp(deps: ControllerAppDeps): App {
   const { controller, stopping } = deps;
   const { modules, endpoints } = controller;
@@ -121,13 +124,16 @@ function apiRoutes(api: App, deps: ControllerAppDeps, signinGuard: SigninGuard):
   stdinRoutes(api, files);
 }
 
-/** Who changes their own password says the current one, which others may be guessing. */
+/**
+ * Throttles changes of one's own password like sign-ins, because they can be used to guess the
+ * current password.
+ */
 function countFailures(guard: SigninGuard): NonNullable<Around[string]> {
-  return async ({ caller }, input, answer) => {
+  return async ({ caller }, input, handle) => {
     const user = userOf(caller);
-    if (user === null || !('name' in input) || input.name !== user) return await answer();
-    const who = { account: user, address: caller.source, isKnownThere: false };
-    return await guard.attempt(who, answer);
+    if (user === null || !('name' in input) || input.name !== user) return await handle();
+    const attempt = { account: user, address: caller.source, isKnownThere: false };
+    return await guard.attempt(attempt, handle);
   };
 }
 
@@ -136,7 +142,7 @@ export interface ControllerServerOptions extends ApiServerOptions {
   readonly version: string;
 }
 
-/** The REST API, the pages and the local socket of a controller. */
+/** Creates the server for a controller's REST API, web pages and local socket. */
 export function createControllerServer(options: ControllerServerOptions): ApiServer {
   const { clock, timing = serverTiming } = options;
   const { accounts, joining } = options.controller.modules;

@@ -1,3 +1,7 @@
+/**
+ * The HTTP application of a node that is not a controller. It serves local endpoints and forwards
+ * the rest.
+ */
 import { createHash } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
 import { pipeline } from 'node:stream/promises';
@@ -33,21 +37,20 @@ import { consoleRoutes } from '../../web/routes/console.ts';
 
 interface ForwardingAppDeps extends AppDeps {
   readonly forwarder: Forwarder;
-  /** Of this node. */
+  /** The id of the local node. */
   readonly nodeId: string;
-  /** Verbs that only concern this machine. */
+  /** Endpoints that concern only this machine. */
   readonly own: Answerer;
-  /** What people at this machine are also told when no controller can be reached. */
+  /** Endpoints that this node serves to local callers, so that they work without a controller. */
   readonly seenHere: Answerer;
   readonly ownLog: OwnLogOperations;
-  /** What is shown while no controller can be reached. */
+  /** The devices to show while no controller is reachable. */
   readonly fleet: KnownFleet;
   readonly console: ConsoleFiles;
   authorities(): ClusterAuthorities;
   readonly stopping: AbortSignal;
 }
 
-/** The door of a node that is no controller: what concerns this machine is done here, the rest passed on. */
 export function createForwardingApp(deps: ForwardingAppDeps): App {
   const app = createApp(deps);
   app.register(async (api: App) => endpointRoutes(api, deps.own, deps.stopping), {
@@ -70,7 +73,7 @@ function forwardRest(app: App, deps: ForwardingAppDeps): void {
   const callers = new KnownCallers(deps.clock);
   app.get(`/api/v1${ownLogPath}`, { ...options, schema: ownLogSchema }, async (request, reply) => {
     if (request.caller.source !== 'local') {
-      // The controller would take `node` for itself.
+      // The controller would interpret `/node/` as itself.
       request.raw.url = request.raw.url?.replace('/node/', `/nodes/${deps.nodeId}/`);
       await forward(deps, request, reply);
       return reply;
@@ -79,8 +82,8 @@ function forwardRest(app: App, deps: ForwardingAppDeps): void {
     return await sendOwnLog(deps.ownLog, caller, request, { reply, stopping: deps.stopping });
   });
   app.get(deviceStreamPath, options, async (request, reply) => {
-    const passOn = () => forward(deps, request, reply);
-    return await sendDevices({ fleet: deps.fleet, callers, passOn }, request, reply);
+    const forwardRequest = () => forward(deps, request, reply);
+    return await sendDevices({ fleet: deps.fleet, callers, forwardRequest }, request, reply);
   });
   for (const { route: at } of deps.seenHere.endpoints()) {
     const [, path = ''] = at.split(' ');
@@ -89,8 +92,8 @@ function forwardRest(app: App, deps: ForwardingAppDeps): void {
         await forward(deps, request, reply);
         return reply;
       }
-      const who = askedBy(deps.authenticator.caller(request.raw));
-      return success(request, await deps.seenHere.answer(at, {}, who));
+      const call = askedBy(deps.authenticator.caller(request.raw));
+      return success(request, await deps.seenHere.answer(at, {}, call));
     });
   }
 }
@@ -101,116 +104,124 @@ async function forward(
   reply: FastifyReply,
 ): Promise<number | undefined> {
   const { source } = request.caller;
-  const life = lifeOf(reply, stopping);
-  const answer = await forwarder.send(request.raw, source, vouchFor(source), life);
+  const signal = lifeOf(reply, stopping);
+  const response = await forwarder.send(request.raw, source, localRoleHeaders(source), signal);
   reply.hijack();
-  // A controller that answers early does not want the rest.
+  // If the controller responded early, it does not need the rest of the body.
   bodies.discard(request.raw);
-  await passBack(answer, reply.raw).catch(() => reply.raw.destroy());
-  return answer.statusCode;
+  await passBack(response, reply.raw).catch(() => reply.raw.destroy());
+  return response.statusCode;
 }
 
-/** The controller knows what a person at this machine may do, and caps it. */
-function vouchFor(source: string): readonly string[] {
+/** Returns the header that claims a role for a local caller. The controller caps that role. */
+function localRoleHeaders(source: string): readonly string[] {
   if (source === 'group') return [localRoleHeader, 'submitter'];
   return source === 'local' ? [localRoleHeader, 'admin'] : [];
 }
 
-/** A WebSocket is the controller's business: the two connections are joined, and nobody looks into them. */
+/**
+ * Forwards a WebSocket to the controller by joining the two sockets, without inspecting the data.
+ */
 async function forwardUpgrade(
   { forwarder, stopping }: ForwardingAppDeps,
   request: FastifyRequest,
   reply: FastifyReply,
 ): Promise<void> {
   const { source } = request.caller;
-  const answer = await forwarder.sendUpgrade(request.raw, source, vouchFor(source));
-  if (answer.kind === 'accepted') {
-    return joinSockets(upgradeOf(request, reply), answer, stopping);
+  const response = await forwarder.sendUpgrade(request.raw, source, localRoleHeaders(source));
+  if (response.kind === 'accepted') {
+    return joinSockets(upgradeOf(request, reply), response, stopping);
   }
-  const { statusCode = 502, headers } = answer.response;
+  const { statusCode = 502, headers } = response.response;
   reply.hijack();
   reply.raw.writeHead(statusCode, { 'content-type': headers['content-type'] ?? 'text/plain' });
-  await pipeline(answer.response, reply.raw).catch(() => reply.raw.destroy());
+  await pipeline(response.response, reply.raw).catch(() => reply.raw.destroy());
 }
 
-/** A browser asks again after so long, and gets the stream of a controller as soon as one is back. */
+/**
+ * The browser's reconnection delay. It gets the controller's stream as soon as one is reachable.
+ */
 const retryMs = 3000;
 
 interface KnownDevicesDeps {
   readonly fleet: KnownFleet;
   readonly callers: KnownCallers;
-  /** Passes the call on. Resolves with its status when the answer has ended; rejects when there is none. */
-  passOn(): Promise<number | undefined>;
+  /**
+   * Forwards the request. Resolves with the status when the response ends, or rejects if there is
+   * none.
+   */
+  forwardRequest(): Promise<number | undefined>;
 }
 
-/** The devices as a controller streams them; while none can be reached, as this node knows them itself. */
+/** Forwards the device stream, or sends this node's own view while no controller is reachable. */
 async function sendDevices(
-  { fleet, callers, passOn }: KnownDevicesDeps,
+  { fleet, callers, forwardRequest }: KnownDevicesDeps,
   request: FastifyRequest,
   reply: FastifyReply,
 ): Promise<FastifyReply> {
   const { headers } = request;
   try {
-    const status = await passOn();
-    // Until the stream ended, the controller had nothing against this caller.
-    if (status === 200) callers.letIn(headers);
+    const status = await forwardRequest();
+    // The controller accepted this caller until the stream ended.
+    if (status === 200) callers.accepted(headers);
     else callers.refused(headers);
   } catch (error) {
-    const isAlone = error instanceof MusterError && error.code === 'UNAVAILABLE';
+    const isUnreachable = error instanceof MusterError && error.code === 'UNAVAILABLE';
     const mayRead = request.caller.source === 'local' || callers.isKnown(headers);
-    if (!isAlone || !mayRead) throw error;
+    if (!isUnreachable || !mayRead) throw error;
     sendKnown(fleet, reply);
   }
   return reply;
 }
 
 function sendKnown(fleet: KnownFleet, reply: FastifyReply): void {
-  // The empty id has the reader forget where it was with the controller.
+  // The empty id resets the client's position in the controller's stream.
   const data = JSON.stringify(fleet.snapshot());
   const text = `retry: ${retryMs}\nevent: snapshot\nid\ndata: ${data}\n\n`;
   reply.type('text/event-stream; charset=utf-8').send(text);
 }
 
-/** As long as a session. */
-const goodForMs = 8 * 3600 * 1000;
+/** The same as the lifetime of a session. */
+const validForMs = 8 * 3600 * 1000;
 
 /**
- * Credentials that a controller has let in through this node lately. While none can be reached, only
- * they are shown what this node knows itself: it cannot judge others. Kept as hashes, in memory.
+ * The credentials that a controller recently accepted through this node, stored in memory as
+ * hashes. While no controller is reachable, only these callers see this node's own view, because
+ * the node cannot verify credentials.
  */
 export class KnownCallers {
   readonly #clock: Clock;
-  readonly #goodUntilMs = new Map<string, number>();
+  readonly #validUntilMs = new Map<string, number>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  letIn(headers: IncomingHttpHeaders): void {
-    const name = nameOf(headers);
+  accepted(headers: IncomingHttpHeaders): void {
+    const name = credentialsHash(headers);
     if (name === null) return;
-    // In the order of use: the first was not seen for longest.
-    this.#goodUntilMs.delete(name);
-    this.#goodUntilMs.set(name, this.#clock.now() + goodForMs);
-    const [oldest] = this.#goodUntilMs.keys();
-    if (this.#goodUntilMs.size > limits.knownCallersMax && oldest !== undefined) {
-      this.#goodUntilMs.delete(oldest);
+    // Reinsert, so that the first entry is the least recently used.
+    this.#validUntilMs.delete(name);
+    this.#validUntilMs.set(name, this.#clock.now() + validForMs);
+    const [oldest] = this.#validUntilMs.keys();
+    if (this.#validUntilMs.size > limits.knownCallersMax && oldest !== undefined) {
+      this.#validUntilMs.delete(oldest);
     }
   }
 
   refused(headers: IncomingHttpHeaders): void {
-    const name = nameOf(headers);
-    if (name !== null) this.#goodUntilMs.delete(name);
+    const name = credentialsHash(headers);
+    if (name !== null) this.#validUntilMs.delete(name);
   }
 
   isKnown(headers: IncomingHttpHeaders): boolean {
-    const name = nameOf(headers);
-    return name !== null && this.#clock.now() < (this.#goodUntilMs.get(name) ?? 0);
+    const name = credentialsHash(headers);
+    return name !== null && this.#clock.now() < (this.#validUntilMs.get(name) ?? 0);
   }
 }
 
-/** Null: it shows no credentials. */
-function nameOf(headers: IncomingHttpHeaders): string | null {
+/** Returns the hash of the request's credentials, or null if it has none. */
+function credentialsHash(headers: IncomingHttpHeaders): string | null {
   const { authorization, cookie } = headers;
   const key = authorization ?? headers['x-api-key'];
   const secret = key === undefined ? sessionOf(cookie) : `key ${String(key)}`;

@@ -1,3 +1,4 @@
+/** The API server of a node that is not a controller. */
 import { type NetworkView, network } from '../../cluster/discovery/api.ts';
 import type { MeasuredMachine } from '../../cluster/discovery/model/descriptor.ts';
 import { type MemberView, members } from '../../cluster/gossip/api.ts';
@@ -15,30 +16,28 @@ import { host } from '../api.ts';
 import { type Host, hostOperations, memberOperations, networkOperations } from '../node/host.ts';
 
 export interface ForwardingServerOptions extends ApiServerOptions {
-  /** This daemon: it can be ended over its own socket. */
+  /** The local daemon, which is controlled through its local socket. */
   readonly daemon: Host;
-  /** Who takes part in gossip, as this node sees it. */
+  /** The gossip members, as this node sees them. */
   members(): readonly MemberView[];
-  /** Who is heard on the local networks of this node. */
+  /** The nodes whose beacons arrive on this node's local networks. */
   network(): NetworkView;
-  /** What this daemon logs. */
   readonly nodeLog: NodeLog;
-  /** This node. */
   self(): { readonly id: string; readonly name: string };
-  /** This machine, as it was measured last; null: nobody measures it. */
+  /** The latest measurement of this machine, or null if there is none. */
   measured(): MeasuredMachine | null;
-  /** Where controllers are, in the order they are to be tried. */
+  /** The controllers, in the order in which to try them. */
   controllers(): readonly ForwardTarget[];
 }
 
-/** The same API on a node that is no controller: calls are passed on to one. */
+/** Creates a server that offers the same API as a controller by forwarding requests to one. */
 export function createForwardingServer(options: ForwardingServerOptions): ApiServer {
   const { clock, log, timing = serverTiming } = options;
   const stopping = new AbortController();
   const bodies = new BodyDeadline(clock, timing);
   const forwarder = new Forwarder(options);
   const makeApp = async () => {
-    // Loaded with it: half of what a worker that nobody asks would spend on its door.
+    // Loaded on the first request, which halves the cost of the API server on an idle worker.
     const { createForwardingApp } = await import('./forwarding-app.ts');
     const app = createForwardingApp({
       clock,
@@ -46,8 +45,8 @@ export function createForwardingServer(options: ForwardingServerOptions): ApiSer
       authenticator: new Authenticator({
         clock,
         failedSignins: new FailedSignins(clock),
-        peers: new Peers(noMembers),
-        identities: { ofKey: onlyHere, ofSession: onlyHere },
+        peers: new Peers(rejectNodes),
+        identities: { ofKey: rejectCredentials, ofSession: rejectCredentials },
         refused: () => {},
       }),
       bodies,
@@ -80,8 +79,8 @@ export function createForwardingServer(options: ForwardingServerOptions): ApiSer
   });
 }
 
-/** What is done here is for the local socket only; whose keys and sessions are good, controllers know. */
-function onlyHere(): never {
+/** Rejects API keys and sessions, which only a controller can verify. */
+function rejectCredentials(): never {
   throw new MusterError(
     'PERMISSION_DENIED',
     'this operation is available only on the local socket of the node',
@@ -91,10 +90,10 @@ function onlyHere(): never {
   );
 }
 
-/** The same for nodes: who is a member, controllers know. */
-function noMembers(): never {
+/** Rejects node certificates, because only a controller knows the current members. */
+function rejectNodes(): never {
   throw new MusterError(
     'UNAUTHENTICATED',
-    'this node is no controller: nodes have no business here',
+    'this node is not a controller and does not accept requests from other nodes',
   );
 }

@@ -1,3 +1,4 @@
+/** A real controller with its API server, for integration tests. */
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import type { Sessions } from '../../accounts/controller/sessions.ts';
@@ -51,17 +52,17 @@ export interface TestCluster {
   readonly log: TestLog;
   readonly caPem: string;
   readonly credentials: TlsCredentials;
-  /** The node of the controller. */
+  /** The controller's own node. */
   readonly member: TestMember;
   readonly controller: ControllerView;
-  /** What the daemon was asked to do. */
+  /** The calls that the fake daemon has received. */
   readonly hostCalls: string[];
   readonly console: ConsoleFiles;
-  /** What it does with the lines of a node. */
+  /** Passes a control link connection to the controller, and returns its handlers. */
   link(connection: LineConnection): LineHandlers;
-  /** A new API key with the role. */
+  /** Creates an API key with the role. */
   key(role: ApiRole): Promise<string>;
-  /** A node that has joined. */
+  /** Enrols a new node. */
   join(name: string, localRole?: LocalRole): Promise<TestMember>;
   stop(): Promise<void>;
 }
@@ -72,23 +73,23 @@ export interface TestMember {
   readonly credentials: TlsCredentials;
 }
 
-/** What of a test cluster is not as usual. */
+/** Overrides for the defaults of a test cluster. */
 export interface TestClusterOptions {
   readonly clock?: Clock;
   readonly timing?: ServerTiming;
-  /** Not yet open; default: in memory. */
+  /** Must not be open yet. Default: an in-memory store. */
   readonly store?: Store;
-  /** Default: that of this clone, if it is built. */
+  /** Default: the console of this checkout, if it has been built. */
   readonly console?: ConsoleFiles;
-  /** Default: accounts of the machine may not sign in. */
+  /** Default: host accounts may not sign in. */
   readonly hostAccounts?: ControllerDeps['hostAccounts'];
-  /** How people are told of alerts; default: they are not. */
+  /** Default: no notification channels. */
   readonly alertChannels?: readonly AlertChannel[];
-  /** What registries say; default: nothing. */
+  /** Resolves image digests. Default: no image is found. */
   readonly imageByDigest?: ControllerDeps['imageByDigest'];
 }
 
-/** The controller as it ships, on a machine that has no more than what tests need, with its door open. */
+/** Starts the production controller and its API server with minimal test adapters. */
 export async function testCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
   const {
     clock = createSystemClock(),
@@ -97,7 +98,7 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
   } = options;
   await store.open();
   let accept: (connection: LineConnection) => LineHandlers = () => raise('not started');
-  const sat = await testControllerDeps(store, clock, {
+  const fixture = await testControllerDeps(store, clock, {
     listener: () => ({
       port: 0,
       start: async (accepts) => {
@@ -109,11 +110,11 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
     ...(options.hostAccounts && { hostAccounts: options.hostAccounts }),
     ...(options.imageByDigest && { imageByDigest: options.imageByDigest }),
   });
-  const { home, log, membership, authority, keyPem, address } = sat;
-  const controller = await openController(store, sat.controllerDeps);
+  const { home, log, membership, authority, keyPem, address } = fixture;
+  const controller = await openController(store, fixture.controllerDeps);
   const hostCalls: string[] = [];
-  const here = { members: () => [testMember], network: () => testNetwork };
-  addNodeEndpoints(controller.endpoints, hostOf(hostCalls), here);
+  const peers = { members: () => [testMember], network: () => testNetwork };
+  addNodeEndpoints(controller.endpoints, hostOf(hostCalls), peers);
   const { modules, endpoints } = controller;
   const { enrolment } = modules.joining;
   const { keys, sessions } = modules.accounts;
@@ -170,17 +171,17 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
       await door.stop();
       await controller.close();
       await store.close();
-      await sat.release();
+      await fixture.release();
     },
   };
 }
 
-/** Where members of a group come in: that of who runs the test. */
+/** The options for a group socket that belongs to the group of the test process. */
 export function testGroup(home: string, name = '') {
   return { path: join(home, `group${name}.sock`), gid: process.getgid?.() ?? 0 };
 }
 
-/** The door of a member that is no controller. */
+/** Starts the API server of a member that is not a controller. */
 export async function testForwardingServer(
   cluster: TestCluster,
   member: TestMember,

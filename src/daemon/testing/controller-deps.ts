@@ -1,3 +1,4 @@
+/** Minimal controller adapters for tests. */
 import { createHash } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -22,13 +23,13 @@ import { FileBlobs } from '../../tasks/files/blob-store.ts';
 import type { ControllerDeps } from '../controller/controller.ts';
 import { commandLine } from '../controller-deps.ts';
 
-/** Lines of the log, as the test sees them. */
+/** A log that records its lines. */
 export interface TestLog extends Log {
   readonly lines: { readonly message: string; readonly fields: unknown }[];
 }
 
 const program = 'muster';
-/** The real ones take seconds to build: `tests/package` does. */
+/** Real executables take seconds to build. `tests/package` covers them. */
 const testPrograms: ProgramFiles = {
   get: async () => ({
     sizeBytes: program.length,
@@ -37,14 +38,14 @@ const testPrograms: ProgramFiles = {
   }),
 };
 
-/** Tests have no secrets. */
+/** Weak scrypt parameters, for speed. */
 const cheap = { n: 16, r: 1, p: 1 };
 
-/** A new cluster in the store, which is open, and a machine that has no more than what tests need. */
+/** Creates a cluster in the store, which must be open, and returns adapters for its controller. */
 export async function testControllerDeps(
   store: Store,
   clock: Clock,
-  given: Partial<ControllerDeps> = {},
+  overrides: Partial<ControllerDeps> = {},
 ) {
   const home = await mkdtemp(join(tmpdir(), 'seat-'));
   const { membership, authority, keyPem } = await newCluster(store, clock);
@@ -85,7 +86,7 @@ export async function testControllerDeps(
     prune: () => {},
     followCa: async () => {},
     onJoinRequest: () => {},
-    ...given,
+    ...overrides,
   };
   const release = async () => {
     ownProcess.stop();
@@ -121,13 +122,13 @@ async function newCluster(store: Store, clock: Clock) {
   return { membership, authority: made ?? raise('no CA was made'), keyPem: identity.tlsKeyPem };
 }
 
-/** A daemon that has logged a line of each level. */
+/** A daemon log with one line of each level. */
 export const testNodeLog: NodeLog = {
-  async *read(wanted) {
+  async *read(filter) {
     const time = new Date(0).toISOString();
     for (const level of logLevels) {
       const line = { time, level, message: `a line of ${level}`, fields: { node: 'first' } };
-      if (isLineWanted(line, wanted, 0)) yield line;
+      if (isLineWanted(line, filter, 0)) yield line;
     }
   },
 };

@@ -1,3 +1,4 @@
+/** Shared setup for tests that use a test cluster. */
 import { existsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { after } from 'node:test';
@@ -5,7 +6,7 @@ import { until } from '../../../tests/support/until.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
 import { type TestCluster, type TestClusterOptions, testCluster } from './cluster.ts';
 
-/** A cluster for all tests of a file, and a client of its door; both end with the file. */
+/** Starts a cluster and an API client for all tests of a file. Both stop after the last test. */
 export async function startCluster(
   options?: TestClusterOptions,
 ): Promise<{ readonly cluster: TestCluster; readonly client: TestClient }> {
@@ -18,8 +19,11 @@ export async function startCluster(
   return { cluster, client };
 }
 
-/** Until the controller has the first byte of a task's stdin, there is nothing that could break off. */
+/**
+ * Waits until the controller has received the first byte of a task's stdin, so that a test can
+ * interrupt it.
+ */
 export async function untilStdinComes({ home }: TestCluster, taskId: string): Promise<void> {
   const spool = join(home, 'stdin', taskId);
-  await until('the stdin comes', () => existsSync(spool) && statSync(spool).size > 0);
+  await until('stdin arrives', () => existsSync(spool) && statSync(spool).size > 0);
 }

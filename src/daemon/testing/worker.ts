@@ -1,3 +1,4 @@
+/** A scripted worker for controller tests. */
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { Readable } from 'node:stream';
@@ -39,7 +40,7 @@ export const registration: DataOf<'register'> = {
 
 let sessions = 0;
 
-/** A worker as the test plays it: its link is the queue itself, its HTTPS calls are real. */
+/** Sends its link messages directly to the queue, and makes real HTTPS requests. */
 export class TestWorker {
   readonly http: TestClient;
   readonly #cluster: TestCluster;
@@ -52,19 +53,19 @@ export class TestWorker {
   constructor(
     cluster: TestCluster,
     member: TestMember,
-    differences: Partial<DataOf<'register'>> = {},
+    overrides: Partial<DataOf<'register'>> = {},
   ) {
     this.#cluster = cluster;
     this.#member = member;
-    this.#registration = { ...registration, ...differences };
+    this.#registration = { ...registration, ...overrides };
     this.http = new TestClient(cluster.door, member.credentials);
     this.connect();
   }
 
   connect(attempts: DataOf<'register'>['attempts'] = []): void {
     this.#session = ++sessions;
-    const send = (draft: OutgoingMessage) => {
-      this.#sent.push(draft);
+    const send = (outgoing: OutgoingMessage) => {
+      this.#sent.push(outgoing);
       this.#changes.notify();
     };
     const session = { id: this.#session, address: '127.0.0.1', send, close: () => undefined };
@@ -76,45 +77,46 @@ export class TestWorker {
     this.#cluster.queue.disconnect(this.#member.nodeId, this.#session);
   }
 
-  /** The next message of this kind that the controller sent. */
+  /** Waits for the next message of this type from the controller. */
   async next<Kind extends OutgoingMessage['message_type']>(kind: Kind) {
     for (;;) {
       const changed = this.#changes.next();
-      const at = this.#sent.findIndex((draft) => draft.message_type === kind);
+      const at = this.#sent.findIndex((outgoing) => outgoing.message_type === kind);
       const [found] = at < 0 ? [] : this.#sent.splice(at, 1);
-      // It was found by its kind.
+      // The message was selected by its type.
       if (found) return found as Extract<OutgoingMessage, { message_type: Kind }>;
       await changed;
     }
   }
 
   /**
-   * Answers the next request for output with the same piece again and again. Resolves when it is cut off.
+   * Responds to the next output request by repeating a chunk. Resolves when the controller ends the
+   * upload.
    */
-  async sendWithoutEnd(kind: 'log_request' | 'node_log_request', piece: string): Promise<void> {
+  async sendWithoutEnd(kind: 'log_request' | 'node_log_request', chunk: string): Promise<void> {
     const { data } = await this.next(kind);
     const body = Readable.from(
       (function* () {
-        for (;;) yield piece;
+        for (;;) yield chunk;
       })(),
     );
     const answer = this.http.call('POST', `/internal/streams/${data.stream_id}`, { body });
     await answer.catch(() => undefined);
   }
 
-  /** Tells how the machine is doing. */
+  /** Reports metrics. */
   measured(data: DataOf<'metrics'>): void {
-    this.#say({ message_type: 'metrics', data });
+    this.#send({ message_type: 'metrics', data });
   }
 
-  /** Takes the next task and says that it runs. */
+  /** Accepts the next task and reports it as running. */
   async run(): Promise<{ readonly task_id: string; readonly attempt: number }> {
-    // On a busy machine its last word may be long ago, and who is silent gets no task.
+    // Send a heartbeat first. On a busy machine the last one may be too old to receive a task.
     const data = { system_metrics: {}, status: 'online', active_tasks: 0, last_activity: null };
-    this.#say({ message_type: 'heartbeat', data } as OutgoingMessage);
+    this.#send({ message_type: 'heartbeat', data } as OutgoingMessage);
     const { task_id, attempt } = (await this.next('task_assign')).data.task;
-    this.#say({ message_type: 'task_accepted', data: { task_id, attempt } });
-    this.#say({
+    this.#send({ message_type: 'task_accepted', data: { task_id, attempt } });
+    this.#send({
       message_type: 'task_progress',
       data: { task_id, attempt, started_at: Date.now() },
     });
@@ -127,38 +129,38 @@ export class TestWorker {
     status: DataOf<'task_result'>['status'] = 'completed',
   ): void {
     const result = { exit_code: 0, execution_ms: 5, ...outcome };
-    this.#say({
+    this.#send({
       message_type: 'task_result',
       data: { ...key, status, execution_time: 0.005, result },
     });
   }
 
-  /** Answers the next question of this kind. */
+  /** Responds to the next request of this type. */
   async answer(
     kind: 'retained_list_request' | 'memory_access_request',
     result: unknown,
   ): Promise<object> {
     const { message_id: id = '', data } = await this.next(kind);
-    this.#say({ message_type: 'ack', data: { original_message_id: id, result } });
+    this.#send({ message_type: 'ack', data: { original_message_id: id, result } });
     return data;
   }
 
-  #say(draft: OutgoingMessage): void {
+  #send(outgoing: OutgoingMessage): void {
     const envelope = {
       sender_id: this.#member.nodeId,
       target_id: this.#cluster.controller.id,
       message_id: randomUUID(),
       timestamp: '',
     };
-    // A draft with its envelope is a message.
-    const message = { ...envelope, ...draft } as LinkMessage;
+    // An outgoing message plus its envelope is a complete message.
+    const message = { ...envelope, ...outgoing } as LinkMessage;
     const { queue } = this.#cluster;
     if (queue.links.answered(this.#member.nodeId, message)) return;
     queue.message(this.#member.nodeId, this.#session, message);
   }
 }
 
-/** What comes with the result of an attempt that wrote this. */
+/** The output tail in the result of an attempt that wrote this text. */
 export function outputTail(text: string, sizeBytes = Buffer.byteLength(text)) {
   return { size_bytes: sizeBytes, tail_base64: Buffer.from(text).toString('base64') };
 }

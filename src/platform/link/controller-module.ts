@@ -41,7 +41,7 @@ export function linkModule(
       isAllowed: (peer) => enrolment.mayLink(peer),
       refused(address, reason) {
         server.counters.refused_peer += 1;
-        log.warn('a link was refused', address === null ? { reason } : { address, reason });
+        log.warn('control link rejected', address === null ? { reason } : { address, reason });
       },
     }),
     queue,

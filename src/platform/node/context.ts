@@ -1,3 +1,4 @@
+/** The adapters and shared state that the daemon provides to node modules. */
 import type { BeaconCrypto } from '../../cluster/discovery/model/codec.ts';
 import type { JoinAnswer } from '../../cluster/enrolment/model/join-messages.ts';
 import type { KeyRing } from '../../cluster/gossip/model/wire/key-ring.ts';
@@ -39,48 +40,54 @@ import type {
 } from '../../tasks/ports/controller-client.ts';
 import type { Config } from '../config/model/config.ts';
 
-/** What a node has of the machine that it is on, to be a member of a cluster. */
+/** The adapters that every member of a cluster needs. */
 export interface NodeDeps {
   readonly config: Config;
   readonly clock: Clock;
   readonly random: RandomSource;
   readonly place: Whereabouts;
-  /** Its local networks, as the settings want them used. */
+  /** The local networks that the configuration selects. */
   readonly lan: Lan;
   readonly beaconCrypto: BeaconCrypto;
-  /** Remembered members of gossip. */
+  /** The persisted list of gossip members. */
   readonly snapshot: SnapshotFile;
-  /** The ring of these keys (base64), the first one sealing; null when there are none. */
+  /** Creates a keyring from base64 keys, primary key first. Returns null if there are no keys. */
   keyRing(keys: readonly string[]): KeyRing | null;
-  /** A source of nonces, each given out once. */
+  /** Creates a generator of unique nonces. */
   nonces(): () => Uint8Array;
   datagrams(at: Endpoint): Datagrams;
   streams(at: Endpoint, timeoutMs: number): Streams;
-  /** A TCP port of that address that nobody listens on. */
+  /** Finds an unused TCP port on this address. */
   freePort(host: string): Promise<number>;
-  /** `HOST`, `HOST:PORT`; rejects when the name is not known. */
+  /** Resolves `HOST` or `HOST:PORT`. Rejects if the name is unknown. */
   resolve(text: string, defaultPort: number): Promise<readonly Endpoint[]>;
   readonly makeRequest: MakeCertificateRequest;
-  /** @param address `host:port` of a controller's HTTPS door */
+  /** @param address The `host:port` of a controller's API server. */
   joinClient(address: string): JoinClient;
-  /** Which start of a controller with this identity answers there, and since when; null: none. */
+  /**
+   * Returns the boot id and uptime of the controller with this identity at the address, or null if
+   * none responds.
+   */
   controllerAt(
     nodeId: string,
     to: Endpoint,
     credentials: TlsCredentials,
   ): Promise<{ readonly boot: string; readonly uptimeMs: number } | null>;
-  /** The wall time of this start, ms, later than that of every start before it. */
+  /**
+   * The wall-clock time of this start in milliseconds, guaranteed to be later than all previous
+   * starts.
+   */
   startTime(): Promise<number>;
 }
 
-/** What it has besides, to run the tasks of others. */
+/** The additional adapters that a worker needs to run tasks. */
 export interface NodeWorkerDeps {
   readonly probe: Probe;
   readonly gpus: GpuProbe;
   readonly driver: Driver;
   readonly directories: AttemptDirectories;
   readonly ownPorts: OwnPorts;
-  /** Inputs that were fetched. */
+  /** Downloaded input files. */
   readonly cache: Blobs;
   readonly ptys: PtyOpener;
   readonly presence: Presence;
@@ -90,35 +97,35 @@ export interface NodeWorkerDeps {
   readonly serviceKeys: ServiceKeys;
   readonly memories: MemoryProcesses;
   readonly gpuMemories: MemoryProcesses;
-  /** Loaded for the first task that has some. */
+  /** Loaded when the first task uses a region as a file. */
   regionFiles(): Promise<RegionFiles>;
   readonly dial: DialLine;
-  /** @param target the controller whose link is open; null: none */
+  /** @param target Returns the connected controller, or null while the control link is down. */
   controllerServer(target: () => ControllerTarget | null): ControllerClient;
-  /** A command, or with none a shell, as the user that this process runs as. */
+  /** Prepares a command, or a shell if it is empty, to run as the daemon's user. */
   loginCommand(command: readonly string[]): TerminalCommand;
-  /** How far the server's clock is ahead of ours, ms. */
+  /** Returns how far the server's clock is ahead of the local clock. */
   askTimeServer(host: string, signal: AbortSignal): Promise<{ readonly offsetMs: number }>;
-  /** What there is to lend. */
+  /** The resources that the machine can lend. */
   capacity(): { readonly cpus: number; readonly memoryBytes: number };
   readonly isTermux: boolean;
-  /** Variables that every attempt gets unless its task sets them: PATH, LANG. */
+  /** Default environment variables of every attempt: PATH and LANG. */
   readonly baseEnv: Readonly<Record<string, string>>;
 }
 
-/** What every part of a running node shares. */
+/** The state shared by all modules of a running node. */
 export interface NodeContext extends NodeDeps {
   readonly identity: NodeIdentity;
-  /** Random text of this start of the daemon. */
+  /** A random id for this run of the daemon. */
   readonly boot: string;
   readonly log: Log & LogTap;
-  /** What it has logged. */
+  /** Reads the daemon's log. */
   readonly nodeLog: NodeLog;
   /** Changes when the certificate is renewed. */
   membership(): JoinAnswer;
   credentials(): TlsCredentials;
-  /** Durable when it resolves, unless it could not be kept, which is logged. */
+  /** Resolves when the change is durable. A failure to save it is logged, not thrown. */
   changeMembership(change: (membership: JoinAnswer) => JoinAnswer): Promise<void>;
-  /** The ports really listened on, which differ from the wanted ones when those are 0. */
+  /** The actual listening ports. They differ from the configured ports when those are 0. */
   readonly ports: { https: number; link: number; gossip: number };
 }
