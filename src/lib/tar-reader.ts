@@ -23,10 +23,14 @@ export interface TarEntry {
 
 /** Limit for the long-name and PAX headers of one entry, including the parser's read-ahead. */
 const metadataBytesMax = 2 << 20;
+/** tar-stream copies all global PAX records for each later PAX header, which takes quadratic time. */
+const globalHeaderBytesMax = 4096;
 /** Linux's PATH_MAX. */
 const pathBytesMax = 4096;
 /** Input reaches the parser in chunks of at most this size, which bounds its read-ahead. */
 const chunkBytesMax = 64 << 10;
+const sizeOffset = 124;
+const sizeFieldBytes = 12;
 const typeFlagOffset = 156;
 
 /**
@@ -128,6 +132,8 @@ class RawInput {
   readonly #chunks: { readonly offset: number; readonly bytes: Uint8Array }[] = [];
   /** Offset of the first header after the latest entry. */
   #start = 0;
+  /** Offset of the first header that `#checkExtendedHeaders` has not accepted. */
+  #checked = 0;
   #length = 0;
 
   get hasEnded(): boolean {
@@ -144,6 +150,7 @@ class RawInput {
     if (this.#length + bytes.length > this.#start)
       this.#chunks.push({ offset: this.#length, bytes });
     this.#length += bytes.length;
+    this.#checkExtendedHeaders();
   }
 
   skipTo(contentEnd: number): void {
@@ -152,13 +159,35 @@ class RawInput {
       ({ offset, bytes }) => offset + bytes.length > this.#start,
     );
     this.#chunks.splice(0, first < 0 ? this.#chunks.length : first);
+    this.#checked = this.#start;
+    this.#checkExtendedHeaders();
   }
 
   headersUpTo(end: number): Buffer {
+    return this.#slice(this.#start, end);
+  }
+
+  /** Checks the sizes of the long-name and PAX headers of the next entry before tar-stream parses them. */
+  #checkExtendedHeaders(): void {
+    while (this.#checked + tarBlockBytes <= this.#length) {
+      const block = this.#slice(this.#checked, this.#checked + tarBlockBytes).toString('latin1');
+      const type = block.charAt(typeFlagOffset);
+      if (!'gxKLN'.includes(type)) return;
+      const field = block.slice(sizeOffset, sizeOffset + sizeFieldBytes);
+      const sizeBytes = /^ *[0-7]+[ \0]*$/.test(field) ? Number.parseInt(field, 8) : 0;
+      // After an empty extended header, tar-stream loses its position in the archive.
+      if (sizeBytes === 0) throw damaged();
+      if (type === 'g' && sizeBytes > globalHeaderBytesMax) throw nameTooLong();
+      this.#checked += tarBlockBytes + paddedBytes(sizeBytes);
+    }
+  }
+
+  #slice(start: number, end: number): Buffer {
     const parts: Uint8Array[] = [];
     for (const { offset, bytes } of this.#chunks) {
       if (offset >= end) break;
-      parts.push(bytes.subarray(Math.max(0, this.#start - offset), end - offset));
+      if (offset + bytes.length <= start) continue;
+      parts.push(bytes.subarray(Math.max(0, start - offset), end - offset));
     }
     return Buffer.concat(parts);
   }
