@@ -140,3 +140,57 @@ test('NUL bytes in PAX names and link targets are rejected', async (t) => {
     await assert.rejects(new ImageRoot(path, unlimited).apply(chunks([archive])), /null byte/, key);
   }
 });
+
+/** Builds one tar entry without the file system, so that it can be malformed. */
+function rawEntry(name: string, type: string, content = ''): Buffer {
+  const about = { name: Buffer.from(name), sizeBytes: content.length, mode: 0o644 };
+  const header = Buffer.from(tarHeader(about));
+  const block = header.subarray(-512);
+  block.write(type, 156);
+  const checksum = block.fill(' ', 148, 156).reduce((sum, byte) => sum + byte, 0);
+  block.write(`${checksum.toString(8).padStart(6, '0')}\0`, 148);
+  return Buffer.concat([header, Buffer.from(content), Buffer.alloc(-content.length & 511)]);
+}
+
+function rawLink(name: string, target: string): Buffer {
+  return Buffer.concat([rawEntry('link', 'K', `${target}\0`), rawEntry(name, '2')]);
+}
+
+const applyRaw = (t: TestContext, entries: Iterable<Buffer>) =>
+  new ImageRoot(makeRoot(t).path, unlimited).apply(chunks(entries));
+
+test('a large global PAX header is rejected, because it is copied for every entry', async (t) => {
+  const records = Array.from({ length: 9000 }, (_, index) => `9 k${1000 + index}=\n`).join('');
+  const entries = [rawEntry('g', 'g', records), rawEntry('x', 'x', '6 a=b\n'), rawEntry('a', '0')];
+  await assert.rejects(applyRaw(t, entries), /too long/);
+  await assert.rejects(applyRaw(t, [Buffer.concat([rawEntry('b', '0'), ...entries])]), /too long/);
+  await applyRaw(t, [rawEntry('g', 'g', '6 a=b\n'), ...entries.slice(1)]);
+});
+
+test('the number of lookups for one path is limited across symbolic links', async (t) => {
+  const detour = 'd/../'.repeat(200);
+  const entries = [rawLink('a', `${detour}b`), rawLink('b', `${detour}d`), rawEntry('a/file', '0')];
+  await assert.rejects(applyRaw(t, entries), /too many components/);
+});
+
+test('extraction yields to the event loop between expensive entries', async (t) => {
+  const { path } = makeRoot(t);
+  const files = Array.from({ length: 40 }, (_, index) => rawEntry(`a/${index}/file`, '0'));
+  const archive = Buffer.concat([rawLink('a', 'd/../'.repeat(100)), ...files]);
+  let entries = 0;
+  let entriesAtYield = 0;
+  const count = () => {
+    if (entries++ === 0) setImmediate(() => (entriesAtYield = entries));
+  };
+  await new ImageRoot(path, { count }).apply(chunks([archive]));
+  assert.ok(entriesAtYield > 0 && entriesAtYield < entries);
+});
+
+test('the memory for the paths of one layer is limited', async (t) => {
+  function* entries() {
+    yield rawLink('a', `${'d'.repeat(250)}/`.repeat(15));
+    for (let index = 0; index < 300; index++) yield rawEntry(`a/${index}`, '6');
+  }
+  const root = new ImageRoot(makeRoot(t).path, unlimited, 1 << 20);
+  await assert.rejects(root.apply(chunks(entries())), /too large/);
+});

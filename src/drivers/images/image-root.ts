@@ -30,6 +30,14 @@ const whiteout = '.wh.';
 const opaque = '.wh..wh..opq';
 /** Maximum number of symbolic links in one path, as in the Linux kernel. */
 const linksMax = 40;
+/** Maximum number of components in one path, including those of the symbolic links that it follows. */
+const componentsMax = 512;
+/** Limit for the total length of the paths in one layer, which are held in memory during extraction. */
+const layerPathBytesMax = 256 << 20;
+/** The cache of resolved directories is emptied when it reaches this size. */
+const resolvedMax = 4096;
+/** Number of file lookups after which extraction yields to the event loop. */
+const lookupsPerTick = 1024;
 const textBytesMax = 1 << 20;
 /** Number of directory entries to process before yielding to the event loop. */
 const entriesPerTick = 256;
@@ -52,11 +60,15 @@ export class ImageRoot {
    * Removed directories are moved here, so that the slow recursive deletion can run asynchronously.
    */
   readonly #trash: string;
+  readonly #pathBytesMax: number;
   #trashCount = 0;
+  #lookupsSinceYield = 0;
+  #layerPathBytes = 0;
   /** Cache of resolved directories, keyed by unresolved path. */
   readonly #resolved = new Map<string, ImagePath>();
 
-  constructor(root: string, bounds: Pick<ImageBounds, 'count'>) {
+  constructor(root: string, bounds: Pick<ImageBounds, 'count'>, pathBytesMax = layerPathBytesMax) {
+    this.#pathBytesMax = pathBytesMax;
     this.#root = root;
     this.#trash = `${this.#root}.trash`;
     this.#bounds = bounds;
@@ -65,6 +77,7 @@ export class ImageRoot {
   /** Adds a layer on top. */
   async apply(layer: AsyncIterable<Uint8Array>): Promise<void> {
     const ofThisLayer = new Set<string>();
+    this.#layerPathBytes = 0;
     let file: { readonly fd: number; readonly changedAt: number } | null = null;
     const finish = () => {
       if (!file) return;
@@ -84,6 +97,9 @@ export class ImageRoot {
           this.#bounds.count(1, 0);
           const fd = await this.#add(part, ofThisLayer);
           if (fd !== null) file = { fd, changedAt: part.changedAt };
+          if (this.#lookupsSinceYield < lookupsPerTick) continue;
+          this.#lookupsSinceYield = 0;
+          await new Promise(setImmediate);
         }
       }
     } finally {
@@ -144,7 +160,9 @@ export class ImageRoot {
     const path = directory.child(name);
     for (let at = path; at.key !== '' && !ofThisLayer.has(at.key); at = at.parent) {
       ofThisLayer.add(at.key);
+      this.#layerPathBytes += at.key.length;
     }
+    if (this.#layerPathBytes > this.#pathBytesMax) throw new Error('the image is too large');
     return this.#createEntry(entry, path);
   }
 
@@ -178,8 +196,11 @@ export class ImageRoot {
     if (known !== undefined) return known;
     const rest = [...components];
     let links = 0;
+    let steps = 0;
     let at = ImagePath.root;
     for (let name = rest.shift(); name !== undefined; name = rest.shift()) {
+      steps += 1;
+      if (steps > componentsMax) throw new Error('a path in the image has too many components');
       if (isDotDot(name)) {
         at = at.parent;
         continue;
@@ -201,6 +222,7 @@ export class ImageRoot {
       }
       at = next;
     }
+    if (this.#resolved.size >= resolvedMax) this.#resolved.clear();
     this.#resolved.set(key, at);
     return at;
   }
@@ -240,6 +262,7 @@ export class ImageRoot {
   }
 
   #lstat(path: ImagePath) {
+    this.#lookupsSinceYield += 1;
     return lstatSync(this.#hostPath(path), { throwIfNoEntry: false });
   }
 
