@@ -1,3 +1,4 @@
+/** Benchmark of beacon processing. */
 import { Beacon } from '../src/cluster/discovery/model/beacon.ts';
 import {
   clusterKey,
@@ -20,31 +21,33 @@ interface Datagram {
 }
 
 /**
- * What hearing costs a node on a LAN of 254: heartbeats of members, beside the verification of one Ed25519
- * signature, which each of them needs; heartbeats that a stranger signed with a key of another cluster; and
- * garbage from one address.
+ * CPU cost of receiving beacons on a LAN of 254 nodes. Measures member heartbeats (compared with
+ * the one Ed25519 verification that each requires), heartbeats that carry another cluster's proof,
+ * and garbage from a single address.
  */
 export async function run(): Promise<void> {
   const listener = makeListener();
   const members = nodes('member', '10.0.0', [clusterKey('home')]);
-  const thieves = nodes('thief', '10.0.1', [clusterKey('stolen')]);
+  const foreignNodes = nodes('thief', '10.0.1', [clusterKey('stolen')]);
   const best = { member: Infinity, thief: Infinity, garbage: Infinity, verify: Infinity };
   for (let round = 0; round < rounds; round++) {
     const nowMs = round * 2 * everyMs;
-    const hear = (sent: readonly Datagram[]) => costUs(listener, sent, nowMs);
-    best.member = Math.min(best.member, hear(spoken(members, nowMs)));
-    best.thief = Math.min(best.thief, hear(spoken(thieves, nowMs)));
-    best.garbage = Math.min(best.garbage, hear(garbage()));
+    const receiveCost = (sent: readonly Datagram[]) => costUs(listener, sent, nowMs);
+    best.member = Math.min(best.member, receiveCost(heartbeatsFrom(members, nowMs)));
+    best.thief = Math.min(best.thief, receiveCost(heartbeatsFrom(foreignNodes, nowMs)));
+    best.garbage = Math.min(best.garbage, receiveCost(garbage()));
     best.verify = Math.min(best.verify, verifyUs());
   }
   const share = (best.member * size) / (everyMs * 10);
-  console.log(`heartbeat of a member: ${best.member.toFixed(0)} µs of CPU`);
+  console.log(`member heartbeat: ${best.member.toFixed(0)} µs of CPU`);
   console.log(
     `  Ed25519 alone: ${best.verify.toFixed(0)} µs; ratio ${(best.member / best.verify).toFixed(2)}`,
   );
   console.log(`  a LAN of ${size}: ${share.toFixed(2)} % of a core`);
-  console.log(`heartbeat without proof, of many strangers: ${best.thief.toFixed(0)} µs`);
-  console.log(`garbage from one address: ${best.garbage.toFixed(2)} µs a datagram`);
+  console.log(
+    `heartbeat with an invalid proof, from many unknown peers: ${best.thief.toFixed(0)} µs`,
+  );
+  console.log(`garbage from one address: ${best.garbage.toFixed(2)} µs per datagram`);
 }
 
 function makeListener(): Beacon {
@@ -64,9 +67,9 @@ function nodes(
   });
 }
 
-/** A heartbeat of each. */
-function spoken(speakers: readonly TestNode[], nowMs: number): readonly Datagram[] {
-  return speakers.flatMap(({ beacon, address }) => {
+/** Returns one heartbeat from each node. */
+function heartbeatsFrom(senders: readonly TestNode[], nowMs: number): readonly Datagram[] {
+  return senders.flatMap(({ beacon, address }) => {
     beacon.hurry(nowMs);
     beacon.tick({ now: nowMs, wallNow: wallMs + nowMs });
     const heartbeats = beacon.drain().filter(({ to }) => to === null);
@@ -79,7 +82,7 @@ function garbage(): readonly Datagram[] {
   return Array.from({ length: 10_000 }, () => ({ from: { host: '10.9.9.9', port: 9 }, bytes }));
 }
 
-/** CPU time for each datagram, µs. */
+/** Returns the CPU time per datagram, in µs. */
 function costUs(listener: Beacon, datagrams: readonly Datagram[], nowMs: number): number {
   const at = { now: nowMs, wallNow: wallMs + nowMs };
   return cpuUs(() => {

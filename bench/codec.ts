@@ -1,3 +1,4 @@
+/** Benchmark of the gossip packet codec. */
 import { createCipheriv, createDecipheriv, createSecretKey, randomBytes } from 'node:crypto';
 import { createNonceSource, makeAesGcmKey } from '../src/cluster/gossip/cipher.ts';
 import { serfTypes, userEvent } from '../src/cluster/gossip/model/serf/messages.ts';
@@ -14,22 +15,19 @@ import { concatBytes } from '../src/lib/bytes.ts';
 
 const meta = new Uint8Array(40).fill(120);
 const payload = new Uint8Array(46).fill(97);
-/** As long as Serf's coordinates. */
+/** Same length as an encoded Serf network coordinate. */
 const coordinate = new Uint8Array(245).fill(120);
 const roundMs = 300;
 const rounds = 8;
 
 /**
- * Encrypted packets of 300 bytes read and written per second on one core. Two kinds: the answer to a ping
- * with its coordinate (every second packet of an idle cluster), and a ping with two messages gossiped
- * along. AES-GCM with a 32-byte key; beside it AES-GCM alone on as many bytes.
+ * Encrypted 300-byte packets decoded and encoded per second on one core. Measures two packet types:
+ * an ack with a coordinate (half of all packets in an idle cluster), and a ping with two
+ * piggybacked gossip messages. Packets use AES-GCM with a 32-byte key; the baseline is AES-GCM
+ * alone on the same number of bytes.
  */
 export async function run(): Promise<void> {
-  measure(
-    'answer to a ping',
-    encodeAck,
-    ([message]) => message !== undefined && check(ack, message),
-  );
+  measure('ping ack', encodeAck, ([message]) => message !== undefined && check(ack, message));
   measure('ping and gossip', encodeGossip, ([first, second, third]) => {
     if (first === undefined || second === undefined || third === undefined) return;
     check(ping, first);
@@ -62,15 +60,15 @@ function measure(
   };
   const aes = rawAes(key, packet.length - 29);
   const best = { read: 0, write: 0, open: 0, seal: 0 };
-  // Interleaved, so that a noisy machine disturbs all alike.
+  // Interleave the measurements so that machine noise affects them equally.
   for (let round = 0; round < rounds; round++) {
     best.read = Math.max(best.read, perSecond(read));
     best.write = Math.max(best.write, perSecond(write));
     best.open = Math.max(best.open, perSecond(aes.open));
     best.seal = Math.max(best.seal, perSecond(aes.seal));
   }
-  const codec = together(best.read, best.write);
-  const alone = together(best.open, best.seal);
+  const codec = mixedRate(best.read, best.write);
+  const alone = mixedRate(best.open, best.seal);
   const show = (figure: number) => Math.round(figure).toLocaleString('en').padStart(9);
   console.log(`${name}: ${packet.length} bytes, ${encode().length} messages`);
   console.log(`              codec   AES-GCM alone`);
@@ -80,8 +78,8 @@ function measure(
   console.log(`${(alone / codec).toFixed(2)} × the time of AES-GCM alone\n`);
 }
 
-/** Packets per second when every other one is read and every other one written. */
-function together(read: number, write: number): number {
+/** Returns packets per second for an even mix of reads and writes. */
+function mixedRate(read: number, write: number): number {
   return 2 / (1 / read + 1 / write);
 }
 
@@ -122,7 +120,7 @@ function check<T>(type: WireType<T>, message: Uint8Array, start = 1): void {
   if (decoded.problem !== undefined) throw new Error(decoded.problem);
 }
 
-/** What node:crypto itself costs, with keys made once. */
+/** Baseline: plain node:crypto calls with a key that is created once. */
 function rawAes(key: Uint8Array, bytes: number): { seal: () => void; open: () => void } {
   const secret = createSecretKey(key);
   const plain = randomBytes(bytes);

@@ -1,3 +1,4 @@
+/** Benchmark of the web console under load. */
 import { join } from 'node:path';
 import { type Browser, type CDPSession, chromium, type Page } from 'playwright-core';
 import { buildConsole } from '../tools/console/build-console.ts';
@@ -9,8 +10,9 @@ const settleMs = 5000;
 const windowMs = 15_000;
 
 /**
- * The console in Chromium with 254 nodes of 8 GPUs that all change every second: first load, frames per
- * second, bytes, and the server's CPU. Chromium draws in software here, on the same two cores.
+ * Console performance in Chromium with 254 nodes of 8 GPUs, all changing every second. Measures
+ * first load, frame rate, bytes transferred and server CPU. Chromium uses software rendering and
+ * shares the machine's cores with the server.
  */
 export async function run(): Promise<void> {
   await buildConsole(join(import.meta.dirname, '..', 'dist', 'console'));
@@ -29,25 +31,25 @@ export async function run(): Promise<void> {
 }
 
 async function measure(fleet: Fleet, browser: Browser): Promise<void> {
-  await later(settleMs);
-  const idle = await serverShare(fleet);
-  console.log(`server while nobody looks: ${idle.toFixed(1)} % of a core`);
+  await sleep(settleMs);
+  const idle = await serverCpuPercent(fleet);
+  console.log(`server without a viewer: ${idle.toFixed(1)} % of a core`);
   const context = await browser.newContext({
     ignoreHTTPSErrors: true,
     viewport: { width: 1440, height: 900 },
   });
   const page = await context.newPage();
   const origin = `https://127.0.0.1:${fleet.port}`;
-  // Signs in; nothing of the console is kept for the load that is measured.
+  // Sign in first. The cache is disabled below, so the measured load is cold.
   await page.goto(origin + fleet.signinPath);
   const network = await context.newCDPSession(page);
   await network.send('Network.enable');
   await network.send('Network.setCacheDisabled', { cacheDisabled: true });
   await firstLoad(page, network, `${origin}/fleet`);
-  await later(settleMs);
+  await sleep(settleMs);
   const received = countBytes(network);
   const frames = countFrames(page);
-  const watched = await serverShare(fleet);
+  const watched = await serverCpuPercent(fleet);
   const { perSecond, worstMs } = await frames;
   console.log(`${perSecond.toFixed(1)} frames/s, longest pause ${worstMs.toFixed(0)} ms`);
   console.log(`${(received() / windowMs).toFixed(1)} kB/s to the viewer`);
@@ -56,7 +58,7 @@ async function measure(fleet: Fleet, browser: Browser): Promise<void> {
   );
 }
 
-/** Until the first row with its numbers stands in the page. */
+/** Measures the time until the table rows are rendered. */
 async function firstLoad(page: Page, network: CDPSession, url: string): Promise<void> {
   const received = countBytes(network);
   let assets = 0;
@@ -68,14 +70,14 @@ async function firstLoad(page: Page, network: CDPSession, url: string): Promise<
   await page.locator('a[data-row]').nth(20).waitFor();
   const tookMs = performance.now() - startedMs;
   console.log(
-    `first load, cold: ${(assets / 1000).toFixed(1)} kB of page, scripts, styles and calls`,
+    `first load, cold: ${(assets / 1000).toFixed(1)} kB of page, scripts, styles and API calls`,
   );
   console.log(
     `time to the live table: ${tookMs.toFixed(0)} ms, ${(received() / 1000).toFixed(0)} kB`,
   );
 }
 
-/** Bytes on the wire since now, of all that the page asked for. */
+/** Returns a function that reports the bytes received by the page since this call. */
 function countBytes(network: CDPSession): () => number {
   let bytes = 0;
   network.on('Network.dataReceived', ({ encodedDataLength }) => {
@@ -104,14 +106,14 @@ async function countFrames(page: Page): Promise<{ perSecond: number; worstMs: nu
   return await page.evaluate<{ perSecond: number; worstMs: number }>(script);
 }
 
-/** Percent of a core that the server takes for a while. */
-async function serverShare(fleet: Fleet): Promise<number> {
+/** Returns the server's CPU usage over `windowMs`, in percent of one core. */
+async function serverCpuPercent(fleet: Fleet): Promise<number> {
   const before = await fleet.usage();
-  await later(windowMs);
+  await sleep(windowMs);
   const after = await fleet.usage();
   return (100 * (after.cpuMs - before.cpuMs)) / windowMs;
 }
 
-function later(ms: number): Promise<void> {
+function sleep(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }

@@ -1,3 +1,4 @@
+/** Benchmark of the device list endpoints. */
 import { startFleet } from './support/fleet.ts';
 import { applyLoad } from './support/https-load.ts';
 
@@ -7,9 +8,9 @@ const seconds = 3;
 const requestsMax = 1_000_000;
 
 /**
- * Lists of 254 machines over HTTPS: `/text/devices` and pages of `/api/v1/devices`, without GPUs and with 8
- * in each; one client for the time of an answer, 20 for how many there are in a second. What an answer costs
- * the server of CPU tells more than either where others use the machine too.
+ * Listing 254 machines over HTTPS. Requests `/text/devices` and pages of `/api/v1/devices`, with 0
+ * and with 8 GPUs per machine. One client measures latency and 20 measure throughput. On a shared
+ * machine, server CPU time per response is the most reliable figure.
  */
 export async function run(): Promise<void> {
   for (const gpusPerNode of [0, 8]) {

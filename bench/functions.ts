@@ -1,3 +1,4 @@
+/** Benchmark of remote function calls from the Python client. */
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { installPackages, missingPackages } from '../tests/setup/system-packages.js';
@@ -5,7 +6,7 @@ import { startNode } from './support/node.ts';
 
 const python = join(import.meta.dirname, '../clients/python');
 
-/** Each prints calls a second; the workers are there before it counts. */
+/** Python programs that each print calls per second. Timing starts after the workers are up. */
 const programs = {
   dask: `
 import time
@@ -14,31 +15,33 @@ def f(x): return x + 1
 if __name__ == "__main__":
     with LocalCluster(n_workers=2, threads_per_worker=1, dashboard_address=None) as cluster, Client(cluster) as client:
         client.gather(client.map(f, range(100)))
-        begun = time.perf_counter()
-        found = client.gather(client.map(f, range(1000, 11_000)))
-        assert found == list(range(1001, 11_001))
-        print(10_000 / (time.perf_counter() - begun))`,
+        start = time.perf_counter()
+        results = client.gather(client.map(f, range(1000, 11_000)))
+        assert results == list(range(1001, 11_001))
+        print(10_000 / (time.perf_counter() - start))`,
   muster: `
 import time, muster
 def f(x): return x + 1
 with muster.connect() as cluster:
     list(cluster.map(f, range(100), workers=2))
-    begun = time.perf_counter()
-    found = list(cluster.map(f, range(200_000), workers=2))
-    assert found == list(range(1, 200_001))
-    print(200_000 / (time.perf_counter() - begun))`,
+    start = time.perf_counter()
+    results = list(cluster.map(f, range(200_000), workers=2))
+    assert results == list(range(1, 200_001))
+    print(200_000 / (time.perf_counter() - start))`,
 };
 
-/** Small functions a second on two workers, from Python: `map` beside Dask on the same machine. */
+/**
+ * Small Python function calls per second on two workers, compared with Dask on the same machine.
+ */
 export async function run(): Promise<void> {
   const missing = missingPackages(['python3', 'python3-distributed']);
-  const problem = missing.length > 0 ? await installPackages(missing) : undefined;
-  if (problem !== undefined) throw new Error(problem);
+  const installError = missing.length > 0 ? await installPackages(missing) : undefined;
+  if (installError !== undefined) throw new Error(installError);
   const node = await startNode('127.0.0.1');
   try {
     let peer = 0;
     for (const [name, program] of Object.entries(programs)) {
-      // The one that has Dask.
+      // Debian installs Dask for the system interpreter only.
       const interpreter = '/usr/bin/python3';
       const env = { ...process.env, PYTHONPATH: python, MUSTER_HOME: node.home };
       const { stdout, stderr } = spawnSync(interpreter, ['-c', program], { env, encoding: 'utf8' });

@@ -1,3 +1,4 @@
+/** Benchmark of the HTTPS gateway against other reverse proxies. */
 import { execFile, spawn } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -16,28 +17,32 @@ const execute = promisify(execFile);
 const connections = 64;
 const seconds = 3;
 const downloadBytes = 2 ** 30;
-const visitsPerSecond = 1000;
-/** In turns; the calmest round of each counts, since whatever else runs adds more than any proxy. */
+const latencyRequestsPerSecond = 1000;
+/**
+ * The proxies alternate, and the best round of each counts, because background load adds more
+ * latency than any proxy does.
+ */
 const latencyRounds = 6;
 const latencySeconds = 5;
 
 interface Proxy {
   readonly name: string;
   readonly port: number;
-  /** Its processes, and theirs. */
+  /** Main process. Measurements include its child processes. */
   readonly pid: number;
   stop(): void;
 }
 
 /**
- * Requests through the gateway, with TLS, from 64 connections: each time HAProxy, Caddy and nginx of this
- * system do the same before the same server. CPU time for each request says most on a busy machine.
+ * TLS requests through the gateway from 64 connections, compared with HAProxy, Caddy and nginx. All
+ * proxies use the same upstream server. On a busy machine, CPU time per request is the most
+ * reliable figure.
  */
 export async function run(): Promise<void> {
   const packages = ['haproxy', 'caddy', 'nginx', 'wrk', 'g++'] as const;
   const missing = missingPackages(packages);
-  const problem = missing.length > 0 ? await installPackages(missing) : undefined;
-  if (problem !== undefined) throw new Error(problem);
+  const installError = missing.length > 0 ? await installPackages(missing) : undefined;
+  if (installError !== undefined) throw new Error(installError);
   const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
   const stops: (() => void)[] = [];
   try {
@@ -77,55 +82,59 @@ async function compare(proxies: readonly Proxy[]): Promise<void> {
   }
 }
 
-/** What each of them adds to the time that the server itself takes, at a rate that keeps none busy. */
+/** Measures the latency that each proxy adds to the upstream's, at a rate well below saturation. */
 async function compareLatency(proxies: readonly Proxy[], server: Proxy, directory: string) {
-  const program = join(directory, 'visits');
-  const source = fileURLToPath(import.meta.resolve('./support/visits.c'));
+  const program = join(directory, 'latency');
+  const source = fileURLToPath(import.meta.resolve('./support/latency.c'));
   await execute('gcc', ['-O2', '-o', program, source, '-l:libssl.so.3', '-lm']);
   const all = [server, ...proxies].map((proxy) => ({ proxy, rounds: [] as Latency[] }));
   for (let round = 0; round < latencyRounds; round++) {
     for (const { proxy, rounds } of all)
-      rounds.push(await visit(program, proxy, proxy === server ? 'tcp' : 'tls'));
+      rounds.push(await measureLatency(program, proxy, proxy === server ? 'tcp' : 'tls'));
   }
   const found = all.map(({ proxy, rounds }) => {
-    const least = (part: keyof Latency) => Math.min(...rounds.map((each) => each[part]));
-    return { name: proxy.name, p50: least('p50'), p99: least('p99'), cpu: least('cpu') };
+    const best = (metric: keyof Latency) => Math.min(...rounds.map((each) => each[metric]));
+    return { name: proxy.name, p50: best('p50'), p99: best('p99'), cpu: best('cpu') };
   });
-  const [own, peer, ...others] = found;
-  if (own === undefined || peer === undefined) return;
-  console.log(`the server alone: p50 ${own.p50}, p99 ${own.p99} µs`);
+  const [direct, peer, ...others] = found;
+  if (direct === undefined || peer === undefined) return;
+  console.log(`upstream alone: p50 ${direct.p50}, p99 ${direct.p99} µs`);
   for (const { name, cpu, ...times } of [peer, ...others]) {
-    const parts = (['p50', 'p99'] as const).map((part) => {
-      const added = times[part] - own[part];
-      const peers = peer[part] - own[part];
-      return `${part} ${added} µs, ${(added / peers).toFixed(2)} of HAProxy`;
+    const columns = (['p50', 'p99'] as const).map((metric) => {
+      const added = times[metric] - direct[metric];
+      const peers = peer[metric] - direct[metric];
+      return `${metric} ${added} µs, ${(added / peers).toFixed(2)} of HAProxy`;
     });
     console.log(
-      `${name.padEnd(24)} adds at ${visitsPerSecond} requests/s: ${parts.join('; ')}; ${cpu.toFixed()} µs CPU each`,
+      `${name.padEnd(24)} adds at ${latencyRequestsPerSecond} requests/s: ${columns.join('; ')}; ${cpu.toFixed()} µs CPU each`,
     );
   }
 }
 
-/** In µs. */
+/** All values are in µs. */
 interface Latency {
   readonly p50: number;
   readonly p99: number;
   readonly cpu: number;
 }
 
-async function visit(program: string, { port, pid }: Proxy, kind: 'tcp' | 'tls'): Promise<Latency> {
+async function measureLatency(
+  program: string,
+  { port, pid }: Proxy,
+  kind: 'tcp' | 'tls',
+): Promise<Latency> {
   const before = await cpuMs(pid);
-  const words = [port, kind, connections, visitsPerSecond, latencySeconds * 1000];
-  const running = execute(program, words.map(String));
+  const argv = [port, kind, connections, latencyRequestsPerSecond, latencySeconds * 1000];
+  const running = execute(program, argv.map(String));
   running.child.stdin?.end('GET / HTTP/1.1\r\nHost: web.local\r\n\r\n');
-  const [answered = 0, p50 = 0, p99 = 0] = (await running).stdout.split(' ').map(Number);
-  return { p50, p99, cpu: (((await cpuMs(pid)) - before) / answered) * 1000 };
+  const [responses = 0, p50 = 0, p99 = 0] = (await running).stdout.split(' ').map(Number);
+  return { p50, p99, cpu: (((await cpuMs(pid)) - before) / responses) * 1000 };
 }
 
 async function load({ port }: Proxy, forSeconds: number) {
   const options = ['-t1', `-c${connections}`, `-d${forSeconds}s`, '--latency'];
-  const words = [...options, '-H', 'Host: web.local', `https://127.0.0.1:${port}/`];
-  const { stdout } = await execute('wrk', words);
+  const argv = [...options, '-H', 'Host: web.local', `https://127.0.0.1:${port}/`];
+  const { stdout } = await execute('wrk', argv);
   const found = (pattern: RegExp) => pattern.exec(stdout)?.[1] ?? '';
   if (/Non-2xx/.test(stdout)) throw new Error(stdout);
   return {
@@ -136,7 +145,7 @@ async function load({ port }: Proxy, forSeconds: number) {
   };
 }
 
-/** 1 GiB, and what the proxy had in memory afterwards. */
+/** Downloads 1 GiB and reports throughput, CPU time and the proxy's memory usage afterwards. */
 async function download({ name, port, pid }: Proxy): Promise<void> {
   const before = await cpuMs(pid);
   const url = `https://127.0.0.1:${port}/large`;
@@ -154,7 +163,7 @@ async function download({ name, port, pid }: Proxy): Promise<void> {
   ]);
   const [size = 0, time = 0] = stdout.split(' ').map(Number);
   if (size !== downloadBytes) throw new Error(`${name}: ${size} bytes of ${downloadBytes}`);
-  const memory = (await family(pid)).map(memoryBytes);
+  const memory = (await processTree(pid)).map(memoryBytes);
   const megabytes = Math.round(memory.reduce((sum, bytes) => sum + bytes, 0) / 1e6);
   const cpu = Math.round((await cpuMs(pid)) - before);
   console.log(
@@ -167,17 +176,17 @@ function memoryBytes(pid: number): number {
   return Number(/^Pss:\s+(\d+)/m.exec(text)?.[1]) * 1024;
 }
 
-async function family(pid: number): Promise<readonly number[]> {
+async function processTree(pid: number): Promise<readonly number[]> {
   const table = await readProcessTable();
   return [pid, ...table.filter(({ parentPid }) => parentPid === pid).map((child) => child.pid)];
 }
 
 async function cpuMs(pid: number): Promise<number> {
-  const all = (await family(pid)).map((each) => readProcessStat(each)?.cpuMs ?? 0);
+  const all = (await processTree(pid)).map((each) => readProcessStat(each)?.cpuMs ?? 0);
   return all.reduce((sum, ms) => sum + ms, 0);
 }
 
-/** Started, and listening. */
+/** Starts a process and waits until it listens on `port`. */
 async function start(
   name: string,
   port: number,
@@ -186,18 +195,18 @@ async function start(
   const [program, ...args] = command;
   const child = spawn(program, args, { stdio: 'ignore' });
   child.once('exit', (status) => {
-    if (status !== 0 && !child.killed) throw new Error(`${name} ended with ${status}`);
+    if (status !== 0 && !child.killed) throw new Error(`${name} exited with status ${status}`);
   });
   while (!(await isPortTaken('127.0.0.1', port)))
     await new Promise((resolve) => setTimeout(resolve, 20));
   return { name, port, pid: child.pid ?? 0, stop: () => child.kill('SIGTERM') };
 }
 
-/** What all of them pass requests on to. */
+/** Starts the upstream server that all proxies forward to. */
 async function startServer(directory: string): Promise<Proxy> {
   const port = await freePort('127.0.0.1');
   writeFileSync(join(directory, 'large'), '');
-  // Without a block on the disk.
+  // A sparse file uses no disk space.
   truncateSync(join(directory, 'large'), downloadBytes);
   const page = `location = / { return 200 "${'hello '.repeat(40)}"; }`;
   const site = `listen 127.0.0.1:${port}; root ${directory}; ${page}`;
@@ -287,22 +296,25 @@ https://:${port} {
   return await start('caddy', port, ['caddy', 'run', '--config', join(directory, 'Caddyfile')]);
 }
 
-/** That of the node with the replica, and that of another node, which gets there through the first. */
+/**
+ * Starts two gateways: one on the replica's node, and one on another node that forwards to the
+ * first.
+ */
 async function startGateways(directory: string, server: number): Promise<readonly Proxy[]> {
   const certificates = await testCertificates();
   const processes = detachedProcesses<ToGateway, FromGateway>(directory, 'gw');
-  const [near, far] = await Promise.all([certificates.node(), certificates.node()]);
-  const replica: ServiceReplica = { id: 'task/1', node_id: near.nodeId, port: server };
-  const begin = async (
+  const [replicaNode, otherNode] = await Promise.all([certificates.node(), certificates.node()]);
+  const replica: ServiceReplica = { id: 'task/1', node_id: replicaNode.nodeId, port: server };
+  const startGateway = async (
     name: string,
-    { nodeId, credentials }: typeof near,
+    { nodeId, credentials }: typeof replicaNode,
     routed: ServiceReplica,
   ): Promise<Proxy> => {
     const gateway = await processes.start();
     const place = { host: '127.0.0.1', port: 0, ownPorts: [] };
     const routes = { services: [{ name: 'web', replicas: [routed] }] };
     const port = await new Promise<number>((resolve, reject) => {
-      const heard = (message: FromGateway) => {
+      const onMessage = (message: FromGateway) => {
         if (message.kind === 'listening') resolve(message.port);
         if (message.kind === 'failed') reject(new Error(message.problem));
         if (message.kind !== 'certificate_wanted') return;
@@ -311,7 +323,7 @@ async function startGateways(directory: string, server: number): Promise<readonl
           .certificateFor(service)
           .then((certificate) => gateway.tell({ kind: 'certificate', service, certificate }));
       };
-      gateway.listen(heard, () => reject(new Error('the gateway ended')));
+      gateway.listen(onMessage, () => reject(new Error('the gateway exited')));
       gateway.tell({
         kind: 'listen',
         nodeId,
@@ -325,9 +337,9 @@ async function startGateways(directory: string, server: number): Promise<readonl
     const pid = (await listenersOf(port))[0] ?? 0;
     return { name, port, pid, stop: () => gateway.tell({ kind: 'end' }) };
   };
-  const own = await begin('muster', near, replica);
-  const gateway = `127.0.0.1:${own.port}`;
-  return [own, await begin('muster, another node', far, { ...replica, gateway })];
+  const direct = await startGateway('muster', replicaNode, replica);
+  const gateway = `127.0.0.1:${direct.port}`;
+  return [direct, await startGateway('muster, another node', otherNode, { ...replica, gateway })];
 }
 
 async function listenersOf(port: number): Promise<readonly number[]> {

@@ -1,3 +1,4 @@
+/** Benchmark of an idle node's resource usage. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
@@ -11,15 +12,15 @@ import {
 } from './support/node.ts';
 import { nodePeer } from './support/peers.ts';
 
-/** The engine goes on collecting what a burst has left for up to a minute. */
+/** JavaScriptCore keeps collecting garbage for up to a minute after a burst of work. */
 const settleMs = 75_000;
 const windowMs = 30_000;
 const historyTasks = 10_000;
 
 /**
- * What a node costs while nothing happens: memory, CPU and bytes written of a worker and of a
- * controller with 10,000 tasks in its history, beside a bare server with TLS on Node 24
- * that wakes as often; and joining.
+ * Memory, CPU and disk writes of idle nodes. Measures a worker and a controller with 10,000 tasks
+ * in its history. The baseline is a bare TLS server on Node 24 that wakes up equally often. Also
+ * measures the time from joining to the first finished task.
  */
 export async function run(): Promise<void> {
   const bare = await startBare();
@@ -37,7 +38,7 @@ export async function run(): Promise<void> {
   console.log(`join to first task ${first.state} on the new node: ${joined} s`);
   await fillHistory(controller);
   await Promise.all([
-    idle('bare Node and TLS, woken as often', bare),
+    idle('bare Node TLS server, same wake-up rate', bare),
     idle('worker', worker.process),
     idle('controller', controller.process),
   ]);
@@ -55,7 +56,7 @@ async function startBare(): Promise<ChildProcess> {
   return server;
 }
 
-/** Tasks that end at once, because no node may run them and they are cancelled. */
+/** Fills the history quickly by submitting unschedulable tasks and cancelling them. */
 async function fillHistory({ client }: BenchNode): Promise<void> {
   const spec = { command: ['true'], requirements: { node: 'x' }, queue_if_unsatisfiable: true };
   for (let done = 0; done < historyTasks; done += 100) {
@@ -64,7 +65,7 @@ async function fillHistory({ client }: BenchNode): Promise<void> {
   }
 }
 
-async function idle(what: string, { pid = 0 }: ChildProcess): Promise<void> {
+async function idle(label: string, { pid = 0 }: ChildProcess): Promise<void> {
   await new Promise((resolve) => setTimeout(resolve, settleMs));
   const cpuMs = cpuMilliseconds(pid);
   const bytes = writtenBytes(pid);
@@ -74,7 +75,7 @@ async function idle(what: string, { pid = 0 }: ChildProcess): Promise<void> {
   const megabytes = residentMegabytes(pid).toFixed(0);
   const peak = residentMegabytes(pid, 'peak').toFixed(0);
   console.log(
-    `${what}: ${megabytes} MB resident (${peak} at its peak), ${share} % of a core, ` +
+    `${label}: ${megabytes} MB resident (peak ${peak}), ${share} % of a core, ` +
       `${written} bytes written in 30 s`,
   );
 }

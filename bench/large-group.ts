@@ -1,3 +1,4 @@
+/** Benchmark of a very large job array. */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
@@ -11,8 +12,9 @@ const kills = 3;
 const host = '127.0.0.76';
 
 /**
- * An array of a million elements: the memory of its controller, which is killed three times meanwhile. The
- * worker ends each task at once, and tells how many different ones it was given.
+ * Controller memory usage for a job array of one million elements. The controller is killed three
+ * times during the run. The worker completes each task immediately and reports how many distinct
+ * elements it received.
  */
 export async function run(): Promise<void> {
   let controller = await startNode(host);
@@ -40,12 +42,12 @@ export async function run(): Promise<void> {
     controller = await startNode(host, { MUSTER_HOME: home });
   }
   const { done, failed, cancelled } = await controller.client.request('GET /groups/:id', { id });
-  worker.send('how many?');
-  const [given] = await once(worker, 'message');
+  worker.send('count');
+  const [distinct] = await once(worker, 'message');
   const seconds = ((performance.now() - startMs) / 1000).toFixed(0);
   console.log(
     `${elements} elements, ${kills} kills, ${seconds} s: ${done} completed, ${failed + cancelled} did not, ` +
-      `${given} different ones were run; at most ${Math.max(...peaks).toFixed(0)} MB resident`,
+      `${distinct} distinct elements ran; peak ${Math.max(...peaks).toFixed(0)} MB resident`,
   );
   worker.kill();
   await controller.stop();
@@ -59,10 +61,10 @@ async function until({ client }: BenchNode, id: string, count: number): Promise<
   }
 }
 
-/** With what the node shows itself to its controller. */
+/** Reads the credentials with which the node authenticates to its controller. */
 function identityOf({ home }: BenchNode): NoopWorker {
   const read = (name: string) => readFileSync(join(home, 'identity', name), 'utf8');
-  // The node has just written it.
+  // The node has just written this file, so it needs no validation.
   const { certificate_pem, ca_pem, node } = JSON.parse(read('membership.json')) as JoinAnswer;
   const credentials = { keyPem: read('tls.key'), certificatePem: certificate_pem, caPem: ca_pem };
   return { nodeId: node.id, credentials, host, port: 7947 };

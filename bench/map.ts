@@ -1,3 +1,4 @@
+/** Benchmark of `muster map`. */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -7,17 +8,19 @@ import { spread } from './support/median.ts';
 import { startNode } from './support/node.ts';
 
 const tasks = 1000;
-const width = 2;
+const concurrency = 2;
 const rounds = 5;
 
-/** `muster map` over 1,000 × `true`, two at once and without sandbox, in turns with GNU parallel. */
+/**
+ * `muster map` over 1,000 × `true`, compared with GNU parallel. Runs two at a time, unsandboxed.
+ */
 export async function run(): Promise<void> {
   const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
   const muster = join(directory, 'muster');
   const entry = import.meta.resolve('../src/main.ts');
   spawnSync(process.execPath, [...subprocessArguments('__program', entry), 'linux-x64', muster]);
-  const node = await startNode('127.0.0.75', { MUSTER_WORKER_CPUS: String(width) });
-  const items = Array.from({ length: tasks }, (_, at) => `${at}\n`).join('');
+  const node = await startNode('127.0.0.75', { MUSTER_WORKER_CPUS: String(concurrency) });
+  const items = Array.from({ length: tasks }, (_, index) => `${index}\n`).join('');
   const timed = (program: string, ...args: readonly string[]) => {
     const startMs = performance.now();
     const env = {
@@ -28,12 +31,12 @@ export async function run(): Promise<void> {
     };
     const { status, stderr, error } = spawnSync(program, args, { env, input: items });
     if (error) throw new Error(`${program} cannot be started: is it installed?`, { cause: error });
-    if (status !== 0) throw new Error(`${program} ended with ${status}: ${String(stderr)}`);
+    if (status !== 0) throw new Error(`${program} exited with status ${status}: ${String(stderr)}`);
     return performance.now() - startMs;
   };
   try {
     const ratios = Array.from({ length: rounds }, () => {
-      const peerMs = timed('parallel', `-j${width}`, 'true');
+      const peerMs = timed('parallel', `-j${concurrency}`, 'true');
       const ms = timed(muster, 'map', '--isolation', 'none', 'true');
       console.log(`${tasks} × true: ${ms.toFixed(0)} ms; GNU parallel: ${peerMs.toFixed(0)} ms`);
       return peerMs / ms;

@@ -1,3 +1,4 @@
+/** Benchmark of gossip failure detection under packet loss. */
 import {
   type AgentKind,
   agentKinds,
@@ -10,7 +11,7 @@ import {
 const nodes = 20;
 const lossPercent = 20;
 const minutes = 10;
-/** One node stands still from time to time, shorter than it takes to be given up. */
+/** One node is paused periodically, for less than the failure detection timeout. */
 const stallMs = 4000;
 const betweenStallsMs = 16_000;
 
@@ -23,28 +24,28 @@ const loss = `table inet lossy {
 `;
 
 /**
- * Nodes that are well but were called failed, ten minutes long, ours beside Debian's serf at the same
- * time: 20 nodes, a fifth of all packets lost, and one of them standing still for 4 of each 20 seconds.
- * Needs root for network namespaces.
+ * False failure detections in ten minutes, compared with Debian's serf running concurrently. Uses
+ * 20 nodes with 20 % packet loss; one node is paused for 4 of every 20 seconds. Requires root to
+ * create network namespaces.
  */
 export async function run(): Promise<void> {
   await Promise.all(agentKinds.map((kind) => runInNamespace(import.meta.filename, [kind], loss)));
 }
 
 async function watch(kind: AgentKind): Promise<void> {
-  const accused = { byOthers: 0, byStalled: 0, stalledOne: 0 };
+  const falseFailures = { byOthers: 0, byStalled: 0, stalledOne: 0 };
   let known = 0;
-  const everybody = Promise.withResolvers<void>();
+  const converged = Promise.withResolvers<void>();
   const agents = await startAgents(kind, nodes, (by, event, names) => {
     if (event === 'member-join') {
       known += names.filter((name) => name !== by).length;
-      if (known >= nodes * (nodes - 1)) everybody.resolve();
-    } else if (names.includes('n0')) accused.stalledOne += 1;
-    else if (by === 'n0') accused.byStalled += names.length;
-    else accused.byOthers += names.length;
+      if (known >= nodes * (nodes - 1)) converged.resolve();
+    } else if (names.includes('n0')) falseFailures.stalledOne += 1;
+    else if (by === 'n0') falseFailures.byStalled += names.length;
+    else falseFailures.byOthers += names.length;
   });
   for (const { client } of agents.slice(1)) client.join(agents[0]?.host ?? '');
-  await everybody.promise;
+  await converged.promise;
   const stalled = agents[0]?.process;
   const endsAt = performance.now() + minutes * 60_000;
   while (performance.now() < endsAt) {
@@ -55,9 +56,9 @@ async function watch(kind: AgentKind): Promise<void> {
   }
   await endAgents(agents);
   console.log(
-    `${kind.padEnd(6)} ${nodes} nodes, ${lossPercent} % loss, ${minutes} minutes, failures told: ` +
-      `${accused.byOthers} of nodes that were well, ${accused.byStalled} by the one that stood still, ` +
-      `${accused.stalledOne} of that one`,
+    `${kind.padEnd(6)} ${nodes} nodes, ${lossPercent} % loss, ${minutes} minutes, failures reported: ` +
+      `${falseFailures.byOthers} of healthy nodes, ${falseFailures.byStalled} by the paused node, ` +
+      `${falseFailures.stalledOne} of the paused node`,
   );
 }
 

@@ -1,3 +1,4 @@
+/** Benchmark of gossip membership at scale, in simulation. */
 import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import type { MemberChange } from '../src/cluster/gossip/model/serf/serf-types.ts';
@@ -9,28 +10,31 @@ const seed = 1;
 const sizes = [10, 50, 254, 1000, 2000];
 const losses = [0, 0.1, 0.2, 0.3];
 const lossNodes = 254;
-/** After the loss has changed, before anything is measured. */
+/** Time to wait after changing the loss rate before measuring. */
 const settleMs = 60_000;
-/** Gossip about so many joins at once takes minutes where nodes are many: 21 kB/s are told by each. */
+/**
+ * In a large cluster, gossip about the initial joins takes minutes to drain at 21 kB/s per node.
+ */
 const quietMsMax = 600_000;
 const timeoutMs = 120_000;
-/** At each loss, for accusations of nodes that are well. */
-const calmMs = 120_000;
-/** 2,000 nodes that know 2,000 members each: 2 KB for each of them. */
+/** Window for counting false failures at each loss rate. */
+const falseFailureWindowMs = 120_000;
+/** 2,000 nodes with 2,000 member records each, at 2 KB per record. */
 const heapMegabytesMax = 16_000;
 
-interface Seen {
+interface Measurement {
   readonly joinSeconds: number;
   readonly failureSeconds: number;
   readonly bytesPerSecond: number;
 }
 
 /**
- * The production machines of membership in a simulator, up to 2,000 virtual nodes: until a join and a
- * crash are known everywhere, bytes per node, and what loss of packets does. Plots in bench/plots.
+ * Simulates gossip membership with up to 2,000 virtual nodes. Runs the production state machines
+ * and measures convergence time after a join and after a crash, bytes sent per node, and the effect
+ * of packet loss. Writes plots to bench/plots.
  */
 export async function run(): Promise<void> {
-  // The bound of a heap is set when its process starts.
+  // The heap limit can only be set at process start.
   const heap = `--max-old-space-size=${heapMegabytesMax}`;
   spawnSync(process.execPath, [heap, import.meta.filename], { stdio: 'inherit' });
 }
@@ -44,7 +48,7 @@ function simulate(): void {
   const byLoss = losses.map((loss) => {
     const network = cluster(lossNodes, loss);
     const from = network.sightings.length;
-    network.run(calmMs);
+    network.run(falseFailureWindowMs);
     const wrong = network.sightings.slice(from).filter(({ change }) => change === 'failed').length;
     const seen = measure(network, lossNodes);
     print(`${lossNodes} nodes, ${loss * 100} % loss, ${wrong} false failures`, seen);
@@ -54,25 +58,25 @@ function simulate(): void {
   plotLosses(byLoss);
 }
 
-/** A cluster in which all see all, then at that loss. */
+/** Builds a fully converged cluster, then applies the loss rate. */
 function cluster(size: number, loss: number): MembershipNetwork {
   const network = new MembershipNetwork(seed);
   for (let i = 0; i < size; i++) {
     network.addNode(`n${i}`);
     if (i === 0) continue;
     network.join(`n${i}`, `n${i >> 1}`);
-    // As machines come: not all in the same millisecond.
+    // Stagger the joins, as in a real cluster.
     network.run(10);
   }
   const found = sightings(network, 'join', size * (size - 1), 0);
-  must(network.run(timeoutMs, found), 'not all found each other');
+  checkConverged(network.run(timeoutMs, found), 'the cluster did not converge');
   network.lossShare = loss;
   network.run(settleMs);
   network.run(quietMsMax, () => isQuiet(network));
   return network;
 }
 
-/** Is nothing waiting to be gossiped, in ten nodes of all? */
+/** Returns whether the gossip queues are empty in a sample of ten nodes. */
 function isQuiet(network: MembershipNetwork): boolean {
   const nodes = [...network.nodes.values()];
   const some = nodes.filter((_, index) => index % Math.ceil(nodes.length / 10) === 0);
@@ -81,25 +85,32 @@ function isQuiet(network: MembershipNetwork): boolean {
   );
 }
 
-function measure(network: MembershipNetwork, size: number): Seen {
+function measure(network: MembershipNetwork, size: number): Measurement {
   const sent = () => [...network.nodes.values()].reduce((sum, { sentBytes }) => sum + sentBytes, 0);
   const before = sent();
-  // Every node exchanges whole states once in that time, which grows with the cluster.
+  // Measure over one push/pull interval, in which every node syncs its full state once. The
+  // interval grows with the cluster.
   const idleMs = pushPullIntervalMs(profiles.lan, size);
   network.run(idleMs);
   const bytesPerSecond = (sent() - before) / size / (idleMs / 1000);
   const joined = sightings(network, 'join', 2 * size);
   network.addNode('late');
   network.join('late', 'n1');
-  const joinMs = must(network.run(timeoutMs, joined), 'a join was missed');
+  const joinMs = checkConverged(network.run(timeoutMs, joined), 'a join did not reach every node');
   network.run(5000);
   const failed = sightings(network, 'failed', size, undefined, 'n3');
   network.crash('n3');
-  const failureMs = must(network.run(timeoutMs, failed), 'a crash was missed');
+  const failureMs = checkConverged(
+    network.run(timeoutMs, failed),
+    'a crash was not detected by every node',
+  );
   return { joinSeconds: joinMs / 1000, failureSeconds: failureMs / 1000, bytesPerSecond };
 }
 
-/** Whether so many changes were seen, of whomever or of one node; looks at each sighting once. */
+/**
+ * Returns a predicate that is true once `count` changes have been observed, optionally only those
+ * about one node. Each sighting is scanned once.
+ */
 function sightings(
   network: MembershipNetwork,
   change: MemberChange,
@@ -119,35 +130,35 @@ function sightings(
   };
 }
 
-function must(tookMs: number, problem: string): number {
-  if (tookMs >= timeoutMs) throw new Error(`${problem} within ${timeoutMs / 1000} s`);
+function checkConverged(tookMs: number, failure: string): number {
+  if (tookMs >= timeoutMs) throw new Error(`${failure} within ${timeoutMs / 1000} s`);
   return tookMs;
 }
 
-function print(what: string, { joinSeconds, failureSeconds, bytesPerSecond }: Seen): void {
+function print(label: string, { joinSeconds, failureSeconds, bytesPerSecond }: Measurement): void {
   console.log(
-    `${what}: a join known everywhere after ${joinSeconds.toFixed(2)} s, ` +
-      `a crash after ${failureSeconds.toFixed(2)} s, idle ${bytesPerSecond.toFixed(0)} B/s per node`,
+    `${label}: join converged in ${joinSeconds.toFixed(2)} s, ` +
+      `crash in ${failureSeconds.toFixed(2)} s, idle ${bytesPerSecond.toFixed(0)} B/s per node`,
   );
 }
 
 /**
- * The suspicion that nobody shortens lasts `suspicionMultiplier` × log10(N) probe intervals; before it
- * come the probe's own interval and, on average, part of another.
+ * Without confirmations, a suspicion lasts `suspicionMultiplier` × log10(N) probe intervals. It is
+ * preceded by the failed probe's interval and, on average, part of another.
  */
 function expectedFailureSeconds(nodes: number): number {
   const { suspicionMultiplier, probeIntervalMs } = profiles.lan;
   return ((suspicionMultiplier * Math.max(1, Math.log10(nodes)) + 1.5) * probeIntervalMs) / 1000;
 }
 
-/** Each round of gossip tells `gossipNodes` others: those who know grow by that factor. */
+/** Each gossip round reaches `gossipNodes` peers, so the informed set grows exponentially. */
 function expectedJoinSeconds(nodes: number): number {
   const { gossipNodes, gossipIntervalMs } = profiles.lan;
   return ((Math.log(nodes) / Math.log(1 + gossipNodes)) * gossipIntervalMs) / 1000;
 }
 
-function plotSizes(bySize: readonly (readonly [number, Seen])[]): void {
-  const of = (name: string, pick: (seen: Seen) => number): Series => ({
+function plotSizes(bySize: readonly (readonly [number, Measurement])[]): void {
+  const of = (name: string, pick: (seen: Measurement) => number): Series => ({
     name,
     points: bySize.map(([size, seen]) => [size, pick(seen)]),
   });
@@ -157,41 +168,44 @@ function plotSizes(bySize: readonly (readonly [number, Seen])[]): void {
     isExpectation: true,
   });
   save('membership-times', {
-    title: 'Until every node knows (simulated, LAN profile, no loss)',
+    title: 'Convergence time (simulated, LAN profile, no loss)',
     xLabel: 'nodes',
     yLabel: 'seconds',
     xScale: 'log',
     series: [
-      of('crash, seen', (seen) => seen.failureSeconds),
+      of('crash, measured', (seen) => seen.failureSeconds),
       expected('crash, expected', expectedFailureSeconds),
-      of('join, seen', (seen) => seen.joinSeconds),
+      of('join, measured', (seen) => seen.joinSeconds),
       expected('join, expected', expectedJoinSeconds),
     ],
   });
   save('membership-bytes', {
-    title: 'What an idle node sends (simulated, LAN profile)',
+    title: 'Traffic sent by an idle node (simulated, LAN profile)',
     xLabel: 'nodes',
     yLabel: 'bytes per second',
     xScale: 'log',
-    series: [of('packets and exchanges of states', (seen) => seen.bytesPerSecond)],
+    series: [of('packets and state syncs', (seen) => seen.bytesPerSecond)],
   });
 }
 
 function plotLosses(
-  byLoss: readonly (readonly [number, Seen & { readonly wrong: number }])[],
+  byLoss: readonly (readonly [number, Measurement & { readonly wrong: number }])[],
 ): void {
-  const of = (name: string, pick: (seen: Seen & { readonly wrong: number }) => number): Series => ({
+  const of = (
+    name: string,
+    pick: (seen: Measurement & { readonly wrong: number }) => number,
+  ): Series => ({
     name,
     points: byLoss.map(([loss, seen]) => [loss, pick(seen)]),
   });
   save('membership-loss', {
-    title: `${lossNodes} nodes with lost packets (simulated, LAN profile)`,
+    title: `${lossNodes} nodes with packet loss (simulated, LAN profile)`,
     xLabel: '% of packets lost',
     yLabel: 'seconds; failures',
     xScale: 'linear',
     series: [
-      of('crash known everywhere, s', (seen) => seen.failureSeconds),
-      of('join known everywhere, s', (seen) => seen.joinSeconds),
+      of('crash convergence, s', (seen) => seen.failureSeconds),
+      of('join convergence, s', (seen) => seen.joinSeconds),
       of('false failures in 2 minutes', (seen) => seen.wrong),
     ],
   });

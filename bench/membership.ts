@@ -1,3 +1,4 @@
+/** Benchmark of gossip membership against HashiCorp Serf. */
 import { readFileSync } from 'node:fs';
 import {
   type AgentKind,
@@ -11,14 +12,15 @@ import {
 import { cpuMilliseconds, residentMegabytes } from './support/node.ts';
 
 const sizes = [5, 20, 50];
-/** Twice as long as the exchanges of whole states are apart. */
+/** Twice the push/pull (full state sync) interval. */
 const idleSeconds = 60;
 const rounds = 5;
 
 /**
- * Membership side by side with Debian's serf agents, each a process of its own, same profile (LAN), no
- * encryption: join → all see all, kill -9 → failed on all others, and what an idle node costs. Needs root
- * for a network namespace, in which nothing else is counted.
+ * Gossip membership compared with Debian's serf. Every agent is a separate process with the LAN
+ * profile and no encryption. Measures join convergence, failure detection after `kill -9`, and the
+ * cost of an idle node. Requires root to create a network namespace, which keeps other traffic out
+ * of the byte counts.
  */
 export async function run(): Promise<void> {
   if (!isInside()) return runInNamespace(import.meta.filename);
@@ -34,16 +36,16 @@ export async function run(): Promise<void> {
 
 interface Figures {
   readonly joinMs: number;
-  /** One for each node that had to notice, sorted. */
+  /** Failure detection time of each surviving node, sorted. */
   readonly failedMs: readonly number[];
   /** Measured in the first round only. */
   readonly idle: IdleCost | null;
 }
 
-/** Of one node. */
+/** Resource usage of one idle node. */
 interface IdleCost {
   readonly bytesPerSecond: number;
-  /** % of a core. */
+  /** Percent of one core. */
   readonly cpuShare: number;
   readonly megabytes: number;
 }
@@ -52,33 +54,33 @@ async function measure(kind: AgentKind, size: number, withIdle: boolean): Promis
   const victim = `n${size - 1}`;
   const seen = new Map(Array.from({ length: size }, (_, index) => [`n${index}`, 1]));
   const failures = new Map<string, number>();
-  const everybody = Promise.withResolvers<void>();
-  const noticed = Promise.withResolvers<void>();
+  const converged = Promise.withResolvers<void>();
+  const detected = Promise.withResolvers<void>();
   const agents = await startAgents(kind, size, (by, event, names) => {
     if (event === 'member-join') {
       const others = names.filter((name) => name !== by).length;
       seen.set(by, (seen.get(by) ?? 0) + others);
-      if ([...seen.values()].every((known) => known === size)) everybody.resolve();
+      if ([...seen.values()].every((known) => known === size)) converged.resolve();
     } else if (names.includes(victim) && !failures.has(by)) {
       failures.set(by, performance.now());
-      if (failures.size === size - 1) noticed.resolve();
+      if (failures.size === size - 1) detected.resolve();
     }
   });
   const joinedAt = performance.now();
   for (const { client } of agents.slice(1)) client.join(agents[0]?.host ?? '');
-  await everybody.promise;
+  await converged.promise;
   const joinMs = performance.now() - joinedAt;
   const idle = withIdle ? await idleCost(agents) : null;
   const killedAt = performance.now();
   agents.at(-1)?.process.kill('SIGKILL');
-  await noticed.promise;
+  await detected.promise;
   const failedMs = [...failures.values()].map((at) => at - killedAt).toSorted((a, b) => a - b);
   await endAgents(agents);
   return { joinMs, failedMs, idle };
 }
 
 async function idleCost(agents: readonly GossipAgent[]): Promise<IdleCost> {
-  // What joining has set going is over by then.
+  // Wait for the gossip caused by the joins to finish.
   await new Promise((resolve) => setTimeout(resolve, 5000));
   const cpu = () => agents.reduce((sum, { process: { pid = 0 } }) => sum + cpuMilliseconds(pid), 0);
   const before = { cpuMs: cpu(), bytes: loopbackBytes() };
@@ -91,7 +93,7 @@ async function idleCost(agents: readonly GossipAgent[]): Promise<IdleCost> {
   };
 }
 
-/** Sent by everybody in this namespace, with headers. */
+/** Returns the total loopback traffic in this network namespace, including headers. */
 function loopbackBytes(): number {
   const line = readFileSync('/proc/net/dev', 'utf8')
     .split('\n')
@@ -106,7 +108,7 @@ function print(kind: string, size: number, all: readonly Figures[]): void {
   const { bytesPerSecond = 0, cpuShare = 0, megabytes = 0 } = all[0]?.idle ?? {};
   console.log(
     `${kind.padEnd(6)} ${String(size).padStart(2)} nodes: ` +
-      `all see all ${seconds(joined[joined.length >> 1])} s, ` +
+      `converged in ${seconds(joined[joined.length >> 1])} s, ` +
       `failed p50 ${seconds(failed[failed.length >> 1])} max ${seconds(failed.at(-1))} s; ` +
       `idle ${bytesPerSecond.toFixed(0)} B/s, ${cpuShare.toFixed(2)} % of a core, ` +
       `${megabytes.toFixed(0)} MB`,

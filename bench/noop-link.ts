@@ -1,3 +1,4 @@
+/** Benchmark of task throughput through the store and the control link. */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -10,16 +11,17 @@ import { measureNoop } from './support/noop-controller.ts';
 import { nodePeer, peerModules } from './support/peers.ts';
 import { startPostgres } from './support/postgres.ts';
 
-/** Of the limit: bare SQLite, TLS and JSON. */
+/** Number of jobs for the upper bound: bare SQLite, TLS and JSON. */
 const bareJobs = 20_000;
-/** Of Muster and of its peer alike, in each round: tasks that are not timed, then those that are. */
+/** Untimed warm-up tasks per round, followed by `count` timed tasks. Both systems get the same. */
 const warmUpCount = 5000;
 const count = 60_000;
 const rounds = 7;
 
 /**
- * No-op tasks through store and link: submitted, claimed and completed, each step durable. First the limit:
- * the same steps with nothing around them. Then in turns with graphile-worker, tuned, on PostgreSQL.
+ * No-op tasks per second through the store and the control link. Each task is submitted, claimed
+ * and completed, and every step is durable. First measures an upper bound (the same steps in a
+ * minimal program), then alternates with a tuned graphile-worker on PostgreSQL.
  */
 export async function run(): Promise<void> {
   console.log(`bare SQLite, TLS and JSON lines: ${Math.round(await bare())} jobs/s`);
@@ -50,7 +52,7 @@ async function graphile(): Promise<number> {
   const args = [program, peerModules(), postgres.address, String(warmUpCount), String(count)];
   const { stdout, stderr } = spawnSync(nodePeer(), args, { encoding: 'utf8' });
   await postgres.stop();
-  if (stdout === '') throw new Error(`graphile-worker gave no figure: ${stderr}`);
+  if (stdout === '') throw new Error(`graphile-worker printed no result: ${stderr}`);
   return Number(stdout);
 }
 

@@ -1,3 +1,7 @@
+/**
+ * The worker process for the `noop-link` and `large-group` benchmarks. It uses the production link
+ * client and executor, but completes every attempt immediately instead of calling a driver.
+ */
 import type { TlsCredentials } from '../src/cluster/identity/ports.ts';
 import { createSystemClock } from '../src/lib/system/clock.ts';
 import { createSystemRandom } from '../src/lib/system/random.ts';
@@ -6,20 +10,17 @@ import { LinkClient } from '../src/platform/link/node.ts';
 import { createTlsDialer } from '../src/platform/link/tls/connection.ts';
 import { Executor } from '../src/tasks/model/executor.ts';
 
-/** What it is told first. */
+/** The first IPC message from the benchmark. */
 export interface NoopWorker {
   readonly nodeId: string;
   readonly credentials: TlsCredentials;
   readonly port: number;
-  /** Absent: 127.0.0.1. */
+  /** Controller address. Defaults to 127.0.0.1. */
   readonly host?: string;
 }
 
-/**
- * The worker of `bench noop-link` and `large-group`: the production link and executor, and in place of a
- * driver one that ends every attempt at once. Started by the bench with an IPC channel, where it tells how
- * many elements of a group it was given when it is asked.
- */
+// The first IPC message configures the worker. It replies to every later message with the number of
+// distinct job array elements that it has received.
 process.once('message', (start: NoopWorker) => {
   const elements = new Set<string>();
   process.on('message', () => process.send?.(elements.size));

@@ -1,3 +1,4 @@
+/** Benchmark of the scheduler. */
 import { makeTaskId } from '../src/lib/ids.ts';
 import type { OutgoingMessage } from '../src/platform/link/model/messages.ts';
 import { Dispatcher } from '../src/tasks/model/scheduler/dispatcher.ts';
@@ -6,42 +7,46 @@ import { defaultTiming } from '../src/tasks/model/timing.ts';
 import { message, newRecord, registration, success } from '../src/tasks/testing/cluster.ts';
 
 const waitingMax = 100_000;
-/** Each machine runs so many tasks at once. */
+/** Number of tasks that each node runs concurrently. */
 const cpus = 4;
 const ends = 500;
-/** So many tasks end between two decisions, however many nodes there are. */
+/** Number of tasks that finish between two scheduling passes, regardless of cluster size. */
 const endsAtOnce = 100;
 
 /**
- * How fast the controller decides where tasks go, in CPU time of its own thread: placements/s while 100,000
- * wait, and how long it takes when one task ends and thousands of kinds wait for it on 1,000 full nodes.
+ * Scheduler speed, in CPU time of the controller's thread. Measures placements per second with
+ * 100,000 queued tasks, and the time to refill one slot when thousands of distinct task shapes are
+ * queued on 1,000 full nodes.
  */
 export async function run(): Promise<void> {
   for (const kinds of [1, 8]) {
     for (const nodes of [100, 1000, 10_000]) {
       const { atFirst, asTasksEnd } = placementsPerSecond(nodes, kinds);
-      const filled = nodes < 10_000 ? '' : `; ${shown(atFirst)} while all are filled in one turn`;
-      const waiting = `${nodes} nodes, tasks of ${kinds} kinds waiting`;
-      console.log(`${waiting}: ${shown(asTasksEnd)} placements/s${filled}`);
+      const filled =
+        nodes < 10_000 ? '' : `; ${formatRate(atFirst)} when filling all nodes in one pass`;
+      const waiting = `${nodes} nodes, ${kinds} task shapes queued`;
+      console.log(`${waiting}: ${formatRate(asTasksEnd)} placements/s${filled}`);
     }
   }
   for (const kinds of [1000, 5000]) {
-    const sizes = oneEndsMs(kinds, (at) => ({
-      resources: { cpus: 1 + (at % 2), memory_bytes: (1 + (at % kinds)) * 2 ** 19 },
+    const sizes = refillMs(kinds, (index) => ({
+      resources: { cpus: 1 + (index % 2), memory_bytes: (1 + (index % kinds)) * 2 ** 19 },
     }));
-    // Each names another place, and most of these are full.
-    const places = oneEndsMs(kinds, (at) => ({
-      requirements: { node: `n${at % 1000} -spare${at % kinds}` },
+    // Each shape has a different node selector, and most of the selected nodes are full.
+    const selectors = refillMs(kinds, (index) => ({
+      requirements: { node: `n${index % 1000} -spare${index % kinds}` },
     }));
-    const figures = `${sizes.toFixed(2)} ms on average, ${places.toFixed(2)} ms when they name places`;
-    console.log(`one task ends, ${kinds} kinds wait on 1000 full nodes: ${figures}`);
+    const figures = `${sizes.toFixed(2)} ms on average, ${selectors.toFixed(2)} ms with node selectors`;
+    console.log(`one task ends, ${kinds} shapes queued on 1000 full nodes: ${figures}`);
   }
 }
 
-/** Empty nodes are filled; then tasks end, and what waits takes their places, until each had one. */
+/** Fills empty nodes, then finishes tasks in batches until every queued task has been placed. */
 function placementsPerSecond(nodes: number, kinds: number) {
   const cluster = new Cluster();
-  cluster.submit(waitingMax, (at) => ({ resources: { memory_bytes: (1 + (at % kinds)) << 20 } }));
+  cluster.submit(waitingMax, (index) => ({
+    resources: { memory_bytes: (1 + (index % kinds)) << 20 },
+  }));
   cluster.decide();
   cluster.join(nodes);
   const fillMs = cpuMsOf(() => cluster.decide());
@@ -57,16 +62,16 @@ function placementsPerSecond(nodes: number, kinds: number) {
   return { atFirst: filled / (fillMs / 1000), asTasksEnd: (placed - filled) / (tookMs / 1000) };
 }
 
-const shown = (perSecond: number) => Math.round(perSecond).toLocaleString('en');
+const formatRate = (perSecond: number) => Math.round(perSecond).toLocaleString('en');
 
-/** From the news of an end until the controller has decided who gets the place. */
-function oneEndsMs(kinds: number, specOf: (at: number) => Partial<TaskSpec>): number {
+/** Returns the mean CPU time from a task's result to the next placement decision. */
+function refillMs(kinds: number, specOf: (index: number) => Partial<TaskSpec>): number {
   const cluster = new Cluster();
   cluster.join(1000);
   cluster.submit(1000 * cpus, () => ({}));
   cluster.decide();
   cluster.submit(kinds * 2, specOf);
-  // They have waited for long: a place is kept for one of them.
+  // Age the queue so that the scheduler makes a reservation for one of the tasks.
   cluster.nowMs += 60_000;
   cluster.decide();
   const tookMs = cpuMsOf(() => {
@@ -84,7 +89,7 @@ interface Running {
   readonly nodeId: string;
 }
 
-/** The controller's machine, with nodes that do at once what they are told. */
+/** The controller's dispatcher, with simulated nodes that start every assignment immediately. */
 class Cluster {
   readonly #dispatcher = new Dispatcher({ ...defaultTiming, silentMs: 1e9, leaseMs: 1e9 });
   readonly running: Running[] = [];
@@ -93,17 +98,17 @@ class Cluster {
 
   join(nodes: number): void {
     const data = registration({ cpus });
-    for (let at = 0; at < nodes; at++) {
-      const nodeId = `n${at}`;
+    for (let index = 0; index < nodes; index++) {
+      const nodeId = `n${index}`;
       this.#handle({ type: 'member', member: { id: nodeId, name: nodeId, draining: false } });
       this.#handle({ type: 'register', nodeId, session: 1, data });
     }
   }
 
-  submit(count: number, specOf: (at: number) => Partial<TaskSpec>): void {
-    const tasks = Array.from({ length: count }, (_, at) => {
+  submit(count: number, specOf: (index: number) => Partial<TaskSpec>): void {
+    const tasks = Array.from({ length: count }, (_, index) => {
       this.#count += 1;
-      return newRecord(makeTaskId(this.nowMs, this.#count, 0), specOf(at));
+      return newRecord(makeTaskId(this.nowMs, this.#count, 0), specOf(index));
     });
     this.#handle({ type: 'submit', tasks });
   }
@@ -111,7 +116,7 @@ class Cluster {
   end({ id, attempt, nodeId }: Running): void {
     const data = { task_id: id, attempt, status: 'completed', execution_time: 1, result: success };
     const draft = { message_type: 'task_result', message_id: `${id}/${attempt}/result`, data };
-    // The fields are those of a result.
+    // The draft has the fields of a task_result message.
     this.#handle({
       type: 'message',
       nodeId,

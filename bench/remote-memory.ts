@@ -1,3 +1,4 @@
+/** Benchmark of remote memory against Redis. */
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -26,7 +27,10 @@ import { type BenchNode, cpuMilliseconds, startNode } from './support/node.ts';
 
 const execute = promisify(execFile);
 const seconds = 2;
-/** Before it is measured: memory is held for months, and the runtime compiles in the first seconds. */
+/**
+ * Untimed warm-up. The server is long-lived, so JIT compilation in the first seconds is not
+ * typical.
+ */
 const warmUpSeconds = 1;
 const smallBytes = 64;
 const largeBytes = 1 << 20;
@@ -38,12 +42,12 @@ const loads = [
 ] as const;
 type Load = (typeof loads)[number];
 
-/** A request, and how many bytes its answer has. */
+/** A request and the size of its response. */
 interface Exchange {
   readonly request: Uint8Array;
   readonly answerBytes: number;
 }
-/** What can be asked for once there is something of one size, after this greeting. */
+/** A handshake, and the read and write requests for a value of one size that may follow it. */
 interface Prepared {
   readonly greeting: Uint8Array;
   readonly greetedBytes: number;
@@ -59,13 +63,14 @@ interface Server {
 }
 
 /**
- * Reads and writes of remote memory on the loopback, also by TLS and of regions on two machines, beside
- * redis-server under the same load. CPU time for each request says most on a busy machine.
+ * Remote memory reads and writes over loopback, compared with redis-server under the same load.
+ * Includes TLS and regions replicated on two nodes. On a busy machine, CPU time per request is the
+ * most reliable figure.
  */
 export async function run(): Promise<void> {
   const missing = missingPackages(['redis-server', 'g++']);
-  const problem = missing.length > 0 ? await installPackages(missing) : undefined;
-  if (problem !== undefined) throw new Error(problem);
+  const installError = missing.length > 0 ? await installPackages(missing) : undefined;
+  if (installError !== undefined) throw new Error(installError);
   const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
   const stops: (() => unknown)[] = [() => rmSync(directory, { recursive: true, force: true })];
   try {
@@ -77,7 +82,7 @@ export async function run(): Promise<void> {
     stops.unshift(redis.stop);
     const port = await freePort('127.0.0.1');
     const env = { MUSTER_MEMORY_PORT: String(port), MUSTER_MEMORY_LEND: '1g' };
-    // There it lets in by TLS alone, and without at 127.0.0.1.
+    // The node accepts only TLS on ::1, and plain TCP on 127.0.0.1.
     const node = await startNode('::1', env);
     stops.unshift(() => node.stop());
     const { code } = await node.client.request('POST /join/codes');
@@ -96,7 +101,7 @@ export async function run(): Promise<void> {
         { ...muster, name: 'muster', prepare },
         {
           ...muster,
-          name: 'muster, on two machines',
+          name: 'muster, 2 replicas',
           prepare: async (bytes) => await prepareMuster(port, key, bytes, 2),
         },
       ],
@@ -109,8 +114,8 @@ export async function run(): Promise<void> {
       const { bytes, connections, inFlight } = load;
       console.log(`\n${bytes} bytes, ${connections} connections, ${inFlight} in flight`);
       for (const servers of groups)
-        for (const which of ['read', 'write'] as const)
-          await compare(program, servers, which, load);
+        for (const operation of ['read', 'write'] as const)
+          await compare(program, servers, operation, load);
     }
   } finally {
     for (const stop of stops) await stop();
@@ -120,17 +125,17 @@ export async function run(): Promise<void> {
 async function compare(
   program: string,
   servers: readonly Server[],
-  which: 'read' | 'write',
+  operation: 'read' | 'write',
   { bytes, connections, inFlight }: Load,
 ): Promise<void> {
   let peer = 0;
   for (const { name, port, pid, isTls, prepare } of servers) {
-    const { greeting, greetedBytes, [which]: exchange } = await prepare(bytes);
-    const { request, answerBytes } = exchange;
-    const lengths = [greeting.length, greetedBytes, request.length, answerBytes];
+    const { greeting, greetedBytes, [operation]: exchange } = await prepare(bytes);
+    const { request, answerBytes: responseBytes } = exchange;
+    const lengths = [greeting.length, greetedBytes, request.length, responseBytes];
     const load = async (milliseconds: number) => {
-      const words = [port, isTls ? 'tls' : 'tcp', connections, inFlight, milliseconds];
-      const running = execute(program, [...words, ...lengths].map(String));
+      const args = [port, isTls ? 'tls' : 'tcp', connections, inFlight, milliseconds];
+      const running = execute(program, [...args, ...lengths].map(String));
       running.child.stdin?.end(Buffer.concat([greeting, request]));
       return (await running).stdout;
     };
@@ -138,14 +143,14 @@ async function compare(
     const cpuBefore = cpuMilliseconds(pid);
     const stdout = await load(seconds * 1000);
     const found = stdout.split(' ').map(Number);
-    const [answers = 0, tookMicros = 0, p50 = 0, p99 = 0, clientMicros = 0] = found;
-    const rate = (answers / tookMicros) * 1e6;
+    const [responses = 0, tookMicros = 0, p50 = 0, p99 = 0, clientMicros = 0] = found;
+    const rate = (responses / tookMicros) * 1e6;
     peer ||= rate;
-    const cpuMicros = ((cpuMilliseconds(pid) - cpuBefore) / answers) * 1000;
+    const cpuMicros = ((cpuMilliseconds(pid) - cpuBefore) / responses) * 1000;
     console.log(
-      `${name.padEnd(24)} ${which.padEnd(6)} ${Math.round(rate).toLocaleString('en').padStart(9)}/s` +
+      `${name.padEnd(24)} ${operation.padEnd(6)} ${Math.round(rate).toLocaleString('en').padStart(9)}/s` +
         `  ${(rate / peer).toFixed(2)} of redis  ${cpuMicros.toFixed(1).padStart(6)} µs CPU each` +
-        // Near one core, it is the client that is measured.
+        // A value near one core means that the client is the bottleneck.
         `  client ${(clientMicros / tookMicros).toFixed(2)} of a core` +
         (inFlight === 1 ? `  p50 ${p50}, p99 ${p99.toFixed()} µs` : ''),
     );
@@ -172,8 +177,8 @@ async function startRedis(directory: string) {
     'tls-ca-cert-file': certificate,
     'tls-auth-clients': 'no',
   };
-  const words = Object.entries(options).flatMap(([name, value]) => [`--${name}`, String(value)]);
-  const redis = spawn('redis-server', words, { stdio: 'ignore' });
+  const args = Object.entries(options).flatMap(([name, value]) => [`--${name}`, String(value)]);
+  const redis = spawn('redis-server', args, { stdio: 'ignore' });
   while (!(await isPortTaken('127.0.0.1', tlsPort))) await delay(20);
   return {
     port,
@@ -185,27 +190,27 @@ async function startRedis(directory: string) {
 }
 
 async function prepareRedis(port: number, bytes: number): Promise<Prepared> {
-  const command = (...words: readonly (string | Buffer)[]) =>
+  const command = (...args: readonly (string | Buffer)[]) =>
     Buffer.concat([
-      Buffer.from(`*${words.length}\r\n`),
-      ...words.flatMap((word) => [Buffer.from(`$${word.length}\r\n`), Buffer.from(word), crlf]),
+      Buffer.from(`*${args.length}\r\n`),
+      ...args.flatMap((word) => [Buffer.from(`$${word.length}\r\n`), Buffer.from(word), crlf]),
     ]);
   const write = command('SET', 'key', Buffer.alloc(bytes, 'x'));
   const socket = connect(port, '127.0.0.1');
   socket.write(write);
   await once(socket, 'data');
   socket.destroy();
-  const answerBytes = `$${bytes}\r\n\r\n`.length + bytes;
+  const responseBytes = `$${bytes}\r\n\r\n`.length + bytes;
   return {
     greeting: Buffer.alloc(0),
     greetedBytes: 0,
-    read: { request: command('GET', 'key'), answerBytes },
+    read: { request: command('GET', 'key'), answerBytes: responseBytes },
     write: { request: write, answerBytes: '+OK\r\n'.length },
   };
 }
 const crlf = Buffer.from('\r\n');
 
-/** A region for all connections that show this key. */
+/** Allocates a region that every connection authenticated with `key` can use. */
 async function prepareMuster(
   port: number,
   key: string,
@@ -213,18 +218,20 @@ async function prepareMuster(
   replicas: number,
 ): Promise<Prepared> {
   const socket = connect(port, '127.0.0.1');
-  const ask = async (frame: Uint8Array) => {
+  const roundTrip = async (frame: Uint8Array) => {
     socket.write(frame);
-    // A socket without an encoding yields buffers; so short an answer comes in one piece.
-    const [answer] = (await once(socket, 'data')) as [Buffer];
-    const head = readHeader(viewOf(answer), 0);
-    if (head.command === commands.OK) return { handle: head.handle, length: answer.length };
-    throw new Error(decodeRefusal(answer.subarray(headerBytes))?.text);
+    // A socket without an encoding yields buffers, and a response this short arrives in one chunk.
+    const [response] = (await once(socket, 'data')) as [Buffer];
+    const head = readHeader(viewOf(response), 0);
+    if (head.command === commands.OK) return { handle: head.handle, length: response.length };
+    throw new Error(decodeRefusal(response.subarray(headerBytes))?.text);
   };
   const greeting = encodeFrame({ command: commands.AUTH }, Buffer.from(key));
-  const { length: greetedBytes } = await ask(greeting);
-  const wanted = { size: bytes, lease: leases.time, seconds: 600, label: '', replicas };
-  const { handle } = await ask(encodeFrame({ command: commands.ALLOC }, encodeAllocation(wanted)));
+  const { length: greetedBytes } = await roundTrip(greeting);
+  const allocation = { size: bytes, lease: leases.time, seconds: 600, label: '', replicas };
+  const { handle } = await roundTrip(
+    encodeFrame({ command: commands.ALLOC }, encodeAllocation(allocation)),
+  );
   socket.destroy();
   const data = encodeWrite(0, Buffer.alloc(bytes, 'x'));
   return {
@@ -241,20 +248,20 @@ async function prepareMuster(
   };
 }
 
-/** The process that holds the memory of a node, once it is there. */
+/** Waits for the node's memory server process and returns its pid. */
 async function memoryProcess({ home }: BenchNode): Promise<number> {
-  const isIt = (name: string) => {
+  const isMemoryServer = (name: string) => {
     if (!/^\d+$/.test(name)) return false;
     try {
       const line = readFileSync(`/proc/${name}/cmdline`, 'latin1');
       return line.includes('__memory') && line.includes(home);
     } catch {
-      // It has just ended.
+      // The process has just exited.
       return false;
     }
   };
   for (;;) {
-    const found = readdirSync('/proc').find(isIt);
+    const found = readdirSync('/proc').find(isMemoryServer);
     if (found !== undefined) return Number(found);
     await delay(20);
   }

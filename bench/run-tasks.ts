@@ -1,3 +1,4 @@
+/** Benchmark of end-to-end task execution. */
 import { spawn } from 'node:child_process';
 import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -8,22 +9,23 @@ import { spread } from './support/median.ts';
 import { startNode } from './support/node.ts';
 
 const bind = '127.0.0.71';
-/** Attempts that run at once, here and in the peers. */
-const width = 8;
+/** Number of concurrent processes, for both Muster and the baselines. */
+const concurrency = 8;
 const latencyRounds = 300;
 const rounds = 7;
-/** Not counted: a node that has just started compiles its code first. */
+/** Untimed rounds that let a freshly started node finish JIT compilation. */
 const warmUpRounds = 50;
 
 /**
- * Real processes through the whole path: `/bin/true` tasks per second from durable submission to
- * stored result, and the time from submission to a running process, without and with sandbox; beside
- * a Node program that starts the same processes under a shell that writes their status.
+ * End-to-end throughput and start latency of real tasks, with and without the sandbox. Throughput
+ * is `/bin/true` tasks per second from durable submission to stored result. Latency is the time
+ * from submission to a running process. The baseline is a Node program that starts the same
+ * processes under a shell that writes their exit status.
  */
 export async function run(): Promise<void> {
   const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
   chmodSync(directory, 0o711);
-  const node = await startNode(bind, { MUSTER_WORKER_CPUS: String(width) });
+  const node = await startNode(bind, { MUSTER_WORKER_CPUS: String(concurrency) });
   try {
     for (const isolation of ['none', 'sandbox'] as const) {
       await latency(node.client, { command: ['/bin/date', '+%s%N'], isolation });
@@ -66,7 +68,7 @@ const peers = {
   },
 } as const;
 
-/** In turns, since a shared machine is faster now and slower then. */
+/** Alternates between Muster and the baseline, because the speed of a shared machine varies. */
 async function compare(
   client: MusterClient,
   isolation: keyof typeof peers,
@@ -84,7 +86,7 @@ async function compare(
   console.log(`/bin/true, ${isolation}: ${spread(ratios)} of the peer, median of ${rounds} rounds`);
 }
 
-/** Processes per second of a bare Node program, `width` at once. */
+/** Returns the processes per second of a plain spawn loop, `concurrency` at a time. */
 async function spawnRate(
   count: number,
   command: (status: string) => readonly string[],
@@ -99,7 +101,7 @@ async function spawnRate(
       await new Promise((resolve) => child.once('exit', resolve));
     }
   };
-  await Promise.all(Array.from({ length: width }, lane));
+  await Promise.all(Array.from({ length: concurrency }, lane));
   return count / ((performance.now() - startMs) / 1000);
 }
 
@@ -127,7 +129,7 @@ async function allDone(client: MusterClient): Promise<void> {
   }
 }
 
-/** The command prints the wall clock when it runs; this process took it before it submitted. */
+/** The task prints the wall-clock time, which is compared with the time just before submission. */
 async function latency(client: MusterClient, spec: TaskSpec): Promise<void> {
   const times: number[] = [];
   for (let round = -warmUpRounds; round < latencyRounds; round++) {
@@ -141,9 +143,10 @@ async function latency(client: MusterClient, spec: TaskSpec): Promise<void> {
     if (round >= 0) times.push(Number(BigInt(printed) - submittedNs) / 1e6);
   }
   times.sort((a, b) => a - b);
-  const at = (share: number) => (times[Math.floor(share * times.length)] ?? 0).toFixed(2);
+  const percentile = (fraction: number) =>
+    (times[Math.floor(fraction * times.length)] ?? 0).toFixed(2);
   console.log(
-    `submit → process running, ${(spec.isolation ?? '').padEnd(8)}         p50 ${at(0.5)} ms, p99 ${at(0.99)} ms`,
+    `submit → process running, ${(spec.isolation ?? '').padEnd(8)}         p50 ${percentile(0.5)} ms, p99 ${percentile(0.99)} ms`,
   );
 }
 

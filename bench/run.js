@@ -1,7 +1,7 @@
 /**
- * `npm run bench [NAME…]`: lists the benches, or runs those named, or all with `all`. A bench is a
- * file bench/NAME.ts that exports a function `run`, which prints figures and ratios; the first
- * sentence of its doc comment is shown in the list.
+ * `npm run bench [NAME…]`: lists the benchmarks, or runs the named ones (`all` runs every one). A
+ * benchmark is a file bench/NAME.ts that exports a `run` function, which prints its results. The
+ * list shows the first sentence of that function's doc comment.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -13,19 +13,19 @@ const directory = dirname(self);
 process.exitCode = await main(process.argv.slice(2));
 
 /**
- * @param {readonly string[]} wanted
+ * @param {readonly string[]} names
  * @returns {Promise<number>} exit code
  */
-async function main(wanted) {
+async function main(names) {
   const benches = list();
-  const unknown = wanted.find((name) => name !== 'all' && !benches.has(name));
-  if (unknown !== undefined) console.error(`There is no bench "${unknown}".\n`);
-  if (unknown !== undefined || wanted.length === 0) {
+  const unknown = names.find((name) => name !== 'all' && !benches.has(name));
+  if (unknown !== undefined) console.error(`Unknown benchmark "${unknown}".\n`);
+  if (unknown !== undefined || names.length === 0) {
     console.log('Usage: npm run bench NAME… | all\n');
-    for (const [name, about] of benches) console.log(`  ${name.padEnd(16)} ${about}`);
+    for (const [name, description] of benches) console.log(`  ${name.padEnd(16)} ${description}`);
     return unknown === undefined ? 0 : 2;
   }
-  for (const name of wanted.includes('all') ? benches.keys() : wanted) {
+  for (const name of names.includes('all') ? benches.keys() : names) {
     console.log(`\n# ${name}\n`);
     /** @type {{ run: () => Promise<void> }} */
     const bench = await import(`./${name}.ts`);
@@ -34,7 +34,7 @@ async function main(wanted) {
   return 0;
 }
 
-/** @returns {ReadonlyMap<string, string>} name and what it measures; nothing is run to find out */
+/** @returns {ReadonlyMap<string, string>} descriptions by name, parsed without running the files */
 function list() {
   const benches = new Map();
   for (const file of readdirSync(directory).sort()) {
@@ -42,8 +42,8 @@ function list() {
     const code = readFileSync(join(directory, file), 'utf8');
     const run = /(?:\/\*\*((?:(?!\*\/)[^])*)\*\/\s*)?^export (?:async )?function run\b/m.exec(code);
     if (run === null) continue;
-    const about = (run[1] ?? '').replaceAll(/\s*\*\s+/g, ' ').trim();
-    benches.set(file.slice(0, -'.ts'.length), about.split(/[.:] /)[0]);
+    const description = (run[1] ?? '').replaceAll(/\s*\*\s+/g, ' ').trim();
+    benches.set(file.slice(0, -'.ts'.length), description.split(/[.:] /)[0]);
   }
   return benches;
 }

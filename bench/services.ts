@@ -1,3 +1,4 @@
+/** Benchmark of deploying many services. */
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { readdirSync, readFileSync, rmSync } from 'node:fs';
@@ -8,69 +9,71 @@ import { musterProgram } from '../tests/support/muster-program.ts';
 import { cpuMilliseconds, startNode } from './support/node.ts';
 
 const count = 100;
-/** Who has been busy gives memory back after a while. */
+/** Time for a process to release memory after a busy period. */
 const settleMs = 60_000;
 const windowMs = 30_000;
 const address = '127.0.0.74';
 
-/** How long it takes until so many services answer through the gateway, and what that costs afterwards. */
+/** Time until 100 services respond through the gateway, and the gateway's idle cost afterwards. */
 export async function run(): Promise<void> {
   const node = await startNode(address);
   const { home, client } = node;
   try {
-    const names = Array.from({ length: count }, (_, at) => `s${at}`);
+    const names = Array.from({ length: count }, (_, index) => `s${index}`);
     const command = ['python3', '-m', 'http.server', '$PORT'];
-    const begunMs = performance.now();
+    const startMs = performance.now();
     const spec = { command, ports: { http: {} } };
     await Promise.all(names.map((name) => client.request('POST /services', { name, spec })));
     let url: string | null = null;
     while (url === null) ({ url } = await client.request('GET /services/:id', { id: 's0' }));
     const port = Number(new URL(url).port || 443);
-    await Promise.all(names.map((name) => untilItAnswers(port, name)));
-    const seconds = ((performance.now() - begunMs) / 1000).toFixed(1);
-    console.log(`${count} services deployed, and all have answered: ${seconds} s`);
+    await Promise.all(names.map((name) => waitUntilServing(port, name)));
+    const seconds = ((performance.now() - startMs) / 1000).toFixed(1);
+    console.log(`${count} services deployed and responding: ${seconds} s`);
 
     await delay(settleMs);
     const pid = gatewayOf(home);
     const before = cpuMilliseconds(pid);
     await delay(windowMs);
     const share = (100 * (cpuMilliseconds(pid) - before)) / windowMs;
-    console.log(`their gateway, idle: ${ownMegabytes(pid)} MB, ${share.toFixed(2)} % of a core`);
+    console.log(`idle gateway: ${pssMegabytes(pid)} MB, ${share.toFixed(2)} % of a core`);
   } finally {
     const [program, ...entry] = musterProgram;
     const env = { ...process.env, MUSTER_HOME: home };
-    const gone = once(node.process, 'exit');
+    const exited = once(node.process, 'exit');
     await promisify(execFile)(program, [...entry, 'down', '--kill-tasks'], { env });
-    await gone;
+    await exited;
     await client.close();
     rmSync(home, { recursive: true, force: true });
   }
 }
 
-async function untilItAnswers(port: number, name: string): Promise<void> {
-  while (!(await answers(port, `${name}.local`))) await delay(100);
+async function waitUntilServing(port: number, name: string): Promise<void> {
+  while (!(await isServing(port, `${name}.local`))) await delay(100);
 }
 
-function answers(port: number, host: string): Promise<boolean> {
+function isServing(port: number, host: string): Promise<boolean> {
   return new Promise((resolve) => {
     const options = { host: address, port, servername: host, rejectUnauthorized: false };
-    request({ ...options, headers: { host }, agent: false }, (answer) => {
-      answer.resume();
-      resolve(answer.statusCode === 200);
+    request({ ...options, headers: { host }, agent: false }, (response) => {
+      response.resume();
+      resolve(response.statusCode === 200);
     })
       .on('error', () => resolve(false))
       .end();
   });
 }
 
-/** Its socket is called after it. */
+/** Returns the gateway's pid, which is part of its socket's name. */
 function gatewayOf(home: string): number {
   const [name = ''] = readdirSync(home).filter((each) => /^gw-\d+$/.test(each));
   return Number(name.slice(3));
 }
 
-/** With its part of what it shares with others, such as the program itself. */
-function ownMegabytes(pid: number): number {
+/**
+ * Returns the proportional set size (PSS), which includes a share of pages such as the executable.
+ */
+function pssMegabytes(pid: number): number {
   const text = readFileSync(`/proc/${pid}/smaps_rollup`, 'latin1');
   return Math.round((Number(/^Pss:\s+(\d+)/m.exec(text)?.[1]) * 1024) / 1e6);
 }

@@ -1,3 +1,4 @@
+/** Benchmark of CLI latency. */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -10,8 +11,8 @@ import { nodePeer } from './support/peers.ts';
 const rounds = 25;
 
 /**
- * What a person waits for: commands of Muster as one file, from their start to their end, in turns with an
- * empty program of Node 24.
+ * Wall-clock time of CLI commands run from the single executable, relative to an empty Node 24
+ * program.
  */
 export async function run(): Promise<void> {
   const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
@@ -23,7 +24,7 @@ export async function run(): Promise<void> {
   const node = await startNode('127.0.0.74');
   try {
     const commands = {
-      'an empty program of Node 24': [nodePeer(), empty],
+      'empty Node 24 program': [nodePeer(), empty],
       'muster --version': [muster, '--version'],
       'muster nodes list': [muster, 'nodes', 'list'],
       'muster run -- true': [muster, 'run', '--', 'true'],
@@ -46,13 +47,13 @@ export async function run(): Promise<void> {
   }
 }
 
-/** Milliseconds to the end of the command. */
+/** Runs a command and returns its duration in milliseconds. */
 function timed(program: string, args: readonly string[], home: string): number {
   const startMs = performance.now();
   const { status, stderr } = spawnSync(program, args, {
     env: { MUSTER_HOME: home, PATH: '/usr/bin:/bin' },
   });
-  if (status !== 0) throw new Error(`${program} ended with ${status}: ${String(stderr)}`);
+  if (status !== 0) throw new Error(`${program} exited with status ${status}: ${String(stderr)}`);
   return performance.now() - startMs;
 }
 

@@ -1,3 +1,4 @@
+/** Benchmark of the SQLite store. */
 import { closeSync, fdatasyncSync, mkdtempSync, openSync, rmSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Write } from '../src/platform/store/ports.ts';
@@ -9,7 +10,7 @@ import { createSqliteStore } from '../src/platform/store/sqlite/store.ts';
 import { finishedTask, newTask } from '../src/platform/store/testing/records.ts';
 import type { TaskRecord } from '../src/tasks/model/records.ts';
 
-/** How long each row of the table is measured. */
+/** Measurement time for each row of output. */
 const measureMs = 1500;
 const warmUpMs = 300;
 const writesPerCall = [1, 10, 100] as const;
@@ -22,12 +23,12 @@ interface Figures {
 }
 
 /**
- * Durable writes per second and the time of a commit: the SQLite store, beside the limits of the same
- * disk in the same run. Limits: SQLite alone on the main thread with the same schema and statements,
- * and raw appends with fdatasync.
+ * Durable writes per second and commit latency of the SQLite store. Two upper bounds are measured
+ * on the same disk in the same run: bare SQLite on the main thread with the same schema and
+ * statements, and raw appends with fdatasync.
  */
 export async function run(): Promise<void> {
-  // Not the temporary folder: that is often in memory.
+  // Avoid the default temporary directory, which is often a tmpfs.
   const directory = mkdtempSync('/var/tmp/bench-store-');
   try {
     const disk = measureDisk(join(directory, 'raw'));
@@ -72,7 +73,7 @@ async function measureStore(path: string, writes: number, concurrency: number): 
   return figures;
 }
 
-/** The same writes through the same statements, with nothing around them. */
+/** Runs the same writes through the same statements, without the store around them. */
 function measureBare(path: string, writes: number): Figures {
   const database = openDatabase(path);
   migrate(database, ownMigrations());
@@ -117,7 +118,10 @@ function figuresOf(times: readonly number[], writes: number, elapsedMs: number):
   };
 }
 
-/** The writes of tasks as they live: submitted, assigned, completed; 1,000 are in flight. */
+/**
+ * Generates the writes of a task lifecycle (submitted, assigned, completed) with 1,000 tasks in
+ * flight.
+ */
 class TaskLoad {
   #submitted = 0;
   #step = 0;
@@ -156,10 +160,10 @@ const typicalSpec: TaskRecord['spec'] = {
   timeout_ms: 60_000,
 };
 
-function print(what: string, { writesPerSecond, p50Ms, p99Ms }: Figures, ratios: string): void {
+function print(label: string, { writesPerSecond, p50Ms, p99Ms }: Figures, ratios: string): void {
   const rate = Math.round(writesPerSecond).toLocaleString('en').padStart(9);
   const times = `p50 ${p50Ms.toFixed(3)} ms  p99 ${p99Ms.toFixed(2).padStart(6)} ms`;
-  console.log(`${what.padEnd(36)} ${rate} writes/s  ${times}  ${ratios}`);
+  console.log(`${label.padEnd(36)} ${rate} writes/s  ${times}  ${ratios}`);
 }
 
 if (import.meta.main) await run();

@@ -1,3 +1,4 @@
+/** Benchmark of the device event stream. */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { connect } from 'node:tls';
@@ -8,9 +9,9 @@ const settleMs = 5000;
 const windowMs = 10_000;
 
 /**
- * Server-sent events to 1,000 viewers of 254 machines that all change every second: how much later than
- * its making the last byte of an event is read, what the server takes of CPU and memory, and what one
- * viewer is sent. The viewers read in a process of their own, which has the other core.
+ * Server-sent events to 1,000 viewers of 254 machines that all change every second. Measures the
+ * delay from an event's creation until its last byte is read, the server's CPU and memory usage,
+ * and the bytes sent per viewer. The viewers run in a separate process, on the other core.
  */
 export async function run(): Promise<void> {
   for (const gpusPerNode of [0, 8]) {
@@ -32,11 +33,11 @@ export async function run(): Promise<void> {
       child.kill();
       const cpu = (100 * (after.cpuMs - before.cpuMs)) / windowMs;
       const memory = `${Math.round(after.residentBytes / 2 ** 20)} MiB`;
-      const how = viewers === 0 ? 'nobody looks' : `${viewers} viewers${isPacked ? ', gzip' : ''}`;
+      const label = viewers === 0 ? 'no viewers' : `${viewers} viewers${isPacked ? ', gzip' : ''}`;
       console.log(
-        `${nodes} x ${gpusPerNode} GPUs, ${how}: ${cpu.toFixed(1)} % of a core, ${memory}`,
+        `${nodes} x ${gpusPerNode} GPUs, ${label}: ${cpu.toFixed(1)} % of a core, ${memory}`,
       );
-      // The child below sends nothing else.
+      // The child process (below) sends only this type.
       if (viewers > 0) print(figures as Figures);
     }
     await fleet.stop();
@@ -52,30 +53,30 @@ interface Viewing {
 
 interface Figures {
   readonly latenessMs: readonly number[];
-  /** Events that a viewer should have had and did not have at the end. */
+  /** Number of events that viewers should have received by the end but did not. */
   readonly missing: number;
   readonly bytesPerViewerSecond: number;
 }
 
 function print({ latenessMs, missing, bytesPerViewerSecond }: Figures): void {
-  const at = (share: number) =>
-    `${(latenessMs[Math.floor(latenessMs.length * share)] ?? 0).toFixed(0)} ms`;
+  const at = (fraction: number) =>
+    `${(latenessMs[Math.floor(latenessMs.length * fraction)] ?? 0).toFixed(0)} ms`;
   const late = `p50 ${at(0.5)}, p99 ${at(0.99)}, worst ${(latenessMs.at(-1) ?? 0).toFixed(0)} ms`;
   console.log(`    ${latenessMs.length} events read after ${late}; ${missing} missing`);
   console.log(`    ${(bytesPerViewerSecond / 1000).toFixed(1)} kB/s per viewer`);
 }
 
-/** One connection: it looks only for where events begin and end. */
+/** One stream connection. It detects event boundaries without parsing the events. */
 class Viewer {
-  /** When the last byte of each event had come, wall-clock ms. */
+  /** Arrival time of each event's last byte, in wall-clock ms. */
   readonly ends: number[] = [];
-  /** When each event was made; only where nothing is compressed. */
+  /** Creation time of each event. Recorded only on uncompressed streams. */
   readonly made: number[] = [];
   bytes = 0;
   readonly #end: Buffer;
 
   constructor({ port, key }: Viewing, isPacked: boolean) {
-    // What a chunk of the answer ends with: an empty line, or a flush of the compressor.
+    // A response chunk ends with a gzip sync flush or, if uncompressed, with an empty line.
     this.#end = isPacked ? Buffer.from('0000ffff0d0a', 'hex') : Buffer.from('}\n\n\r\n');
     const socket = connect({ port, host: '127.0.0.1', rejectUnauthorized: false });
     socket.once('secureConnect', () => {
@@ -84,7 +85,7 @@ class Viewer {
         `GET /stream/devices HTTP/1.1\r\nhost: x\r\nauthorization: Bearer ${key}\r\n${encoding}\r\n`,
       );
     });
-    socket.on('data', (chunk: Buffer) => this.#take(chunk));
+    socket.on('data', (chunk: Buffer) => this.#onData(chunk));
   }
 
   forget(): void {
@@ -93,7 +94,7 @@ class Viewer {
     this.bytes = 0;
   }
 
-  #take(chunk: Buffer): void {
+  #onData(chunk: Buffer): void {
     this.bytes += chunk.length;
     const at = /\{"at":"([^"]+)"/.exec(chunk.toString('latin1', 0, 200))?.[1];
     if (at !== undefined) this.made.push(Date.parse(at));
@@ -104,17 +105,17 @@ class Viewer {
 async function openAll(viewing: Viewing): Promise<readonly Viewer[]> {
   const viewers: Viewer[] = [];
   for (let at = 0; at < viewing.viewers; at += 1) {
-    // The first one reads when events were made.
+    // The first viewer is uncompressed so that it can read the creation times.
     viewers.push(new Viewer(viewing, viewing.isPacked && at > 0));
-    if (at % 20 === 0) await later(50);
+    if (at % 20 === 0) await sleep(50);
   }
-  await later(settleMs);
+  await sleep(settleMs);
   return viewers;
 }
 
 async function measure(viewers: readonly Viewer[]): Promise<Figures> {
   for (const viewer of viewers) viewer.forget();
-  await later(windowMs);
+  await sleep(windowMs);
   const made = viewers[0]?.made ?? [];
   const watched = viewers.length > 1 ? viewers.slice(1) : viewers;
   const bytes = watched.reduce((sum, viewer) => sum + viewer.bytes, 0);
@@ -128,7 +129,7 @@ async function measure(viewers: readonly Viewer[]): Promise<Figures> {
   };
 }
 
-function later(ms: number): Promise<void> {
+function sleep(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
 

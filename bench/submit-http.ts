@@ -1,3 +1,4 @@
+/** Benchmark of task submission through the REST API. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
@@ -10,12 +11,15 @@ import { nodePeer } from './support/peers.ts';
 
 const clients = 50;
 const batchSize = 100;
-/** After one to warm up. With the batches, all tasks have a place in the queue (`limits.activeTasksMax`). */
+/**
+ * Timed rounds, after one warm-up round. All tasks, batches included, must fit in
+ * `limits.activeTasksMax`.
+ */
 const rounds = 9;
 const tasksPerRound = 15_000;
 const secondsMax = 20;
 
-/** About 200 bytes as JSON. No node can run it, so that only the submission is measured. */
+/** About 200 bytes as JSON. No node matches it, so only the submission is measured. */
 const spec: TaskSpec = {
   name: 'render',
   command: ['/usr/bin/env', 'python3', 'job.py', '--frame', '1234'],
@@ -34,8 +38,9 @@ interface Server {
 }
 
 /**
- * Durable submissions over HTTPS to a real daemon: 50 clients with one task each, in turns with bare
- * `node:https` on Node 24, which answers JSON and keeps nothing. Then one client with batches of 100.
+ * Durable task submissions over HTTPS to a real daemon. First, 50 clients submit one task per
+ * request, alternating with a bare `node:https` server on Node 24 that returns JSON and stores
+ * nothing. Then one client submits batches of 100.
  */
 export async function run(): Promise<void> {
   const bare = await startBare();
@@ -44,8 +49,8 @@ export async function run(): Promise<void> {
     const ratios: number[] = [];
     for (let round = 0; round <= rounds; round++) {
       const peer = await submit(bare, 'bare node:https', clients, 1);
-      const own = await submit(muster, round === 0 ? 'Muster, cold' : 'Muster', clients, 1);
-      if (round > 0) ratios.push(own.requestsPerSecond / peer.requestsPerSecond);
+      const result = await submit(muster, round === 0 ? 'Muster, cold' : 'Muster', clients, 1);
+      if (round > 0) ratios.push(result.requestsPerSecond / peer.requestsPerSecond);
     }
     console.log(`${spread(ratios)} of bare node:https, median of ${rounds} rounds`);
     await submit(muster, `1 client, batches of ${batchSize}`, 1, batchSize);
@@ -75,10 +80,12 @@ async function startMuster(): Promise<Server> {
   return { host, port: 7443, pid: node.process.pid ?? 0, key, stop: () => node.stop() };
 }
 
-/** One round, printed. Throws when anything was refused: that would be no figure of submissions. */
+/**
+ * Runs and prints one round. Throws if any request was rejected, which would invalidate the result.
+ */
 async function submit(
   { host, port, pid, key }: Server,
-  what: string,
+  label: string,
   connections: number,
   tasksEach: number,
 ): Promise<LoadFigures> {
@@ -91,12 +98,12 @@ async function submit(
   const bounds = { seconds: secondsMax, requestsMax: tasksPerRound / tasksEach };
   const beforeMs = cpuMilliseconds(pid);
   const figures = await applyLoad({ host, port, connections, request, ...bounds });
-  if (figures.refused > 0) throw new Error(`${what}: ${figures.refused} requests were refused`);
+  if (figures.refused > 0) throw new Error(`${label}: ${figures.refused} requests were rejected`);
   const cpuUs = (1000 * (cpuMilliseconds(pid) - beforeMs)) / (figures.requests * tasksEach);
   const rate = Math.round(figures.requestsPerSecond * tasksEach).toLocaleString('en');
   const times = `p50 ${figures.p50Ms.toFixed(2)} ms  p99 ${figures.p99Ms.toFixed(2)} ms`;
   console.log(
-    `${what.padEnd(26)} ${rate.padStart(7)} tasks/s  ${times}  ${cpuUs.toFixed(0)} µs of CPU each`,
+    `${label.padEnd(26)} ${rate.padStart(7)} tasks/s  ${times}  ${cpuUs.toFixed(0)} µs of CPU each`,
   );
   return figures;
 }

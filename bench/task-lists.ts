@@ -1,3 +1,4 @@
+/** Benchmark of task list queries. */
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -10,23 +11,23 @@ import { startNode } from './support/node.ts';
 const rounds = 9;
 const pageTasks = 20;
 const tasksPerCommit = 1000;
-/** A task keeps the end of its output in its row. */
+/** A task's row includes the tail of its output. */
 const tail = Buffer.alloc(2250, 'x');
 
-/** Every task has this owner, name and state. */
+/** All stored tasks share one owner, name and state, so each filter matches all of them or none. */
 const filters = {
-  'as the command line asks': { group: 'none' },
-  'by an owner who has all': { owner: 'local' },
-  'by an owner who has none': { owner: 'ann' },
-  'by a state that all have': { group: 'none', state: 'completed' },
-  'by a state that none has': { group: 'none', state: 'running' },
-  'by queued, which none is': { group: 'none', state: 'queued' },
-  'by a name that all have': { group: 'none', name: 'render' },
+  'CLI default': { group: 'none' },
+  'owner, all match': { owner: 'local' },
+  'owner, none match': { owner: 'ann' },
+  'state, all match': { group: 'none', state: 'completed' },
+  'state, none match': { group: 'none', state: 'running' },
+  'queued, none match': { group: 'none', state: 'queued' },
+  'name, all match': { group: 'none', name: 'render' },
 } as const;
 
 /**
- * A page of tasks from a real daemon whose history is full, in turns with one whose history is just that
- * page. No commit is written while the store looks.
+ * Time to list one page of tasks from a daemon with a full history. The baseline is a daemon whose
+ * history holds only that page. The store commits nothing while a query runs.
  */
 export async function run(): Promise<void> {
   const small = await startNode('127.0.0.20', { MUSTER_HOME: await homeWith(pageTasks) });
@@ -34,7 +35,7 @@ export async function run(): Promise<void> {
     MUSTER_HOME: await homeWith(limits.finishedTasksMax),
   });
   try {
-    for (const [what, filter] of Object.entries(filters)) {
+    for (const [label, filter] of Object.entries(filters)) {
       const times = [small, full].map(({ client }) => ({ client, ms: [] as number[] }));
       for (let round = 0; round < rounds; round++) {
         for (const { client, ms } of times) {
@@ -44,7 +45,7 @@ export async function run(): Promise<void> {
         }
       }
       const [smallMs, fullMs] = times.map(({ ms }) => median(ms).toFixed(1));
-      console.log(`${what.padEnd(26)} ${fullMs} ms; of ${pageTasks} tasks ${smallMs} ms`);
+      console.log(`${label.padEnd(26)} ${fullMs} ms; with only ${pageTasks} tasks: ${smallMs} ms`);
     }
   } finally {
     await small.stop();
@@ -57,13 +58,13 @@ async function homeWith(count: number): Promise<string> {
   const store = createSqliteStore({ path: join(home, 'store.sqlite') });
   await store.open();
   const stdout = { size_bytes: tail.length, tail_base64: tail.toString('base64') };
-  const about = {
+  const fields = {
     spec: { name: 'render', command: ['true'] },
     outcome: { exit_code: 0, execution_ms: 1, stdout },
   };
   for (let first = 0; first < count; first += tasksPerCommit) {
     const length = Math.min(tasksPerCommit, count - first);
-    await store.commit(Array.from({ length }, (_, n) => insert(finishedTask(first + n, about))));
+    await store.commit(Array.from({ length }, (_, n) => insert(finishedTask(first + n, fields))));
   }
   await store.close();
   return home;

@@ -1,8 +1,8 @@
-# A node of Muster in a container. From the root of the repository:
+# Container image for a Muster node. Build it from the repository root:
 #
 #   docker build -f deploy/Dockerfile -t muster .
 #
-# How to run it, and what does not work in a container: docs/getting-started/install.md.
+# See docs/getting-started/install.md for how to run it and for the limitations of running in a container.
 
 FROM node:24-bookworm-slim AS build
 WORKDIR /build
@@ -18,7 +18,7 @@ RUN apt-get update \
   && useradd --system --home-dir /var/lib/muster --create-home muster
 COPY --from=build /build/muster /usr/local/bin/muster
 
-# Everything that is written goes to the volume, so the root can be read-only.
+# Muster writes only to the volume, so the root file system can be read-only.
 ENV MUSTER_HOME=/var/lib/muster
 # Must match `longRunningEnvironment` in src/lib/executable.ts.
 ENV BUN_JSC_heapGrowthMaxIncrease=1 \
@@ -26,11 +26,11 @@ ENV BUN_JSC_heapGrowthMaxIncrease=1 \
 VOLUME /var/lib/muster
 USER muster
 
-# Console and API, links, gossip, beacons; of no effect with the host's network, which nodes should have.
+# Console and API, control links, gossip, beacons. EXPOSE has no effect with the recommended host networking.
 EXPOSE 7443/tcp 7947/tcp 7946/tcp 7946/udp 47100/udp 47101/udp
-# Asks the daemon itself: a worker is well, too, while its controller is away.
+# Checks the local daemon only, so that a worker stays healthy while its controller is unreachable.
 HEALTHCHECK --interval=30s --timeout=10s --start-period=60s CMD ["env", "BUN_BE_BUN=1", "muster", "-e", "\
   const { get } = require('node:http'); \
-  const door = { socketPath: process.env.MUSTER_HOME + '/muster.sock', path: '/health' }; \
-  get(door, ({ statusCode }) => process.exit(statusCode === 200 ? 0 : 1));"]
+  const options = { socketPath: process.env.MUSTER_HOME + '/muster.sock', path: '/health' }; \
+  get(options, ({ statusCode }) => process.exit(statusCode === 200 ? 0 : 1));"]
 CMD ["muster", "__daemon"]

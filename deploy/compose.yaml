@@ -1,6 +1,6 @@
-# A node of Muster, with version 2 of Compose:
+# Runs a Muster node with Docker Compose v2:
 #   docker compose -f deploy/compose.yaml up --detach --build
-# To join a cluster instead of making one, name a join code or the address of a node at the first start:
+# To join an existing cluster instead of creating one, pass a join code or a node's address on the first start:
 #   MUSTER_JOIN=muster1-… docker compose -f deploy/compose.yaml up --detach --build
 
 name: muster
@@ -11,9 +11,9 @@ services:
       context: ..
       dockerfile: deploy/Dockerfile
     restart: unless-stopped
-    # Beacons are multicast, and members must reach this node at an address of the machine.
+    # Beacons use multicast, and other members must reach this node at one of the host's addresses.
     network_mode: host
-    # Reaps what tasks leave behind.
+    # Reaps orphaned task processes.
     init: true
     read_only: true
     tmpfs:
@@ -26,8 +26,8 @@ services:
       - ALL
     security_opt:
       - no-new-privileges:true
-      # Sandboxes (isolation level 2) need user namespaces and mounts, which these three allow. Without them
-      # a task can read all that the node can, on a controller the key of the CA too.
+      # Sandboxes (isolation level 2) need user namespaces and mounts, which these three options allow. Without
+      # them, a task can read everything that the node can, including the CA key on a controller.
       # - seccomp:unconfined
       # - apparmor:unconfined
       # - systempaths=unconfined

@@ -1,6 +1,6 @@
 /**
- * `npm test`: brings what is needed, runs every stage, says what came out. Plain JavaScript for any
- * Node >= 18; the stages run on the Bun that Muster runs on.
+ * The entry point of `npm test`. It installs dependencies, runs the stages and prints a report.
+ * This file is plain JavaScript for Node 18 or later; the stages run on the same Bun as Muster.
  */
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
@@ -10,23 +10,23 @@ import { parseArgs } from 'node:util';
 import { ensureInstalled } from '../tools/launch/install.js';
 import { findRuntime } from '../tools/launch/runtime.js';
 import { prepare } from './setup/prepare.js';
-import { report, unsteadyMax } from './setup/report.js';
+import { flakyMax, report } from './setup/report.js';
 import { run, stopAll } from './setup/run.js';
 import { runStages } from './setup/run-stages.js';
 import { stages } from './setup/stages.js';
 
 const usage = `Usage: npm test -- [--quick] [--only STAGE[,STAGE]] [--list]
 
-  --quick   only the stages that take seconds
-  --only    only these stages
-  --list    what the stages are
+  --quick   run only the fast stages
+  --only    run only the named stages
+  --list    list the stages
 
-A test file that fails is run again, alone, at the end. If it passes then, it is unsteady: up to ${unsteadyMax} of
-them are named, and more are a failure. With CI=true in the environment, what is skipped counts as failed.`;
+A failed test file is rerun in isolation at the end, and is reported as flaky if it then passes. More
+than ${flakyMax} flaky files fail the run. With CI=true, skipped tests count as failures.`;
 
 /**
- * Most of its time a job waits: for a lease to end, a machine to be missed, a page to change. Two for each
- * core left a fifth of the cores' time unused.
+ * Jobs mostly wait for timeouts, such as lease expiry or failure detection. With two jobs per core,
+ * a fifth of the CPU time went unused.
  */
 const jobsPerCore = 2.5;
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
@@ -36,7 +36,7 @@ for (const signal of /** @type {const} */ (['SIGINT', 'SIGTERM', 'SIGHUP'])) {
   process.on(signal, async () => {
     if (isStopping) return;
     isStopping = true;
-    console.log(`\n${signal}: stopping what runs, within seconds`);
+    console.log(`\n${signal}: stopping running jobs; this may take a few seconds`);
     await stopAll();
     process.exit(130);
   });
@@ -56,44 +56,49 @@ async function main() {
   const runtime = findRuntime(root);
   if (runtime === undefined) {
     console.error(
-      'The tests need Bun, which npm brings for Linux, macOS and Android: see npm ci --include=optional',
+      'The tests need Bun, which npm installs on Linux, macOS and Android. Run: npm ci --include=optional',
     );
     return 3;
   }
   const reasons = await prepare(chosen);
-  const { outcomes, unsteady } = await runStages(chosen, {
+  const { outcomes, flaky } = await runStages(chosen, {
     root,
     runtime,
     reasons,
-    // The checks that come first do not wait for it.
-    ...(chosen.some(({ startsMuster }) => startsMuster) ? { program: makeProgram(runtime) } : {}),
+    // Build in the background; the static checks that run first do not need the executable.
+    ...(chosen.some(({ startsMuster }) => startsMuster)
+      ? { program: buildTestExecutable(runtime) }
+      : {}),
     jobsAtOnce: Math.ceil(jobsPerCore * (availableParallelism?.() ?? 2)),
   });
-  const { text, isGreen } = report(outcomes, unsteady, { strict: process.env.CI === 'true' });
+  const { text, isGreen } = report(outcomes, flaky, { strict: process.env.CI === 'true' });
   console.log(`\n${text}`);
   return isGreen ? 0 : 1;
 }
 
 /**
- * Makes the one file of these sources, as the machines of a cluster get it.
+ * Builds the single executable from the current sources, as it would be distributed to nodes.
  *
  * @param {string} runtime
- * @returns {Promise<string | undefined>} none where this system has none: tests start the sources then
+ * @returns {Promise<string | undefined>} its path; undefined if the build fails, in which case
+ *   tests run Muster from source
  */
-async function makeProgram(runtime) {
+async function buildTestExecutable(runtime) {
   const directory = mkdtempSync(join(tmpdir(), 'muster-tests-'));
   process.once('exit', () => rmSync(directory, { recursive: true, force: true }));
   const program = join(directory, 'muster');
   const options = { cwd: root, env: process.env, minutesMax: 5 };
   const platform = `${process.platform}-${process.arch}`;
-  const built = await run(runtime, [join('tools', 'console.ts')], options);
-  const made = await run(
+  const consoleBuild = await run(runtime, [join('tools', 'console.ts')], options);
+  const executableBuild = await run(
     runtime,
     [join('src', 'main.ts'), '__program', platform, program],
     options,
   );
-  if (made.exitCode === 0 && existsSync(program)) return program;
-  console.log(`Muster as one file was not made:\n${built.output}${made.output}`);
+  if (executableBuild.exitCode === 0 && existsSync(program)) return program;
+  console.log(
+    `could not build the Muster executable:\n${consoleBuild.output}${executableBuild.output}`,
+  );
   return undefined;
 }
 
@@ -113,15 +118,17 @@ function chooseStages() {
     console.error(`${error instanceof Error ? error.message : error}\n\n${usage}`);
     return 2;
   }
-  if (options.help) return say(usage);
+  if (options.help) return printAndSucceed(usage);
   if (options.list) {
-    return say(stages.map(({ name, about }) => `${name.padEnd(12)} ${about}`).join('\n'));
+    return printAndSucceed(
+      stages.map(({ name, about }) => `${name.padEnd(12)} ${about}`).join('\n'),
+    );
   }
   const names = options.only?.split(',');
   const unknown = names?.find((name) => !stages.some((stage) => stage.name === name));
   if (unknown !== undefined) {
     const known = stages.map(({ name }) => name).join(', ');
-    console.error(`There is no stage "${unknown}"; there are: ${known}`);
+    console.error(`Unknown stage "${unknown}". Available stages: ${known}`);
     return 2;
   }
   return stages.filter(
@@ -130,7 +137,7 @@ function chooseStages() {
 }
 
 /** @param {string} text */
-function say(text) {
+function printAndSucceed(text) {
   console.log(text);
   return 0;
 }

@@ -1,10 +1,10 @@
 /**
- * `npm run build`: makes dist/: Muster as one file for each kind of machine, with SHA256SUMS; the web
- * console; and the client and gossip for programs on any runtime, compiled, with their types.
+ * `npm run build`: writes dist/, which holds the executable for each platform with SHA256SUMS, the web
+ * console, and the client and gossip libraries compiled for any JavaScript runtime, with their types.
  *
- *     npm run build                   # all of them
- *     npm run build -- linux-x64      # the file for one
- *     npm run build -- --package      # none: what the npm package needs
+ *     npm run build                   # executables for all platforms
+ *     npm run build -- linux-x64      # the executable for one platform
+ *     npm run build -- --package      # no executables; only what the npm package needs
  */
 import { spawnSync } from 'node:child_process';
 import { hash } from 'node:crypto';
@@ -23,7 +23,7 @@ const { values, positionals } = parseArgs({
 const unknown = positionals.filter((name) => !platforms.some((platform) => platform === name));
 if (unknown.length > 0) {
   console.error(
-    `no such kind of machine: ${unknown.join(', ')}; there are ${platforms.join(', ')}`,
+    `unknown platform: ${unknown.join(', ')}; supported platforms: ${platforms.join(', ')}`,
   );
   process.exit(2);
 }
@@ -31,10 +31,10 @@ if (unknown.length > 0) {
 const root = join(import.meta.dirname, '..');
 const output = join(root, 'dist');
 
-// These are replaced when the new ones are whole: a node may serve the console now, and a program may be all
-// that there is of its kind.
-const lasting = new Set(['console', 'SHA256SUMS', ...platforms.map(programName)]);
-const stale = existsSync(output) ? readdirSync(output).filter((name) => !lasting.has(name)) : [];
+// Keep these until their replacements are complete. A node may be serving the console, and an
+// executable may be the only copy for its platform.
+const preserved = new Set(['console', 'SHA256SUMS', ...platforms.map(programName)]);
+const stale = existsSync(output) ? readdirSync(output).filter((name) => !preserved.has(name)) : [];
 for (const name of stale) rmSync(join(output, name), { recursive: true, force: true });
 const compiler = join(root, 'node_modules', '.bin', 'tsc');
 const options = { cwd: root, stdio: 'inherit' } as const;
@@ -44,10 +44,10 @@ if (status !== 0) process.exit(status ?? 1);
 await buildConsole(join(output, 'console'));
 
 if (values.package !== true) {
-  const wanted = platforms.filter(
+  const selected = platforms.filter(
     (platform) => positionals.length === 0 || positionals.includes(platform),
   );
-  for (const platform of wanted) await build(platform);
+  for (const platform of selected) await build(platform);
   const names = platforms.map(programName).filter((name) => existsSync(join(output, name)));
   const hashOf = (name: string) => hash('sha256', readFileSync(join(output, name)));
   writeFileSync(
@@ -56,7 +56,7 @@ if (values.package !== true) {
   );
 }
 
-/** A kind that cannot be made is said by name, and the others are made all the same. */
+/** Builds one executable. A failure is reported and does not stop the other platforms. */
 async function build(platform: Platform): Promise<void> {
   const name = programName(platform);
   try {
@@ -65,7 +65,7 @@ async function build(platform: Platform): Promise<void> {
   } catch (error) {
     if (!(error instanceof MusterError)) throw error;
     console.error([error.message, error.details, error.suggestion].join('\n  '));
-    if (existsSync(join(output, name))) console.error(`  dist/${name} is that of an earlier build`);
+    if (existsSync(join(output, name))) console.error(`  dist/${name} is from an earlier build`);
     process.exitCode = 1;
   }
 }

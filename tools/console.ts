@@ -1,4 +1,4 @@
-/** Builds the web console alone, into dist/console: what the launcher of a clone runs. */
+/** Builds only the web console, into dist/console. The launcher runs this in a clone. */
 import { join } from 'node:path';
 import { buildConsole } from './console/build-console.ts';
 

@@ -1,3 +1,4 @@
+/** A minimal Serf agent RPC client for the membership benchmarks. */
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { decodeMultiStream, encode } from '@msgpack/msgpack';
@@ -7,30 +8,30 @@ interface Header {
   readonly Error: string;
 }
 
-/** What a stream tells: `member-join`, `member-failed` … and whom it concerns. */
+/** Callback for a member event, such as `member-join`, with the names of the affected members. */
 export type HeardMembers = (event: string, names: readonly string[]) => void;
 
-/** A client of Serf's agent RPC, for agents of HashiCorp and nodes of ours alike. */
+/** A Serf agent RPC client that works with both HashiCorp's agents and Muster nodes. */
 export class AgentClient {
   readonly #socket: Socket;
-  readonly #answers = new Map<number, (error: string) => void>();
-  readonly #heard: HeardMembers;
+  readonly #pending = new Map<number, (error: string) => void>();
+  readonly #onMembers: HeardMembers;
   #lastSeq = 0;
 
-  private constructor(socket: Socket, heard: HeardMembers) {
+  private constructor(socket: Socket, onMembers: HeardMembers) {
     this.#socket = socket;
-    this.#heard = heard;
+    this.#onMembers = onMembers;
     void this.#read();
   }
 
   /**
-   * Connects once somebody listens there, shows the key (null: there is none) and asks for the changes of
-   * members.
+   * Retries until the agent accepts a connection, authenticates unless `authKey` is null, and
+   * subscribes to member events.
    */
   static async open(
     host: string,
     authKey: string | null,
-    heard: HeardMembers,
+    onMembers: HeardMembers,
   ): Promise<AgentClient> {
     for (;;) {
       const socket = connect({ host, port: 7373 });
@@ -42,7 +43,7 @@ export class AgentClient {
         await new Promise((resolve) => setTimeout(resolve, 20));
         continue;
       }
-      const client = new AgentClient(socket, heard);
+      const client = new AgentClient(socket, onMembers);
       await client.#call('handshake', { Version: 1 });
       if (authKey !== null) await client.#call('auth', { AuthKey: authKey });
       await client.#call('stream', { Type: 'member-join,member-failed' });
@@ -50,7 +51,7 @@ export class AgentClient {
     }
   }
 
-  /** Does not wait for the answer, which comes after the first exchange of states. */
+  /** Does not wait for the response, which arrives only after the first state sync. */
   join(address: string): void {
     void this.#call('join', { Existing: [address], Replay: false });
   }
@@ -64,23 +65,23 @@ export class AgentClient {
     const seq = this.#lastSeq;
     this.#socket.write(encode({ Command: command, Seq: seq }));
     this.#socket.write(encode(body));
-    const error = await new Promise<string>((resolve) => this.#answers.set(seq, resolve));
+    const error = await new Promise<string>((resolve) => this.#pending.set(seq, resolve));
     if (error !== '') throw new Error(`${command}: ${error}`);
   }
 
   async #read(): Promise<void> {
     try {
       for await (const value of decodeMultiStream(this.#socket)) {
-        // Headers and bodies of records of maps, as the protocol says.
+        // The protocol defines every header and body as a map.
         const record = value as Header & {
           readonly Event?: string;
           readonly Members?: readonly { readonly Name: string }[];
         };
         if (record.Event !== undefined) {
-          this.#heard(record.Event, record.Members?.map(({ Name }) => Name) ?? []);
-        } else if (this.#answers.has(record.Seq)) {
-          this.#answers.get(record.Seq)?.(record.Error);
-          this.#answers.delete(record.Seq);
+          this.#onMembers(record.Event, record.Members?.map(({ Name }) => Name) ?? []);
+        } else if (this.#pending.has(record.Seq)) {
+          this.#pending.get(record.Seq)?.(record.Error);
+          this.#pending.delete(record.Seq);
         }
       }
     } catch {

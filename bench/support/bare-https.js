@@ -1,8 +1,10 @@
+/**
+ * Baseline for `submit-http`: a plain `node:https` server that parses and returns JSON. It reads
+ * its key and certificate from standard input and prints its port.
+ */
 import { createServer } from 'node:https';
 import { text } from 'node:stream/consumers';
 
-// What plain `node:https` can do with JSON in and out. Key and certificate come on standard input, and
-// it prints its port.
 const credentials = JSON.parse(await text(process.stdin));
 const server = createServer(credentials, (request, response) => {
   /** @type {Buffer[]} */

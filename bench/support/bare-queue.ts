@@ -1,3 +1,4 @@
+/** The upper bound for `noop-link`: a minimal durable queue and its worker process. */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
@@ -6,16 +7,16 @@ import type { Duplex } from 'node:stream';
 import { connect, createServer } from 'node:tls';
 import type { TlsCredentials } from '../../src/cluster/identity/ports.ts';
 
-/** Jobs under way at once. */
+/** Maximum number of jobs in flight. */
 const windowJobs = 200;
-/** About as long as the production messages. */
+/** About the size of the production messages. */
 const jobText = JSON.stringify({ command: ['noop'], text: 'x'.repeat(400) });
 const resultText = 'x'.repeat(200);
 
 /**
- * The least that a durable queue does, with nothing checked, scheduled or kept in order: rows in SQLite
- * (inserted, claimed, completed; one transaction with one sync per turn of the event loop) and JSON lines
- * over TLS to a worker in another process. Resolves with jobs per second.
+ * Runs a minimal durable queue with no validation, scheduling or ordering, and returns jobs per
+ * second. Rows are inserted, claimed and completed in SQLite, with one synced transaction per event
+ * loop iteration. Jobs go to a worker process as JSON lines over TLS.
  */
 export async function bareQueue(
   path: string,
@@ -24,11 +25,11 @@ export async function bareQueue(
 ): Promise<number> {
   const server = createServer({ key, cert }).listen(0, '127.0.0.1');
   await once(server, 'listening');
-  // It listens on a port.
+  // A TCP server's address is always an AddressInfo.
   const { port } = server.address() as AddressInfo;
   const worker = fork(import.meta.filename, [String(port)]);
   const [socket]: Duplex[] = await once(server, 'secureConnection');
-  if (socket === undefined) throw new Error('no worker came');
+  if (socket === undefined) throw new Error('the worker did not connect');
   await round(path, socket, jobs / 10);
   const startMs = performance.now();
   await round(path, socket, jobs);
@@ -49,7 +50,7 @@ async function round(path: string, socket: Duplex, jobs: number): Promise<void> 
   let submitted = 0;
   let done = 0;
   let completed: number[] = [];
-  const turn = () => {
+  const tick = () => {
     const claimed: number[] = [];
     database.exec('begin immediate');
     for (const id of completed) update.run('completed', id);
@@ -64,41 +65,41 @@ async function round(path: string, socket: Duplex, jobs: number): Promise<void> 
     socket.write(claimed.map((id) => `${JSON.stringify({ id, jobText })}\n`).join(''));
     if (done === jobs) resolve();
   };
-  const take = lines((line) => {
-    if (completed.length === 0) setImmediate(turn);
-    // The worker below sends nothing else.
+  const onLine = lines((line) => {
+    if (completed.length === 0) setImmediate(tick);
+    // The worker (below) sends only this shape.
     completed.push((JSON.parse(line) as { id: number }).id);
   });
-  socket.on('data', take);
-  turn();
+  socket.on('data', onLine);
+  tick();
   await promise;
-  socket.off('data', take);
+  socket.off('data', onLine);
   database.close();
 }
 
-function lines(take: (line: string) => void): (chunk: Buffer) => void {
+function lines(onLine: (line: string) => void): (chunk: Buffer) => void {
   let rest = '';
   return (chunk) => {
-    const whole = (rest + chunk.toString()).split('\n');
-    rest = whole.pop() ?? '';
-    for (const line of whole) take(line);
+    const complete = (rest + chunk.toString()).split('\n');
+    rest = complete.pop() ?? '';
+    for (const line of complete) onLine(line);
   };
 }
 
 function work(port: number): void {
   const socket = connect({ port, host: '127.0.0.1', rejectUnauthorized: false });
-  let answers: string[] = [];
-  const answer = () => {
-    socket.write(answers.join(''));
-    answers = [];
+  let results: string[] = [];
+  const flush = () => {
+    socket.write(results.join(''));
+    results = [];
   };
-  const take = lines((line) => {
-    if (answers.length === 0) setImmediate(answer);
-    // The queue above sends nothing else.
+  const onLine = lines((line) => {
+    if (results.length === 0) setImmediate(flush);
+    // The queue (above) sends only this shape.
     const { id } = JSON.parse(line) as { id: number };
-    answers.push(`${JSON.stringify({ id, resultText })}\n`);
+    results.push(`${JSON.stringify({ id, resultText })}\n`);
   });
-  socket.on('data', take);
+  socket.on('data', onLine);
 }
 
 if (import.meta.main) work(Number(process.argv[2]));

@@ -1,3 +1,4 @@
+/** Runs a controller with a simulated fleet of nodes in a child process. */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { audit } from '../../src/cluster/enrolment/testing/cluster.ts';
@@ -5,25 +6,25 @@ import type { Gpu } from '../../src/cluster/inventory/model/schemas.ts';
 import { type TestCluster, testCluster } from '../../src/daemon/testing/cluster.ts';
 import type { DataOf, LinkMessage } from '../../src/platform/link/model/messages.ts';
 
-/** Machines that a controller believes to have. Each of them measures itself anew every second. */
+/** Size of the simulated fleet. Every node reports new metrics each second. */
 export interface FleetSize {
   readonly nodes: number;
   readonly gpusPerNode: number;
 }
 
-/** What a controller of its own process used, since the start of that process. */
+/** Resource usage of the controller process. CPU time is cumulative. */
 export interface FleetUsage {
   readonly cpuMs: number;
   readonly residentBytes: number;
 }
 
-/** A controller with such a fleet, in a process of its own: real but for the links to the machines. */
+/** A controller in a child process. Everything is real except the control links to the nodes. */
 export interface Fleet {
   readonly port: number;
   readonly pid: number;
-  /** An API key of a viewer. */
+  /** An API key with the viewer role. */
   readonly key: string;
-  /** Signs a browser in, once. */
+  /** A single-use sign-in URL path. */
   readonly signinPath: string;
   usage(): Promise<FleetUsage>;
   stop(): Promise<void>;
@@ -33,17 +34,17 @@ type Ready = Pick<Fleet, 'port' | 'key' | 'signinPath'>;
 
 export async function startFleet(size: FleetSize): Promise<Fleet> {
   const child = fork(import.meta.filename);
-  const ask = async (message: FleetSize | 'usage') => {
+  const request = async (message: FleetSize | 'usage') => {
     child.send(message);
-    const [answer] = await once(child, 'message');
-    return answer;
+    const [response] = await once(child, 'message');
+    return response;
   };
-  // The child below answers so.
-  const ready = (await ask(size)) as Ready;
+  // The casts match what the child process (below) sends.
+  const ready = (await request(size)) as Ready;
   return {
     ...ready,
     pid: child.pid ?? 0,
-    usage: async () => (await ask('usage')) as FleetUsage,
+    usage: async () => (await request('usage')) as FleetUsage,
     stop: async () => {
       child.kill();
       await once(child, 'exit');
@@ -53,7 +54,8 @@ export async function startFleet(size: FleetSize): Promise<Fleet> {
 
 async function serve(size: FleetSize): Promise<Ready> {
   const cluster = await testCluster();
-  for (let at = 0; at < size.nodes; at += 1) startNode(cluster, at, size.gpusPerNode);
+  for (let nodeIndex = 0; nodeIndex < size.nodes; nodeIndex += 1)
+    startNode(cluster, nodeIndex, size.gpusPerNode);
   const holder = { name: 'bench', user: null, role: 'admin' } as const;
   const { secret } = await cluster.sessions.createLink(holder, audit);
   return {
@@ -63,12 +65,17 @@ async function serve(size: FleetSize): Promise<Ready> {
   };
 }
 
-function startNode({ queue, controller }: TestCluster, at: number, gpuCount: number): void {
-  const id = at.toString(16).padStart(32, '0');
-  const session = { id: at + 1, address: `10.0.${at >> 8}.${at & 255}`, send() {}, close() {} };
+function startNode({ queue, controller }: TestCluster, nodeIndex: number, gpuCount: number): void {
+  const id = nodeIndex.toString(16).padStart(32, '0');
+  const session = {
+    id: nodeIndex + 1,
+    address: `10.0.${nodeIndex >> 8}.${nodeIndex & 255}`,
+    send() {},
+    close() {},
+  };
   queue.memberChanged({
     id,
-    name: `node-${at}`,
+    name: `node-${nodeIndex}`,
     roles: ['worker', 'memory'],
     state: 'active',
     identityPublicKey: '',
@@ -81,7 +88,7 @@ function startNode({ queue, controller }: TestCluster, at: number, gpuCount: num
     localRole: 'operator',
   });
   queue.register(id, session, registration(id, gpuCount));
-  const tell = () => {
+  const sendHeartbeat = () => {
     const envelope = { sender_id: id, target_id: controller.id, message_id: '', timestamp: '' };
     const data = {
       ...measurement(id, gpuCount),
@@ -89,12 +96,12 @@ function startNode({ queue, controller }: TestCluster, at: number, gpuCount: num
       active_tasks: 0,
       last_activity: null,
     } as const;
-    // A draft with its envelope is a message.
+    // A draft plus its envelope is a complete message.
     const message = { ...envelope, message_type: 'heartbeat', data } as LinkMessage;
     queue.message(id, session.id, message);
   };
-  // Not all at once: real machines do not agree upon when a second begins.
-  setTimeout(() => setInterval(tell, 1000), (at * 37) % 1000);
+  // Stagger the heartbeats, because real nodes are not synchronised.
+  setTimeout(() => setInterval(sendHeartbeat, 1000), (nodeIndex * 37) % 1000);
 }
 
 function registration(id: string, gpuCount: number): DataOf<'register'> {
@@ -138,7 +145,7 @@ function measurement(id: string, gpuCount: number): DataOf<'metrics'> {
   };
 }
 
-/** Every figure of every GPU is another each time. */
+/** Randomises every GPU metric, so that all of them change on each call. */
 function gpusOf(id: string, count: number): Gpu[] {
   return Array.from({ length: count }, (_, index) => ({
     id: index,

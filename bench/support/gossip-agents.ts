@@ -1,18 +1,19 @@
+/** Starts Serf and Muster gossip agents in an isolated network namespace. */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import { AgentClient, type HeardMembers } from './agent-client.ts';
 
-/** Ours want one; in a namespace of its own it keeps nothing secret. */
+/** Muster agents require an RPC key. It need not be secret inside a private network namespace. */
 const authKey = 'bench';
 const gossipAgent = fileURLToPath(new URL('./gossip-agent.ts', import.meta.url));
 const insideVariable = 'MUSTER_BENCH_INSIDE';
 
-/** Whose agents gossip: HashiCorp's, of the Debian package, or ours. */
+/** The gossip implementations to compare: HashiCorp Serf (Debian's package) and Muster. */
 export const agentKinds = ['serf', 'muster'] as const;
 export type AgentKind = (typeof agentKinds)[number];
 
-/** One agent, a process of its own, driven by Serf's agent RPC. */
+/** An agent process, controlled through Serf's agent RPC. */
 export interface GossipAgent {
   readonly name: string;
   readonly host: string;
@@ -21,11 +22,11 @@ export interface GossipAgent {
 }
 
 /**
- * Runs the program again, alone in a network namespace with a loopback device, and resolves when it ended.
- * In there `isInside` is true.
+ * Runs a script in a new network namespace that has only a loopback device, and waits for it to
+ * exit. `isInside` returns true in that process.
  *
- * @param script what it does
- * @param rules of nft, for what the network is to do wrong
+ * @param script Path of the script.
+ * @param rules An nftables ruleset that injects network faults.
  */
 export async function runInNamespace(
   script: string,
@@ -52,11 +53,14 @@ export function isInside(): boolean {
   return process.env[insideVariable] !== undefined;
 }
 
-/** Starts so many agents, `n0` and on, which know nobody yet. `heard` is told by whom. */
+/**
+ * Starts `count` unjoined agents named `n0`, `n1` and so on. `onMembers` also gets the observer's
+ * name.
+ */
 export async function startAgents(
   kind: AgentKind,
   count: number,
-  heard: (by: string, ...what: Parameters<HeardMembers>) => void,
+  onMembers: (by: string, ...details: Parameters<HeardMembers>) => void,
 ): Promise<readonly GossipAgent[]> {
   const started = Array.from({ length: count }, (_, index) => {
     const name = `n${index}`;
@@ -67,7 +71,7 @@ export async function startAgents(
     started.map(async (agent) => {
       const key = kind === 'serf' ? null : authKey;
       const client = await AgentClient.open(agent.host, key, (event, names) =>
-        heard(agent.name, event, names),
+        onMembers(agent.name, event, names),
       );
       return { ...agent, client };
     }),
@@ -83,7 +87,7 @@ function startAgent(kind: AgentKind, name: string, host: string): ChildProcess {
   return spawn('serf', args, { stdio: 'ignore' });
 }
 
-/** Ends them at once. */
+/** Kills the agents and waits for them to exit. */
 export async function endAgents(agents: readonly GossipAgent[]): Promise<void> {
   for (const { client } of agents) client.close();
   await Promise.all(

@@ -1,12 +1,13 @@
+/**
+ * Baseline for `noop-link`: runs durable no-op jobs through a tuned graphile-worker and prints jobs
+ * per second. Arguments: its node_modules directory, a PostgreSQL URL, the warm-up job count and
+ * the timed job count.
+ */
 import { createRequire } from 'node:module';
 
-/**
- * Durable no-op jobs through graphile-worker, tuned: how many a second, as the only line of output. Its
- * arguments: the folder of its packages, the address of a PostgreSQL, how many to warm up with, how many.
- */
 const [modules = '', connectionString = '', warmUpCount = '', count = ''] = process.argv.slice(2);
 /**
- * What is used of them; they are no packages of Muster.
+ * Minimal typings, because these packages are not dependencies of Muster.
  *
  * @typedef {object} Pool
  * @property {(text: string, values?: unknown[]) => Promise<{ rows: { jobs: number }[] }>} query
@@ -28,7 +29,7 @@ const logger = new Logger(() => () => {});
 const pgPool = new Pool({ connectionString, max: 20 });
 await runMigrations({ pgPool, logger });
 
-let left = 0;
+let remaining = 0;
 let all = Promise.withResolvers();
 const preset = {
   worker: { localQueue: { size: 500 }, completeJobBatchDelay: 0, failJobBatchDelay: 0 },
@@ -41,24 +42,24 @@ const runner = await run({
   noHandleSignals: true,
   taskList: {
     noop: () => {
-      left -= 1;
-      if (left === 0) all.resolve(undefined);
+      remaining -= 1;
+      if (remaining === 0) all.resolve(undefined);
     },
   },
 });
 const insert = `select graphile_worker.add_jobs(array(
   select row('noop', json_build_object('text', repeat('x', 400)), null, null, null, null, null, null)::graphile_worker.job_spec
   from generate_series(1, $1)))`;
-const kept = 'select count(*)::int as jobs from graphile_worker.jobs';
+const countRemaining = 'select count(*)::int as jobs from graphile_worker.jobs';
 
-/** @param {number} jobs @returns {Promise<number>} jobs a second, until the last is known to be done */
+/** @param {number} jobs @returns {Promise<number>} jobs per second, up to the last durable completion */
 async function round(jobs) {
-  left = jobs;
+  remaining = jobs;
   all = Promise.withResolvers();
   const startMs = performance.now();
   for (let added = 0; added < jobs; added += 100) await pgPool.query(insert, [100]);
   await all.promise;
-  while ((await pgPool.query(kept)).rows[0]?.jobs !== 0);
+  while ((await pgPool.query(countRemaining)).rows[0]?.jobs !== 0);
   return (1000 * jobs) / (performance.now() - startMs);
 }
 

@@ -1,18 +1,19 @@
+/** An HTTPS load generator that runs in a child process. */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { connect, type TLSSocket } from 'node:tls';
 
-/** What to send, how, and for how long. */
+/** Parameters of a load test. */
 export interface Load {
-  /** Absent: 127.0.0.1. */
+  /** Defaults to 127.0.0.1. */
   readonly host?: string;
   readonly port: number;
-  /** Keep-alive connections, each with one request under way at a time. */
+  /** Number of keep-alive connections. Each has one request in flight. */
   readonly connections: number;
-  /** Ends earlier when so many requests were answered. */
+  /** Duration. The test ends early after `requestsMax` responses. */
   readonly seconds: number;
   readonly requestsMax: number;
-  /** A whole HTTP/1.1 request, sent again and again. */
+  /** A complete HTTP/1.1 request, sent repeatedly. */
   readonly request: string;
 }
 
@@ -21,17 +22,17 @@ export interface LoadFigures {
   readonly requestsPerSecond: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
-  /** Answers with another status than 2xx. */
+  /** Number of responses with a non-2xx status. */
   readonly refused: number;
 }
 
-/** Applies the load from a process of its own: in the server's process it would measure itself. */
+/** Generates the load in a child process, so that it does not distort the server's measurements. */
 export async function applyLoad(load: Load): Promise<LoadFigures> {
   const child = fork(import.meta.filename);
   child.send(load);
   const [figures] = await once(child, 'message');
   child.kill();
-  // The child below sends nothing else.
+  // The child process (below) sends only this type.
   return figures as LoadFigures;
 }
 
@@ -40,16 +41,16 @@ interface Budget {
   readonly spent: PromiseWithResolvers<void>;
 }
 
-/** One connection. Answers are cut by their content-length; nothing else of them is looked at. */
+/** One connection. It frames responses by Content-Length and ignores their bodies. */
 class Client {
   readonly latenciesMs: number[] = [];
   refused = 0;
   readonly #socket: TLSSocket;
   readonly #request: Buffer;
   readonly #budget: Budget;
-  /** The start of an answer whose head is not whole. */
+  /** The incomplete response head received so far. */
   #head = '';
-  /** What is still to come of an answer. */
+  /** Bytes of the current response that have not arrived yet. */
   #bytesLeft = 0;
   #sentMs = 0;
 
@@ -57,7 +58,7 @@ class Client {
     this.#socket = socket;
     this.#budget = budget;
     this.#request = Buffer.from(request);
-    socket.on('data', (chunk: Buffer) => this.#take(chunk));
+    socket.on('data', (chunk: Buffer) => this.#onData(chunk));
   }
 
   send(): void {
@@ -65,8 +66,8 @@ class Client {
     this.#socket.write(this.#request);
   }
 
-  /** Of a long answer only the head is looked at: reading it must not cost more than making it. */
-  #take(chunk: Buffer): void {
+  /** Parses only the head, so that reading a large response costs less than producing it. */
+  #onData(chunk: Buffer): void {
     if (this.#bytesLeft > 0) {
       this.#bytesLeft -= chunk.length;
     } else {
@@ -102,12 +103,12 @@ async function run(load: Load): Promise<LoadFigures> {
   await Promise.race([time, budget.spent.promise]);
   const tookSeconds = (performance.now() - startMs) / 1000;
   const latencies = clients.flatMap((client) => client.latenciesMs).toSorted((a, b) => a - b);
-  const at = (share: number) => latencies[Math.floor(latencies.length * share)] ?? 0;
+  const percentile = (fraction: number) => latencies[Math.floor(latencies.length * fraction)] ?? 0;
   return {
     requests: latencies.length,
     requestsPerSecond: latencies.length / tookSeconds,
-    p50Ms: at(0.5),
-    p99Ms: at(0.99),
+    p50Ms: percentile(0.5),
+    p99Ms: percentile(0.99),
     refused: clients.reduce((sum, client) => sum + client.refused, 0),
   };
 }

@@ -1,14 +1,15 @@
 /*
- * Asks a server the same again and again over many connections, in one thread that does as little as can be:
- * so the server is the limit. All that is sent and received in a turn is one system call, by io_uring. Answers are
- * counted, not looked at.
+ * A closed-loop load generator. It repeats one request over many connections from a single thread that does
+ * minimal work, so that the server is the bottleneck. io_uring batches all sends and receives of one loop
+ * iteration into one system call. Responses are counted but not parsed.
  *
- *   load PORT tcp|tls CONNECTIONS IN_FLIGHT MILLISECONDS GREETING GREETED REQUEST ANSWER < bytes
+ *   load PORT tcp|tls CONNECTIONS IN_FLIGHT MILLISECONDS GREETING GREETED REQUEST RESPONSE < bytes
  *
- * The last four are lengths in bytes: of what is said first on each connection, of the answer to that, and of
- * what is then asked, and answered. Standard input is greeting and request. Prints how many answers came, how
- * many microseconds that took, how long one took at the median and the 99th percentile, if one was in flight,
- * and how many microseconds of CPU time this program took meanwhile.
+ * The last four arguments are lengths in bytes: the handshake sent on each connection, its response, the
+ * repeated request and its response. Standard input holds the handshake followed by the request.
+ *
+ * Prints the response count, the elapsed time, the p50 and p99 latency (only if IN_FLIGHT is 1) and this
+ * program's CPU time. All times are in microseconds.
  */
 #include <arpa/inet.h>
 #include <errno.h>
@@ -23,7 +24,7 @@
 #include <time.h>
 #include <unistd.h>
 
-/* What is needed of OpenSSL: its library is on most systems, its headers are not. */
+/* OpenSSL declarations. Most systems have the library but not its headers. */
 void *TLS_client_method(void);
 void *SSL_CTX_new(void *method);
 int SSL_CTX_set_ciphersuites(void *context, const char *names);
@@ -45,33 +46,33 @@ void BIO_clear_flags(void *bio, int flags);
 enum { SOURCE_SINK = 0x400 | 100, FLUSH = 11, READ_AGAIN = 1 | 8 };
 
 enum { BUFFERS = 64, BUFFER_BYTES = 1 << 16, SAMPLES_MAX = 1 << 20, ENTRIES = 1 << 10, HANDSHAKE_BYTES = 1 << 14 };
-/* TLS adds so much to each piece of so many bytes. */
+/* TLS adds RECORD_EXTRA_BYTES of overhead to each record of up to RECORD_BYTES. */
 enum { RECORD_BYTES = 1 << 14, RECORD_EXTRA_BYTES = 22 };
 
 struct connection {
   int fd;
   void *tls;
-  /* By TLS: what came and was not decrypted, and what is on its way. */
-  const char *came;
-  size_t came_bytes, out_bytes;
+  /* TLS only: received ciphertext that is not yet decrypted, and ciphertext being sent. */
+  const char *in;
+  size_t in_bytes, out_bytes;
   char *out;
-  /* Requests to be sent once the last ones are. */
-  size_t owed;
+  /* Number of requests to send when the current send completes. */
+  size_t queued;
   int is_sending, is_open;
   size_t received;
   long sent_us;
 };
 
-static size_t request_bytes, answer_bytes;
-/* One after another, so that several go out at once. */
+static size_t request_bytes, response_bytes;
+/* Back-to-back copies of the request, so that one send can carry several. */
 static char *requests;
 static char *buffers;
 static char plain[BUFFER_BYTES];
 static int samples[SAMPLES_MAX];
 static long sample_count;
 
-static void need(int is_well, const char *what) {
-  if (is_well) return;
+static void check(int ok, const char *what) {
+  if (ok) return;
   perror(what);
   exit(1);
 }
@@ -82,7 +83,7 @@ static long now_us(clockid_t clock) {
   return now.tv_sec * 1000000L + now.tv_nsec / 1000;
 }
 
-/* Both queues, which the kernel sees, too. */
+/* The submission and completion queues, shared with the kernel. */
 static struct {
   int fd;
   unsigned *sq_tail, *cq_head, *cq_tail, sq_mask, cq_mask, to_submit;
@@ -92,44 +93,44 @@ static struct {
 } ring;
 
 static void *shared(size_t length, int fd, long offset) {
-  int how = fd < 0 ? MAP_PRIVATE | MAP_ANONYMOUS : MAP_SHARED | MAP_POPULATE;
-  void *at = mmap(NULL, length, PROT_READ | PROT_WRITE, how, fd, offset);
-  need(at != MAP_FAILED, "mmap");
+  int options = fd < 0 ? MAP_PRIVATE | MAP_ANONYMOUS : MAP_SHARED | MAP_POPULATE;
+  void *at = mmap(NULL, length, PROT_READ | PROT_WRITE, options, fd, offset);
+  check(at != MAP_FAILED, "mmap");
   return at;
 }
 
-static void give_buffer(unsigned short which) {
+static void recycle_buffer(unsigned short id) {
   struct io_uring_buf *buffer = &ring.free->bufs[ring.free->tail & (BUFFERS - 1)];
-  buffer->addr = (unsigned long)(buffers + (size_t)which * BUFFER_BYTES);
+  buffer->addr = (unsigned long)(buffers + (size_t)id * BUFFER_BYTES);
   buffer->len = BUFFER_BYTES;
-  buffer->bid = which;
+  buffer->bid = id;
   __atomic_store_n(&ring.free->tail, ring.free->tail + 1, __ATOMIC_RELEASE);
 }
 
 static void open_ring(void) {
-  struct io_uring_params how = {.flags = IORING_SETUP_SINGLE_ISSUER | IORING_SETUP_DEFER_TASKRUN};
-  ring.fd = syscall(SYS_io_uring_setup, ENTRIES, &how);
-  need(ring.fd >= 0, "io_uring, which Linux has since 6.1 and containers may forbid");
-  size_t length = how.sq_off.array + how.sq_entries * sizeof *ring.sq_tail;
+  struct io_uring_params options = {.flags = IORING_SETUP_SINGLE_ISSUER | IORING_SETUP_DEFER_TASKRUN};
+  ring.fd = syscall(SYS_io_uring_setup, ENTRIES, &options);
+  check(ring.fd >= 0, "io_uring (requires Linux 6.1; containers may block it)");
+  size_t length = options.sq_off.array + options.sq_entries * sizeof *ring.sq_tail;
   char *queues = shared(length, ring.fd, IORING_OFF_SQ_RING);
-  ring.sqes = shared(how.sq_entries * sizeof *ring.sqes, ring.fd, IORING_OFF_SQES);
-  ring.cqes = (void *)(queues + how.cq_off.cqes);
-  ring.sq_tail = (void *)(queues + how.sq_off.tail);
-  ring.cq_head = (void *)(queues + how.cq_off.head);
-  ring.cq_tail = (void *)(queues + how.cq_off.tail);
-  ring.sq_mask = how.sq_entries - 1;
-  ring.cq_mask = how.cq_entries - 1;
-  unsigned *order = (void *)(queues + how.sq_off.array);
-  for (unsigned i = 0; i < how.sq_entries; i++) order[i] = i;
+  ring.sqes = shared(options.sq_entries * sizeof *ring.sqes, ring.fd, IORING_OFF_SQES);
+  ring.cqes = (void *)(queues + options.cq_off.cqes);
+  ring.sq_tail = (void *)(queues + options.sq_off.tail);
+  ring.cq_head = (void *)(queues + options.cq_off.head);
+  ring.cq_tail = (void *)(queues + options.cq_off.tail);
+  ring.sq_mask = options.sq_entries - 1;
+  ring.cq_mask = options.cq_entries - 1;
+  unsigned *order = (void *)(queues + options.sq_off.array);
+  for (unsigned i = 0; i < options.sq_entries; i++) order[i] = i;
 
   buffers = shared((size_t)BUFFERS * BUFFER_BYTES, -1, 0);
   ring.free = shared(BUFFERS * sizeof(struct io_uring_buf), -1, 0);
-  struct io_uring_buf_reg given = {.ring_addr = (unsigned long)ring.free, .ring_entries = BUFFERS};
-  need(syscall(SYS_io_uring_register, ring.fd, IORING_REGISTER_PBUF_RING, &given, 1) == 0, "buffers");
-  for (int i = 0; i < BUFFERS; i++) give_buffer(i);
+  struct io_uring_buf_reg registration = {.ring_addr = (unsigned long)ring.free, .ring_entries = BUFFERS};
+  check(syscall(SYS_io_uring_register, ring.fd, IORING_REGISTER_PBUF_RING, &registration, 1) == 0, "buffers");
+  for (int i = 0; i < BUFFERS; i++) recycle_buffer(i);
 }
 
-/* Whether it is about sending is the lowest bit of what comes back. */
+/* The lowest bit of user_data marks a send. */
 static struct io_uring_sqe *submit(int opcode, struct connection *c, int is_sending) {
   struct io_uring_sqe *entry = &ring.sqes[*ring.sq_tail & ring.sq_mask];
   *entry = (struct io_uring_sqe){.opcode = opcode, .fd = c->fd, .user_data = (unsigned long)c | is_sending};
@@ -138,23 +139,23 @@ static struct io_uring_sqe *submit(int opcode, struct connection *c, int is_send
   return entry;
 }
 
-/* From now on whatever comes is put into a buffer that is free. */
+/* Starts a multishot receive into the provided buffers. */
 static void receive_all(struct connection *c) {
   struct io_uring_sqe *entry = submit(IORING_OP_RECV, c, 0);
   entry->ioprio = IORING_RECV_MULTISHOT | IORING_RECVSEND_POLL_FIRST;
   entry->flags = IOSQE_BUFFER_SELECT;
 }
 
-static void send_owed(struct connection *c) {
-  if (c->is_sending || c->owed == 0) return;
-  size_t length = c->owed * request_bytes;
-  if (c->tls) need(SSL_write(c->tls, requests, length) == (int)length, "TLS, write");
+static void send_queued(struct connection *c) {
+  if (c->is_sending || c->queued == 0) return;
+  size_t length = c->queued * request_bytes;
+  if (c->tls) check(SSL_write(c->tls, requests, length) == (int)length, "TLS, write");
   struct io_uring_sqe *entry = submit(IORING_OP_SEND, c, 1);
   entry->addr = (unsigned long)(c->tls ? c->out : requests);
   entry->len = c->tls ? c->out_bytes : length;
   entry->msg_flags = MSG_WAITALL | MSG_NOSIGNAL;
   c->is_sending = 1;
-  c->owed = 0;
+  c->queued = 0;
 }
 
 static int bio_write(void *bio, const char *from, int length) {
@@ -169,29 +170,29 @@ static int bio_read(void *bio, char *into, int length) {
   struct connection *c = BIO_get_data(bio);
   BIO_clear_flags(bio, READ_AGAIN);
   if (!c->is_open) return read(c->fd, into, length);
-  if (c->came_bytes == 0) {
+  if (c->in_bytes == 0) {
     BIO_set_flags(bio, READ_AGAIN);
     return -1;
   }
-  if ((size_t)length > c->came_bytes) length = c->came_bytes;
-  memcpy(into, c->came, length);
-  c->came += length;
-  c->came_bytes -= length;
+  if ((size_t)length > c->in_bytes) length = c->in_bytes;
+  memcpy(into, c->in, length);
+  c->in += length;
+  c->in_bytes -= length;
   return length;
 }
 
-static long bio_control(void *bio, int command, long value, void *more) {
-  (void)bio, (void)value, (void)more;
+static long bio_control(void *bio, int command, long value, void *extra) {
+  (void)bio, (void)value, (void)extra;
   return command == FLUSH;
 }
 
-static void begin(struct connection *c, int port, void *context, void *method, size_t in_flight) {
-  /* Muster tells those who speak TLS from others on the loopback of IPv4, which costs; nowhere else. */
-  struct sockaddr_in6 there = {.sin6_family = AF_INET6, .sin6_port = htons(port), .sin6_addr = IN6ADDR_LOOPBACK_INIT};
-  if (!context) there.sin6_addr = (struct in6_addr){{{[10] = 255, 255, 127, 0, 0, 1}}};
+static void open_connection(struct connection *c, int port, void *context, void *method, size_t in_flight) {
+  /* TLS uses ::1, because on the IPv4 loopback Muster pays extra to distinguish TLS from plain TCP. */
+  struct sockaddr_in6 address = {.sin6_family = AF_INET6, .sin6_port = htons(port), .sin6_addr = IN6ADDR_LOOPBACK_INIT};
+  if (!context) address.sin6_addr = (struct in6_addr){{{[10] = 255, 255, 127, 0, 0, 1}}};
   int yes = 1;
   c->fd = socket(AF_INET6, SOCK_STREAM, 0);
-  need(connect(c->fd, (struct sockaddr *)&there, sizeof there) == 0, "connect");
+  check(connect(c->fd, (struct sockaddr *)&address, sizeof address) == 0, "connect");
   setsockopt(c->fd, IPPROTO_TCP, TCP_NODELAY, &yes, sizeof yes);
   if (!context) return;
   size_t length = in_flight * request_bytes;
@@ -201,88 +202,88 @@ static void begin(struct connection *c, int port, void *context, void *method, s
   BIO_set_data(bio, c);
   BIO_set_init(bio, 1);
   SSL_set_bio(c->tls, bio, bio);
-  need(SSL_connect(c->tls) == 1, "TLS");
+  check(SSL_connect(c->tls) == 1, "TLS");
 }
 
 static void greet(struct connection *c, const char *greeting, size_t length, long greeted) {
-  if (length > 0) need((c->tls ? SSL_write(c->tls, greeting, length) : write(c->fd, greeting, length)) > 0, "write");
+  if (length > 0) check((c->tls ? SSL_write(c->tls, greeting, length) : write(c->fd, greeting, length)) > 0, "write");
   while (greeted > 0) {
     long count = c->tls ? SSL_read(c->tls, plain, greeted) : read(c->fd, plain, greeted);
-    need(count > 0, "the server has closed a connection");
+    check(count > 0, "connection closed by the server");
     greeted -= count;
   }
   c->is_open = 1;
 }
 
-/* Takes what has come, and asks again. Returns how many answers that were. */
-static long take(struct connection *c, const char *came, size_t length, size_t in_flight) {
+/* Consumes received bytes and queues one request per complete response. Returns the response count. */
+static long on_data(struct connection *c, const char *in, size_t length, size_t in_flight) {
   if (c->tls) {
-    c->came = came;
-    c->came_bytes = length;
+    c->in = in;
+    c->in_bytes = length;
     for (int count; (count = SSL_read(c->tls, plain, sizeof plain)) > 0;) c->received += count;
   } else c->received += length;
-  long answers = c->received / answer_bytes;
-  if (answers == 0) return 0;
-  c->received %= answer_bytes;
+  long responses = c->received / response_bytes;
+  if (responses == 0) return 0;
+  c->received %= response_bytes;
   long now = now_us(CLOCK_MONOTONIC);
   if (in_flight == 1 && sample_count < SAMPLES_MAX) samples[sample_count++] = now - c->sent_us;
   c->sent_us = now;
-  c->owed += answers;
-  return answers;
+  c->queued += responses;
+  return responses;
 }
 
-static long turn(size_t in_flight) {
-  struct __kernel_timespec patience = {.tv_nsec = 100000000};
-  struct io_uring_getevents_arg more = {.ts = (unsigned long)&patience};
-  int how = IORING_ENTER_GETEVENTS | IORING_ENTER_EXT_ARG;
-  int count = syscall(SYS_io_uring_enter, ring.fd, ring.to_submit, 1, how, &more, sizeof more);
-  need(count >= 0 || errno == ETIME || errno == EINTR, "io_uring_enter");
+static long poll_once(size_t in_flight) {
+  struct __kernel_timespec timeout = {.tv_nsec = 100000000};
+  struct io_uring_getevents_arg extra = {.ts = (unsigned long)&timeout};
+  int options = IORING_ENTER_GETEVENTS | IORING_ENTER_EXT_ARG;
+  int count = syscall(SYS_io_uring_enter, ring.fd, ring.to_submit, 1, options, &extra, sizeof extra);
+  check(count >= 0 || errno == ETIME || errno == EINTR, "io_uring_enter");
   if (count > 0) ring.to_submit -= count;
-  long answered = 0;
+  long completed = 0;
   unsigned head = *ring.cq_head, tail = __atomic_load_n(ring.cq_tail, __ATOMIC_ACQUIRE);
   for (; head != tail; head++) {
     struct io_uring_cqe *done = &ring.cqes[head & ring.cq_mask];
     struct connection *c = (void *)(done->user_data & ~1UL);
     errno = done->res < 0 ? -done->res : 0;
     if (done->user_data & 1) {
-      need(done->res > 0, "write");
+      check(done->res > 0, "write");
       c->is_sending = 0;
       c->out_bytes = 0;
     } else {
-      need(done->res > 0 || done->res == -ENOBUFS, "the server has closed a connection");
-      unsigned short which = done->flags >> IORING_CQE_BUFFER_SHIFT;
+      check(done->res > 0 || done->res == -ENOBUFS, "connection closed by the server");
+      unsigned short id = done->flags >> IORING_CQE_BUFFER_SHIFT;
       if (done->res > 0) {
-        answered += take(c, buffers + (size_t)which * BUFFER_BYTES, done->res, in_flight);
-        give_buffer(which);
+        completed += on_data(c, buffers + (size_t)id * BUFFER_BYTES, done->res, in_flight);
+        recycle_buffer(id);
       }
       if (!(done->flags & IORING_CQE_F_MORE)) receive_all(c);
     }
-    send_owed(c);
+    send_queued(c);
   }
   __atomic_store_n(ring.cq_head, head, __ATOMIC_RELEASE);
-  return answered;
+  return completed;
 }
 
-static int by_size(const void *one, const void *other) {
+static int compare_ints(const void *one, const void *other) {
   return *(const int *)one - *(const int *)other;
 }
 
-int main(int count, char **words) {
-  need(count == 10, "nine arguments");
-  int connections = atoi(words[3]), is_tls = strcmp(words[2], "tls") == 0;
-  size_t in_flight = atol(words[4]), greeting_bytes = atol(words[6]);
-  request_bytes = atol(words[8]);
-  answer_bytes = atol(words[9]);
+int main(int count, char **argv) {
+  check(count == 10, "expected nine arguments");
+  int connections = atoi(argv[3]), is_tls = strcmp(argv[2], "tls") == 0;
+  size_t in_flight = atol(argv[4]), greeting_bytes = atol(argv[6]);
+  request_bytes = atol(argv[8]);
+  response_bytes = atol(argv[9]);
   char *greeting = malloc(greeting_bytes + 1);
   requests = malloc(request_bytes * in_flight);
-  need(fread(greeting, 1, greeting_bytes, stdin) == greeting_bytes, "greeting");
-  need(fread(requests, 1, request_bytes, stdin) == request_bytes, "request");
+  check(fread(greeting, 1, greeting_bytes, stdin) == greeting_bytes, "greeting");
+  check(fread(requests, 1, request_bytes, stdin) == request_bytes, "request");
   for (size_t i = 1; i < in_flight; i++) memcpy(requests + i * request_bytes, requests, request_bytes);
 
   void *context = is_tls ? SSL_CTX_new(TLS_client_method()) : NULL, *method = NULL;
   if (is_tls) {
-    /* Else each server would choose another one. */
-    need(SSL_CTX_set_ciphersuites(context, "TLS_AES_128_GCM_SHA256"), "cipher");
+    /* Pin the cipher suite, because each server would choose a different one. */
+    check(SSL_CTX_set_ciphersuites(context, "TLS_AES_128_GCM_SHA256"), "cipher");
     method = BIO_meth_new(SOURCE_SINK, "ring");
     BIO_meth_set_read(method, bio_read);
     BIO_meth_set_write(method, bio_write);
@@ -291,22 +292,22 @@ int main(int count, char **words) {
   open_ring();
   struct connection *all = calloc(connections, sizeof *all);
   for (int i = 0; i < connections; i++) {
-    begin(&all[i], atoi(words[1]), context, method, in_flight);
-    greet(&all[i], greeting, greeting_bytes, atol(words[7]));
+    open_connection(&all[i], atoi(argv[1]), context, method, in_flight);
+    greet(&all[i], greeting, greeting_bytes, atol(argv[7]));
   }
-  long begun_us = now_us(CLOCK_MONOTONIC), end_us = begun_us + atol(words[5]) * 1000, answered = 0;
+  long start_us = now_us(CLOCK_MONOTONIC), end_us = start_us + atol(argv[5]) * 1000, completed = 0;
   long cpu_us = now_us(CLOCK_PROCESS_CPUTIME_ID);
   for (int i = 0; i < connections; i++) {
-    all[i].owed = in_flight;
+    all[i].queued = in_flight;
     all[i].sent_us = now_us(CLOCK_MONOTONIC);
     receive_all(&all[i]);
-    send_owed(&all[i]);
+    send_queued(&all[i]);
   }
-  while (now_us(CLOCK_MONOTONIC) < end_us) answered += turn(in_flight);
-  long took_us = now_us(CLOCK_MONOTONIC) - begun_us;
+  while (now_us(CLOCK_MONOTONIC) < end_us) completed += poll_once(in_flight);
+  long took_us = now_us(CLOCK_MONOTONIC) - start_us;
   cpu_us = now_us(CLOCK_PROCESS_CPUTIME_ID) - cpu_us;
-  qsort(samples, sample_count, sizeof *samples, by_size);
+  qsort(samples, sample_count, sizeof *samples, compare_ints);
   long p50 = samples[sample_count / 2], p99 = samples[sample_count * 99 / 100];
-  printf("%ld %ld %ld %ld %ld\n", answered, took_us, p50, p99, cpu_us);
+  printf("%ld %ld %ld %ld %ld\n", completed, took_us, p50, p99, cpu_us);
   return 0;
 }

@@ -1,3 +1,4 @@
+/** Starts real daemons for benchmarks and reads their resource usage from /proc. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { chmodSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -8,7 +9,7 @@ import type { Readable } from 'node:stream';
 import { connect, type MusterClient } from '../../src/client/client.ts';
 import { longRunningEnvironment, subprocessArguments } from '../../src/lib/executable.ts';
 
-/** A real daemon on loopback, in a folder that goes with it. */
+/** A real daemon on loopback. Stopping it deletes its data directory. */
 export interface BenchNode {
   readonly home: string;
   readonly process: ChildProcess;
@@ -16,7 +17,9 @@ export interface BenchNode {
   stop(): Promise<void>;
 }
 
-/** Starts a node and resolves when it is ready. @param env with `MUSTER_HOME`: again, where one was killed */
+/**
+ * Starts a node and waits until it is ready. Set `MUSTER_HOME` in `env` to reuse a data directory.
+ */
 export async function startNode(
   bind: string,
   env: Record<string, string> = {},
@@ -56,29 +59,29 @@ export async function startNode(
 }
 
 async function ready(child: ChildProcess): Promise<void> {
-  // The fourth descriptor is a pipe, see above.
+  // `startNode` makes file descriptor 3 a pipe.
   for await (const line of createInterface({ input: child.stdio[3] as Readable })) {
     if (line.includes('"ready"')) return;
     throw new Error(`the node did not start: ${line}`);
   }
-  throw new Error('the node ended before it was ready');
+  throw new Error('the node exited before it was ready');
 }
 
-/** Resident memory of a process, MB (10^6 bytes): now, or the most it ever had. */
+/** Returns the current or peak resident memory of a process, in MB (10^6 bytes). */
 export function residentMegabytes(pid: number, when: 'now' | 'peak' = 'now'): number {
   const status = readFileSync(`/proc/${pid}/status`, 'utf8');
   const field = when === 'now' ? /VmRSS:\s+(\d+)/ : /VmHWM:\s+(\d+)/;
   return (Number(field.exec(status)?.[1] ?? 0) * 1024) / 1e6;
 }
 
-/** CPU time of a process, ms. */
+/** Returns the CPU time of a process, in ms. */
 export function cpuMilliseconds(pid: number): number {
   const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
   return (Number(fields[11]) + Number(fields[12])) * 10;
 }
 
-/** Bytes a process has caused to be written to disk. */
+/** Returns the number of bytes that a process has written to disk. */
 export function writtenBytes(pid: number): number {
   return Number(/^write_bytes: (\d+)/m.exec(readFileSync(`/proc/${pid}/io`, 'utf8'))?.[1] ?? 0);
 }

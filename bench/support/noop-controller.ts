@@ -1,3 +1,4 @@
+/** The controller process for the `noop-link` benchmark. */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -15,30 +16,30 @@ import { Queue } from '../../src/tasks/controller/queue.ts';
 import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 import { createThrowawayAuthority } from '../../tests/support/throwaway-authority.ts';
 
-/** Tasks that are submitted in one call. */
+/** Number of tasks per submit call. */
 const batchSize = 100;
-/** Calls under way at once: 50 clients. */
+/** Number of concurrent clients. */
 const callersMax = 50;
 
 export interface NoopFigures {
   readonly tasksPerSecond: number;
-  /** Of the controller's event loop, p99. */
+  /** The controller's p99 event loop delay. */
   readonly delayMs: number;
 }
 
 /**
- * No-op tasks through a new controller (queue, SQLite store with its thread, link server) and a worker. Each
- * is a process of its own, in which the engine is set as in a daemon.
+ * Runs no-op tasks through a new controller (queue, threaded SQLite store, link server) and a
+ * worker. Each runs in a separate process with the same JavaScriptCore settings as a daemon.
  */
 export async function measureNoop(warmUpCount: number, count: number): Promise<NoopFigures> {
   const env = { ...longRunningEnvironment, ...process.env };
   const child = fork(import.meta.filename, [String(warmUpCount), String(count)], { env });
   let figures: NoopFigures | undefined;
-  child.on('message', (told: NoopFigures) => {
-    figures = told;
+  child.on('message', (result: NoopFigures) => {
+    figures = result;
   });
   await once(child, 'close');
-  if (figures === undefined) throw new Error('the controller ended without a figure');
+  if (figures === undefined) throw new Error('the controller exited without reporting a result');
   return figures;
 }
 
@@ -72,8 +73,8 @@ async function measure(warmUpCount: number, count: number): Promise<NoopFigures>
   const envelope = new LinkEnvelope({ senderId: controller.nodeId, boot: 'bench' });
   const measured = () => {};
   const registered = () => [];
-  const parts = { listener, queue, envelope, clock, log, measured, registered, handlers: {} };
-  const links = new LinkServer(parts);
+  const deps = { listener, queue, envelope, clock, log, measured, registered, handlers: {} };
+  const links = new LinkServer(deps);
   await links.start();
   const worker = fork(new URL('../noop-worker.ts', import.meta.url));
   worker.send({ ...node, port: listener.port });
@@ -92,7 +93,7 @@ async function measure(warmUpCount: number, count: number): Promise<NoopFigures>
   return figures;
 }
 
-/** Seconds until all of them were completed. */
+/** Submits `count` tasks and returns the seconds until all have completed. */
 async function round(queue: Queue, count: number): Promise<number> {
   const spec: TaskSpec = { command: ['noop'], resources: { cpus: 1, memory_bytes: 2 ** 20 } };
   const specs = Array.from({ length: batchSize }, () => spec);

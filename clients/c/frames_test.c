@@ -1,4 +1,4 @@
-/* Every call sends the frames that other clients send, and reads the answers: no cluster is needed.
+/* Checks each call's request frame and response decoding against the shared fixtures. Needs no cluster.
  *   cc frames_test.c -o frames_test && ./frames_test ../../src/memory/model/fixtures/frames.json */
 #define MUSTER_IMPLEMENTATION
 #include "muster.h"
@@ -6,15 +6,15 @@
 
 static const uint64_t region = 0x0102030405060708;
 static char golden[64 << 10];
-static int server, wrong;
+static int server, failures;
 
-static size_t frame_called(const char *name, unsigned char *frame) {
+static size_t load_frame(const char *name, unsigned char *frame) {
   char quoted[128];
   snprintf(quoted, sizeof quoted, "\"%s\"", name);
   const char *at = strstr(golden, quoted), *digits = at == NULL ? NULL : strstr(at, "\"bytes\": \"");
   size_t length = 0;
   if (digits == NULL) {
-    fprintf(stderr, "there is no such frame: %s\n", name);
+    fprintf(stderr, "unknown fixture frame: %s\n", name);
     exit(1);
   }
   for (digits += 10; *digits != '"'; digits += 2) {
@@ -25,23 +25,23 @@ static size_t frame_called(const char *name, unsigned char *frame) {
   return length;
 }
 
-/* A process that answers one frame as it should be, and nothing else. */
-static pid_t expect(ether_conn_t *conn, const char *question, const char *answer) {
-  unsigned char expected[1024], asked[1024], answered[1024];
-  size_t length = frame_called(question, expected), size = frame_called(answer, answered);
+/* Forks a fake server that responds to one request, and exits with 0 if the request matched the fixture. */
+static pid_t expect(ether_conn_t *conn, const char *request_name, const char *response_name) {
+  unsigned char expected[1024], sent[1024], response[1024];
+  size_t length = load_frame(request_name, expected), size = load_frame(response_name, response);
   conn->request = 6;
   pid_t pid = fork();
   if (pid != 0) return pid;
-  ssize_t count = recv(server, asked, length, MSG_WAITALL);
-  int is_sent = write(server, answered, size) == (ssize_t)size;
-  _exit(!is_sent || count != (ssize_t)length || memcmp(asked, expected, length) != 0);
+  ssize_t count = recv(server, sent, length, MSG_WAITALL);
+  int is_sent = write(server, response, size) == (ssize_t)size;
+  _exit(!is_sent || count != (ssize_t)length || memcmp(sent, expected, length) != 0);
 }
 
-static void check(const char *question, pid_t pid, int is_right) {
+static void check(const char *request_name, pid_t pid, int passed) {
   int status = 1;
-  if (waitpid(pid, &status, 0) == pid && status == 0 && is_right) return;
-  wrong++;
-  fprintf(stderr, "%s: %s\n", question, status == 0 ? "the answer was read wrongly" : "something else was sent");
+  if (waitpid(pid, &status, 0) == pid && status == 0 && passed) return;
+  failures++;
+  fprintf(stderr, "%s: %s\n", request_name, status == 0 ? "wrong result" : "wrong request frame");
 }
 
 int main(int count, char **arguments) {
@@ -56,30 +56,30 @@ int main(int count, char **arguments) {
   conn->socket = pair[0];
   server = pair[1];
   ether_set_timeout(conn, 60000);
-  const char *nothing = "OK 7 to ALLOC";
+  const char *empty_ok = "OK 7 to ALLOC";
   char text[8] = "", *const echo[] = {"echo", "hello", NULL};
   uint64_t number = 0;
   pid_t pid;
   ether_gpu_info_t gpu;
   ether_resources_t needs = {64, 0, 0, 60};
-  ether_lease_t kept = {0}, lasting = {.persist = 1}, twice = {.replicas = 2}, on_gpu = {.gpu = 1};
+  ether_lease_t no_expiry = {0}, persistent = {.persist = 1}, replicated = {.replicas = 2}, on_gpu = {.gpu = 1};
 
-#define CHECK(asked, answered, is_right) (pid = expect(conn, asked, answered), check(asked, pid, is_right))
-  CHECK("AUTH 7", nothing, ether_auth(conn, "mk1_a_b_c") == 0);
-  CHECK("ALLOC 7: 2048 bytes until they are freed", nothing, ether_rmalloc_for(conn, 2048, &kept) == region);
-  CHECK("ALLOC 7: 2048 bytes that survive a reboot", nothing, ether_rmalloc_for(conn, 2048, &lasting) == region);
-  CHECK("ALLOC 7: 2048 bytes on two machines", nothing, ether_rmalloc_for(conn, 2048, &twice) == region);
-  CHECK("ALLOC 7: 2048 bytes of a GPU", nothing, ether_rmalloc_for(conn, 2048, &on_gpu) == region);
-  CHECK("REALLOC 7: 2048 bytes, the lease as it is", nothing, ether_rrealloc(conn, region, 2048) == 0);
-  CHECK("WRITE 7: hello at 16", nothing, ether_rwrite(conn, region, 16, "hello", 5) == 0);
+#define CHECK(sent, response, passed) (pid = expect(conn, sent, response), check(sent, pid, passed))
+  CHECK("AUTH 7", empty_ok, ether_auth(conn, "mk1_a_b_c") == 0);
+  CHECK("ALLOC 7: 2048 bytes until they are freed", empty_ok, ether_rmalloc_for(conn, 2048, &no_expiry) == region);
+  CHECK("ALLOC 7: 2048 bytes that survive a reboot", empty_ok, ether_rmalloc_for(conn, 2048, &persistent) == region);
+  CHECK("ALLOC 7: 2048 bytes on two machines", empty_ok, ether_rmalloc_for(conn, 2048, &replicated) == region);
+  CHECK("ALLOC 7: 2048 bytes of a GPU", empty_ok, ether_rmalloc_for(conn, 2048, &on_gpu) == region);
+  CHECK("REALLOC 7: 2048 bytes, the lease as it is", empty_ok, ether_rrealloc(conn, region, 2048) == 0);
+  CHECK("WRITE 7: hello at 16", empty_ok, ether_rwrite(conn, region, 16, "hello", 5) == 0);
   CHECK("READ 7: 5 bytes at 16", "OK 7 to READ: hello", ether_rread(conn, region, 16, text, 5) == 0 && strcmp(text, "hello") == 0);
   CHECK("CAS 7: 2 instead of 1 at 8", "OK 7 to ADD: it is 1", ether_rcas(conn, region, 8, 1, 2, &number) == 0 && number == 1);
   CHECK("ADD 7: -1 at 8", "OK 7 to ADD: it is 1", ether_radd(conn, region, 8, -1, &number) == 0 && number == 1);
   CHECK("STAT 7 of a region", "OK 7 to STAT of a region", ether_rsize(conn, region) == 1024);
-  CHECK("SPAWN 7: echo hello with 64 MiB, for a minute", nothing, ether_rspawn(conn, "echo", echo, &needs) == region);
+  CHECK("SPAWN 7: echo hello with 64 MiB, for a minute", empty_ok, ether_rspawn(conn, "echo", echo, &needs) == region);
   CHECK("PROC_STATUS 7", "OK 7 to PROC_WAIT: it has failed with 3", ether_rstatus(conn, region) == ETHER_PROC_FAILED);
   CHECK("PROC_WAIT 7: up to half a minute", "OK 7 to PROC_WAIT: it has failed with 3", ether_rwait(conn, region) == 3);
-  CHECK("PROC_KILL 7", nothing, ether_rkill(conn, region) == 0);
+  CHECK("PROC_KILL 7", empty_ok, ether_rkill(conn, region) == 0);
   CHECK("PROC_STDOUT 7: up to 100 bytes from 5 on", "OK 7 to PROC_STDOUT: hello, and more may come",
         ether_rget_stdout(conn, region, 5, (char[100]){0}, 100) == 5);
   CHECK("GPU_COUNT 7", "OK 7 to GPU_COUNT: two", ether_get_gpu_count(conn) == 2);
@@ -88,5 +88,5 @@ int main(int count, char **arguments) {
             gpu.compute_cap == 86 && gpu.temperature == 45.5f);
   CHECK("FREE 7", "ERROR 7: DENIED", ether_rfree(conn, region) == ETHER_ERR_DENIED && strcmp(ether_error(conn), "not yours") == 0);
   ether_disconnect(conn);
-  return wrong > 0;
+  return failures > 0;
 }

@@ -1,3 +1,5 @@
+// The REST API client: transport, errors and CA verification.
+
 package muster
 
 import (
@@ -20,8 +22,8 @@ import (
 	"time"
 )
 
-// Error is what a node refused, or what kept it from answering. Code is a word for programs, such as NOT_FOUND; of
-// memory it is the name of its code, such as OVERFLOW.
+// Error is an error response from a node, or a failure to reach one. Code is machine-readable, such as
+// NOT_FOUND. For memory operations it is the name of the protocol's error code, such as OVERFLOW.
 type Error struct {
 	Code       string `json:"error_code"`
 	Message    string `json:"message"`
@@ -39,7 +41,7 @@ func (e *Error) Error() string {
 	return strings.Join(parts, ". ")
 }
 
-// api calls the HTTP API of one node, over its local socket or with a key from elsewhere.
+// api calls one node's REST API, over its Unix socket or over HTTPS with an API key.
 type api struct {
 	origin, key string
 	client      http.Client
@@ -61,23 +63,23 @@ func newAPI(options Options) (*api, error) {
 	}
 	parsed, err := url.Parse(origin)
 	if err != nil || parsed.Scheme != "https" || parsed.Hostname() == "" {
-		return nil, &Error{Code: "INVALID_CONFIG", Message: "this is not the address of a node", Details: options.Server}
+		return nil, &Error{Code: "INVALID_CONFIG", Message: "invalid server address", Details: options.Server}
 	}
 	if parsed.Port() == "" {
 		parsed.Host = net.JoinHostPort(parsed.Hostname(), "7443")
 	}
 	origin = "https://" + parsed.Host
-	trusted, err := trustedBy(origin, options.APIKey, options.Timeout)
+	tlsConfig, err := fetchClusterCA(origin, options.APIKey, options.Timeout)
 	if err != nil {
 		return nil, err
 	}
-	dialer := &net.Dialer{Timeout: connectTime}
-	client := http.Client{Transport: &http.Transport{TLSClientConfig: trusted, DialContext: dialer.DialContext}}
+	dialer := &net.Dialer{Timeout: connectTimeout}
+	client := http.Client{Transport: &http.Transport{TLSClientConfig: tlsConfig, DialContext: dialer.DialContext}}
 	return &api{origin, strings.TrimSpace(options.APIKey), client, options.Timeout}, nil
 }
 
-// call gives the answer as it came. What reads, or has an idempotency-key among its headers, is asked again where the
-// connection was cut: net/http does that.
+// call returns the raw response body. After a lost connection, net/http retries GET requests and requests
+// with an idempotency-key header.
 func (a *api) call(method, path string, body any, headers ...string) ([]byte, error) {
 	var content io.Reader
 	if body != nil {
@@ -93,8 +95,8 @@ func (a *api) call(method, path string, body any, headers ...string) ([]byte, er
 	if err != nil {
 		return nil, err
 	}
-	for at := 0; at < len(headers); at += 2 {
-		request.Header.Set(headers[at], headers[at+1])
+	for i := 0; i < len(headers); i += 2 {
+		request.Header.Set(headers[i], headers[i+1])
 	}
 	if body != nil {
 		request.Header.Set("content-type", "application/json")
@@ -107,55 +109,55 @@ func (a *api) call(method, path string, body any, headers ...string) ([]byte, er
 		return nil, unreachable(err)
 	}
 	defer response.Body.Close()
-	answer, err := io.ReadAll(response.Body)
+	payload, err := io.ReadAll(response.Body)
 	if err != nil {
 		return nil, unreachable(err)
 	}
 	if response.StatusCode/100 == 2 {
-		return answer, nil
+		return payload, nil
 	}
-	refusal := &Error{}
-	if json.Unmarshal(answer, refusal) != nil || refusal.Code == "" {
-		refusal = &Error{Code: "INTERNAL", Message: fmt.Sprintf("the answer was HTTP status %d", response.StatusCode)}
+	apiError := &Error{}
+	if json.Unmarshal(payload, apiError) != nil || apiError.Code == "" {
+		apiError = &Error{Code: "INTERNAL", Message: fmt.Sprintf("unexpected HTTP status %d", response.StatusCode)}
 	}
-	return nil, refusal
+	return nil, apiError
 }
 
-// json fills what data points to with the data of an answer.
+// json makes a request and unmarshals the response's "data" field into data.
 func (a *api) json(method, path string, body, data any, headers ...string) error {
-	answer, err := a.call(method, path, body, append(headers, "accept", "application/json")...)
+	payload, err := a.call(method, path, body, append(headers, "accept", "application/json")...)
 	if err != nil {
 		return err
 	}
-	return json.Unmarshal(answer, &struct {
+	return json.Unmarshal(payload, &struct {
 		Data any `json:"data"`
 	}{data})
 }
 
 func unreachable(err error) error {
 	if isTimeout(err) {
-		return &Error{Code: "TIMEOUT", Message: "the node did not answer in time"}
+		return &Error{Code: "TIMEOUT", Message: "the request to the node timed out"}
 	}
 	return &Error{
 		Code: "UNAVAILABLE", Message: "the node cannot be reached", Details: err.Error(),
-		Suggestion: "start one with: muster up; or set MUSTER_SERVER and MUSTER_API_KEY",
+		Suggestion: "start a node with `muster up`, or set MUSTER_SERVER and MUSTER_API_KEY",
 	}
 }
 
-// trustedBy takes the CA that the key names, which the node itself may give.
-func trustedBy(origin, key string, timeout time.Duration) (*tls.Config, error) {
+// fetchClusterCA downloads the CA certificate from the node and checks it against the fingerprint in the API key.
+func fetchClusterCA(origin, key string, timeout time.Duration) (*tls.Config, error) {
 	parts := strings.Split(strings.TrimSpace(key), "_")
-	letters := base32.NewEncoding("0123456789abcdefghjkmnpqrstvwxyz").WithPadding(base32.NoPadding)
+	encoding := base32.NewEncoding("0123456789abcdefghjkmnpqrstvwxyz").WithPadding(base32.NoPadding)
 	if len(parts) != 4 || parts[0] != "mk1" {
-		return nil, notAKey()
+		return nil, malformedKey()
 	}
-	fingerprint, err := letters.DecodeString(strings.ToLower(parts[1]))
+	fingerprint, err := encoding.DecodeString(strings.ToLower(parts[1]))
 	if err != nil || len(fingerprint) != 16 {
-		return nil, notAKey()
+		return nil, malformedKey()
 	}
-	// Whatever it says is compared with the key.
-	anyone := http.Client{Timeout: timeout, Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
-	response, err := anyone.Get(origin + "/ca.pem")
+	// Skipping verification is safe here, because the downloaded CA must match the key's fingerprint.
+	unverified := http.Client{Timeout: timeout, Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
+	response, err := unverified.Get(origin + "/ca.pem")
 	if err != nil {
 		return nil, unreachable(err)
 	}
@@ -166,21 +168,21 @@ func trustedBy(origin, key string, timeout time.Duration) (*tls.Config, error) {
 	}
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if digest := sha256.Sum256(block.Bytes); bytes.Equal(digest[:16], fingerprint) {
-			return trusting(block.Bytes)
+			return tlsConfigFor(block.Bytes)
 		}
 	}
 	return nil, &Error{
-		Code: "UNAUTHENTICATED", Message: "this node is not of the cluster that the API key is for", Details: origin,
-		Suggestion: "check MUSTER_SERVER, or make a new key: muster keys create",
+		Code: "UNAUTHENTICATED", Message: "the API key belongs to a different cluster", Details: origin,
+		Suggestion: "check MUSTER_SERVER, or create a new key with `muster keys create`",
 	}
 }
 
-func notAKey() error {
-	return &Error{Code: "UNAUTHENTICATED", Message: "this is not an API key", Suggestion: "make one with: muster keys create"}
+func malformedKey() error {
+	return &Error{Code: "UNAUTHENTICATED", Message: "malformed API key", Suggestion: "create one with `muster keys create`"}
 }
 
-// trusting takes any machine with a certificate of this CA: nodes are reached by changing addresses.
-func trusting(ca []byte) (*tls.Config, error) {
+// tlsConfigFor accepts any certificate signed by ca, whatever its host name, because node addresses change.
+func tlsConfigFor(ca []byte) (*tls.Config, error) {
 	certificate, err := x509.ParseCertificate(ca)
 	if err != nil {
 		return nil, err
@@ -188,14 +190,14 @@ func trusting(ca []byte) (*tls.Config, error) {
 	roots := x509.NewCertPool()
 	roots.AddCert(certificate)
 	verify := func(state tls.ConnectionState) error {
-		between := x509.NewCertPool()
+		intermediates := x509.NewCertPool()
 		for _, each := range state.PeerCertificates[1:] {
-			between.AddCert(each)
+			intermediates.AddCert(each)
 		}
-		_, err := state.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: between})
+		_, err := state.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates})
 		return err
 	}
-	// The name alone is not compared: VerifyConnection does the rest.
+	// InsecureSkipVerify disables the default checks. VerifyConnection still verifies the chain.
 	return &tls.Config{InsecureSkipVerify: true, VerifyConnection: verify}, nil
 }
 

@@ -1,3 +1,5 @@
+// Tests of the wire protocol and the circuit breaker. They need no cluster.
+
 package muster
 
 import (
@@ -34,9 +36,9 @@ func goldenFrames(t *testing.T) map[string][]byte {
 	return frames
 }
 
-// answering tells what it is asked, and answers with what it is given, whatever the number of the request.
-func answering(server net.Conn, answers <-chan []byte, asked chan<- []byte) {
-	for answer := range answers {
+// serveFrames records each request and replies with the next queued response, copying the request ID into it.
+func serveFrames(server net.Conn, responses <-chan []byte, sentFrames chan<- []byte) {
+	for response := range responses {
 		request := make([]byte, headerBytes)
 		if _, err := io.ReadFull(server, request); err != nil {
 			return
@@ -45,53 +47,53 @@ func answering(server net.Conn, answers <-chan []byte, asked chan<- []byte) {
 		if _, err := io.ReadFull(server, payload); err != nil {
 			return
 		}
-		numbered := append([]byte{}, answer...)
+		numbered := append([]byte{}, response...)
 		copy(numbered[20:], request[20:24])
 		binary.BigEndian.PutUint32(request[20:], 7)
-		asked <- append(request, payload...)
+		sentFrames <- append(request, payload...)
 		server.Write(numbered)
 	}
 }
 
-// Every call sends the frames that other clients send, and reads the answers.
+// TestFrames checks each call's request frame and response decoding against the shared fixtures.
 func TestFrames(t *testing.T) {
 	frames := goldenFrames(t)
 	const region = Handle(0x0102030405060708)
-	way := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	apiServer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, `{"data":{"host":"nas","port":9999}}`)
 	}))
-	defer way.Close()
+	defer apiServer.Close()
 	client, server := net.Pipe()
 	defer client.Close()
-	answers, asked := make(chan []byte, 1), make(chan []byte, 1)
-	defer close(answers)
-	go answering(server, answers, asked)
-	cluster := &Cluster{memory: newMemory(&api{origin: way.URL, timeout: time.Minute}, time.Minute)}
+	responses, sentFrames := make(chan []byte, 1), make(chan []byte, 1)
+	defer close(responses)
+	go serveFrames(server, responses, sentFrames)
+	cluster := &Cluster{memory: newMemory(&api{origin: apiServer.URL, timeout: time.Minute}, time.Minute)}
 	cluster.memory.machines["nas:9999"] = &machine{connection: newConnection(client, time.Minute)}
 
 	read := make([]byte, 5)
-	const nothing = "OK 7 to ALLOC"
+	const emptyOK = "OK 7 to ALLOC"
 	for _, each := range []struct {
-		asked, answer string
-		call          func() (any, error)
-		result        any
+		request, response string
+		call              func() (any, error)
+		result            any
 	}{
-		{"ALLOC 7: 1024 bytes for an hour, called weights", nothing, func() (any, error) {
+		{"ALLOC 7: 1024 bytes for an hour, called weights", emptyOK, func() (any, error) {
 			return cluster.Alloc(1024, Region{Lease: time.Hour, Label: "weights"})
 		}, region},
-		{"ALLOC 7: 2048 bytes that survive a reboot", nothing, func() (any, error) {
+		{"ALLOC 7: 2048 bytes that survive a reboot", emptyOK, func() (any, error) {
 			return cluster.Alloc(2048, Region{Keep: true, Persist: true})
 		}, region},
-		{"ALLOC 7: 2048 bytes on two machines", nothing, func() (any, error) {
+		{"ALLOC 7: 2048 bytes on two machines", emptyOK, func() (any, error) {
 			return cluster.Alloc(2048, Region{Keep: true, Replicas: 2})
 		}, region},
-		{"REALLOC 7: 2048 bytes, the lease as it is", nothing, func() (any, error) {
+		{"REALLOC 7: 2048 bytes, the lease as it is", emptyOK, func() (any, error) {
 			return nil, cluster.Resize(region, 2048)
 		}, nil},
-		{"GRANT 7: user:anna may read", nothing, func() (any, error) {
+		{"GRANT 7: user:anna may read", emptyOK, func() (any, error) {
 			return nil, cluster.Grant(region, "user:anna", "r")
 		}, nil},
-		{"WRITE 7: hello at 16", nothing, func() (any, error) {
+		{"WRITE 7: hello at 16", emptyOK, func() (any, error) {
 			return nil, cluster.Write(region, 16, []byte("hello"))
 		}, nil},
 		{"READ 7: 5 bytes at 16", "OK 7 to READ: hello", func() (any, error) {
@@ -112,36 +114,36 @@ func TestFrames(t *testing.T) {
 		}, Region{Size: 1024, Lease: time.Hour, Persist: true, Replicas: 1, Label: "weights"}},
 		{"STAT 7 of a region", "OK 7 to STAT: on two machines, one of which is missing", func() (any, error) {
 			return cluster.Stat(region)
-		}, Region{Size: 1024, Lease: time.Hour, Replicas: 2, IsAlone: true, Label: "weights"}},
+		}, Region{Size: 1024, Lease: time.Hour, Replicas: 2, IsDegraded: true, Label: "weights"}},
 		{"FREE 7", "ERROR 7: DENIED", func() (any, error) {
-			var refusal *Error
-			errors.As(cluster.Free(region), &refusal)
-			return *refusal, nil
+			var apiError *Error
+			errors.As(cluster.Free(region), &apiError)
+			return *apiError, nil
 		}, Error{Code: "DENIED", Message: "not yours"}},
 	} {
-		answers <- frames[each.answer]
+		responses <- frames[each.response]
 		result, err := each.call()
 		if result != each.result || err != nil {
-			t.Errorf("%s gives %v, %v, not %v", each.asked, result, err, each.result)
+			t.Errorf("%s: got %v, %v; want %v", each.request, result, err, each.result)
 		}
-		if sent := <-asked; !bytes.Equal(sent, frames[each.asked]) {
-			t.Errorf("%s is %x, not %x", each.asked, sent, frames[each.asked])
+		if sent := <-sentFrames; !bytes.Equal(sent, frames[each.request]) {
+			t.Errorf("%s: sent %x; want %x", each.request, sent, frames[each.request])
 		}
 	}
 }
 
-// Many who try at once are one failure.
+// TestFailures checks that concurrent connection attempts count as one failure.
 func TestFailures(t *testing.T) {
-	found, begun := machine{}, time.Now()
+	state, startedAt := machine{}, time.Now()
 	for i := 0; i < 16; i++ {
-		found.failed(begun)
+		state.recordFailure(startedAt)
 	}
-	if found.failures != 1 || !found.shutUntil.IsZero() {
-		t.Errorf("%d failures", found.failures)
+	if state.failures != 1 || !state.retryAt.IsZero() {
+		t.Errorf("%d failures", state.failures)
 	}
-	found.failed(time.Now())
-	found.failed(time.Now())
-	if found.failures != 3 || found.shutUntil.IsZero() {
-		t.Errorf("%d failures, until %v", found.failures, found.shutUntil)
+	state.recordFailure(time.Now())
+	state.recordFailure(time.Now())
+	if state.failures != 3 || state.retryAt.IsZero() {
+		t.Errorf("%d failures, until %v", state.failures, state.retryAt)
 	}
 }

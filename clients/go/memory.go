@@ -1,3 +1,5 @@
+// The remote memory client: framing, connections, retries and region routing.
+
 package muster
 
 import (
@@ -15,26 +17,26 @@ import (
 	"time"
 )
 
-// Frames of remote memory, version 2: see docs/guides/remote-memory.md.
+// Remote memory protocol, version 2. See docs/guides/remote-memory.md.
 const (
 	magic           = 0xe7e7e7e7
 	headerBytes     = 24
 	payloadBytesMax = 16 << 20
-	// Each piece has the whole time for its answer.
-	pieceBytes = 4 << 20
+	// Large transfers are split into chunks. The timeout applies to each chunk.
+	chunkBytes = 4 << 20
 
-	connectTime = 10 * time.Second
-	// After so many failures in a row a machine is left alone: for a second, then twice as long each time.
+	connectTimeout = 10 * time.Second
+	// Circuit breaker: after this many consecutive failures, calls fail fast for 1 s, doubling each time.
 	failuresMax = 3
-	shutTimeMax = 30 * time.Second
+	backoffMax  = 30 * time.Second
 
 	cmdAuth, cmdAlloc, cmdFree, cmdRealloc, cmdGrant = 0x0f, 0x10, 0x11, 0x12, 0x13
 	cmdWrite, cmdRead, cmdCAS, cmdAdd, cmdStat       = 0x20, 0x21, 0x22, 0x23, 0x24
 	cmdError                                         = 0xff
 )
 
-// Done twice, they are as done once.
-var repeatable = map[byte]bool{
+// idempotent lists the commands that are safe to retry.
+var idempotent = map[byte]bool{
 	cmdFree: true, cmdRealloc: true, cmdGrant: true, cmdWrite: true, cmdRead: true, cmdStat: true,
 }
 
@@ -43,7 +45,7 @@ var codes = map[int32]string{
 	-6: "TIMEOUT", -7: "NOTFOUND", -8: "DENIED", -9: "QUOTA", -10: "BUSY",
 }
 
-// Handle names a region of the cluster: it is good on every machine, for who may use it.
+// Handle identifies a region. It is valid on every node, for any caller with access to the region.
 type Handle uint64
 
 func (h Handle) String() string { return fmt.Sprintf("%016x", uint64(h)) }
@@ -53,24 +55,24 @@ func frame(command byte, handle Handle, request uint32, parts ...[]byte) []byte 
 	for _, part := range parts {
 		size += len(part)
 	}
-	made := make([]byte, headerBytes, headerBytes+size)
-	binary.BigEndian.PutUint32(made, magic)
-	made[4], made[5] = 2, command
-	binary.BigEndian.PutUint64(made[8:], uint64(handle))
-	binary.BigEndian.PutUint32(made[16:], uint32(size))
-	binary.BigEndian.PutUint32(made[20:], request)
+	buf := make([]byte, headerBytes, headerBytes+size)
+	binary.BigEndian.PutUint32(buf, magic)
+	buf[4], buf[5] = 2, command
+	binary.BigEndian.PutUint64(buf[8:], uint64(handle))
+	binary.BigEndian.PutUint32(buf[16:], uint32(size))
+	binary.BigEndian.PutUint32(buf[20:], request)
 	for _, part := range parts {
-		made = append(made, part...)
+		buf = append(buf, part...)
 	}
-	return made
+	return buf
 }
 
-func words(numbers ...uint64) []byte {
-	made := make([]byte, 0, 8*len(numbers))
+func encodeUint64s(numbers ...uint64) []byte {
+	buf := make([]byte, 0, 8*len(numbers))
 	for _, number := range numbers {
-		made = binary.BigEndian.AppendUint64(made, number)
+		buf = binary.BigEndian.AppendUint64(buf, number)
 	}
-	return made
+	return buf
 }
 
 type access struct {
@@ -80,9 +82,9 @@ type access struct {
 	CA     string `json:"ca_pem"`
 }
 
-func (a access) place() string { return net.JoinHostPort(a.Host, strconv.Itoa(a.Port)) }
+func (a access) address() string { return net.JoinHostPort(a.Host, strconv.Itoa(a.Port)) }
 
-// connection is one with a memory server. Many requests can be under way.
+// connection is a multiplexed connection to a memory server. It allows many requests in flight.
 type connection struct {
 	socket  net.Conn
 	timeout time.Duration
@@ -90,12 +92,12 @@ type connection struct {
 
 	lock    sync.Mutex
 	request uint32
-	waiting map[uint32]chan answer
-	// broken says why it was cut.
+	waiting map[uint32]chan response
+	// broken is the reason why the connection was closed, or nil.
 	broken error
 }
 
-type answer struct {
+type response struct {
 	handle  Handle
 	command byte
 	payload []byte
@@ -104,71 +106,71 @@ type answer struct {
 func dial(to access, timeout time.Duration) (*connection, error) {
 	block, _ := pem.Decode([]byte(to.CA))
 	if block == nil {
-		return nil, &Error{Code: "INTERNAL", Message: "the node gives no certificate of its CA"}
+		return nil, &Error{Code: "INTERNAL", Message: "the node returned no CA certificate"}
 	}
-	trusted, err := trusting(block.Bytes)
+	tlsConfig, err := tlsConfigFor(block.Bytes)
 	if err != nil {
 		return nil, err
 	}
-	dialer := &net.Dialer{Timeout: connectTime}
-	if timeout < connectTime {
+	dialer := &net.Dialer{Timeout: connectTimeout}
+	if timeout < connectTimeout {
 		dialer.Timeout = timeout
 	}
-	socket, err := tls.DialWithDialer(dialer, "tcp", to.place(), trusted)
+	socket, err := tls.DialWithDialer(dialer, "tcp", to.address(), tlsConfig)
 	if err != nil {
-		return nil, failure(err)
+		return nil, networkError(err)
 	}
-	made := newConnection(socket, timeout)
-	_, _, err = made.ask(cmdAuth, 0, []byte(to.Ticket))
+	conn := newConnection(socket, timeout)
+	_, _, err = conn.call(cmdAuth, 0, []byte(to.Ticket))
 	if err != nil {
-		made.cut(err)
+		conn.abort(err)
 	}
-	return made, err
+	return conn, err
 }
 
 func newConnection(socket net.Conn, timeout time.Duration) *connection {
-	made := &connection{socket: socket, timeout: timeout, waiting: map[uint32]chan answer{}}
-	go made.listen()
-	return made
+	conn := &connection{socket: socket, timeout: timeout, waiting: map[uint32]chan response{}}
+	go conn.readLoop()
+	return conn
 }
 
-func (c *connection) ask(command byte, handle Handle, parts ...[]byte) (Handle, []byte, error) {
-	answered := make(chan answer, 1)
+func (c *connection) call(command byte, handle Handle, parts ...[]byte) (Handle, []byte, error) {
+	done := make(chan response, 1)
 	c.lock.Lock()
 	if c.broken != nil {
 		defer c.lock.Unlock()
-		return 0, nil, failure(c.broken)
+		return 0, nil, networkError(c.broken)
 	}
 	c.request++
 	request := c.request
-	c.waiting[request] = answered
+	c.waiting[request] = done
 	c.lock.Unlock()
-	patience := time.AfterFunc(c.timeout, func() { c.cut(os.ErrDeadlineExceeded) })
-	defer patience.Stop()
+	timer := time.AfterFunc(c.timeout, func() { c.abort(os.ErrDeadlineExceeded) })
+	defer timer.Stop()
 	c.sending.Lock()
 	_, err := c.socket.Write(frame(command, handle, request, parts...))
 	c.sending.Unlock()
 	if err != nil {
-		c.cut(err)
+		c.abort(err)
 	}
-	got, isAnswered := <-answered
-	if !isAnswered {
-		return 0, nil, failure(c.broken)
+	got, ok := <-done
+	if !ok {
+		return 0, nil, networkError(c.broken)
 	}
 	if got.command == cmdError {
-		return 0, nil, refusal(got.payload)
+		return 0, nil, decodeError(got.payload)
 	}
 	return got.handle, got.payload, nil
 }
 
-// cut ends it, for all who wait.
-func (c *connection) cut(why error) {
+// abort closes the connection and fails all pending requests.
+func (c *connection) abort(reason error) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	if c.broken != nil {
 		return
 	}
-	c.broken = why
+	c.broken = reason
 	c.socket.Close()
 	for _, each := range c.waiting {
 		close(each)
@@ -176,70 +178,70 @@ func (c *connection) cut(why error) {
 	c.waiting = nil
 }
 
-func (c *connection) isCut() bool {
+func (c *connection) isClosed() bool {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	return c.broken != nil
 }
 
-func (c *connection) listen() {
+func (c *connection) readLoop() {
 	reader := bufio.NewReaderSize(c.socket, 64<<10)
 	head := make([]byte, headerBytes)
 	for {
 		if _, err := io.ReadFull(reader, head); err != nil {
-			c.cut(err)
+			c.abort(err)
 			return
 		}
 		size := binary.BigEndian.Uint32(head[16:])
 		if binary.BigEndian.Uint32(head) != magic || size > payloadBytesMax {
-			c.cut(errors.New("the answer makes no sense"))
+			c.abort(errors.New("malformed response"))
 			return
 		}
 		payload := make([]byte, size)
 		if _, err := io.ReadFull(reader, payload); err != nil {
-			c.cut(err)
+			c.abort(err)
 			return
 		}
 		request := binary.BigEndian.Uint32(head[20:])
 		c.lock.Lock()
-		if waits := c.waiting[request]; waits != nil {
-			waits <- answer{Handle(binary.BigEndian.Uint64(head[8:])), head[5], payload}
+		if pending := c.waiting[request]; pending != nil {
+			pending <- response{Handle(binary.BigEndian.Uint64(head[8:])), head[5], payload}
 			delete(c.waiting, request)
 		}
 		c.lock.Unlock()
 	}
 }
 
-func refusal(payload []byte) error {
-	told := &Error{Code: "INTERNAL", Message: "the node does not say why"}
+func decodeError(payload []byte) error {
+	apiError := &Error{Code: "INTERNAL", Message: "error response without a message"}
 	if len(payload) >= 6 {
 		number := int32(binary.BigEndian.Uint32(payload))
-		told.Code, told.Message = codes[number], string(payload[6:])
-		if told.Code == "" {
-			told.Code = strconv.Itoa(int(number))
+		apiError.Code, apiError.Message = codes[number], string(payload[6:])
+		if apiError.Code == "" {
+			apiError.Code = strconv.Itoa(int(number))
 		}
 	}
-	return told
+	return apiError
 }
 
-func failure(err error) error {
+func networkError(err error) error {
 	if isTimeout(err) {
-		return &Error{Code: "TIMEOUT", Message: "the memory server does not answer"}
+		return &Error{Code: "TIMEOUT", Message: "the memory server is not responding"}
 	}
 	return &Error{Code: "NETWORK", Message: "the memory server cannot be reached", Details: err.Error()}
 }
 
 func isTimeout(err error) bool {
-	var slow net.Error
-	return errors.As(err, &slow) && slow.Timeout()
+	var netError net.Error
+	return errors.As(err, &netError) && netError.Timeout()
 }
 
-// hasCode tells whether err is an *Error with one of these codes.
+// hasCode reports whether err is an *Error with one of these codes.
 func hasCode(err error, codes ...string) bool {
-	var told *Error
-	if errors.As(err, &told) {
+	var apiError *Error
+	if errors.As(err, &apiError) {
 		for _, code := range codes {
-			if told.Code == code {
+			if apiError.Code == code {
 				return true
 			}
 		}
@@ -247,39 +249,39 @@ func hasCode(err error, codes ...string) bool {
 	return false
 }
 
-// machine is one with a memory server.
+// machine holds the connection to one memory server and its circuit breaker state.
 type machine struct {
 	connection *connection
-	// failures to connect, in a row; after some of them it is left alone for a while.
-	failures            int
-	failedAt, shutUntil time.Time
+	// failures counts consecutive failed connection attempts.
+	failures          int
+	failedAt, retryAt time.Time
 }
 
-func (m *machine) failed(begun time.Time) {
-	if begun.Before(m.failedAt) {
-		// Many who try at once are one failure.
+func (m *machine) recordFailure(startedAt time.Time) {
+	if startedAt.Before(m.failedAt) {
+		// Concurrent attempts count as one failure.
 		return
 	}
 	m.failedAt = time.Now()
 	m.failures++
-	if more := m.failures - failuresMax; more >= 5 {
-		m.shutUntil = time.Now().Add(shutTimeMax)
-	} else if more >= 0 {
-		m.shutUntil = time.Now().Add(time.Second << more)
+	if exponent := m.failures - failuresMax; exponent >= 5 {
+		m.retryAt = time.Now().Add(backoffMax)
+	} else if exponent >= 0 {
+		m.retryAt = time.Now().Add(time.Second << exponent)
 	}
 }
 
-// memory knows which machine has a region.
+// memory routes each request to the node that holds the region.
 type memory struct {
-	api      *api
-	timeout  time.Duration
-	lock     sync.Mutex
-	machines map[string]*machine
-	homes    map[Handle]string
+	api       *api
+	timeout   time.Duration
+	lock      sync.Mutex
+	machines  map[string]*machine
+	addresses map[Handle]string
 }
 
 func newMemory(api *api, timeout time.Duration) *memory {
-	return &memory{api: api, timeout: timeout, machines: map[string]*machine{}, homes: map[Handle]string{}}
+	return &memory{api: api, timeout: timeout, machines: map[string]*machine{}, addresses: map[Handle]string{}}
 }
 
 func (m *memory) close() {
@@ -287,104 +289,104 @@ func (m *memory) close() {
 	defer m.lock.Unlock()
 	for _, each := range m.machines {
 		if each.connection != nil {
-			each.connection.cut(net.ErrClosed)
+			each.connection.abort(net.ErrClosed)
 		}
 	}
 }
 
-// known gives the connection with a machine, unless there is none that works.
-func (m *memory) known(place string) *connection {
+// liveConnection returns the open connection to an address, or nil.
+func (m *memory) liveConnection(address string) *connection {
 	m.lock.Lock()
 	defer m.lock.Unlock()
-	if found := m.machines[place]; found != nil && found.connection != nil && !found.connection.isCut() {
-		return found.connection
+	if server := m.machines[address]; server != nil && server.connection != nil && !server.connection.isClosed() {
+		return server.connection
 	}
 	return nil
 }
 
-// open finds the way to a region, or to room for one.
-func (m *memory) open(wanted map[string]any) (*connection, string, error) {
+// open looks up the node that holds a region or has capacity for a new one, and connects to it.
+func (m *memory) open(query map[string]any) (*connection, string, error) {
 	var to access
-	if err := m.api.json("POST", "/memory/access", wanted, &to); err != nil {
+	if err := m.api.json("POST", "/memory/access", query, &to); err != nil {
 		return nil, "", err
 	}
-	place := to.place()
-	if known := m.known(place); known != nil {
-		return known, place, nil
+	address := to.address()
+	if live := m.liveConnection(address); live != nil {
+		return live, address, nil
 	}
 	m.lock.Lock()
-	if m.machines[place] == nil {
-		m.machines[place] = &machine{}
+	if m.machines[address] == nil {
+		m.machines[address] = &machine{}
 	}
-	shut := time.Until(m.machines[place].shutUntil)
+	backoff := time.Until(m.machines[address].retryAt)
 	m.lock.Unlock()
-	if shut > 0 {
+	if backoff > 0 {
 		return nil, "", &Error{
-			Code: "NETWORK", Message: "the memory server does not answer", Details: place,
-			Suggestion: fmt.Sprintf("it is tried again in %.0f s", shut.Seconds()),
+			Code: "NETWORK", Message: "the memory server is not responding", Details: address,
+			Suggestion: fmt.Sprintf("retry in %.0f s", backoff.Seconds()),
 		}
 	}
-	begun := time.Now()
-	made, err := dial(to, m.timeout)
+	startedAt := time.Now()
+	conn, err := dial(to, m.timeout)
 	if hasCode(err, "NETWORK") {
-		// It was cut before anything was asked: to try again does no harm, whatever is asked next.
-		made, err = dial(to, m.timeout)
+		// No request has been sent yet, so a retry is always safe.
+		conn, err = dial(to, m.timeout)
 	}
 	m.lock.Lock()
 	defer m.lock.Unlock()
-	found := m.machines[place]
+	server := m.machines[address]
 	if err != nil {
-		found.failed(begun)
+		server.recordFailure(startedAt)
 		return nil, "", err
 	}
-	found.failures = 0
-	if found.connection != nil && !found.connection.isCut() {
-		// Somebody else was faster.
-		made.cut(net.ErrClosed)
-		return found.connection, place, nil
+	server.failures = 0
+	if server.connection != nil && !server.connection.isClosed() {
+		// Another goroutine connected first.
+		conn.abort(net.ErrClosed)
+		return server.connection, address, nil
 	}
-	found.connection = made
-	return made, place, nil
+	server.connection = conn
+	return conn, address, nil
 }
 
-func (m *memory) ask(command byte, handle Handle, parts ...[]byte) ([]byte, error) {
-	answer, err := m.askOnce(command, handle, parts...)
-	// Who has waited in vain is not to wait again.
-	if !hasCode(err, "NETWORK") || !repeatable[command] {
-		return answer, err
+func (m *memory) call(command byte, handle Handle, parts ...[]byte) ([]byte, error) {
+	payload, err := m.callOnce(command, handle, parts...)
+	// Retry only after a lost connection. A retry after a timeout would double the wait.
+	if !hasCode(err, "NETWORK") || !idempotent[command] {
+		return payload, err
 	}
-	answer, err = m.askOnce(command, handle, parts...)
+	payload, err = m.callOnce(command, handle, parts...)
 	if command == cmdFree && hasCode(err, "NOTFOUND") {
-		// The first one was heard.
+		// The first attempt succeeded.
 		return nil, nil
 	}
-	return answer, err
+	return payload, err
 }
 
-func (m *memory) askOnce(command byte, handle Handle, parts ...[]byte) ([]byte, error) {
+func (m *memory) callOnce(command byte, handle Handle, parts ...[]byte) ([]byte, error) {
 	m.lock.Lock()
-	place := m.homes[handle]
+	address := m.addresses[handle]
 	m.lock.Unlock()
-	connection := m.known(place)
+	connection := m.liveConnection(address)
 	if connection == nil {
 		var err error
-		if connection, place, err = m.open(map[string]any{"handle": handle.String()}); err != nil {
+		if connection, address, err = m.open(map[string]any{"handle": handle.String()}); err != nil {
 			return nil, err
 		}
-		m.remember(handle, place)
+		m.remember(handle, address)
 	}
-	_, answer, err := connection.ask(command, handle, parts...)
+	_, payload, err := connection.call(command, handle, parts...)
 	if hasCode(err, "NETWORK") {
-		// Another machine may have it now.
+		// The region may have failed over to another node.
 		m.lock.Lock()
-		delete(m.homes, handle)
+		delete(m.addresses, handle)
 		m.lock.Unlock()
 	}
-	return answer, err
+	return payload, err
 }
 
-func (m *memory) remember(handle Handle, place string) {
+func (m *memory) remember(handle Handle, address string) {
 	m.lock.Lock()
 	defer m.lock.Unlock()
-	m.homes[handle] = place
+	m.addresses[handle] = address
 }

@@ -1,6 +1,7 @@
-// Package muster gives memory and processes on the machines of a Muster cluster; standard library only.
+// Package muster is a client for remote memory and remote processes in a Muster cluster. It uses only the
+// standard library.
 //
-//	cluster, err := muster.Connect(muster.Options{}) // the node here, or MUSTER_SERVER and MUSTER_API_KEY
+//	cluster, err := muster.Connect(muster.Options{}) // the local node, or MUSTER_SERVER and MUSTER_API_KEY
 //	p, err := cluster.Alloc(1024, muster.Region{})
 //	err = cluster.Write(p, 0, []byte("hello"))
 //	job, err := cluster.Spawn(muster.Task{"command": []string{"uname", "-a"}})
@@ -16,22 +17,23 @@ import (
 	"time"
 )
 
-// Options say which cluster. Where they say nothing, the environment does; else it is the node on this machine.
+// Options selects the cluster. Server and APIKey default to MUSTER_SERVER and MUSTER_API_KEY. Without a
+// server, the client uses the local node.
 type Options struct {
 	Server, APIKey string
-	// Home is the folder of the node here, where it is another than usual.
+	// Home overrides the local node's data directory.
 	Home string
-	// Timeout is how long an answer may take; 0: a minute.
+	// Timeout limits the wait for each response. The default is one minute.
 	Timeout time.Duration
 }
 
-// Cluster may be shared by goroutines. What it refuses is an *Error.
+// Cluster is a client that is safe for concurrent use. Failed requests return an *Error.
 type Cluster struct {
 	api    *api
 	memory *memory
 }
 
-// Connect makes a client. It asks nobody before it is used, but for the CA of a server.
+// Connect creates a client. It connects lazily, except that it fetches a remote server's CA immediately.
 func Connect(options Options) (*Cluster, error) {
 	if options.Server == "" && options.Home == "" {
 		options.Server = os.Getenv("MUSTER_SERVER")
@@ -42,42 +44,42 @@ func Connect(options Options) (*Cluster, error) {
 	if options.Timeout == 0 {
 		options.Timeout = time.Minute
 	}
-	made, err := newAPI(options)
+	client, err := newAPI(options)
 	if err != nil {
 		return nil, err
 	}
-	return &Cluster{made, newMemory(made, options.Timeout)}, nil
+	return &Cluster{client, newMemory(client, options.Timeout)}, nil
 }
 
-// Close ends regions that were allocated without a lease.
+// Close closes all connections, which frees the regions that were allocated without Lease or Keep.
 func (c *Cluster) Close() {
 	c.memory.close()
 	c.api.client.CloseIdleConnections()
 }
 
-// Region says how memory is wanted, or is.
+// Region holds the options for Alloc and the result of Stat.
 type Region struct {
-	// Lease is how long it stays; 0: as long as the client.
+	// Lease is the region's lifetime. If it is 0, the region is freed when the client closes.
 	Lease time.Duration
-	// Keep it until it is freed.
+	// Keep retains the region until it is freed explicitly.
 	Keep bool
-	// Persist lets it survive a reboot of its machine; it has a Lease, or Keep.
+	// Persist makes the region survive a reboot of its node. It requires Lease or Keep.
 	Persist bool
-	// GPU: in the memory of an NVIDIA card.
+	// GPU allocates the region in the memory of an NVIDIA GPU.
 	GPU bool
-	// Replicas are how many machines have it: 2, or 1 where nothing is said; 2 need a Lease, or Keep.
+	// Replicas is the number of nodes that hold the region: 1 (the default) or 2, which requires Lease or Keep.
 	Replicas int
 	Label    string
-	// Node is where; "": where most is free.
+	// Node is the node to allocate on. The default is the node with the most free memory.
 	Node string
-	// Size in bytes, as Stat tells it.
+	// Size is the size in bytes. It is set by Stat.
 	Size uint64
-	// IsAlone, as Stat tells it: one of its two machines is missing now.
-	IsAlone bool
+	// IsDegraded is true if one of the two replicas is missing. It is set by Stat.
+	IsDegraded bool
 }
 
 func (r Region) encode(size uint64) []byte {
-	asked := binary.BigEndian.AppendUint32(words(size), uint32((r.Lease+time.Second-1)/time.Second))
+	payload := binary.BigEndian.AppendUint32(encodeUint64s(size), uint32((r.Lease+time.Second-1)/time.Second))
 	lease := byte(0)
 	if r.Lease > 0 {
 		lease = 1
@@ -94,129 +96,129 @@ func (r Region) encode(size uint64) []byte {
 	} else if r.Replicas > 1 {
 		replicas = byte(r.Replicas)
 	}
-	return append(append(asked, lease, persist, replicas, 0), r.Label...)
+	return append(append(payload, lease, persist, replicas, 0), r.Label...)
 }
 
-// Alloc takes so many bytes of zeros.
+// Alloc allocates a zero-filled region of size bytes.
 func (c *Cluster) Alloc(size uint64, region Region) (Handle, error) {
-	wanted := map[string]any{"size_bytes": size}
+	query := map[string]any{"size_bytes": size}
 	if region.Node != "" {
-		wanted["node"] = region.Node
+		query["node"] = region.Node
 	}
 	if region.GPU {
-		wanted["gpu"] = true
+		query["gpu"] = true
 	}
-	connection, place, err := c.memory.open(wanted)
+	connection, address, err := c.memory.open(query)
 	if err != nil {
 		return 0, err
 	}
-	handle, _, err := connection.ask(cmdAlloc, 0, region.encode(size))
+	handle, _, err := connection.call(cmdAlloc, 0, region.encode(size))
 	if err == nil {
-		c.memory.remember(handle, place)
+		c.memory.remember(handle, address)
 	}
 	return handle, err
 }
 
-// Resize keeps the lease. What is added is zero.
+// Resize changes a region's size and keeps its lease. Added bytes are zero.
 func (c *Cluster) Resize(handle Handle, size uint64) error {
-	asked := append(words(size), 0, 0, 0, 0, 255, 0, 0, 0)
-	_, err := c.memory.ask(cmdRealloc, handle, asked)
+	payload := append(encodeUint64s(size), 0, 0, 0, 0, 255, 0, 0, 0)
+	_, err := c.memory.call(cmdRealloc, handle, payload)
 	return err
 }
 
-// Free ends a region, and wipes it.
+// Free frees a region and wipes its contents.
 func (c *Cluster) Free(handle Handle) error {
-	_, err := c.memory.ask(cmdFree, handle)
+	_, err := c.memory.call(cmdFree, handle)
 	return err
 }
 
-// Write writes nothing where it would reach past the end.
+// Write writes data at offset, in chunks of 4 MiB. A chunk that would extend past the end is rejected.
 func (c *Cluster) Write(handle Handle, offset uint64, data []byte) error {
 	for {
-		piece := data
-		if len(piece) > pieceBytes {
-			piece = piece[:pieceBytes]
+		chunk := data
+		if len(chunk) > chunkBytes {
+			chunk = chunk[:chunkBytes]
 		}
-		if _, err := c.memory.ask(cmdWrite, handle, words(offset), piece); err != nil {
+		if _, err := c.memory.call(cmdWrite, handle, encodeUint64s(offset), chunk); err != nil {
 			return err
 		}
-		offset += uint64(len(piece))
-		if data = data[len(piece):]; len(data) == 0 {
+		offset += uint64(len(chunk))
+		if data = data[len(chunk):]; len(data) == 0 {
 			return nil
 		}
 	}
 }
 
-// Read fills data with what is there.
+// Read fills data with the region's contents, starting at offset.
 func (c *Cluster) Read(handle Handle, offset uint64, data []byte) error {
 	for {
 		length := len(data)
-		if length > pieceBytes {
-			length = pieceBytes
+		if length > chunkBytes {
+			length = chunkBytes
 		}
-		answer, err := c.memory.ask(cmdRead, handle, binary.BigEndian.AppendUint32(words(offset), uint32(length)))
+		response, err := c.memory.call(cmdRead, handle, binary.BigEndian.AppendUint32(encodeUint64s(offset), uint32(length)))
 		if err != nil {
 			return err
 		}
-		offset += uint64(copy(data[:length], answer))
+		offset += uint64(copy(data[:length], response))
 		if data = data[length:]; len(data) == 0 {
 			return nil
 		}
 	}
 }
 
-// Swap replaces the 8 bytes there, a big-endian number, if they are what is expected, and gives what was there.
+// Swap is an atomic compare-and-swap on the big-endian uint64 at offset. It returns the previous value.
 func (c *Cluster) Swap(handle Handle, offset, expected, next uint64) (uint64, error) {
-	return number(c.memory.ask(cmdCAS, handle, words(offset, expected, next)))
+	return decodeUint64(c.memory.call(cmdCAS, handle, encodeUint64s(offset, expected, next)))
 }
 
-// Add adds to the 8 bytes there, a big-endian number, and gives the sum.
+// Add atomically adds delta to the big-endian uint64 at offset and returns the new value.
 func (c *Cluster) Add(handle Handle, offset uint64, delta int64) (uint64, error) {
-	return number(c.memory.ask(cmdAdd, handle, words(offset, uint64(delta))))
+	return decodeUint64(c.memory.call(cmdAdd, handle, encodeUint64s(offset, uint64(delta))))
 }
 
-func number(answer []byte, err error) (uint64, error) {
-	if err != nil || len(answer) < 8 {
+func decodeUint64(response []byte, err error) (uint64, error) {
+	if err != nil || len(response) < 8 {
 		return 0, err
 	}
-	return binary.BigEndian.Uint64(answer), nil
+	return binary.BigEndian.Uint64(response), nil
 }
 
-// Grant lets somebody else ("key:ci", "user:anna") read ("r"), write ("w"), do both ("rw"), or nothing any more ("").
-func (c *Cluster) Grant(handle Handle, grantee, may string) error {
-	rights := map[string]byte{"r": 1, "w": 2, "rw": 3}[may]
-	_, err := c.memory.ask(cmdGrant, handle, []byte{rights}, []byte(grantee))
+// Grant sets the access of a grantee such as "key:ci" or "user:anna" to "r", "w" or "rw". "" revokes it.
+func (c *Cluster) Grant(handle Handle, grantee, rights string) error {
+	bits := map[string]byte{"r": 1, "w": 2, "rw": 3}[rights]
+	_, err := c.memory.call(cmdGrant, handle, []byte{bits}, []byte(grantee))
 	return err
 }
 
-// Stat tells size, lease and label, and whether it survives a reboot.
+// Stat returns a region's size, lease, label, persistence and replication state.
 func (c *Cluster) Stat(handle Handle) (Region, error) {
-	facts, err := c.memory.ask(cmdStat, handle)
-	if err != nil || len(facts) < 23 {
+	info, err := c.memory.call(cmdStat, handle)
+	if err != nil || len(info) < 23 {
 		return Region{}, err
 	}
 	replicas := 1
-	if facts[21]&16 != 0 {
+	if info[21]&16 != 0 {
 		replicas = 2
 	}
 	return Region{
-		Size:  binary.BigEndian.Uint64(facts[8:]),
-		Lease: time.Duration(binary.BigEndian.Uint32(facts[16:])) * time.Second,
-		Keep:  facts[20] == 2,
-		// Beside the rights.
-		Persist:  facts[21]&8 != 0,
-		Replicas: replicas,
-		IsAlone:  facts[21]&32 != 0,
-		Label:    string(facts[23:]),
+		Size:  binary.BigEndian.Uint64(info[8:]),
+		Lease: time.Duration(binary.BigEndian.Uint32(info[16:])) * time.Second,
+		Keep:  info[20] == 2,
+		// The flags share a byte with the access rights.
+		Persist:    info[21]&8 != 0,
+		Replicas:   replicas,
+		IsDegraded: info[21]&32 != 0,
+		Label:      string(info[23:]),
 	}, nil
 }
 
-// Task is what the API takes for one: see docs/guides/tasks.md.
+// Task is a task specification in the REST API's format. See docs/guides/tasks.md.
 type Task map[string]any
 
-const unreachableTime = 10 * time.Minute
+const unreachableTimeout = 10 * time.Minute
 
-// Job is a process on some machine. It goes on without this program.
+// Job is a process on a cluster node. It keeps running after this program exits.
 type Job struct {
 	ID       string  `json:"id"`
 	State    string  `json:"state"`
@@ -225,25 +227,26 @@ type Job struct {
 	api      *api
 }
 
-// Spawn starts one on a machine with room for it.
+// Spawn starts a task on a node with enough free resources.
 func (c *Cluster) Spawn(task Task) (*Job, error) {
 	job := &Job{api: c.api}
-	mark := make([]byte, 16)
-	if _, err := rand.Read(mark); err != nil {
+	key := make([]byte, 16)
+	if _, err := rand.Read(key); err != nil {
 		return nil, err
 	}
-	return job, c.api.json("POST", "/tasks", task, job, "idempotency-key", hex.EncodeToString(mark))
+	return job, c.api.json("POST", "/tasks", task, job, "idempotency-key", hex.EncodeToString(key))
 }
 
-// Job finds one that was started earlier, by its id or name.
+// Job looks up an existing job by ID or name.
 func (c *Cluster) Job(id string) (*Job, error) {
 	job := &Job{api: c.api}
 	return job, c.api.json("GET", "/tasks/"+url.PathEscape(id), nil, job)
 }
 
-// Wait waits for its end, and gives its exit code; -1: it has none. It goes on when the node here restarts.
+// Wait waits for the job to finish and returns its exit code, or -1 if it has none. It keeps retrying for up
+// to ten minutes while the node is unreachable, for example during a restart.
 func (j *Job) Wait() (int, error) {
-	heard := time.Now()
+	lastResponse := time.Now()
 	wait := j.api.timeout / 2
 	if wait > time.Minute {
 		wait = time.Minute
@@ -259,8 +262,8 @@ func (j *Job) Wait() (int, error) {
 		}
 		err := j.api.json("GET", path, nil, j)
 		if err == nil {
-			heard = time.Now()
-		} else if !hasCode(err, "UNAVAILABLE", "TIMEOUT") || time.Since(heard) > unreachableTime {
+			lastResponse = time.Now()
+		} else if !hasCode(err, "UNAVAILABLE", "TIMEOUT") || time.Since(lastResponse) > unreachableTimeout {
 			return -1, err
 		} else {
 			time.Sleep(time.Second)
@@ -268,14 +271,14 @@ func (j *Job) Wait() (int, error) {
 	}
 }
 
-// Output is what it has written so far to "stdout" or "stderr".
+// Output returns everything that the job has written so far to stream, which is "stdout" or "stderr".
 func (j *Job) Output(stream string) ([]byte, error) {
 	return j.api.call("GET", j.path("/logs?stream="+stream), nil, "accept", "application/octet-stream")
 }
 
-// Kill ends it.
+// Kill cancels the job.
 func (j *Job) Kill() error {
 	return j.api.json("POST", j.path("/cancel"), struct{}{}, &struct{}{})
 }
 
-func (j *Job) path(more string) string { return "/tasks/" + url.PathEscape(j.ID) + more }
+func (j *Job) path(suffix string) string { return "/tasks/" + url.PathEscape(j.ID) + suffix }

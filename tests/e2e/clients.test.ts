@@ -74,7 +74,7 @@ NOTFOUND NOTFOUND
 49995000 32
 [2, ValueError('5 is odd')]
 ['int', 'TypeError', 'MusterError']
-[1, RemoteError('call 1 has ended its worker 3 times: failed, exit code 1'), 3]
+[1, RemoteError('call 1 crashed its worker 3 times: failed, exit code 1'), 3]
 `;
 
 /** Python program that computes squares on two nodes. Calls on the node "nas" never return. */

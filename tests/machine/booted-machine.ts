@@ -1,3 +1,4 @@
+/** Boots a User-mode Linux machine with systemd, for tests that need a real init system. */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
@@ -8,20 +9,20 @@ import { text } from 'node:stream/consumers';
 
 export interface Answer {
   readonly status: number;
-  /** stdout and stderr, as they came. */
+  /** Interleaved stdout and stderr. */
   readonly output: string;
 }
 
 /**
- * This machine once more, booted with systemd as process 1 and control groups of version 2: a Linux kernel
- * that is a process (user-mode Linux) reads the files of this machine and writes to a disk of its own.
+ * A copy of the host, booted with systemd as PID 1 and cgroup v2. The User-mode Linux kernel reads
+ * the host's files and writes to its own disk.
  */
 export class BootedMachine {
   readonly #directory = mkdtempSync(join(tmpdir(), 'muster-machine-'));
   readonly #kernel: ChildProcess;
   readonly #shell: Socket;
   readonly #bootLog: Promise<string>;
-  #heard = '';
+  #buffer = '';
   #count = 0;
 
   constructor() {
@@ -42,45 +43,45 @@ export class BootedMachine {
       stdio: ['ignore', 'pipe', 'ignore', 'pipe'],
     });
     const [, log, , shell] = this.#kernel.stdio;
-    if (!log || !shell) throw new Error('the kernel has no consoles');
-    // Both are made by `spawn` as asked above.
+    if (!log || !shell) throw new Error("the kernel's console pipes are missing");
+    // `spawn` creates sockets for the 'pipe' entries above.
     this.#bootLog = text(log as Socket);
     this.#shell = shell as Socket;
     this.#shell.setEncoding('utf8');
   }
 
-  /** To be called first. */
+  /** Waits for the machine to boot. Call this before `run`. */
   async boot(): Promise<void> {
-    await this.#hear(/the shell is ready\r?\n/);
+    await this.#readUntil(/the shell is ready\r?\n/);
   }
 
-  /** Runs lines of shell as root, after those before and in the same shell. */
+  /** Runs a script as root. All calls share one shell, so shell state persists. */
   async run(script: string): Promise<Answer> {
     this.#count += 1;
-    const mark = `answer-${this.#count}`;
-    // By way of a file, so that programs do not take the console for somebody's terminal.
-    const answer = `{ ${script}\n} </dev/null >/run/answer 2>&1; s=$?; cat /run/answer; echo ${mark}:$s`;
-    this.#shell.write(`${answer}\n`);
-    const [before, status] = await this.#hear(new RegExp(`${mark}:(\\d+)\\r?\\n`));
+    const marker = `status-${this.#count}`;
+    // Redirect through a file so that programs do not treat the console as an interactive terminal.
+    const command = `{ ${script}\n} </dev/null >/run/output 2>&1; s=$?; cat /run/output; echo ${marker}:$s`;
+    this.#shell.write(`${command}\n`);
+    const [before, status] = await this.#readUntil(new RegExp(`${marker}:(\\d+)\\r?\\n`));
     return { status: Number(status), output: before };
   }
 
-  /** Resolves to what came before the pattern, and its first group. */
-  async #hear(pattern: RegExp): Promise<readonly [string, string | undefined]> {
+  /** Waits for the pattern, and returns the output before it and its first capture group. */
+  async #readUntil(pattern: RegExp): Promise<readonly [string, string | undefined]> {
     for (;;) {
-      const found = pattern.exec(this.#heard);
+      const found = pattern.exec(this.#buffer);
       if (found) {
-        const before = this.#heard.slice(0, found.index);
-        this.#heard = this.#heard.slice(found.index + found[0].length);
+        const before = this.#buffer.slice(0, found.index);
+        this.#buffer = this.#buffer.slice(found.index + found[0].length);
         return [before, found[1]];
       }
       const [more] = await Promise.race([once(this.#shell, 'data'), this.#ended()]);
-      this.#heard += String(more);
+      this.#buffer += String(more);
     }
   }
 
   async #ended(): Promise<never> {
-    throw new Error(`the machine has ended:\n${(await this.#bootLog).slice(-3000)}`);
+    throw new Error(`the machine shut down unexpectedly:\n${(await this.#bootLog).slice(-3000)}`);
   }
 
   async end(): Promise<void> {

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Process 1 of the machine: lays the machine's own disk over the files of the host, and starts systemd there.
+# PID 1 of the test machine. Overlays the machine's disk on the host's file system and starts systemd there.
 set -e
 PATH=/usr/sbin:/usr/bin:/sbin:/bin
 insmod "/usr/lib/uml/modules/$(uname -r)/kernel/fs/overlayfs/overlay.ko"
@@ -7,7 +7,7 @@ mount /dev/ubda /mnt
 mkdir /mnt/upper /mnt/work /mnt/root
 mount -t overlay -o lowerdir=/,upperdir=/mnt/upper,workdir=/mnt/work overlay /mnt/root
 cd /mnt/root
-# Of all that is installed here, only systemd's own parts start, and /tmp is not emptied.
+# Start only systemd's built-in units, not the host's services, and do not clean /tmp.
 rm -rf etc/systemd/system/*.wants etc/rc?.d etc/fstab
 ln -sf /dev/null etc/tmpfiles.d/tmp.conf
 ln -sf /dev/null etc/systemd/system/getty@.service

@@ -1,3 +1,4 @@
+/** Tests `muster daemon install` on a machine that runs systemd. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
@@ -8,16 +9,17 @@ import { BootedMachine } from './booted-machine.ts';
 const muster = join(import.meta.dirname, '..', '..', 'muster');
 const unit = '/etc/systemd/system/muster.service';
 
-/** Waits for the n-th start of the node. */
+/** Returns a shell command that waits for the node's n-th start. */
 function untilUp(start: number): string {
   const count = "journalctl -u muster -o cat | grep -c 'the link is open'";
   return `until [ "$(${count})" = ${start} ]; do sleep 0.2; done`;
 }
 
-describe('a node as a service of systemd', () => {
+describe('a node as a systemd service', () => {
   const machine = new BootedMachine();
   before(async () => {
-    // Makes the console and the cache of compiled code while the machine boots: there it takes a minute.
+    // Build the console and the compile cache on the host during boot. In the machine it takes a
+    // minute.
     await promisify(execFile)(muster, ['daemon', 'install', '--print']);
     await machine.boot();
     await succeed(`export MUSTER_HOME=/srv/muster; muster() { ${muster} "$@"; }`);
@@ -36,13 +38,13 @@ describe('a node as a service of systemd', () => {
     await succeed(untilUp(1));
   });
 
-  test('holds tasks to their memory, by control groups of version 2', async () => {
+  test('enforces task memory limits with cgroup v2', async () => {
     const { status, output } = await machine.run('muster run --memory 32m -- tail /dev/zero');
     assert.equal(status, 137, output);
     assert.match(output, /OOM killed: the attempt used more than its 32 MiB of memory/);
   });
 
-  test('is restarted without its tasks noticing', async () => {
+  test('restarts without interrupting tasks', async () => {
     const script = 'touch /tmp/begun; until [ -e /tmp/go ]; do sleep 0.1; done; echo whole';
     const task = await succeed(`muster run --detach --isolation limits -- sh -c '${script}'`);
     await succeed('until [ -e /tmp/begun ]; do sleep 0.1; done');
@@ -51,7 +53,7 @@ describe('a node as a service of systemd', () => {
     assert.match(await succeed(`muster tasks show ${task}`), /^ATTEMPT +1$[^]*^STDOUT +6 B$/m);
   });
 
-  test('is removed without a trace in systemd', async () => {
+  test('uninstall removes the unit from systemd', async () => {
     await succeed('muster daemon uninstall');
     await succeed(`[ ! -e ${unit} ] && ! systemctl cat muster`);
   });

@@ -1,3 +1,4 @@
+/** Tests the npm package by packing it and installing it into an empty directory. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
@@ -13,18 +14,20 @@ import { timeoutMs } from '../support/until.ts';
 const root = join(import.meta.dirname, '..', '..');
 const directory = mkdtempSync(join(tmpdir(), 'muster-package-'));
 const command = join(directory, 'node_modules', '.bin', 'muster');
-/** A loopback address of its own, so that the default ports are free. */
+/** A dedicated loopback address, so that the default ports are free. */
 const bind = '127.0.77.1';
 const execute = promisify(execFile);
 
-/** What npm and the tests give to what they start; the rest, as how to reach a registry, is the person's. */
+/**
+ * Variables set by npm and the test runner. All others, such as registry settings, are the user's.
+ */
 const added =
   /^(npm_(package|lifecycle|config_local_prefix|config_prefix)|NODE_(TEST|COMPILE|CHANNEL)|INIT_CWD)/;
-/** The environment of a person, not of a script. */
+/** The environment of an interactive user rather than of an npm script. */
 const env = {
   ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !added.test(name))),
   MUSTER_HOME: join(directory, 'home'),
-  // To try the container engines takes a third of a node's start.
+  // Skip container engine detection, which takes a third of a node's start-up time.
   MUSTER_WORKER_ISOLATION_MAX: 'sandbox',
 };
 
@@ -32,14 +35,14 @@ async function muster(...args: readonly string[]): Promise<string> {
   return (await execute(command, args, { cwd: directory, env, timeout: timeoutMs })).stdout;
 }
 
-/** Reads a page of the node, whose certificate nobody knows here. */
+/** Fetches a page from the node without verifying its certificate. */
 async function read(url: string): Promise<string> {
   const request = get(url, { rejectUnauthorized: false });
   const [response] = await once(request, 'response');
   return await text(response);
 }
 
-describe('the package, installed into an empty folder', () => {
+describe('the npm package, installed into an empty directory', () => {
   before(async () => {
     const packed = await execute('npm', ['pack', '--json', '--pack-destination', directory], {
       cwd: root,
@@ -52,7 +55,7 @@ describe('the package, installed into an empty folder', () => {
   });
   after(() => rmSync(directory, { recursive: true, force: true }));
 
-  test('says its version', async () => {
+  test('prints its version', async () => {
     const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
     assert.match(await muster('--version'), new RegExp(`\\b${RegExp.escape(manifest.version)}\\b`));
   });

@@ -1,4 +1,4 @@
-/** What `watch-tests.ts` uses of it; tests keep to the interface of node:test. */
+/** Types for the part of `bun:test` that `watch-tests.ts` uses. Tests themselves use node:test. */
 declare module 'bun:test' {
   export const mock: { module(name: string, make: () => object): void };
 }

@@ -1,3 +1,4 @@
+/** Tests job splitting and execution with real `bun test` processes. */
 import assert from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -33,7 +34,7 @@ const runCheck = async (script: string, minutesMax = 1) => {
 };
 
 describe('tests', () => {
-  test('are counted for each file, with the reason of what was skipped', async () => {
+  test('are counted per file, with skip reasons', async () => {
     const { outcomes } = await runTests(
       `test('a', () => {});
        test('b', { skip: 'no bubblewrap' }, () => {});
@@ -53,27 +54,27 @@ describe('tests', () => {
     ]);
   });
 
-  test('that are skipped as a group are counted, and a file without any fails', async () => {
+  test('in a skipped suite are reported, and a file without tests fails', async () => {
     const { outcomes, output } = await runTests(
       `import { describe } from 'node:test';
        describe('all of it', { skip: 'no serf' }, () => test('a', () => {}));`,
       '',
     );
     assert.deepEqual(outcomes[0]?.skips, ['all of it: no serf']);
-    assert.match(output, /tests\/1\.test\.ts (has no test|ended without a result)/);
+    assert.match(output, /tests\/1\.test\.ts (contains no tests|produced no result)/);
   });
 
-  test('end when something that they have left holds on to their output', async () => {
+  test('finish even if a leftover process holds their output open', async () => {
     const { output } = await runTests(
       `import { spawn } from 'node:child_process';
        test('a', () => {
          spawn('sleep', ['60'], { detached: true, stdio: 'inherit', env: { PATH: '/bin' } }).unref();
        });`,
     );
-    assert.match(output, /left running: something that holds on to its output/);
+    assert.match(output, /left running: an unknown process that holds the output pipes open/);
   });
 
-  test('fail with a reason when one fails, and when a file does not load', async () => {
+  test('report the reason for a failure or a load error', async () => {
     const { outcomes, output } = await runTests(
       "test('a', () => { throw new Error('the reason\\nand more'); });",
       "import './nowhere.ts';",
@@ -93,24 +94,24 @@ describe('tests', () => {
     assert.match(output, /nowhere\.ts/);
   });
 
-  test('of a sequence are left out after one that failed, and what cleans up still runs', async () => {
+  test('in a sequence are skipped after a failure, and cleanup hooks still run', async () => {
     const code = `
       import { after } from 'node:test';
       after(() => console.log('cleaned up'));
       test('a', async () => { await null; throw new Error('the reason'); });
-      test('b', () => { throw new Error('it waits in vain'); });`;
+      test('b', () => { throw new Error('must not run'); });`;
     writeFileSync(join(directory, '0.test.ts'), head + code);
     const [job] = jobsOf({ ...stage, isSequence: true }, root);
     assert.ok(job);
     const { outcomes, output } = await runJob(job, context);
     assert.deepEqual(
       outcomes.map(({ failed, failure, skips }) => [failed, failure, skips]),
-      [[1, 'a: the reason', ['b: a test before it has failed']]],
+      [[1, 'a: the reason', ['b: an earlier test failed']]],
     );
     assert.match(output, /cleaned up/);
   });
 
-  test('fail when they set the exit code, also beside others that fail', async () => {
+  test('fail when they set the exit code, even if other tests fail too', async () => {
     const { outcomes } = await runTests(
       "test('a', () => { throw new Error('the reason'); });",
       "test('b', () => { process.exitCode = 3; });",
@@ -127,11 +128,11 @@ describe('tests', () => {
     );
     assert.deepEqual(
       outcomes.map(({ name, failed, failure }) => [name, failed, failure]),
-      [['tests/0.test.ts', 1, 'tests/0.test.ts ended without a result']],
+      [['tests/0.test.ts', 1, 'tests/0.test.ts produced no result']],
     );
   });
 
-  test('fail when they leave a process behind, and it is ended', async () => {
+  test('fail when they leave a process running, which is then stopped', async () => {
     const { outcomes } = await runTests(`
       import { spawn } from 'node:child_process';
       test('a', () => {
@@ -144,13 +145,13 @@ describe('tests', () => {
     assert.match(outcomes[0]?.failure ?? '', /left running: .*still here/);
   });
 
-  test('fail when they are gone', async () => {
+  test('fail when the stage matches no files', async () => {
     const [job] = jobsOf(stage, root);
     assert.ok(job);
     assert.equal((await runJob(job, context)).outcomes[0]?.failed, 1);
   });
 
-  test('are shared out over jobs, without the folders of other stages', () => {
+  test('are distributed across jobs, excluding filtered files', () => {
     mkdirSync(join(directory, 'other'));
     for (const name of ['a', 'b', 'c', 'other/d'])
       writeFileSync(join(directory, `${name}.test.ts`), '');
@@ -161,7 +162,7 @@ describe('tests', () => {
     assert.deepEqual(files, [['tests/a.test.ts', 'tests/c.test.ts'], ['tests/b.test.ts']]);
   });
 
-  test('are soaked where their inputs are random, all with one fresh seed', async () => {
+  test('with random inputs are included in the soak run and share one fresh seed', async () => {
     const code = `${head}import {} from '../support/soak.ts';
       const { MUSTER_TEST_SOAK: soak, MUSTER_TEST_SEED: seed } = process.env;
       test('a', () => { throw new Error(soak + seed); });`;
@@ -179,28 +180,31 @@ describe('tests', () => {
 });
 
 describe('a check', () => {
-  test('counts as one', async () => {
+  test('counts as one test', async () => {
     assert.equal((await runCheck('0')).passed, 1);
     const failed = await runCheck("console.error('the reason'); process.exit(3)");
     assert.deepEqual([failed.passed, failed.failed], [0, 1]);
     assert.equal(failed.output, 'the reason\n');
   });
 
-  test('is stopped when it takes too long', async () => {
+  test('is stopped after its timeout', async () => {
     const result = await runCheck('setInterval(() => {}, 1000)', 0.002);
     assert.equal(result.failed, 1);
-    assert.match(result.output, /it ran longer than/);
+    assert.match(result.output, /timed out after/);
   });
 
-  test('of several commands fails with the first one that does, and runs no more', async () => {
-    const say = (text: string, status: number) => [
+  test('with several commands stops at the first failure', async () => {
+    const printAndExit = (text: string, status: number) => [
       ...[process.execPath, '-e', `console.log('${text}'); process.exit(${status})`],
     ];
-    const commands = { command: say('one', 0), moreCommands: [say('two', 3), say('three', 0)] };
+    const commands = {
+      command: printAndExit('one', 0),
+      moreCommands: [printAndExit('two', 3), printAndExit('three', 0)],
+    };
     const check = { name: 'x', about: '', ...commands };
     const { outcomes, output } = await runJob({ stage: check, files: [] }, context);
     assert.deepEqual([outcomes[0]?.passed, outcomes[0]?.failed], [0, 1]);
-    assert.match(outcomes[0]?.failure ?? '', /ended with 3$/);
+    assert.match(outcomes[0]?.failure ?? '', /exited with status 3$/);
     assert.equal(output, 'one\ntwo\n');
   });
 

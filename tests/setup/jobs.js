@@ -1,3 +1,4 @@
+/** Splits the stages of `npm test` into jobs, runs one job and collects its outcomes. */
 import { randomInt } from 'node:crypto';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -8,38 +9,38 @@ import { systemPath } from './system-packages.js';
 import { readTotals } from './totals.js';
 
 const minutesMaxDefault = 20;
-/** What imports one of these has random inputs. */
+/** Matches the imports that mark a test file as randomised. */
 const randomInputs = /^(?:import|\}) .*\/support\/(?:properties|soak)\.ts';$/m;
-/** One for all, so that a file that failed fails again. */
+/** One seed for the whole run, so that rerunning a failed file reproduces the failure. */
 const soakSeed = String(randomInt(2 ** 31));
 
 /**
- * One process of `npm test`: a check, or the runner of test files. Any two jobs may run at once.
+ * One process of `npm test`: a static check or a test runner. Any two jobs may run concurrently.
  *
  * @typedef {object} Job
  * @property {import('./stages.js').Stage} stage
- * @property {readonly string[]} files of tests, from the root; none for a check
+ * @property {readonly string[]} files test files, relative to the root; empty for a check
  *
- * What became of a test file, or of a check.
+ * The result of a test file or a check.
  *
  * @typedef {object} Outcome
  * @property {string} stage
- * @property {string} name the file from the root, or what else failed
- * @property {readonly string[]} files that are run again when it failed; none for a check
- * @property {number} passed tests; a check counts as one
+ * @property {string} name the file relative to the root, or the name of the check or job
+ * @property {readonly string[]} files files to rerun after a failure; empty for a check
+ * @property {number} passed number of tests; a check counts as one
  * @property {number} failed
- * @property {readonly string[]} skips what was skipped and why
- * @property {string} failure the first one in a line; empty when nothing failed
+ * @property {readonly string[]} skips skipped tests, with reasons
+ * @property {string} failure one-line summary of the first failure; empty if there is none
  * @property {number} seconds
  *
  * @typedef {object} JobContext
  * @property {string} root
- * @property {string} runtime the Bun to run on
- * @property {Promise<string | undefined>} [program] Muster as one file, for the stages that start it
+ * @property {string} runtime path of the Bun executable
+ * @property {Promise<string | undefined>} [program] the Muster executable, for stages that start it
  */
 
 /**
- * The jobs of a stage. A stage that lost its tests has one job without a file, which fails.
+ * Splits a stage into jobs. A stage that matches no test files gets one empty job, which fails.
  *
  * @param {import('./stages.js').Stage} stage
  * @param {string} root
@@ -56,19 +57,20 @@ export function jobsOf(stage, root) {
     (file) => stage.filter?.(file) ?? true,
   );
   const length = Math.max(1, Math.ceil(files.length / (stage.filesPerJob ?? 1)));
-  // Dealt out in turn: neighbours are slow together, and their job would be left alone at the end.
+  // Distribute round-robin: adjacent files tend to be slow together, and their job would finish
+  // last.
   return Array.from({ length }, (_, job) => ({
     stage,
-    files: files.filter((_file, at) => at % length === job),
+    files: files.filter((_file, index) => index % length === job),
   }));
 }
 
 /**
- * Runs a job to its end; never rejects.
+ * Runs a job to completion. Never rejects.
  *
  * @param {Job} job
  * @param {JobContext} context
- * @returns {Promise<{ outcomes: readonly Outcome[], output: string }>} with all that it printed
+ * @returns {Promise<{ outcomes: readonly Outcome[], output: string }>} results and all output
  */
 export async function runJob(job, context) {
   const { stage } = job;
@@ -77,37 +79,38 @@ export async function runJob(job, context) {
   const startedAt = Date.now();
   const seconds = () => (Date.now() - startedAt) / 1000;
   if (stage.command !== undefined) {
-    let said = '';
+    let combinedOutput = '';
     for (const [command = '', ...args] of [stage.command, ...(stage.moreCommands ?? [])]) {
       const { exitCode, output } = await run(command, args, options);
-      said += output;
+      combinedOutput += output;
       if (exitCode === 0) continue;
-      const failure = `${command} ended with ${exitCode}`;
-      return { outcomes: [checked(stage, failure, seconds())], output: said };
+      const failure = `${command} exited with status ${exitCode}`;
+      return { outcomes: [checkOutcome(stage, failure, seconds())], output: combinedOutput };
     }
-    return { outcomes: [checked(stage, '', seconds())], output: said };
+    return { outcomes: [checkOutcome(stage, '', seconds())], output: combinedOutput };
   }
   if (job.files.length === 0) {
-    return { outcomes: [checked(stage, 'this stage has lost its tests', 0)], output: '' };
+    return { outcomes: [checkOutcome(stage, 'this stage matches no test files', 0)], output: '' };
   }
-  const { files, trouble, output } = await runTests(job, context.runtime, options);
+  const { files, runnerError, output } = await runTests(job, context.runtime, options);
   const outcomes = files.map(({ file, ...totals }) => ({
     ...totals,
     stage: stage.name,
     name: file,
     files: [file],
   }));
-  if (trouble === '') return { outcomes, output };
+  if (runnerError === '') return { outcomes, output };
   const [name = '', ...others] = job.files;
   if (others.length > 0) {
-    // Whose fault it was is not known.
+    // The error cannot be attributed to a single file.
     const all = `${name} and ${others.length} more`;
-    const outcome = { ...checked(stage, trouble, seconds()), name: all, files: job.files };
+    const outcome = { ...checkOutcome(stage, runnerError, seconds()), name: all, files: job.files };
     return { outcomes: [...outcomes, outcome], output };
   }
-  const [only = { ...checked(stage, trouble, seconds()), name, files: [name], failed: 0 }] =
-    outcomes;
-  const failure = only.failure || trouble;
+  const [
+    only = { ...checkOutcome(stage, runnerError, seconds()), name, files: [name], failed: 0 },
+  ] = outcomes;
+  const failure = only.failure || runnerError;
   return { outcomes: [{ ...only, failed: only.failed + 1, failure }], output };
 }
 
@@ -117,7 +120,7 @@ export async function runJob(job, context) {
  * @param {number} seconds
  * @returns {Outcome}
  */
-function checked({ name }, failure, seconds) {
+function checkOutcome({ name }, failure, seconds) {
   const failed = Number(failure !== '');
   const counts = { passed: 1 - failed, failed, skips: [] };
   return { stage: name, name, files: [], ...counts, failure, seconds };
@@ -127,8 +130,9 @@ function checked({ name }, failure, seconds) {
  * @param {Job} job
  * @param {string} runtime
  * @param {ReturnType<typeof runOptions>} options
- * @returns {Promise<{ files: readonly import('./totals.js').FileTotals[], trouble: string, output: string }>}
- *   `trouble`: what went wrong besides the tests
+ * @returns {Promise<{
+ *   files: readonly import('./totals.js').FileTotals[], runnerError: string, output: string }>}
+ *   `runnerError` describes errors other than test failures
  */
 async function runTests({ stage, files }, runtime, options) {
   const directory = mkdtempSync(join(tmpdir(), 'muster-test-'));
@@ -140,34 +144,34 @@ async function runTests({ stage, files }, runtime, options) {
       ...(stage.sharesModules ? [] : ['--isolate']),
       ...(stage.testsAtOnce ? ['--concurrent', `--max-concurrency=${stage.testsAtOnce}`] : []),
       `--preload=${fileURLToPath(new URL('watch-tests.ts', import.meta.url))}`,
-      // A test that hangs is named, long before its job is stopped.
+      // Time out at half the job's limit, so that a hanging test is reported by name.
       `--timeout=${(stage.minutesMax ?? minutesMaxDefault) * 30_000}`,
       '--reporter=junit',
       `--reporter-outfile=${report}`,
-      // Otherwise a name is a pattern.
+      // Without "./", Bun treats the name as a filter pattern.
       ...files.map((file) => `./${file}`),
     ];
     options.env['MUSTER_TEST_SKIPS'] = reasons;
     if (stage.isSequence) options.env['MUSTER_TEST_SEQUENCE'] = 'yes';
-    const ended = await run(runtime, args, options);
+    const result = await run(runtime, args, options);
     const totals = readTotals(readText(report), readText(reasons));
     const missing = files.filter((file) => !totals.some((found) => found.file === file));
     const empty = totals.filter(
       ({ passed, failed, skips }) => passed + failed + skips.length === 0,
     );
-    const left = ended.leftovers.map((line) => `left running: ${line}`);
-    const troubles = [
-      ...missing.map((file) => `${file} ended without a result`),
-      ...empty.map(({ file }) => `${file} has no test`),
-      ...left,
+    const leaks = result.leftovers.map((line) => `left running: ${line}`);
+    const runnerErrors = [
+      ...missing.map((file) => `${file} produced no result`),
+      ...empty.map(({ file }) => `${file} contains no tests`),
+      ...leaks,
     ];
-    // A runner that fails with no failed test crashed, or was stopped.
-    const isUnexplained = troubles.length === 0 && totals.every(({ failed }) => failed === 0);
-    if (ended.exitCode !== 0 && isUnexplained) {
-      troubles.push(`the runner of the tests ended with ${ended.exitCode}`);
+    // A non-zero exit without a failed test means that the runner crashed or was stopped.
+    const isUnexplained = runnerErrors.length === 0 && totals.every(({ failed }) => failed === 0);
+    if (result.exitCode !== 0 && isUnexplained) {
+      runnerErrors.push(`the test runner exited with status ${result.exitCode}`);
     }
-    const output = `${ended.output}${troubles.map((trouble) => `${trouble}\n`).join('')}`;
-    return { files: totals, trouble: troubles.join('; '), output };
+    const output = `${result.output}${runnerErrors.map((runnerError) => `${runnerError}\n`).join('')}`;
+    return { files: totals, runnerError: runnerErrors.join('; '), output };
   } finally {
     rmSync(directory, { recursive: true, force: true });
   }
@@ -199,8 +203,8 @@ function runOptions(stage, { root, runtime }, program) {
 
 /**
  * @param {string} root
- * @param {string} directory from the root; a file stands for itself
- * @returns {readonly string[]} every *.test.ts below it, sorted, from the root
+ * @param {string} directory relative to the root; may also be a single test file
+ * @returns {readonly string[]} all *.test.ts files below it, sorted, relative to the root
  */
 function testFiles(root, directory) {
   if (!existsSync(join(root, directory))) return [];

@@ -1,26 +1,28 @@
+/** Formats the final report of `npm test`. */
+
 /** @typedef {import('./jobs.js').Outcome} Outcome */
 
-/** Test files that may fail once and pass alone, before the run is red. */
-export const unsteadyMax = 3;
+/** Maximum number of flaky files (failed, then passed in isolation) in a successful run. */
+export const flakyMax = 3;
 const slowestMax = 10;
 
 /**
- * What is said at the end, and whether all is well.
+ * Builds the final report and decides whether the run passed.
  *
- * @param {readonly Outcome[]} outcomes of everything that ran, in its last run
- * @param {readonly Outcome[]} unsteady first outcomes of the files that failed, then passed alone
- * @param {{ strict: boolean }} options strict: what was skipped counts as failed
- * @returns {{ text: string, isGreen: boolean }} the last line says `N passed, N failed, N skipped`
+ * @param {readonly Outcome[]} outcomes the last outcome of every file and check
+ * @param {readonly Outcome[]} flaky first outcomes of the files that failed, then passed in isolation
+ * @param {{ strict: boolean }} options strict: skipped tests count as failures
+ * @returns {{ text: string, isGreen: boolean }} the last line is `N passed, N failed, N skipped`
  */
-export function report(outcomes, unsteady, { strict }) {
+export function report(outcomes, flaky, { strict }) {
   const skips = outcomes.flatMap((outcome) =>
     outcome.skips.map((skip) => `${outcome.stage}: ${skip}`),
   );
-  const isTooUnsteady = unsteady.length > unsteadyMax;
+  const isTooFlaky = flaky.length > flakyMax;
   const passed = sum(outcomes.map((outcome) => outcome.passed));
   const failed =
     sum(outcomes.map((outcome) => outcome.failed)) +
-    (isTooUnsteady ? unsteady.length : 0) +
+    (isTooFlaky ? flaky.length : 0) +
     (strict ? skips.length : 0);
   const slowest = outcomes
     .filter(({ files }) => files.length === 1)
@@ -33,17 +35,17 @@ export function report(outcomes, unsteady, { strict }) {
     ),
     list(`skipped${strict ? ' (CI=true: counts as failed)' : ''}`, skips),
     list(
-      `unsteady: failed, then passed alone${isTooUnsteady ? `; more than ${unsteadyMax} are a failure` : ''}`,
-      unsteady.map(because),
+      `flaky (passed when rerun in isolation)${isTooFlaky ? `; more than ${flakyMax} fail the run` : ''}`,
+      flaky.map(describeFailure),
     ),
-    list('failed', outcomes.filter((outcome) => outcome.failed > 0).map(because)),
+    list('failed', outcomes.filter((outcome) => outcome.failed > 0).map(describeFailure)),
     `${passed} passed, ${failed} failed, ${strict ? 0 : skips.length} skipped`,
   ];
   return { text: paragraphs.filter(Boolean).join('\n\n'), isGreen: failed === 0 };
 }
 
 /** @param {Outcome} outcome */
-function because({ name, failure }) {
+function describeFailure({ name, failure }) {
   return `${name}: ${failure}`;
 }
 

@@ -1,8 +1,9 @@
+/** Tests the final report of `npm test`. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { report, unsteadyMax } from './report.js';
+import { flakyMax, report } from './report.js';
 
-const calm = { strict: false };
+const lenient = { strict: false };
 
 function outcome(name: string, more: { failed?: number; skips?: string[]; seconds?: number } = {}) {
   const { failed = 0, skips = [], seconds = 1 } = more;
@@ -10,33 +11,33 @@ function outcome(name: string, more: { failed?: number; skips?: string[]; second
   return { stage: 'x', name, files: [name], passed: 2, failed, skips, failure, seconds };
 }
 
-test('the last line says what passed, failed and was skipped', () => {
-  const { text, isGreen } = report([outcome('a'), outcome('b')], [], calm);
+test('the last line counts passed, failed and skipped tests', () => {
+  const { text, isGreen } = report([outcome('a'), outcome('b')], [], lenient);
   assert.ok(isGreen);
   assert.equal(text.split('\n').at(-1), '4 passed, 0 failed, 0 skipped');
 });
 
-test('a failure is named with its reason, and the run is red', () => {
-  const { text, isGreen } = report([outcome('a', { failed: 1 })], [], calm);
+test('a failure is listed with its reason and fails the run', () => {
+  const { text, isGreen } = report([outcome('a', { failed: 1 })], [], lenient);
   assert.ok(!isGreen);
   assert.match(text, /failed:\n {2}a: a: the reason\n\n2 passed, 1 failed/);
 });
 
-test('so many unsteady files are only named, one more is a failure', () => {
-  const names = Array.from({ length: unsteadyMax + 1 }, (_, index) => `file ${index}`);
+test('flaky files are listed, and fail the run only above the limit', () => {
+  const names = Array.from({ length: flakyMax + 1 }, (_, index) => `file ${index}`);
   const good = names.map((name) => outcome(name));
   const bad = names.map((name) => outcome(name, { failed: 1 }));
-  const few = report(good, bad.slice(1), calm);
+  const few = report(good, bad.slice(1), lenient);
   assert.ok(few.isGreen);
-  assert.match(few.text, /unsteady: .*\n {2}file 1: a: the reason/);
-  const many = report(good, bad, calm);
+  assert.match(few.text, /flaky .*\n {2}file 1: a: the reason/);
+  const many = report(good, bad, lenient);
   assert.ok(!many.isGreen);
   assert.match(many.text, /, 4 failed, 0 skipped$/);
 });
 
-test('what was skipped is named; it counts as failed where nothing may be skipped', () => {
+test('skipped tests are listed, and count as failures in strict mode', () => {
   const skipped = [outcome('a', { skips: ['b: no bubblewrap'] })];
-  const { text, isGreen } = report(skipped, [], calm);
+  const { text, isGreen } = report(skipped, [], lenient);
   assert.ok(isGreen);
   assert.match(text, /skipped:\n {2}x: b: no bubblewrap\n\n2 passed, 0 failed, 1 skipped$/);
   const strict = report(skipped, [], { strict: true });
@@ -44,9 +45,9 @@ test('what was skipped is named; it counts as failed where nothing may be skippe
   assert.match(strict.text, /2 passed, 1 failed, 0 skipped$/);
 });
 
-test('the slowest ten files are named, the slowest first', () => {
+test('the ten slowest files are listed, slowest first', () => {
   const all = Array.from({ length: 12 }, (_, index) => outcome(`f${index}`, { seconds: index }));
-  const { text } = report(all, [], calm);
+  const { text } = report(all, [], lenient);
   const named = [...text.matchAll(/(\d+)\.0 s {2}f/g)].map(([, seconds]) => Number(seconds));
   assert.deepEqual(named, [11, 10, 9, 8, 7, 6, 5, 4, 3, 2]);
 });

@@ -1,6 +1,7 @@
+/** Schedules the jobs of `npm test` and reruns failed files. */
 import { jobsOf, runJob } from './jobs.js';
 
-/** So many failures are looked at again. When there are more, it is no accident of the moment. */
+/** Maximum number of failed files to rerun. More failures than this are unlikely to be flakes. */
 const rerunsMax = 10;
 
 /**
@@ -9,21 +10,21 @@ const rerunsMax = 10;
  * @typedef {import('./stages.js').Stage} Stage
  *
  * @typedef {object} StagesContext
- * @property {ReadonlyMap<string, string>} reasons why a stage cannot run, by its name
+ * @property {ReadonlyMap<string, string>} reasons skip reasons by stage name
  * @property {number} jobsAtOnce
- * @property {(text: string) => void} [say] how things go on; by default on the console
+ * @property {(text: string) => void} [log] receives progress messages; defaults to console.log
  */
 
 /**
- * Runs the jobs of all stages side by side, then what failed once more, with nothing beside it.
+ * Runs the jobs of all stages concurrently, then reruns each failed file in isolation.
  *
  * @param {readonly Stage[]} stages
  * @param {StagesContext & import('./jobs.js').JobContext} context
- * @returns {Promise<{ outcomes: readonly Outcome[], unsteady: readonly Outcome[] }>} the last outcome of
- *   everything, and the first one of each file that failed and then passed
+ * @returns {Promise<{ outcomes: readonly Outcome[], flaky: readonly Outcome[] }>} the last outcome of
+ *   every file and check, and the first outcome of each file that failed and then passed
  */
 export async function runStages(stages, context) {
-  const say = context.say ?? console.log;
+  const log = context.log ?? console.log;
   /** @type {Map<string, Outcome>} */
   const outcomes = new Map();
   /** @type {Job[]} */
@@ -33,53 +34,55 @@ export async function runStages(stages, context) {
     if (reason === undefined) waiting.push(...jobsOf(stage, context.root));
     else outcomes.set(stage.name, skippedStage(stage.name, reason));
   }
-  const left = new Map(stages.map(({ name }) => [name, waiting.filter(isOf(name)).length]));
+  const remainingJobs = new Map(
+    stages.map(({ name }) => [name, waiting.filter(belongsTo(name)).length]),
+  );
 
   /** @param {Job} job */
   const runOne = async (job) => {
-    const found = await runJob(job, context);
-    if (found.outcomes.some(({ failed }) => failed > 0)) {
-      say(`\n${[job.stage.name, ...job.files].join(' ')}:\n${found.output.trimEnd()}\n`);
+    const result = await runJob(job, context);
+    if (result.outcomes.some(({ failed }) => failed > 0)) {
+      log(`\n${[job.stage.name, ...job.files].join(' ')}:\n${result.output.trimEnd()}\n`);
     }
-    for (const outcome of found.outcomes) outcomes.set(outcome.name, outcome);
+    for (const outcome of result.outcomes) outcomes.set(outcome.name, outcome);
   };
   /** @param {Job[]} jobs */
   const runNext = async (jobs) => {
     for (let job = jobs.shift(); job; job = jobs.shift()) {
       await runOne(job);
       const { name } = job.stage;
-      left.set(name, (left.get(name) ?? 0) - 1);
-      if (left.get(name) === 0) say(summary(name, [...outcomes.values()]));
+      remainingJobs.set(name, (remainingJobs.get(name) ?? 0) - 1);
+      if (remainingJobs.get(name) === 0) log(summary(name, [...outcomes.values()]));
     }
   };
-  const together = waiting.filter((job) => !isAlone(job));
-  await Promise.all(Array.from({ length: context.jobsAtOnce }, () => runNext(together)));
-  await runNext(waiting.filter(isAlone));
+  const concurrent = waiting.filter((job) => !isExclusive(job));
+  await Promise.all(Array.from({ length: context.jobsAtOnce }, () => runNext(concurrent)));
+  await runNext(waiting.filter(isExclusive));
 
   const failures = [...outcomes.values()].filter(
     ({ failed, files }) => failed > 0 && files.length > 0,
   );
-  if (failures.length > rerunsMax) return { outcomes: [...outcomes.values()], unsteady: [] };
-  const unsteady = [];
+  if (failures.length > rerunsMax) return { outcomes: [...outcomes.values()], flaky: [] };
+  const flaky = [];
   for (const failure of failures) {
     const stage = stages.find(({ name }) => name === failure.stage);
     if (!stage) continue;
-    say(`once more, alone: ${failure.name}`);
+    log(`rerunning in isolation: ${failure.name}`);
     outcomes.delete(failure.name);
     await runOne({ stage, files: failure.files });
-    const isBad = [failure.name, ...failure.files].some((name) => outcomes.get(name)?.failed);
-    if (!isBad) unsteady.push(failure);
+    const failedAgain = [failure.name, ...failure.files].some((name) => outcomes.get(name)?.failed);
+    if (!failedAgain) flaky.push(failure);
   }
-  return { outcomes: [...outcomes.values()], unsteady };
+  return { outcomes: [...outcomes.values()], flaky };
 }
 
 /** @param {Job} job */
-function isAlone({ stage: { alone }, files }) {
+function isExclusive({ stage: { alone }, files }) {
   return alone !== undefined && files.some((file) => file.startsWith(`${alone}/`));
 }
 
 /** @param {string} name */
-function isOf(name) {
+function belongsTo(name) {
   return (/** @type {Job} */ { stage }) => stage.name === name;
 }
 

@@ -1,52 +1,55 @@
+/** Runs commands for the test runner, and finds and stops the processes that they leave behind. */
 import { spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 
-/** Output of one command that is kept; of more, the end. */
+/** Maximum output retained per command. Older output is dropped. */
 const outputBytesMax = 16 << 20;
-/** How long a process may take to end itself before it is killed. */
+/** Grace period between SIGTERM and SIGKILL. */
 const graceMs = 5000;
-/** How long a process may take to notice that the one that started it has ended. */
+/** Time allowed for child processes to exit after their parent. */
 const lingerMs = 1000;
-/** How long what a command has left behind may hold on to its output. */
+/** Time allowed for leftover processes to close the command's output pipes. */
 const outputMs = 10_000;
-/** Marks what one command started, in the environment: processes that left its group have it, too. */
-const markName = 'TEST_RUN_ID';
-/** The marks of the commands that run now. */
-const marks = new Set();
-/** Nothing is begun any more. */
+/**
+ * Environment variable that tags a command's descendants, even those that leave its process group.
+ */
+const runIdVariable = 'TEST_RUN_ID';
+/** The tags of the commands that are running. */
+const activeRunIds = new Set();
+/** Once true, no new commands start. */
 let isStopping = false;
 
 /**
- * @typedef {object} Ended
- * @property {number} exitCode 1 when it was ended by a signal or could not be started
- * @property {string} output stdout and stderr as they came
- * @property {readonly string[]} leftovers command lines of processes it left behind, now ended
+ * @typedef {object} CommandResult
+ * @property {number} exitCode 1 if the command was killed by a signal or could not be started
+ * @property {string} output interleaved stdout and stderr
+ * @property {readonly string[]} leftovers command lines of leftover processes, which have been stopped
  */
 
 /**
- * Runs one command in a process group of its own, with no terminal to read from. Never rejects.
+ * Runs one command in a new process group, without standard input. Never rejects.
  *
  * @param {string} program
  * @param {readonly string[]} args
  * @param {{ env: NodeJS.ProcessEnv, minutesMax: number, cwd?: string }} options
- * @returns {Promise<Ended>}
+ * @returns {Promise<CommandResult>}
  */
 export async function run(program, args, { env, minutesMax, cwd }) {
-  // Whoever waits for this ends with the process.
+  // The process is about to exit, so this promise never needs to settle.
   if (isStopping) return new Promise(() => {});
-  const mark = randomUUID();
-  marks.add(mark);
+  const runId = randomUUID();
+  activeRunIds.add(runId);
   const child = spawn(program, args, {
-    env: { ...env, [markName]: mark },
+    env: { ...env, [runIdVariable]: runId },
     stdio: ['ignore', 'pipe', 'pipe'],
     detached: true,
     ...(cwd === undefined ? {} : { cwd }),
   });
   const output = collect(child);
-  const overtime = setTimeout(() => {
-    output.add(`\nstopped: it ran longer than ${minutesMax} minutes\n`);
-    void stop([mark]);
+  const timeout = setTimeout(() => {
+    output.add(`\ntimed out after ${minutesMax} minutes\n`);
+    void stop([runId]);
   }, minutesMax * 60_000);
   /** @type {number} */
   const exitCode = await new Promise((resolve) => {
@@ -56,71 +59,71 @@ export async function run(program, args, { env, minutesMax, cwd }) {
     });
     child.on('exit', (code) => resolve(code ?? 1));
   });
-  clearTimeout(overtime);
-  const leftovers = await lingering([mark]);
-  if (leftovers.length > 0) await stop([mark]);
+  clearTimeout(timeout);
+  const leftovers = await lingering([runId]);
+  if (leftovers.length > 0) await stop([runId]);
   const release = setTimeout(() => {
-    leftovers.push('something that holds on to its output');
+    leftovers.push('an unknown process that holds the output pipes open');
     output.release();
   }, outputMs);
   await output.ended;
   clearTimeout(release);
-  marks.delete(mark);
+  activeRunIds.delete(runId);
   return { exitCode, output: output.text(), leftovers };
 }
 
-/** Ends every process that `run` started and what those started, however deep: politely, then not. */
+/** Stops all running commands and their descendants, with SIGTERM and then SIGKILL. */
 export function stopAll() {
   isStopping = true;
-  return stop([...marks]);
+  return stop([...activeRunIds]);
 }
 
-/** @param {readonly string[]} marked */
-async function stop(marked) {
-  signalAll(marked, 'SIGTERM');
+/** @param {readonly string[]} runIds */
+async function stop(runIds) {
+  signalAll(runIds, 'SIGTERM');
   const killAt = Date.now() + graceMs;
-  while (markedProcesses(marked).length > 0) {
-    if (Date.now() > killAt) signalAll(marked, 'SIGKILL');
+  while (taggedProcesses(runIds).length > 0) {
+    if (Date.now() > killAt) signalAll(runIds, 'SIGKILL');
     await new Promise((resolve) => setTimeout(resolve, 50));
   }
 }
 
 /**
- * What has not ended by itself.
+ * Returns the command lines of tagged processes that do not exit within `lingerMs`.
  *
- * @param {readonly string[]} marked
+ * @param {readonly string[]} runIds
  */
-async function lingering(marked) {
+async function lingering(runIds) {
   const giveUpAt = Date.now() + lingerMs;
-  let found = markedProcesses(marked);
+  let found = taggedProcesses(runIds);
   while (found.length > 0 && Date.now() < giveUpAt) {
     await new Promise((resolve) => setTimeout(resolve, 50));
-    found = markedProcesses(marked);
+    found = taggedProcesses(runIds);
   }
   return found.map(({ commandLine }) => commandLine);
 }
 
 /**
- * @param {readonly string[]} marked
+ * @param {readonly string[]} runIds
  * @param {NodeJS.Signals} signal
  */
-function signalAll(marked, signal) {
-  for (const { pid } of markedProcesses(marked)) {
+function signalAll(runIds, signal) {
+  for (const { pid } of taggedProcesses(runIds)) {
     try {
       process.kill(pid, signal);
     } catch {
-      // It ended by itself.
+      // The process has already exited.
     }
   }
 }
 
 /**
- * Reads /proc; elsewhere than on Linux nothing is found.
+ * Finds tagged processes through /proc. Finds nothing on systems other than Linux.
  *
- * @param {readonly string[]} marked
+ * @param {readonly string[]} runIds
  */
-function markedProcesses(marked) {
-  const entries = new Set(marked.map((mark) => `${markName}=${mark}`));
+function taggedProcesses(runIds) {
+  const entries = new Set(runIds.map((runId) => `${runIdVariable}=${runId}`));
   const found = [];
   for (const pid of readDirectory('/proc')) {
     if (!/^\d+$/.test(pid) || Number(pid) === process.pid) continue;

@@ -1,40 +1,39 @@
 /**
- * The stages of `npm test`. Several of their jobs run at once, begun in this order: first checks,
- * then what takes long, last what is short, so that no long one is left alone at the end. To add one, add an
- * entry here; to let a stage use another system package, name the package in system-packages.js and then in
- * `wants` or `needs` here.
+ * The stages of `npm test`. Jobs run concurrently and start in this order: static checks, slow tests, then
+ * fast tests, so that no slow job runs alone at the end. To add a stage, add an entry here. To use another
+ * system package, add it to system-packages.js and then to the stage's `wants` or `needs`.
  *
  * @typedef {object} Stage
- * @property {string} name what `--only` takes
- * @property {string} about one line for `--list`
- * @property {readonly string[]} [command] a check: program of node_modules/.bin and arguments
- * @property {readonly (readonly string[])[]} [moreCommands] run after it, as long as all pass
- * @property {readonly string[]} [tests] folders with *.test.ts, or single files, run by `bun test`
+ * @property {string} name the name for `--only`
+ * @property {string} about one-line description for `--list`
+ * @property {readonly string[]} [command] a static check: a program in node_modules/.bin and its arguments
+ * @property {readonly (readonly string[])[]} [moreCommands] run after `command`, until one fails
+ * @property {readonly string[]} [tests] directories of *.test.ts files, or single files, for `bun test`
  * @property {(file: string) => boolean} [filter] selects among the files in `tests`; default: all
- * @property {boolean} [quick] part of `npm run test:quick`
- * @property {readonly string[]} [soak] only `npm run test:soak` runs this stage, and with it the files below
- *   these folders whose inputs are random, many times as long: see tests/support/soak.ts
- * @property {string} [alone] the files in this folder run last, each with nothing beside it: they compare
- *   what a daemon holds at two times, which needs the same load at both
- * @property {number} [filesPerJob] test files that share a runner, where its start takes longer than they
- *   do; default 1
- * @property {number} [testsAtOnce] the tests of a file run side by side, where they mostly wait and each has
- *   all it needs for itself; default 1
- * @property {boolean} [sharesModules] the files of a runner do: they are loaded once, which takes longer than
- *   most tests, and no file leaves anything behind in them that another could see
- * @property {Readonly<Record<string, string>>} [env] what its runners have in their environment
- * @property {boolean} [startsMuster] it starts nodes and command lines: from the one file, made once for all
- * @property {readonly PackageName[]} [wants] installed where possible; single tests skip without
- * @property {readonly PackageName[]} [needs] the whole stage is skipped without
- * @property {boolean} [isSequence] the tests of a file build on each other: after a failure the others would
- *   only wait for what does not come, so they are left out
- * @property {boolean} [root] needs root, e.g. to make network namespaces
- * @property {number} [minutesMax] a job is ended as failed after this long; default 20
+ * @property {boolean} [quick] included in `npm run test:quick`
+ * @property {readonly string[]} [soak] restricts the stage to `npm run test:soak`, and adds the randomised
+ *   test files in these directories with many more iterations; see tests/support/soak.ts
+ * @property {string} [alone] files in this directory run last and one at a time, because they compare a
+ *   daemon's resource usage at two times and need the same machine load at both
+ * @property {number} [filesPerJob] test files per runner process, for files that take less time than
+ *   starting a runner; default 1
+ * @property {number} [testsAtOnce] concurrent tests per file, for independent tests that mostly wait;
+ *   default 1
+ * @property {boolean} [sharesModules] the files in a runner share loaded modules, because loading takes
+ *   longer than most tests; the files must not leave state in modules
+ * @property {Readonly<Record<string, string>>} [env] environment variables for the runners
+ * @property {boolean} [startsMuster] the tests start nodes or the CLI, from an executable built once per run
+ * @property {readonly PackageName[]} [wants] installed if possible; individual tests skip without them
+ * @property {readonly PackageName[]} [needs] the whole stage is skipped without them
+ * @property {boolean} [isSequence] a file's tests depend on each other, so the rest are skipped after a
+ *   failure instead of timing out
+ * @property {boolean} [root] requires root, for example to create network namespaces
+ * @property {number} [minutesMax] job timeout; default 20
  *
  * @typedef {import('./system-packages.js').PackageName} PackageName
  */
 
-/** Directories whose tests stand next to the code that they test. */
+/** Directories whose tests are located next to the code that they test. */
 const codeDirectories = ['src', 'console', 'tools', 'tests/setup'];
 
 /** Tests that use real files, processes and sockets, and therefore take longer than unit tests. */
@@ -56,26 +55,28 @@ const driverPackages = [
   'util-linux',
 ];
 
-/** Other jobs have the other cores, and several threads check again what they share. */
+/**
+ * One checker thread: other jobs use the other cores, and multiple threads duplicate shared work.
+ */
 const compile = ['tsc', '--checkers', '1', '-p'];
 
 /** @type {readonly Stage[]} */
 export const stages = [
   {
     name: 'format',
-    about: 'biome: is everything formatted?',
+    about: 'formatting (biome)',
     command: ['biome', 'format'],
     quick: true,
   },
   {
     name: 'lint',
-    about: 'oxlint with types: likely mistakes, sizes, names',
+    about: 'type-aware lint rules (oxlint)',
     command: ['oxlint', '--type-aware', '--deny-warnings'],
     quick: true,
   },
   {
     name: 'types',
-    about: 'tsc: do the types agree, also those that the package declares?',
+    about: "type check, including the package's declarations (tsc)",
     command: [...compile, '.'],
     moreCommands: [
       [
@@ -88,39 +89,39 @@ export const stages = [
   },
   {
     name: 'console-types',
-    about: 'tsc: do the types of the console agree?',
+    about: 'type check of the console (tsc)',
     command: [...compile, 'console'],
     quick: true,
   },
   {
     name: 'tidy',
-    about: 'the house rules: who imports whom, banned calls, comments, generated docs',
+    about: 'repository rules: import layers, banned calls, comments, generated docs',
     tests: ['tests/tidy'],
     quick: true,
     filesPerJob: 10,
   },
-  { name: 'knip', about: 'knip: unused files, exports, dependencies', command: ['knip'] },
+  { name: 'knip', about: 'unused files, exports and dependencies (knip)', command: ['knip'] },
   {
     name: 'unit',
-    about: 'tests beside the code that wait for nothing: cores, controller, node, console',
+    about: 'fast tests next to the code: models, controller, node, console',
     tests: codeDirectories,
     filter: (file) => !integrationTest.test(file),
     quick: true,
     filesPerJob: 64,
     sharesModules: true,
-    // A runner ends before the last of the engine's compilers has paid: that took a sixth of the time.
+    // Runners exit before the top JIT tier pays off. It took a sixth of the run time.
     env: { BUN_JSC_useFTLJIT: '0' },
   },
   {
     name: 'drivers',
-    about: 'one suite for what runs tasks',
+    about: 'the conformance suite for task drivers',
     tests: driverTests,
     testsAtOnce: 4,
     wants: driverPackages,
   },
   {
     name: 'conformance',
-    about: 'one suite for every other port, run against every implementation',
+    about: 'the conformance suites for all other ports, run against every implementation',
     tests: ['tests/conformance'],
     filter: (file) => !driverTests.includes(file),
     wants: [...driverPackages, 'cargo', 'g++', 'golang-go'],
@@ -156,7 +157,7 @@ export const stages = [
   },
   {
     name: 'integration',
-    about: 'tests beside the code that need real files, processes and sockets',
+    about: 'tests next to the code that use real files, processes and sockets',
     tests: codeDirectories,
     filter: (file) => integrationTest.test(file),
     startsMuster: true,
@@ -179,31 +180,30 @@ export const stages = [
   },
   {
     name: 'package',
-    about: 'npm pack, installed into an empty folder and started',
+    about: 'the npm package and the single executable, installed and started',
     tests: ['tests/package'],
     startsMuster: true,
   },
   {
     name: 'sim',
-    about: 'the production cores under a virtual clock and a faulty network',
+    about: 'the production state machines with a virtual clock and a faulty network',
     tests: ['tests/sim'],
   },
   {
     name: 'fuzz',
-    about: 'hostile bytes for every parser',
+    about: 'fuzz tests for every parser',
     tests: ['tests/fuzz'],
   },
   {
     name: 'soak',
-    about:
-      'what takes long: everything random with fresh seeds, many times as long, and half an hour of use',
+    about: 'long runs of all randomised tests with fresh seeds, and a 30-minute endurance test',
     tests: ['tests/soak'],
     alone: 'tests/soak',
     soak: ['tests', 'src', 'console', 'tools'],
     startsMuster: true,
     root: true,
     needs: ['bubblewrap', 'iproute2', 'nftables', 'util-linux'],
-    // One test has half of it, and the longest takes 30 minutes by design.
+    // A single test may use half of this, and the longest takes 30 minutes by design.
     minutesMax: 90,
   },
 ];

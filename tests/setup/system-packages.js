@@ -1,10 +1,11 @@
+/** Detects and installs the system packages that tests and benchmarks use. */
 import { accessSync, constants, existsSync } from 'node:fs';
 import { basename, delimiter, join } from 'node:path';
 import { run } from './run.js';
 
 /**
- * What stages use from the system: the Debian package, and the program that shows it is there (so
- * that other systems, which call the package something else, count too).
+ * Debian package names, each with a program that shows it is installed. Checking for the program
+ * also works on distributions that name the package differently.
  */
 export const systemPackages = /** @type {const} */ ({
   bubblewrap: 'bwrap',
@@ -39,12 +40,12 @@ export const systemPackages = /** @type {const} */ ({
 
 /** @typedef {keyof typeof systemPackages} PackageName */
 
-/** System programs stand in folders that are not on everybody's PATH. */
+/** Directories of system programs, which are not on every user's PATH. */
 const systemDirectories = ['/usr/local/sbin', '/usr/sbin', '/sbin'];
 
 /**
- * PATH with the folders of system programs, without those in which a version manager has a shell script for
- * each program: these take ten times as long as Python itself.
+ * Returns PATH with the system directories added and version manager shims removed. A shim script
+ * takes ten times as long to start as Python itself.
  */
 export function systemPath() {
   const directories = (process.env.PATH ?? '').split(delimiter);
@@ -60,23 +61,23 @@ export function missingPackages(names) {
 }
 
 /**
- * Installs packages where that is allowed: on Debian and its like, as root.
+ * Installs packages. Requires root on a Debian-based system.
  *
  * @param {readonly PackageName[]} names
- * @returns {Promise<string | undefined>} why it did not work
+ * @returns {Promise<string | undefined>} the reason for failure, or undefined on success
  */
 export async function installPackages(names) {
   if (!existsSync('/etc/debian_version') || !isOnPath('apt-get')) {
-    return 'packages are installed by themselves only on Debian';
+    return 'automatic installation is supported only on Debian';
   }
   if (process.getuid?.() !== 0) return 'only root can install packages';
   const install = ['install', '-y', '--no-install-recommends', ...names];
   if ((await aptGet(install)).exitCode === 0) return undefined;
-  // The package lists are missing or older than the archive.
+  // The package lists may be missing or out of date.
   await aptGet(['update']);
   const second = await aptGet(install);
   if (second.exitCode === 0) return undefined;
-  return /^E: .*/m.exec(second.output)?.[0] ?? `apt-get ended with ${second.exitCode}`;
+  return /^E: .*/m.exec(second.output)?.[0] ?? `apt-get exited with status ${second.exitCode}`;
 }
 
 /** @param {readonly string[]} args */

@@ -1,20 +1,22 @@
+/** Parses the JUnit report of `bun test`. */
+
 /**
- * What a run of `bun test` tells of one test file.
+ * The results of one test file.
  *
  * @typedef {object} FileTotals
- * @property {string} file its path, as it was given
- * @property {number} passed tests
+ * @property {string} file the path as passed to the runner
+ * @property {number} passed number of tests
  * @property {number} failed
  * @property {readonly string[]} skips `test name: reason`
- * @property {string} failure the first test that failed, and why; empty when none did
+ * @property {string} failure the first failed test and its message; empty if none failed
  * @property {number} seconds
  */
 
 /**
- * Reads the report that `bun test` writes in the form of JUnit.
+ * Returns the results of each test file in a JUnit XML report.
  *
  * @param {string} xml
- * @param {string} reasons what `watch-tests.ts` has written
+ * @param {string} reasons the skip reasons recorded by `watch-tests.ts`
  * @returns {readonly FileTotals[]}
  */
 export function readTotals(xml, reasons) {
@@ -48,7 +50,7 @@ export function readTotals(xml, reasons) {
 }
 
 /**
- * @param {string} tag from its first attribute on
+ * @param {string} tag the tag's text, starting at its first attribute
  * @returns {Record<string, string>}
  */
 function attributesOf(tag) {

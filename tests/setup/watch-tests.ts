@@ -1,14 +1,14 @@
+/**
+ * Preloaded before every test file to record skip reasons, which `bun test` does not report. It
+ * appends one JSON line, `[name, reason]`, per skipped test to the file named by MUSTER_TEST_SKIPS.
+ *
+ * If MUSTER_TEST_SEQUENCE is set, a file's tests depend on each other, and the rest are skipped
+ * after a failure. Bun's `--bail` is not used because it also skips cleanup hooks.
+ */
 import { mock } from 'bun:test';
 import { appendFileSync } from 'node:fs';
 import * as real from 'node:test';
 
-/**
- * Loaded before every test file: `bun test` says which tests were skipped, but not why. It writes a line for
- * each, `[name, reason]` as JSON, into the file that MUSTER_TEST_SKIPS names.
- *
- * With MUSTER_TEST_SEQUENCE, the tests of the file build on each other: after one has failed, the others are
- * skipped. The runner's own `--bail` would leave out what cleans up, too.
- */
 const path = process.env['MUSTER_TEST_SKIPS'];
 const isSequence = process.env['MUSTER_TEST_SEQUENCE'] !== undefined;
 let hasFailed = false;
@@ -17,50 +17,53 @@ interface Settings {
   readonly skip?: unknown;
   readonly todo?: unknown;
 }
-type Body = (context: { skip(reason?: string): void } | undefined, ...more: unknown[]) => unknown;
+type Body = (context: { skip(reason?: string): void } | undefined, ...rest: unknown[]) => unknown;
 
-function note(name: string, reason: unknown): void {
+function recordSkip(name: string, reason: unknown): void {
   if (typeof reason !== 'string' || reason === '' || path === undefined) return;
   appendFileSync(path, `${JSON.stringify([name, reason])}\n`);
 }
 
-/** `test` itself, that tells of the reasons given to it and to the context of the test. */
-function telling(test: typeof real.test): typeof real.test {
-  const told = (...args: unknown[]) => {
+/** Wraps `test` to record the skip reasons given in its options or through the test context. */
+function wrapTest(test: typeof real.test): typeof real.test {
+  const wrapped = (...args: unknown[]) => {
     const name = args.find((arg) => typeof arg === 'string') ?? '';
-    // Node's interface: a name, settings and a function, each optional.
+    // node:test takes a name, options and a function, each of them optional.
     const settings = args.find((arg) => typeof arg === 'object') as Settings | undefined;
-    note(name, settings?.skip ?? settings?.todo);
-    const at = args.findIndex((arg) => typeof arg === 'function');
-    if (at >= 0) args[at] = watched(name, args[at] as Body);
+    recordSkip(name, settings?.skip ?? settings?.todo);
+    const bodyIndex = args.findIndex((arg) => typeof arg === 'function');
+    if (bodyIndex >= 0) args[bodyIndex] = wrapBody(name, args[bodyIndex] as Body);
     return Reflect.apply(test, undefined, args);
   };
-  return Object.assign(told, test);
+  return Object.assign(wrapped, test);
 }
 
-function watched(name: string, body: Body): Body {
-  const run: Body = function watchedBody(this: unknown, context, ...more) {
+function wrapBody(name: string, body: Body): Body {
+  const run: Body = function watchedBody(this: unknown, context, ...rest) {
     const skip = context?.skip.bind(context);
     if (context && skip) {
       context.skip = (reason) => {
-        note(name, reason);
+        recordSkip(name, reason);
         skip(reason);
       };
     }
     if (isSequence && hasFailed && context) {
-      context.skip('a test before it has failed');
+      context.skip('an earlier test failed');
       return undefined;
     }
-    return noticed(() => {
-      const result = Reflect.apply(body, this, [context, ...more]);
+    return trackFailure(() => {
+      const result = Reflect.apply(body, this, [context, ...rest]);
       return result instanceof Promise ? result.then(checkExitCode) : checkExitCode(result);
     });
   };
-  // By how many arguments it takes, the runner sees whether it calls back.
+  // The runner uses the function's arity to detect callback-style tests.
   return Object.defineProperty(run, 'length', { value: body.length });
 }
 
-/** A test that only sets the exit code would pass, and be overlooked beside one that fails. */
+/**
+ * Fails a test that sets `process.exitCode`. It would otherwise pass, and be missed if another test
+ * fails.
+ */
 function checkExitCode(result: unknown): unknown {
   const { exitCode } = process;
   if (!exitCode) return result;
@@ -68,8 +71,8 @@ function checkExitCode(result: unknown): unknown {
   throw new Error(`the exit code was set to ${exitCode}`);
 }
 
-/** Notes whether it fails, now or later. */
-function noticed(run: () => unknown): unknown {
+/** Runs a test body and records whether it throws or rejects. */
+function trackFailure(run: () => unknown): unknown {
   try {
     const result = run();
     if (!(result instanceof Promise)) return result;
@@ -83,11 +86,11 @@ function noticed(run: () => unknown): unknown {
   }
 }
 
-const test = telling(real.test);
+const test = wrapTest(real.test);
 
-// Before it is replaced below.
+// Keep the original before the module is mocked below.
 const { describe: group } = real;
-/** The same; the runner's report says nothing of one that is skipped, so a test stands for it. */
+/** Bun's report omits skipped suites, so this wrapper registers a skipped test in their place. */
 const describe = Object.assign((...args: unknown[]) => {
   const settings = args.find((arg) => typeof arg === 'object') as Settings | undefined;
   if (!settings?.skip) return Reflect.apply(group, undefined, args);
@@ -99,7 +102,7 @@ mock.module('node:test', () => ({
   ...real,
   default: test,
   test,
-  it: telling(real.it),
+  it: wrapTest(real.it),
   describe,
   suite: describe,
 }));

@@ -1,3 +1,6 @@
+/**
+ * Endurance test: runs a mixed workload for a long time and checks the daemons for resource leaks.
+ */
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { describe, test } from 'node:test';
@@ -5,20 +8,20 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { MusterNode } from '../e2e/support/muster-node.ts';
 import { type TestBed, useTestBed } from '../e2e/support/test-bed.ts';
 
-/** The first has seen everything once by now; what grows later grows for ever. */
+/** Every code path has run by this time, so later growth indicates a leak. */
 const baselineMinutes = Number(process.env['SOAK_BASELINE_MINUTES'] ?? 5);
 const minutes = Number(process.env['SOAK_MINUTES'] ?? 30);
 /** Memory has more headroom because JIT-compiled code keeps accumulating after the baseline. */
 const growthMax = { megabytes: 1.25, descriptors: 1.1, threads: 1.1 };
 
-/** What a daemon holds. */
-interface Held {
+/** A daemon's resource usage. */
+interface Usage {
   readonly megabytes: number;
   readonly descriptors: number;
   readonly threads: number;
 }
 
-async function heldBy(node: MusterNode): Promise<Held> {
+async function usageOf(node: MusterNode): Promise<Usage> {
   const pid = await node.pid();
   const status = readFileSync(`/proc/${pid}/status`, 'utf8');
   const read = (name: string) => Number(new RegExp(`^${name}:\\s+(\\d+)`, 'm').exec(status)?.[1]);
@@ -29,74 +32,74 @@ async function heldBy(node: MusterNode): Promise<Held> {
   };
 }
 
-/** The middle of a minute of looks, field by field: one look may meet a burst. */
-async function measureForMinute(node: MusterNode): Promise<Held> {
-  const looks: Held[] = [];
+/** Returns the median of each field over one minute, because a single sample may hit a burst. */
+async function measureForMinute(node: MusterNode): Promise<Usage> {
+  const samples: Usage[] = [];
   for (let second = 0; second < 60; second += 3) {
-    looks.push(await heldBy(node));
+    samples.push(await usageOf(node));
     await delay(3000);
   }
-  const middle = (read: (held: Held) => number) =>
-    looks.map(read).toSorted((one, other) => one - other)[looks.length >> 1] ?? Number.NaN;
+  const median = (read: (held: Usage) => number) =>
+    samples.map(read).toSorted((one, other) => one - other)[samples.length >> 1] ?? Number.NaN;
   return {
-    megabytes: middle((held) => held.megabytes),
-    descriptors: middle((held) => held.descriptors),
-    threads: middle((held) => held.threads),
+    megabytes: median((held) => held.megabytes),
+    descriptors: median((held) => held.descriptors),
+    threads: median((held) => held.threads),
   };
 }
 
-async function watch(node: MusterNode): Promise<{ name: string; held: readonly Held[] }> {
-  const held: Held[] = [];
+async function watch(node: MusterNode): Promise<{ name: string; held: readonly Usage[] }> {
+  const held: Usage[] = [];
   while (held.length < minutes) held.push(await measureForMinute(node));
   return { name: node.name, held };
 }
 
-describe(`${minutes} minutes of everything that people do`, () => {
+describe(`${minutes} minutes of mixed workload`, () => {
   let bed: TestBed;
-  useTestBed(async (made) => {
-    bed = made;
+  useTestBed(async (testBed) => {
+    bed = testBed;
   });
 
-  test('leave a controller and a worker with no more memory, descriptors and threads', async (t) => {
+  test('do not leak memory, file descriptors or threads on a controller or a worker', async (t) => {
     const [controller, worker, guest] = await bed.cluster(['controller', 'worker', 'guest']);
-    const ending = new AbortController();
-    const again = async (act: () => Promise<unknown>): Promise<void> => {
-      while (!ending.signal.aborted) await act();
+    const abort = new AbortController();
+    const repeat = async (act: () => Promise<unknown>): Promise<void> => {
+      while (!abort.signal.aborted) await act();
     };
     const busy = [
-      again(() => controller.expect('run', '--on', 'worker', '--', 'sh', '-c', 'seq 2000')),
-      again(() => worker.expect('tasks', 'list', '--limit', '50')),
-      again(async () => {
+      repeat(() => controller.expect('run', '--on', 'worker', '--', 'sh', '-c', 'seq 2000')),
+      repeat(() => worker.expect('tasks', 'list', '--limit', '50')),
+      repeat(async () => {
         const id = await controller.submit(['--on', 'worker'], 'sh', '-c', 'sleep 5; seq 100');
         const followed = worker.expect('logs', '--follow', id);
         const terminal = controller.startAtTerminal(['attach', id, '--', 'true']);
         await Promise.all([followed, terminal.ended]);
       }),
-      // A machine that dies, comes back, leaves for good, and joins as a new one.
-      again(async () => {
+      // A node that crashes, restarts, leaves the cluster and joins again as a new node.
+      repeat(async () => {
         await guest.kill();
         await guest.up();
         await guest.expect('leave', '--force', '--yes');
         const { code } = await (await controller.client()).request('POST /join/codes');
         await guest.up({ join: code });
-        await delay(5000, undefined, { signal: ending.signal }).catch(() => {});
+        await delay(5000, undefined, { signal: abort.signal }).catch(() => {});
       }),
     ];
     const failed = Promise.all(busy);
     const watched = Promise.all([watch(controller), watch(worker)]);
-    const courses = await Promise.race([watched, failed.then(() => assert.fail())]);
-    ending.abort();
+    const histories = await Promise.race([watched, failed.then(() => assert.fail())]);
+    abort.abort();
     await failed;
     const grown: string[] = [];
-    for (const { name, held } of courses) {
-      for (const what of ['megabytes', 'descriptors', 'threads'] as const) {
-        const course = held.map((one) => one[what]);
-        // All of it: a leak and a step look the same from its ends.
-        const line = `${name}, ${what} by the minute: ${course.map(Math.round).join(' ')}`;
+    for (const { name, held } of histories) {
+      for (const metric of ['megabytes', 'descriptors', 'threads'] as const) {
+        const series = held.map((one) => one[metric]);
+        // Print the whole series, because a leak and a one-time step have the same end points.
+        const line = `${name}, ${metric} per minute: ${series.map(Math.round).join(' ')}`;
         t.diagnostic(line);
-        const [before = 0, after = Infinity] = [course[baselineMinutes - 1], course.at(-1)];
-        // What could not be read is NaN, and fails.
-        const isBounded = after <= before * growthMax[what];
+        const [before = 0, after = Infinity] = [series[baselineMinutes - 1], series.at(-1)];
+        // An unreadable value is NaN, which fails this comparison.
+        const isBounded = after <= before * growthMax[metric];
         if (!isBounded) grown.push(line);
       }
     }

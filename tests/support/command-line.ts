@@ -1,26 +1,27 @@
+/** Runs CLI commands in the test process, which is faster than spawning the executable. */
 import { runCommandLine } from '../../src/cli/command-line.ts';
 import type { Environment, OutputStream } from '../../src/cli/environment.ts';
 
-/** These look at the processes, ports or files of the machine they are typed on. */
-const ofTheMachine = ['up', 'down', 'join', 'leave', 'restore', 'doctor', 'config', 'mem'];
+/** Commands that inspect the local machine's processes, ports or files. */
+const machineCommands = ['up', 'down', 'join', 'leave', 'restore', 'doctor', 'config', 'mem'];
 
-/** Is all that a command does to ask the API, and to print? */
+/** Returns whether a command only calls the API and prints, and can therefore run in-process. */
 export function onlyAsks([word = '', ...rest]: readonly string[]): boolean {
-  const sitsThere = (flag: string) => ['-', '-t', '-it'].includes(flag);
-  return !ofTheMachine.includes(word) && !rest.some(sitsThere);
+  const isInteractiveFlag = (flag: string) => ['-', '-t', '-it'].includes(flag);
+  return !machineCommands.includes(word) && !rest.some(isInteractiveFlag);
 }
 
 /**
- * Runs a command line in this process, with nothing to read: all of it but its start, which takes ten times
- * as long as what most commands do.
+ * Runs a CLI command in this process, without standard input. This skips process start-up, which
+ * takes ten times as long as most commands.
  */
 export async function typeHere(argv: readonly string[], env: Environment) {
-  const stdout = new Collected();
-  const stderr = new Collected();
-  // This process may have a stdin, which is not meant.
-  const typed = argv[0] === 'run' ? ['run', '--no-stdin', ...argv.slice(1)] : argv;
-  const surroundings = { env, stdout, stderr, guest: null, daemonCode: null };
-  const exitCode = await runCommandLine(typed, surroundings);
+  const stdout = new BufferedOutput();
+  const stderr = new BufferedOutput();
+  // Keep the command from reading the test process's standard input.
+  const args = argv[0] === 'run' ? ['run', '--no-stdin', ...argv.slice(1)] : argv;
+  const context = { env, stdout, stderr, guest: null, daemonCode: null };
+  const exitCode = await runCommandLine(args, context);
   return {
     exitCode,
     stdoutBytes: stdout.bytes,
@@ -29,16 +30,16 @@ export async function typeHere(argv: readonly string[], env: Environment) {
   };
 }
 
-/** What would go to a terminal or a file. */
-class Collected implements OutputStream {
-  readonly #pieces: Buffer[] = [];
+/** An output stream that buffers everything written to it. */
+class BufferedOutput implements OutputStream {
+  readonly #chunks: Buffer[] = [];
 
   get bytes(): Buffer {
-    return Buffer.concat(this.#pieces);
+    return Buffer.concat(this.#chunks);
   }
 
   write(data: string | Uint8Array, done: () => void): void {
-    this.#pieces.push(Buffer.from(data));
+    this.#chunks.push(Buffer.from(data));
     done();
   }
 }

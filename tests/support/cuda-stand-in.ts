@@ -1,10 +1,11 @@
+/** Builds a fake CUDA driver library for tests of GPU memory. */
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 
 /**
- * Makes the library of NVIDIA's driver in this folder, for whoever has it in LD_LIBRARY_PATH: a card of
- * 1 GiB. Resolves with the path of the file that says what fails there; null: there is no compiler.
+ * Compiles a fake libcuda.so.1 with one 1 GiB GPU into `directory`, for use with LD_LIBRARY_PATH.
+ * Returns the path of its fault injection file (see libcuda.c), or null if it cannot be compiled.
  */
 export async function buildCudaStandIn(directory: string): Promise<string | null> {
   const source = join(import.meta.dirname, 'libcuda.c');

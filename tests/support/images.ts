@@ -1,3 +1,4 @@
+/** Builds small container images from busybox, so that tests need no registry. */
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
@@ -10,7 +11,7 @@ import { gzipSync } from 'node:zlib';
 const architectures: Readonly<Record<string, string>> = { x64: 'amd64' };
 const busybox = ['/bin/busybox', '/usr/bin/busybox'].find((path) => existsSync(path));
 
-/** Container images are made here, out of busybox: what no registry has to be asked for. */
+/** Returns whether busybox is installed, and skips the test if it is not. */
 export function needsBusybox(t: TestContext): boolean {
   if (busybox !== undefined) return true;
   t.skip('busybox is not installed');
@@ -18,22 +19,22 @@ export function needsBusybox(t: TestContext): boolean {
 }
 
 export interface TestImage {
-  /** In the format of OCI; default: as `docker save` writes it. */
+  /** Use the OCI layout instead of the `docker save` format. */
   readonly isOci?: boolean;
   readonly config?: Readonly<Record<string, unknown>>;
   readonly architecture?: string;
   readonly files?: Readonly<Record<string, string>>;
   /** Executable files by path. They may replace busybox commands. */
   readonly executables?: Readonly<Record<string, string>>;
-  /** Symbolic links, each with where it leads. */
+  /** Symbolic link targets by path. */
   readonly links?: Readonly<Record<string, string>>;
-  /** What else the archive says that it has. */
+  /** Additional entries for the archive's manifest.json. */
   readonly others?: readonly unknown[];
 }
 
 /**
- * A file with an image that has a shell.
- * @param t after which it is removed
+ * Creates an image archive that contains a shell, and returns its path.
+ * @param t The archive is removed after this test.
  */
 export async function makeImage(
   t: { after(clean: () => Promise<void>): void },
@@ -67,30 +68,32 @@ export async function makeImage(
     config: { Env: ['PATH=/bin'], Cmd: ['echo', 'its own'], ...image.config },
     rootfs: { type: 'layers', diff_ids: [`sha256:${layer}`] },
   };
-  const parts = await (image.isOci ? writeOci : writeSaved)(
+  const entries = await (image.isOci ? writeOci : writeSaved)(
     directory,
     JSON.stringify(config),
     image.others,
   );
   const archive = join(directory, 'image.tar');
-  execFileSync('tar', ['-cf', archive, '-C', directory, ...parts]);
+  execFileSync('tar', ['-cf', archive, '-C', directory, ...entries]);
   return archive;
 }
 
-/** As `docker save` did for ten years. */
+/** Writes the legacy `docker save` format. */
 async function writeSaved(
   directory: string,
   config: string,
   others: readonly unknown[] = [],
 ): Promise<readonly string[]> {
   await writeFile(join(directory, 'config.json'), config);
-  const own = { Config: 'config.json', RepoTags: ['test:1'], Layers: ['layer.tar'] };
-  const manifest = [own, ...others];
+  const entry = { Config: 'config.json', RepoTags: ['test:1'], Layers: ['layer.tar'] };
+  const manifest = [entry, ...others];
   await writeFile(join(directory, 'manifest.json'), JSON.stringify(manifest));
   return ['manifest.json', 'config.json', 'layer.tar'];
 }
 
-/** By the content of each part, with packed layers, and an index with an image for another machine. */
+/**
+ * Writes an OCI layout with a compressed layer and an index that also lists another architecture.
+ */
 async function writeOci(directory: string, config: string): Promise<readonly string[]> {
   await mkdir(join(directory, 'blobs', 'sha256'), { recursive: true });
   const put = async (content: Uint8Array | string) => {
@@ -107,7 +110,7 @@ async function writeOci(directory: string, config: string): Promise<readonly str
   return ['blobs', 'index.json'];
 }
 
-/** With the libraries that it needs, where it is not linked statically. */
+/** Copies busybox into the root file system, with its shared libraries if it has any. */
 async function installBusybox(root: string): Promise<void> {
   if (busybox === undefined) throw new Error('busybox is not installed');
   await cp(busybox, join(root, 'bin', 'busybox'));

@@ -1,5 +1,5 @@
-/* Stands in for NVIDIA's driver in tests: the calls that Muster makes, with the codes and rules of the real one.
- * Beside it may be a file `fails` with lines such as `cuMemAlloc_v2 2`: what the next such calls give.
+/* A fake NVIDIA driver for tests. It implements the calls that Muster makes, with the real error codes and rules.
+ * To inject errors, put a file named `fails` next to the library, with lines such as `cuMemAlloc_v2 2`.
  *   cc -shared -fPIC -o libcuda.so.1 libcuda.c -ldl */
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -10,7 +10,7 @@
 enum { SUCCESS = 0, INVALID_VALUE = 1, OUT_OF_MEMORY = 2, NOT_INITIALIZED = 3, INVALID_DEVICE = 101, INVALID_CONTEXT = 201 };
 enum { REGIONS = 64 };
 
-/* Addresses of the card are none of the process: whoever uses them as such crashes, as with the real one. */
+/* Device addresses are not valid host addresses, so dereferencing one crashes, as with the real driver. */
 static const unsigned long long base = 0x7000000000ull, step = 1ull << 32, total = 1ull << 30;
 static struct {
   unsigned char *bytes;
@@ -30,7 +30,7 @@ static int outcome(const char *call) {
   while (file != NULL && fscanf(file, "%63s %d", name, &found) == 2)
     if (strcmp(name, call) == 0) code = found;
   if (file != NULL) fclose(file);
-  /* After an error of the card itself, a process gets nothing else from it. */
+  /* Device errors are sticky: every later call in the process returns the same error. */
   if (code >= 700 || code == 214 || code == 46) sticky = code;
   return code;
 }
@@ -83,7 +83,7 @@ int cuMemAlloc_v2(unsigned long long *address, size_t size) {
   if (size == 0) return INVALID_VALUE;
   for (int i = 0; i < REGIONS && used + size <= total; i++) {
     if (regions[i].bytes != NULL) continue;
-    /* What somebody else has left there. */
+    /* Simulate data left by a previous user. */
     regions[i].bytes = memset(malloc(size), 0xdb, size);
     regions[i].size = size;
     used += size;
@@ -99,7 +99,7 @@ int cuMemFree_v2(unsigned long long address) {
   unsigned long long index = (address - base) / step;
   if (bytes == NULL || bytes != regions[index].bytes) return INVALID_VALUE;
   for (size_t i = 0; i < regions[index].size; i++)
-    if (bytes[i] != 0) fprintf(stderr, "a region was given back with what was in it\n"), abort();
+    if (bytes[i] != 0) fprintf(stderr, "a region was freed without being wiped\n"), abort();
   free(bytes);
   used -= regions[index].size;
   regions[index].bytes = NULL;

@@ -1,10 +1,13 @@
+/** Locates the Muster program that tests start. */
 import { fileURLToPath } from 'node:url';
 import { runtimeFlags } from '../../src/lib/executable.ts';
 
-/** The one file that `npm test` has made of these sources; none for a test that is run by hand. */
+/** The executable built by `npm test`. Undefined when a test file is run directly. */
 export const builtProgram = process.env['MUSTER_TEST_PROGRAM'];
 const sources = fileURLToPath(new URL('../../src/main.ts', import.meta.url));
 
-/** What starts Muster, before its arguments: a daemon starts from that file in half the time. */
+/**
+ * The command that starts Muster. It prefers the executable, which starts a daemon twice as fast.
+ */
 export const musterProgram: readonly [program: string, ...args: string[]] =
   builtProgram === undefined ? [process.execPath, ...runtimeFlags, sources] : [builtProgram];

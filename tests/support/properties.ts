@@ -1,13 +1,13 @@
+/**
+ * A fast-check wrapper for tests: `import * as fc` from this file. It uses a fixed seed, except in
+ * the soak run, which uses a fresh seed and many more inputs.
+ */
 import * as fc from 'fast-check';
 import { effort, isSoak, seed } from './soak.ts';
 
-/**
- * fast-check as tests use it: `import * as fc` of this file. Their inputs are the same in every run, but for
- * the soak, which tries many times as many fresh ones.
- */
 export * from 'fast-check';
 
-/** For each property; what has begun is brought to its end. */
+/** Time limit per property in the soak run. A case that has started is allowed to finish. */
 const soakMs = 10_000;
 
 fc.configureGlobal({ seed });
@@ -15,18 +15,21 @@ fc.configureGlobal({ seed });
 const surrogatesFrom = 0xd800;
 const surrogates = 0x800;
 
-/** Any code point that is a character. By the way back, texts such as `__proto__` are tried, too. */
+/** Any Unicode scalar value. The unmapper lets fast-check also try strings such as `__proto__`. */
 const character = fc.integer({ min: 0, max: 0x10ffff - surrogates }).map(
   (index) => String.fromCodePoint(index < surrogatesFrom ? index : index + surrogates),
   (text) => {
     const code =
       typeof text === 'string' && /^\P{Cs}$/u.test(text) ? text.codePointAt(0) : undefined;
-    if (code === undefined) throw new Error('this is not one character');
+    if (code === undefined) throw new Error('expected exactly one character');
     return code < surrogatesFrom ? code : code - surrogates;
   },
 );
 
-/** As fast-check's own, which takes a second in each process to list all characters for the unit `binary`. */
+/**
+ * Like `fc.string`, but avoids the second per process that it spends listing characters for
+ * `binary`.
+ */
 export function string(constraints: fc.StringConstraints = {}): fc.Arbitrary<string> {
   return fc.string(
     constraints.unit === 'binary' ? { ...constraints, unit: character } : constraints,

@@ -1,9 +1,10 @@
+/** Cargo settings for tests that build the Rust client. */
 import { join } from 'node:path';
 
-/** For Cargo, wherever tests build with it: what one has compiled the others use. */
+/** Shares one target directory between tests, so that the client is compiled only once. */
 export const rustEnvironment = {
   CARGO_TARGET_DIR: join(import.meta.dirname, '../../node_modules/.cache/rust'),
-  // Nobody looks for its mistakes with a debugger, and a fresh clone compiles it once.
+  // Debug info and incremental state are not needed, and slow down the first build.
   CARGO_PROFILE_DEV_DEBUG: '0',
   CARGO_INCREMENTAL: '0',
 };

@@ -1,24 +1,25 @@
+/** Small tmpfs file systems for tests of full and read-only disks. */
 import { execFileSync } from 'node:child_process';
 import { appendFileSync, existsSync, mkdtempSync, rmSync, statfsSync, truncateSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-/** For `skip`: why there can be no small disks here; false: there can. */
+/** The `skip` option for such tests: a reason, or false if small disks can be mounted. */
 export const whyNoSmallDisks: string | false =
   process.platform === 'linux' && process.getuid?.() === 0 ? false : 'mounting needs root on Linux';
 
 /**
- * An empty file system of this size, with room for so many files where that is given. `remove` must be called
- * when nothing uses it any more.
+ * Mounts an empty file system of the given size, optionally with an inode limit (`files`). Call
+ * `remove` when it is no longer in use.
  */
 export function createSmallDisk(
   sizeMiB: number,
   files = 0,
 ): {
   readonly directory: string;
-  /** Takes all of the free space, but for so many bytes. */
+  /** Fills the disk until only `leftBytes` are free. */
   fill(leftBytes?: number): void;
-  /** Gives back what `fill` has taken. */
+  /** Frees the space used by `fill`. */
   clear(): void;
   makeReadOnly(): void;
   remove(): void;
@@ -40,13 +41,14 @@ export function createSmallDisk(
       appendFileSync(ballast, Buffer.alloc(bavail * bsize - leftBytes));
     },
     clear() {
-      // A process that is just being started may still hold the file, and its room with it.
+      // Truncate first: a process that is being spawned may still hold the file open, and so its
+      // blocks.
       if (existsSync(ballast)) truncateSync(ballast);
       rmSync(ballast, { force: true });
     },
     makeReadOnly: () => void execFileSync('mount', ['-o', 'remount,ro', directory]),
     remove() {
-      // Lazily: what was killed a moment ago may still stand in it.
+      // Unmount lazily, because a process that was just killed may still be using the file system.
       execFileSync('umount', ['--lazy', directory]);
       rmSync(directory, { recursive: true });
     },

@@ -1,20 +1,26 @@
+/** Seeds and iteration counts for randomised tests. */
+
 /**
- * Is this `npm run test:soak`? Then what is random is tried for minutes, and with a fresh seed; otherwise as
- * often as finding a fault that is there again takes, and with committed ones: the same in every run.
+ * True in `npm run test:soak`, which runs randomised tests for minutes with a fresh seed. Normal
+ * runs use committed seeds and only enough iterations to catch regressions, so they are
+ * deterministic.
  */
 export const isSoak = process.env['MUSTER_TEST_SOAK'] === 'yes';
 
-/** So many times as often is everything tried. */
+/** Multiplier for iteration counts. */
 export const effort = isSoak ? 100 : 1;
 
-/** A fresh one in the soak, or the one to replay. */
-const given = process.env['MUSTER_TEST_SEED'];
+/** A fresh seed in the soak run, or a seed to replay. */
+const seedOverride = process.env['MUSTER_TEST_SEED'];
 
-/** What tests choose at random follows from it, and they name it when they fail. */
-export const seed = Number(given ?? 1);
+/** The seed for all random choices in tests. Tests report it when they fail. */
+export const seed = Number(seedOverride ?? 1);
 
-/** The seeds of simulations: the committed ones, or the one given, and in the soak so many from there on. */
+/**
+ * Returns simulation seeds: the committed ones, or the given seed, or `soakCount` consecutive seeds
+ * from it in the soak run.
+ */
 export function seedsOr(committed: readonly number[], soakCount: number): readonly number[] {
-  if (given === undefined) return committed;
+  if (seedOverride === undefined) return committed;
   return Array.from({ length: isSoak ? soakCount : 1 }, (_, index) => seed + index);
 }

@@ -1,6 +1,6 @@
-"""Starts Docker again and again, as systemd does: whoever asks for it while it is away waits for the next one.
+"""Runs dockerd with systemd-style socket activation. Clients that connect during a restart wait for it to finish.
 
-socket-activation.py SOCKET SETTINGS   (ends with Docker once there are no settings any more)
+socket-activation.py SOCKET SETTINGS   (restarts dockerd whenever it exits, until the SETTINGS file is removed)
 """
 
 import os
@@ -14,7 +14,7 @@ with socket.socket(socket.AF_UNIX) as listener:
     while os.path.exists(settings):
         child = os.fork()
         if child == 0:
-            # See sd_listen_fds(3): the first one is always 3.
+            # See sd_listen_fds(3): the first passed file descriptor is always 3.
             os.dup2(listener.fileno(), 3)
             os.set_inheritable(3, True)
             os.environ |= {"LISTEN_PID": str(os.getpid()), "LISTEN_FDS": "1"}

@@ -1,3 +1,4 @@
+/** Starts a private Docker daemon for container driver tests. */
 import { execFile, spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
@@ -9,22 +10,25 @@ import { until } from './until.ts';
 const run = promisify(execFile);
 
 export interface TestEngine {
-  /** With what its clients find it. */
+  /** The environment that points Docker clients at this daemon. */
   readonly env: NodeJS.ProcessEnv;
-  /** Runs a program in its network, where the ports of containers are. */
+  /** Runs a program in the daemon's network namespace, where container ports are published. */
   inside(...command: readonly string[]): Promise<string>;
-  /** As an upgrade does it. Resolves when it answers again. */
+  /** Restarts the daemon, as an upgrade would, and waits until it responds. */
   restart(containers: 'end' | 'live on'): Promise<void>;
   stop(): Promise<void>;
 }
 
-/** Why there can be no engine here; null: there can. */
+/** Returns why Docker cannot be started here, or null if it can. */
 export function noEngineBecause(): string | null {
   if (process.getuid?.() !== 0) return 'needs root';
   return existsSync('/usr/sbin/dockerd') ? null : 'docker.io is not installed';
 }
 
-/** A Docker of its own, in a network of its own: nothing of the machine's is touched, its disk neither. */
+/**
+ * Starts dockerd in new network and mount namespaces, with its data on tmpfs, so the host is
+ * unaffected.
+ */
 export async function startEngine(): Promise<TestEngine> {
   const directory = await mkdtemp(join(tmpdir(), 'muster-engine-'));
   const socket = join(directory, 'docker.sock');
@@ -43,43 +47,43 @@ export async function startEngine(): Promise<TestEngine> {
   await writeFile(settingsFile, JSON.stringify(settings));
   const script = 'ip link set lo up && mount -t tmpfs engine "$1" && exec python3 "$2" "$3" "$4"';
   const starter = join(import.meta.dirname, 'socket-activation.py');
-  const places = [memory, starter, socket, settingsFile];
-  const command = ['--net', '--mount', '--', 'sh', '-c', script, 'sh', ...places];
+  const scriptArguments = [memory, starter, socket, settingsFile];
+  const command = ['--net', '--mount', '--', 'sh', '-c', script, 'sh', ...scriptArguments];
   const daemon = spawn('unshare', command, { stdio: 'ignore' });
-  const ended = new Promise((resolve) => daemon.on('exit', resolve).on('error', resolve));
+  const exited = new Promise((resolve) => daemon.on('exit', resolve).on('error', resolve));
   const env = { ...process.env, DOCKER_HOST: `unix://${socket}` };
-  const answers = async () => {
+  const isResponding = async () => {
     await run('docker', ['version'], { env });
     return true;
   };
-  await until('the engine answers', answers);
+  await until('Docker responds', isResponding);
   const pid = async () => Number(await readFile(settings.pidfile, 'utf8'));
   return {
     env,
-    inside: async (...words) =>
-      (await run('nsenter', [`--net=/proc/${daemon.pid}/ns/net`, '--', ...words])).stdout,
+    inside: async (...args) =>
+      (await run('nsenter', [`--net=/proc/${daemon.pid}/ns/net`, '--', ...args])).stdout,
     async restart(containers) {
       await writeFile(
         settingsFile,
         JSON.stringify({ ...settings, 'live-restore': containers === 'live on' }),
       );
       const before = await pid();
-      // It reads again what is to become of them.
+      // SIGHUP reloads the live-restore setting.
       process.kill(before, 'SIGHUP');
-      await until('the engine has read its settings', async () => {
+      await until('Docker has reloaded its settings', async () => {
         const { stdout } = await run('docker', ['info', '--format', '{{.LiveRestoreEnabled}}'], {
           env,
         });
         return stdout.trim() === String(containers === 'live on');
       });
       process.kill(before, 'SIGTERM');
-      await until('another engine runs', async () => (await pid()) !== before);
-      await until('the engine answers', answers);
+      await until('a new dockerd is running', async () => (await pid()) !== before);
+      await until('Docker responds', isResponding);
     },
     async stop() {
       await rm(settingsFile);
       process.kill(await pid(), 'SIGTERM');
-      await ended;
+      await exited;
       await rm(directory, { recursive: true, force: true, maxRetries: 5 });
     },
   };

@@ -1,3 +1,4 @@
+/** A fake container registry with fault injection. */
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
@@ -9,20 +10,20 @@ import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 
 export interface TestRegistry {
-  /** Of the image in it. */
+  /** The reference of the registry's image. */
   readonly name: string;
   readonly digest: string;
-  /** What was asked of it: method and path. */
+  /** The method and path of every request received. */
   readonly asked: string[];
-  /** What it does wrong. */
+  /** The fault to inject. */
   fault: 'none' | 'empty' | 'other bytes' | 'busy' | 'endless';
-  /** Layers that are being sent without end. */
+  /** Number of never-ending layer downloads in progress. */
   endless: number;
 }
 
 /**
- * A registry with one image, made of an archive in the format of OCI. As the large ones it wants everybody to
- * fetch a token first, and sends on to another place for layers.
+ * Starts a registry that serves one image from an OCI archive. Like the major public registries, it
+ * requires a bearer token and redirects layer downloads to another host.
  */
 export async function startRegistry(t: TestContext, archive: string): Promise<TestRegistry> {
   const directory = mkdtempSync(join(tmpdir(), 'muster-registry-'));
@@ -32,15 +33,15 @@ export async function startRegistry(t: TestContext, archive: string): Promise<Te
   const server = createServer((request, response) => {
     const { url = '', method = '', headers } = request;
     registry.asked.push(`${method} ${url.replace(/\?.*/, '')}`);
-    const answer = (status: number, head: Record<string, string>, body?: Buffer | string) => {
+    const respond = (status: number, head: Record<string, string>, body?: Buffer | string) => {
       response.writeHead(status, head).end(method === 'HEAD' ? undefined : body);
     };
     const origin = `http://${headers.host}`;
-    if (registry.fault === 'busy') return answer(503, {});
-    if (registry.fault === 'empty') return answer(404, {});
-    // Podman asks for more than it was told to.
-    const isAsked = /^\/token\?(?=.*service=test).*scope=(pull|repository)/.test(url);
-    if (isAsked) return answer(200, {}, '{"token":"t"}');
+    if (registry.fault === 'busy') return respond(503, {});
+    if (registry.fault === 'empty') return respond(404, {});
+    // Podman requests more scopes than the challenge names.
+    const isTokenRequest = /^\/token\?(?=.*service=test).*scope=(pull|repository)/.test(url);
+    if (isTokenRequest) return respond(200, {}, '{"token":"t"}');
     const [, sha256 = ''] = /sha256:([0-9a-f]{64})$/.exec(url) ?? [];
     const content = () => {
       if (`sha256:${sha256}` === digest) return index;
@@ -58,19 +59,19 @@ export async function startRegistry(t: TestContext, archive: string): Promise<Te
       return;
     }
     if (url.startsWith('/elsewhere/')) {
-      return answer(headers.authorization === undefined ? 200 : 400, {}, content());
+      return respond(headers.authorization === undefined ? 200 : 400, {}, content());
     }
     if (headers.authorization !== 'Bearer t') {
       const challenge = `Bearer realm="${origin}/token",service="test",scope="pull"`;
-      return answer(401, { 'www-authenticate': challenge });
+      return respond(401, { 'www-authenticate': challenge });
     }
     if (url === '/v2/some/image/manifests/1') {
-      return answer(200, { 'docker-content-digest': digest }, index);
+      return respond(200, { 'docker-content-digest': digest }, index);
     }
-    if (sha256 === '') return answer(404, {});
-    if (url.includes('/manifests/')) return answer(200, {}, content());
+    if (sha256 === '') return respond(404, {});
+    if (url.includes('/manifests/')) return respond(200, {}, content());
     const other = origin.replace('127.0.0.1', 'localhost');
-    return answer(307, { location: `${other}/elsewhere/sha256:${sha256}` });
+    return respond(307, { location: `${other}/elsewhere/sha256:${sha256}` });
   });
   server.listen(0, '127.0.0.1');
   await once(server, 'listening');
@@ -78,7 +79,7 @@ export async function startRegistry(t: TestContext, archive: string): Promise<Te
     server.close();
     rmSync(directory, { recursive: true, force: true });
   });
-  // It listens on TCP.
+  // A TCP server's address is always an AddressInfo.
   const { port } = server.address() as AddressInfo;
   const registry: TestRegistry = {
     name: `127.0.0.1:${port}/some/image:1`,

@@ -1,9 +1,10 @@
+/** A temporary cluster CA for tests and benchmarks. */
 import { createHash, generateKeyPairSync, randomBytes } from 'node:crypto';
 import type { TlsCredentials } from '../../src/cluster/identity/ports.ts';
 import { createAuthority, openAuthority } from '../../src/cluster/pki/x509/authority.ts';
 import { createCertificateRequest } from '../../src/cluster/pki/x509/certificate-request.ts';
 
-/** A throw-away cluster CA that certifies any number of nodes. */
+/** Creates an in-memory CA that issues certificates for any number of nodes. */
 export async function createThrowawayAuthority() {
   const domain = 'muster.internal';
   const files = await createAuthority({ clusterName: 'throwaway', domain, wallNow: Date.now() });

@@ -1,43 +1,49 @@
+/** Polling for conditions in tests. */
 import { setTimeout as delay } from 'node:timers/promises';
 
 /**
- * How long tests wait for anything that must happen: not how long it may take, but when it will never come.
- * Ten times what the slowest takes on two quiet cores, so that a busy machine fails nothing.
+ * Timeout for anything that a test waits for. It detects hangs and is not a performance target: it
+ * is ten times the slowest wait on two idle cores, so that a busy machine causes no failures.
  */
 export const timeoutMs = 180_000;
-const everyMs = 25;
-/** Who has waited for long can wait a little longer: a tenth of that, and this at most. */
-const hesitationMsMax = 250;
-/** To ask may mean to start a program: it is not to keep the machine busy that the answer comes from. */
-const shareOfTimeMax = 0.2;
-const everyMsMax = 1000;
+const intervalMsMin = 25;
+/** The poll interval backs off to a tenth of the elapsed time, up to this limit. */
+const backoffMsMax = 250;
+/**
+ * Maximum fraction of time spent polling. A poll may spawn a process and must not overload the
+ * machine.
+ */
+const dutyCycleMax = 0.2;
+const intervalMsMax = 1000;
 
 /**
- * Asks again and again until the answer is neither false nor nothing, and resolves with it. A question
- * that fails (the node is down just now) counts as not yet. Rejects when patience ends, with what was
- * awaited and the last failure.
+ * Polls until `check` returns a value other than false or undefined, and resolves with that value.
+ * If `check` throws (for example, while a node is down), polling continues. Rejects after
+ * `timeoutMs` with the description, and the last error as its cause.
  */
 export async function until<T>(
-  what: string,
-  ask: () => Promise<T | false | undefined> | T | false | undefined,
+  description: string,
+  check: () => Promise<T | false | undefined> | T | false | undefined,
 ): Promise<T> {
   const startedMs = performance.now();
   const deadline = startedMs + timeoutMs;
   for (;;) {
     let failure: unknown;
-    const askedMs = performance.now();
+    const pollStartMs = performance.now();
     try {
-      const answer = await ask();
-      if (answer !== false && answer !== undefined) return answer;
+      const result = await check();
+      if (result !== false && result !== undefined) return result;
     } catch (error) {
       failure = error;
     }
     const nowMs = performance.now();
     if (nowMs > deadline) {
-      throw new Error(`never within ${timeoutMs / 1000} s: ${what}`, { cause: failure });
+      throw new Error(`timed out after ${timeoutMs / 1000} s waiting until: ${description}`, {
+        cause: failure,
+      });
     }
-    const hesitationMs = Math.min((nowMs - startedMs) / 10, hesitationMsMax);
-    const restMs = Math.max(everyMs, hesitationMs, (nowMs - askedMs) / shareOfTimeMax);
-    await delay(Math.min(restMs, everyMsMax));
+    const backoffMs = Math.min((nowMs - startedMs) / 10, backoffMsMax);
+    const sleepMs = Math.max(intervalMsMin, backoffMs, (nowMs - pollStartMs) / dutyCycleMax);
+    await delay(Math.min(sleepMs, intervalMsMax));
   }
 }

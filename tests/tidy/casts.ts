@@ -1,7 +1,8 @@
+/** Repository rule: every type cast has a comment. */
 import { parseSync, Visitor } from 'oxc-parser';
 import { type Finding, isTest, lineAt, type SourceFile } from './source.ts';
 
-/** Finds casts in the product's code with no comment beside them that says why they are true. */
+/** Finds casts in product code without an adjacent comment that explains why they are safe. */
 export function casts(files: readonly SourceFile[]): readonly Finding[] {
   return files
     .filter(({ path }) => /^(src|console)\/.*\.tsx?$/.test(path) && !isTest(path))
@@ -11,18 +12,19 @@ export function casts(files: readonly SourceFile[]): readonly Finding[] {
         comments.flatMap(({ start, end }) => [lineAt(text, start), lineAt(text, end) + 1]),
       );
       const findings: Finding[] = [];
-      const judge = (node: { readonly start: number; readonly end: number }) => {
+      const check = (node: { readonly start: number; readonly end: number }) => {
         const line = lineAt(text, node.end);
         if (commented.has(line) || commented.has(lineAt(text, node.start))) return;
-        const message = 'say in a comment beside this `as` why it is true, or do without';
+        const message =
+          'add a comment that explains why this `as` cast is safe, or remove the cast';
         findings.push({ path, line, message });
       };
       new Visitor({
         TSAsExpression: (node) => {
           if (text.slice(node.typeAnnotation.start, node.typeAnnotation.end) !== 'const')
-            judge(node);
+            check(node);
         },
-        TSTypeAssertion: judge,
+        TSTypeAssertion: check,
       }).visit(program);
       return findings;
     });

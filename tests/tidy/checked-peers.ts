@@ -1,14 +1,17 @@
+/** Repository rule: the environment cannot disable TLS verification of nodes. */
 import { type Finding, isTest, matchesByLine, type SourceFile } from './source.ts';
 
-/** So many lines above the check it is looked for. */
+/** How many lines above `checkServerIdentity` to search for `rejectUnauthorized`. */
 const linesAbove = 3;
 
 /**
- * Finds connections to nodes that leave it to the environment whether a wrong certificate ends them: people
- * behind a proxy set `NODE_TLS_REJECT_UNAUTHORIZED=0`, and then anybody could answer as the controller.
+ * Finds TLS connections to nodes that do not set `rejectUnauthorized` explicitly. Users behind a
+ * proxy often set `NODE_TLS_REJECT_UNAUTHORIZED=0`, which would then let anyone impersonate the
+ * controller.
  */
 export function checkedPeers(files: readonly SourceFile[]): readonly Finding[] {
-  const message = 'say rejectUnauthorized just above it: else the environment decides';
+  const message =
+    'set rejectUnauthorized just above this line, or NODE_TLS_REJECT_UNAUTHORIZED applies';
   return files
     .filter(({ path }) => /^src\/.*\.ts$/.test(path) && !isTest(path))
     .flatMap(({ path, text }) =>

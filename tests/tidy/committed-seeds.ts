@@ -1,16 +1,17 @@
+/** Repository rule: tests use fixed seeds. */
 import { type Finding, isTest, matchesByLine, type SourceFile } from './source.ts';
 
-/** Where chance has its home, what measures with it, and the examples of rules. */
-const homes = /^(?:tests\/support\/properties\.ts$|tests\/tidy\/|bench\/)/;
+/** Exempt files: the fast-check wrapper, the rules' own examples, and benchmarks. */
+const exempt = /^(?:tests\/support\/properties\.ts$|tests\/tidy\/|bench\/)/;
 
-/** Finds tests whose inputs are others in every run: one that fails by luck tells nobody anything. */
+/** Finds tests that use unseeded randomness, whose failures cannot be reproduced. */
 export function committedSeeds(files: readonly SourceFile[]): readonly Finding[] {
   return files
-    .filter(({ path }) => /\.tsx?$/.test(path) && isTest(path) && !homes.test(path))
+    .filter(({ path }) => /\.tsx?$/.test(path) && isTest(path) && !exempt.test(path))
     .flatMap(({ path, text }) =>
       [...matchesByLine(text, /'fast-check'|\bMath\.random\b|\brandomInt\(/g)].map(([, line]) => {
         const message =
-          'take fast-check from tests/support/properties.ts, a seed from soak.ts beside it';
+          'import fast-check from tests/support/properties.ts, or a seed from tests/support/soak.ts';
         return { path, line, message };
       }),
     );

@@ -1,3 +1,7 @@
+/**
+ * Checks the Prometheus alert rules and the Grafana dashboard in deploy/ against the exported
+ * metrics.
+ */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -11,13 +15,13 @@ import { root } from './source.ts';
 const table = new Map<string, MetricDefinition>(Object.entries(exportedMetrics));
 
 for (const file of ['deploy/alerts.yml', 'deploy/grafana-dashboard.json']) {
-  test(`every metric that ${file} names exists, with the labels that are asked for`, () => {
+  test(`every metric and label used in ${file} exists`, () => {
     const text = readFileSync(join(root, file), 'utf8').replaceAll('\\"', '"');
     const named = [...text.matchAll(/\b(muster_\w+)(?:\{([^}]*)\})?/g)];
     assert.ok(named.length >= 10);
     for (const [, name = '', selector = ''] of named) {
       const labels = definitionOf(name)?.labels;
-      assert.ok(labels, `there is no ${name}`);
+      assert.ok(labels, `unknown metric ${name}`);
       for (const [, label = ''] of selector.matchAll(/(\w+)=/g)) {
         assert.ok(labels.includes(label), `${name} has no label ${label}`);
       }
@@ -25,7 +29,7 @@ for (const file of ['deploy/alerts.yml', 'deploy/grafana-dashboard.json']) {
   });
 }
 
-test('every alert says what is wrong and how bad it is', () => {
+test('every alert has a summary and a severity', () => {
   const rules = readFileSync(join(root, 'deploy/alerts.yml'), 'utf8').split('- alert: ').slice(1);
   assert.ok(rules.length >= 10);
   for (const rule of rules) {
@@ -37,7 +41,7 @@ test('every alert says what is wrong and how bad it is', () => {
   }
 });
 
-test('the dashboard shows something in every panel, and no panel covers another', () => {
+test('every dashboard panel has a query, and no panels overlap', () => {
   const text = readFileSync(join(root, 'deploy/grafana-dashboard.json'), 'utf8');
   const { panels }: Dashboard = JSON.parse(text);
   const cells = new Set<string>();
@@ -61,10 +65,10 @@ interface Dashboard {
   }[];
 }
 
-/** The series of a histogram are named after it. */
+/** Looks up a metric. Histogram series add a suffix to the histogram's name. */
 function definitionOf(name: string): MetricDefinition | undefined {
-  const whole = table.get(name);
-  if (whole !== undefined) return whole;
+  const exact = table.get(name);
+  if (exact !== undefined) return exact;
   const histogram = table.get(name.replace(/_(bucket|sum|count)$/, ''));
   return histogram?.type === 'histogram' ? histogram : undefined;
 }

@@ -1,3 +1,4 @@
+/** Checks the Dockerfile and the Compose file in deploy/ against the code. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -10,7 +11,7 @@ const read = (name: string): string => readFileSync(join(root, name), 'utf8');
 const defaultOf = (key: string): number =>
   Number(settings.find((setting) => setting.key === key)?.default);
 
-/** The instructions, with continued lines joined: `['USER', 'muster']`, … */
+/** The Dockerfile's instructions with continuation lines joined, such as `['USER', 'muster']`. */
 const instructions = read('deploy/Dockerfile')
   .replaceAll('\\\n', ' ')
   .split('\n')
@@ -20,7 +21,7 @@ const argumentsOf = (name: string): readonly string[] =>
   instructions.filter(([word]) => word === name).map(([, rest = '']) => rest);
 
 describe('the Dockerfile', () => {
-  test('runs as somebody who is not root and owns the state', () => {
+  test('runs as a non-root user who owns the data directory', () => {
     assert.deepEqual(argumentsOf('USER'), ['muster']);
     assert.deepEqual(argumentsOf('VOLUME'), ['/var/lib/muster']);
     assert.match(argumentsOf('ENV').join(' '), /\bMUSTER_HOME=\/var\/lib\/muster\b/);
@@ -28,14 +29,14 @@ describe('the Dockerfile', () => {
     assert.match(argumentsOf('RUN').join(' '), user);
   });
 
-  test('starts the engine as every daemon does', () => {
+  test('sets the same runtime environment variables as every other daemon', () => {
     const set = argumentsOf('ENV').join(' ').split(/\s+/);
     for (const [name, value] of Object.entries(longRunningEnvironment)) {
       assert.ok(set.includes(`${name}=${value}`), `${name}=${value} is missing`);
     }
   });
 
-  test('names the ports of the settings', () => {
+  test('exposes the default ports', () => {
     const gossip = defaultOf('ports.gossip');
     const beacon = defaultOf('ports.beacon');
     assert.deepEqual(
@@ -51,7 +52,7 @@ describe('the Dockerfile', () => {
     );
   });
 
-  test('starts the daemon where the build puts it', () => {
+  test('starts the daemon from the built executable', () => {
     assert.deepEqual(JSON.parse(argumentsOf('CMD')[0] ?? ''), ['muster', '__daemon']);
     const copied = argumentsOf('COPY').filter((copy) => copy.startsWith('--from=build'));
     assert.deepEqual(copied, ['--from=build /build/muster /usr/local/bin/muster']);
@@ -62,7 +63,7 @@ describe('the Dockerfile', () => {
   });
 });
 
-test('the compose file builds that Dockerfile, on the network of the host, with a read-only root', () => {
+test('the Compose file builds the Dockerfile and uses host networking and a read-only root', () => {
   const lines = read('deploy/compose.yaml')
     .split('\n')
     .map((line) => line.trim());
@@ -77,5 +78,5 @@ test('the compose file builds that Dockerfile, on the network of the host, with 
   ]) {
     assert.ok(lines.includes(line), line);
   }
-  assert.ok(!lines.includes('ports:'), 'it would be ignored');
+  assert.ok(!lines.includes('ports:'), 'ports are ignored with host networking');
 });

@@ -1,26 +1,29 @@
+/** Repository rule: the exports of the lower layers have doc comments. */
 import { parseSync } from 'oxc-parser';
 import { layerOf } from './import-rules.ts';
 import { type Finding, isTest, lineAt, type SourceFile } from './source.ts';
 
-/** Layers that others build on, and the part of their exports that needs a doc comment. */
+/**
+ * The layers to check. `documentedMin` is the fraction of their exports that must be documented.
+ */
 const layers = ['model', 'ports'];
 const documentedMin = 0.8;
 
-/** Finds exports without a doc comment, in the layers where too many have none. */
+/** Finds undocumented exports in each layer that is below the threshold. */
 export function docComments(files: readonly SourceFile[]): readonly Finding[] {
   return layers.flatMap((layer) => {
     const exports = files
       .filter(({ path }) => layerOf(path) === layer)
       .filter(({ path }) => !isTest(path))
       .flatMap(exportsOf);
-    const bare = exports.filter(({ isDocumented }) => !isDocumented);
-    const share = 1 - bare.length / Math.max(1, exports.length);
+    const undocumented = exports.filter(({ isDocumented }) => !isDocumented);
+    const share = 1 - undocumented.length / Math.max(1, exports.length);
     if (share >= documentedMin) return [];
-    const told = `only ${Math.floor(share * 100)} % of the exports of the ${layer} layer have one`;
-    return bare.map(({ path, line, name }) => ({
+    const coverage = `only ${Math.floor(share * 100)} % of the ${layer} layer's exports have one`;
+    return undocumented.map(({ path, line, name }) => ({
       path,
       line,
-      message: `say in a doc comment what ${name} is (${told}; ${documentedMin * 100} % are needed)`,
+      message: `add a doc comment to ${name} (${coverage}; ${documentedMin * 100} % are required)`,
     }));
   });
 }
@@ -35,8 +38,8 @@ interface Export {
 }
 
 /**
- * Comments on the fields of a shape count for the shape. A type that is derived from a value (`typeof`)
- * is told by the value's comment.
+ * Lists a file's exports. A comment on a field counts as documentation of its type. A type derived
+ * with `typeof` is skipped, because the value's comment covers it.
  */
 function exportsOf({ path, text }: SourceFile): readonly Export[] {
   const { program, comments } = parseSync(path, text);

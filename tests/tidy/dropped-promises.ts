@@ -1,12 +1,13 @@
+/** Repository rule: promises that may reject are not discarded. */
 import { type Expression, type PropertyKey, parseSync, Visitor } from 'oxc-parser';
 import { type Finding, isTest, lineAt, type SourceFile } from './source.ts';
 
-/** What a doc comment says of a function whose promise may be thrown away. */
-const promise = /\b[Nn]ever[\s*]+rejects\b/;
+/** The doc comment phrase that allows a function's promise to be discarded. */
+const neverRejects = /\b[Nn]ever[\s*]+rejects\b/;
 
 /**
- * Finds `void f()` where `f` is an async function of the same file that may reject. Nobody hears of it then:
- * a loop ends that should have gone on, and what waits for it waits for ever.
+ * Finds `void f()` where `f` is an async function in the same file that may reject. Such a
+ * rejection is unhandled: a background loop stops, and anything that waits for it hangs.
  */
 export function droppedPromises(files: readonly SourceFile[]): readonly Finding[] {
   return files
@@ -16,11 +17,11 @@ export function droppedPromises(files: readonly SourceFile[]): readonly Finding[
       const mayReject = new Set<string>();
       const dropped: { readonly name: string; readonly start: number }[] = [];
       const declared = (name: string | undefined, isAsync: boolean, start: number) => {
-        const about = comments.findLast(({ end }) => end <= start);
+        const comment = comments.findLast(({ end }) => end <= start);
         const isDocumented =
-          about !== undefined &&
-          text.slice(about.end, start).trim() === '' &&
-          promise.test(about.value);
+          comment !== undefined &&
+          text.slice(comment.end, start).trim() === '' &&
+          neverRejects.test(comment.value);
         if (name !== undefined && isAsync && !isDocumented) mayReject.add(name);
       };
       new Visitor({
@@ -29,7 +30,7 @@ export function droppedPromises(files: readonly SourceFile[]): readonly Finding[
         },
         FunctionDeclaration: ({ id, async, start }) => declared(id?.name, async, start),
         UnaryExpression: ({ operator, argument, start }) => {
-          const name = operator === 'void' ? calledBare(argument) : undefined;
+          const name = operator === 'void' ? unhandledCallee(argument) : undefined;
           if (name !== undefined) dropped.push({ name, start });
         },
       }).visit(program);
@@ -38,26 +39,26 @@ export function droppedPromises(files: readonly SourceFile[]): readonly Finding[
         .map(({ name, start }) => ({
           path,
           line: lineAt(text, start),
-          message: `catch what ${name} may reject with, or let its comment say that it never rejects`,
+          message: `catch rejections of ${name}, or state in its doc comment that it never rejects`,
         }));
     });
 }
 
-/** As it is written, so that `stop` and `#stop` are two. */
+/** Keeps the `#` prefix, so that `stop` and `#stop` are distinct. */
 function nameOf(key: PropertyKey): string | undefined {
   if (key.type === 'PrivateIdentifier') return `#${key.name}`;
   return key.type === 'Identifier' ? key.name : undefined;
 }
 
-/** The function that is called, when nothing catches what its promise rejects with. */
-function calledBare(expression: Expression): string | undefined {
+/** Returns the name of the called function, unless the expression handles its rejection. */
+function unhandledCallee(expression: Expression): string | undefined {
   if (expression.type !== 'CallExpression') return undefined;
-  const { callee, arguments: given } = expression;
+  const { callee, arguments: args } = expression;
   if (callee.type === 'Identifier') return callee.name;
   if (callee.type !== 'MemberExpression' || callee.computed) return undefined;
   const { object, property } = callee;
   const name = nameOf(property);
   if (object.type === 'ThisExpression') return name;
-  const isHandled = name === 'catch' || (name === 'then' && given.length > 1);
-  return isHandled || (name !== 'then' && name !== 'finally') ? undefined : calledBare(object);
+  const isHandled = name === 'catch' || (name === 'then' && args.length > 1);
+  return isHandled || (name !== 'then' && name !== 'finally') ? undefined : unhandledCallee(object);
 }

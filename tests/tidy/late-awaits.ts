@@ -1,35 +1,39 @@
+/** Repository rule: a promise is not left unhandled while another is awaited. */
 import { type Node, parseSync, Visitor } from 'oxc-parser';
 import { type Finding, isTest, lineAt, type SourceFile } from './source.ts';
 
-/** A promise is caught at once, or the line above it says so. */
+/**
+ * A promise is safe if it has a catch handler, or if the line above it states that it never
+ * rejects.
+ */
 const safe = /\.catch\(|\b[Nn]ever rejects\b/;
 
-interface Placed {
+interface ScopedNode {
   readonly node: Node;
-  /** The function that it stands in. */
+  /** The enclosing function. */
   readonly owner: Node | undefined;
 }
 
 /**
- * Finds promises that are begun, and awaited only after something else was. One that rejects meanwhile is
- * unhandled: the daemon logs a defect, and any other process of Muster ends.
+ * Finds promises that are created, and awaited only after another await. A rejection in between is
+ * unhandled: the daemon logs an uncaught error, and any other Muster process exits.
  */
 export function lateAwaits(files: readonly SourceFile[]): readonly Finding[] {
   return files
     .filter(({ path }) => /^src\/.*\.ts$/.test(path) && !isTest(path))
     .flatMap(({ path, text }) =>
-      lateIn(path, text).map(({ name, start }) => ({
+      findLateAwaits(path, text).map(({ name, start }) => ({
         path,
         line: lineAt(text, start),
-        message: `${name} may reject before it is awaited: begin it later, catch it, or say that it never rejects`,
+        message: `${name} may reject before it is awaited: create it later, catch it, or add a "never rejects" comment`,
       })),
     );
 }
 
-function lateIn(path: string, text: string): readonly { name: string; start: number }[] {
+function findLateAwaits(path: string, text: string): readonly { name: string; start: number }[] {
   const owners: Node[] = [];
-  const begun: (Placed & { readonly name: string })[] = [];
-  const awaits: Placed[] = [];
+  const created: (ScopedNode & { readonly name: string })[] = [];
+  const awaits: ScopedNode[] = [];
   const enter = (node: Node) => void owners.push(node);
   const leave = () => void owners.pop();
   new Visitor({
@@ -44,10 +48,10 @@ function lateIn(path: string, text: string): readonly { name: string; start: num
       const { id, init } = node;
       const isCall = init?.type === 'CallExpression' || init?.type === 'ArrayExpression';
       if (id.type === 'Identifier' && isCall)
-        begun.push({ node, owner: owners.at(-1), name: id.name });
+        created.push({ node, owner: owners.at(-1), name: id.name });
     },
   }).visit(parseSync(path, text).program);
-  return begun.flatMap(({ node, owner, name }) => {
+  return created.flatMap(({ node, owner, name }) => {
     const later = awaits.filter((it) => it.owner === owner && it.node.start > node.end);
     const [first] = later;
     if (!first || later.findIndex((it) => namesIn(it.node).includes(name)) < 1) return [];
@@ -57,7 +61,10 @@ function lateIn(path: string, text: string): readonly { name: string; start: num
   });
 }
 
-/** Of the promises that are awaited there, alone or together. */
+/**
+ * Returns the names of the promises that an expression awaits, directly or through `Promise.all`
+ * etc.
+ */
 function namesIn(node: Node | null): readonly string[] {
   if (node?.type === 'Identifier') return [node.name];
   if (node?.type === 'AwaitExpression' || node?.type === 'SpreadElement')

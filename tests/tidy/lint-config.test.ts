@@ -1,3 +1,4 @@
+/** Tests .oxlintrc.json by running oxlint on small examples. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { copyFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -6,7 +7,10 @@ import { dirname, join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { root } from './source.ts';
 
-/** Bad examples by the path they stand at, and the rules that must see them; none: it is allowed. */
+/**
+ * Examples by path, with the rules that must report them. An empty list means that the code is
+ * allowed.
+ */
 const examples: Readonly<Record<string, { readonly code: string; readonly rules: string[] }>> = {
   'src/tasks/controller/time.ts': {
     code: 'export const now = () => Date.now();',
@@ -93,8 +97,8 @@ before(() => {
 after(() => rmSync(directory, { recursive: true }));
 
 for (const [path, { rules }] of Object.entries(examples)) {
-  const sentence = rules.length === 0 ? 'allows' : `refuses with ${rules.join(', ')}`;
-  test(`the lint configuration ${sentence} ${path}`, () => {
+  const expectation = rules.length === 0 ? 'allows' : `reports ${rules.join(', ')} in`;
+  test(`the lint configuration ${expectation} ${path}`, () => {
     const found = diagnostics.filter(({ filename }) => filename === path).map(({ code }) => code);
     assert.deepEqual([...new Set(found)], rules);
   });

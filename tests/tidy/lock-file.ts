@@ -1,3 +1,4 @@
+/** Repository rule: package-lock.json is complete for every platform. */
 import type { Finding, SourceFile } from './source.ts';
 
 interface Entry {
@@ -7,25 +8,27 @@ interface Entry {
 const path = 'package-lock.json';
 
 /**
- * Finds optional packages that the lock file names and does not have. npm leaves one out when the
- * registry does not have it, and `npm ci` then refuses the lock file on every machine.
+ * Finds optional dependencies that the lock file references but does not contain. npm omits a
+ * package that the registry lacks, and `npm ci` then rejects the lock file on every machine.
  */
 export function lockFile(files: readonly SourceFile[]): readonly Finding[] {
   const text = files.find((file) => file.path === path)?.text ?? '{"packages":{}}';
   const lock: { packages: Readonly<Record<string, Entry>> } = JSON.parse(text);
   return Object.entries(lock.packages).flatMap(([directory, { optionalDependencies = {} }]) =>
     Object.keys(optionalDependencies)
-      .filter((name) => !places(directory, name).some((place) => place in lock.packages))
+      .filter(
+        (name) => !resolutionPaths(directory, name).some((candidate) => candidate in lock.packages),
+      )
       .map((name) => ({
         path,
         line: 1,
-        message: `${directory} wants ${name}, which the registry lacks: pin a version that has them all`,
+        message: `${directory} depends on ${name}, which the registry lacks: pin a version that is complete`,
       })),
   );
 }
 
-/** Where a package in `folder` finds `name`: in its own node_modules, or in one above. */
-function places(directory: string, name: string): readonly string[] {
+/** Returns the paths at which a package in `directory` can resolve `name`, nearest first. */
+function resolutionPaths(directory: string, name: string): readonly string[] {
   const found = [];
   for (let above = directory; ; above = above.replace(/\/?node_modules\/(@[^/]+\/)?[^/]+$/, '')) {
     found.push(above === '' ? `node_modules/${name}` : `${above}/node_modules/${name}`);

@@ -1,3 +1,4 @@
+/** Runs every repository rule on the files of this repository. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { boundedServers } from './bounded-servers.ts';
@@ -20,34 +21,34 @@ import { shownTimes, wallClock } from './wall-clock.ts';
 
 type Rule = (files: readonly SourceFile[]) => readonly Finding[] | Promise<readonly Finding[]>;
 
-/** The house rules, each by the sentence that it keeps true. */
+/** The rules, keyed by test name. */
 const rules: Readonly<Record<string, Rule>> = {
-  'layers import only what the import law allows': importRules,
-  'the clock is read only where it has its home': wallClock,
-  'what a task may have written is opened with care': untrustedFiles,
-  'folders that others have filled are deleted beside the daemon': untrustedTrees,
-  'every door bounds its connections': boundedServers,
-  'no variable switches off the check of a node': checkedPeers,
-  'no time that another machine told keeps a list from being shown': shownTimes,
-  'tests assert no measured time': timedTests,
-  'tests have the same random inputs in every run': committedSeeds,
-  'nothing is thrown away that may go wrong unheard': droppedPromises,
-  'no promise can reject while something else is awaited': lateAwaits,
-  'every cast says why it is true': casts,
-  'exports of core, ports and operations are documented': docComments,
-  'lines fit a screen': lineLength,
-  'nothing is left unfinished': leftoverMarks,
-  'no file names the machine or the registry it was written with': leaks,
-  'scripts can be run, other files cannot, none is large': fileModes,
-  'nothing lies at the root that nobody put there': rootEntries,
-  'the changelog has the form of Keep a Changelog': changelog,
+  'imports follow the layer rules': importRules,
+  'the wall clock is read only in the allowed files': wallClock,
+  'files that a task can write are opened with openUntrusted': untrustedFiles,
+  'untrusted directories are deleted with removeTree': untrustedTrees,
+  'every server limits its connections': boundedServers,
+  'the environment cannot disable TLS verification of nodes': checkedPeers,
+  'timestamps are formatted with a function that never throws': shownTimes,
+  'tests assert no upper bound on elapsed time': timedTests,
+  'tests use fixed seeds': committedSeeds,
+  'promises that may reject are not discarded': droppedPromises,
+  'no promise is left unhandled while another is awaited': lateAwaits,
+  'every cast has a comment': casts,
+  'exports of the model and ports layers are documented': docComments,
+  'comment lines are within the length limit': lineLength,
+  'no file has markers of unfinished work': leftoverMarks,
+  'no file contains machine-specific paths or registry hosts': leaks,
+  'only scripts are executable, and no file is large': fileModes,
+  'the root directory contains only known entries': rootEntries,
+  'the changelog follows Keep a Changelog': changelog,
   'the lock file is complete for every platform': lockFile,
   'generated docs are up to date': generatedDocs,
 };
 
 const files = repositoryFiles();
-for (const [sentence, rule] of Object.entries(rules)) {
-  test(sentence, async () => {
+for (const [name, rule] of Object.entries(rules)) {
+  test(name, async () => {
     const findings = await rule(files);
     const lines = findings.map(({ path, line, message }) => `${path}:${line}: ${message}`);
     if (lines.length > 0) assert.fail(`\n${lines.join('\n')}\n`);

@@ -1,6 +1,7 @@
+/** Repository rule: the root directory contains only known entries. */
 import type { Finding, SourceFile } from './source.ts';
 
-/** All that lies at the root. A tool that leaves a file behind would otherwise bring it into a commit. */
+/** The allowed entries. This list keeps stray files created by tools out of commits. */
 const entries = new Set([
   '.ci',
   '.dockerignore',
@@ -30,13 +31,13 @@ const entries = new Set([
   'tsconfig.json',
 ]);
 
-/** Finds files at the root, or in a folder there, that nobody decided to have. */
+/** Finds files whose top-level entry is not in the list. */
 export function rootEntries(files: readonly SourceFile[]): readonly Finding[] {
   return files
     .filter(({ path }) => !entries.has(path.replace(/\/.*/, '')))
     .map(({ path }) => {
       const message =
-        'delete it or move it where it belongs; if that is the root, name it in root-entries.ts';
+        'delete or move this file; if it belongs in the root, add it to root-entries.ts';
       return { path, line: 1, message };
     });
 }

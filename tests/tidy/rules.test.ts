@@ -1,3 +1,4 @@
+/** Tests each repository rule on small examples. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { boundedServers } from './bounded-servers.ts';
@@ -18,15 +19,15 @@ import { timedTests } from './timed-tests.ts';
 import { untrustedFiles, untrustedTrees } from './untrusted-files.ts';
 import { shownTimes, wallClock } from './wall-clock.ts';
 
-/** Each finding as `path:line`. */
-const places = (findings: readonly Finding[]) =>
+/** Formats each finding as `path:line`. */
+const locations = (findings: readonly Finding[]) =>
   findings.map(({ path, line }) => `${path}:${line}`);
 
-describe('the import law', () => {
+describe('the import rules', () => {
   const lines = (path: string, ...code: readonly string[]) =>
     importRules([example(path, code.join('\n'))]).map(({ line }) => line);
 
-  test('keeps core pure', () => {
+  test('keep the model layer pure', () => {
     assert.deepEqual(
       lines(
         'src/tasks/model/x.ts',
@@ -40,7 +41,7 @@ describe('the import law', () => {
     );
   });
 
-  test('sees every way to name a module', () => {
+  test('cover every import syntax', () => {
     assert.deepEqual(
       lines(
         'src/tasks/controller/x.ts',
@@ -56,12 +57,12 @@ describe('the import law', () => {
     );
   });
 
-  test('lets nobody import the daemon', () => {
+  test('forbid importing the daemon', () => {
     assert.deepEqual(lines('src/cli/x.ts', "import { a } from '../daemon/a.ts';"), [1]);
     assert.deepEqual(lines('src/tasks/routes/x.ts', "import { a } from '../../daemon/a.ts';"), [1]);
   });
 
-  test('lets the daemon import everything, and layers themselves', () => {
+  test('allow the daemon to import anything, and a layer to import itself', () => {
     assert.deepEqual(lines('src/daemon/x.ts', "import { a } from '../files/a.ts';"), []);
     assert.deepEqual(
       lines('src/platform/store/sqlite/x.ts', "import { a } from '../rows.ts';"),
@@ -69,30 +70,30 @@ describe('the import law', () => {
     );
   });
 
-  test('lets tests import everything, but nobody the tests', () => {
+  test('allow tests to import anything, and forbid importing test code', () => {
     const code = "import { a } from './testing/store.ts';";
     assert.deepEqual(lines('src/lib/x.test.ts', code), []);
     assert.deepEqual(lines('src/platform/store/x.ts', code), [1]);
     assert.deepEqual(lines('src/platform/store/x.ts', "import '../../../tests/e2e/lan.ts';"), [1]);
   });
 
-  test('knows every folder of src', () => {
+  test('reject unknown directories in src', () => {
     assert.deepEqual(lines('src/helpers/x.ts', ''), [1]);
   });
 });
 
-test('chance in tests comes from the committed seed', () => {
+test('unseeded randomness in tests is reported', () => {
   const code =
     "import fc from 'fast-check';\nconst two = 2;\nconst seed = Math.random();\nrandomInt(5);";
   const files = ['src/x.test.ts', 'tests/x/y.ts', 'tests/support/properties.ts', 'src/x.ts'];
-  assert.deepEqual(places(committedSeeds(files.map((path) => example(path, code)))), [
+  assert.deepEqual(locations(committedSeeds(files.map((path) => example(path, code)))), [
     ...['src/x.test.ts:1', 'src/x.test.ts:3', 'src/x.test.ts:4'],
     ...['tests/x/y.ts:1', 'tests/x/y.ts:3', 'tests/x/y.ts:4'],
   ]);
 });
 
 describe('casts', () => {
-  test('need a comment beside them', () => {
+  test('require an adjacent comment', () => {
     const code = [
       'const a = b as string;',
       'const c = d as string; // the schema was checked',
@@ -101,13 +102,13 @@ describe('casts', () => {
       '',
       'const g = <string>h;',
     ].join('\n');
-    assert.deepEqual(places(casts([example('src/lib/x.ts', code)])), [
+    assert.deepEqual(locations(casts([example('src/lib/x.ts', code)])), [
       'src/lib/x.ts:1',
       'src/lib/x.ts:6',
     ]);
   });
 
-  test('are free as const, in tests, and in words', () => {
+  test('are ignored in `as const`, imports, strings and tests', () => {
     const code =
       "import { a as b } from './a.ts';\nconst c = [b] as const;\nconst d = 'as string';";
     assert.deepEqual(casts([example('src/lib/x.ts', code)]), []);
@@ -115,7 +116,7 @@ describe('casts', () => {
   });
 });
 
-test('a promise that is thrown away is caught, or never rejects by what its function says', () => {
+test('a discarded promise must be caught or documented as never rejecting', () => {
   const code = [
     'class A {',
     '  run() {',
@@ -132,14 +133,14 @@ test('a promise that is thrown away is caught, or never rejects by what its func
     'async function go() {}',
     'setTimeout(() => void go());',
   ].join('\n');
-  assert.deepEqual(places(droppedPromises([example('src/lib/x.ts', code)])), [
+  assert.deepEqual(locations(droppedPromises([example('src/lib/x.ts', code)])), [
     'src/lib/x.ts:3',
     'src/lib/x.ts:4',
     'src/lib/x.ts:14',
   ]);
 });
 
-test('a promise is not left alone while another is awaited', () => {
+test('a promise that is awaited after another await is reported', () => {
   const code = [
     'async function one() { const a = write(); await other(); await a; }',
     'async function all() { const a = [write()]; await other(); await Promise.all([...a]); }',
@@ -147,7 +148,7 @@ test('a promise is not left alone while another is awaited', () => {
     'async function inner() { const a = write(); run(async () => await other()); await a; }',
     'async function caught() { const a = write(); a.catch(() => {}); await other(); await a; }',
   ].join('\n');
-  assert.deepEqual(places(lateAwaits([example('src/tasks/node/x.ts', code)])), [
+  assert.deepEqual(locations(lateAwaits([example('src/tasks/node/x.ts', code)])), [
     'src/tasks/node/x.ts:1',
     'src/tasks/node/x.ts:2',
   ]);
@@ -155,48 +156,48 @@ test('a promise is not left alone while another is awaited', () => {
 
 test('new Date() reads the clock, new Date(ms) does not', () => {
   const code = 'const a = new Date();\nconst b = new Date(5);';
-  assert.deepEqual(places(wallClock([example('src/tasks/controller/x.ts', code)])), [
+  assert.deepEqual(locations(wallClock([example('src/tasks/controller/x.ts', code)])), [
     'src/tasks/controller/x.ts:1',
   ]);
   assert.deepEqual(wallClock([example('src/cli/x.ts', code)]), []);
 });
 
-test('a server that listens has a bound for its connections', () => {
+test('a listening server must limit its connections', () => {
   const open = '\nconst server = createServer((socket) => serve(socket));\nserver.listen(port);';
   const bounded = `${open}\nserver.maxConnections = 10;`;
-  const trial = 'const server = createServer();\nserver.listen(port);';
-  assert.deepEqual(places(boundedServers([example('src/tasks/routes/x.ts', open)])), [
+  const portProbe = 'const server = createServer();\nserver.listen(port);';
+  assert.deepEqual(locations(boundedServers([example('src/tasks/routes/x.ts', open)])), [
     'src/tasks/routes/x.ts:2',
   ]);
   assert.deepEqual(boundedServers([example('src/tasks/routes/x.ts', bounded)]), []);
-  assert.deepEqual(boundedServers([example('src/tasks/routes/x.ts', trial)]), []);
+  assert.deepEqual(boundedServers([example('src/tasks/routes/x.ts', portProbe)]), []);
 });
 
-test('who checks the name of a node says that a wrong one is refused', () => {
+test('checkServerIdentity requires an explicit rejectUnauthorized', () => {
   const lax = 'connect({\n  ca,\n  checkServerIdentity: check,\n});';
   const strict = lax.replace('ca,', 'rejectUnauthorized: true,');
-  assert.deepEqual(places(checkedPeers([example('src/tasks/routes/x.ts', lax)])), [
+  assert.deepEqual(locations(checkedPeers([example('src/tasks/routes/x.ts', lax)])), [
     'src/tasks/routes/x.ts:3',
   ]);
   assert.deepEqual(checkedPeers([example('src/tasks/routes/x.ts', strict)]), []);
 });
 
-test('times are shown by what never throws', () => {
+test('toISOString is reported outside the CLI', () => {
   const code = 'const shown = new Date(wallMs).toISOString();';
-  assert.deepEqual(places(shownTimes([example('src/tasks/controller/x.ts', code)])), [
+  assert.deepEqual(locations(shownTimes([example('src/tasks/controller/x.ts', code)])), [
     'src/tasks/controller/x.ts:1',
   ]);
   assert.deepEqual(shownTimes([example('src/cli/x.ts', code)]), []);
 });
 
-test('that something was quick is no assertion, that it was slow enough is one', () => {
+test('upper bounds on elapsed time are reported, and lower bounds are allowed', () => {
   const code = `const tookMs = performance.now() - startedMs;
     assert.ok(tookMs < 2000);
     assert.ok(performance.now() - startedMs <= 5000);
     assert.ok(5 > tookMs, 'quick');
     assert.ok(tookMs > 1950);
     assert.ok(count < 3);`;
-  assert.deepEqual(places(timedTests([example('tests/e2e/x.test.ts', code)])), [
+  assert.deepEqual(locations(timedTests([example('tests/e2e/x.test.ts', code)])), [
     'tests/e2e/x.test.ts:2',
     'tests/e2e/x.test.ts:3',
     'tests/e2e/x.test.ts:4',
@@ -204,94 +205,97 @@ test('that something was quick is no assertion, that it was slow enough is one',
 });
 
 describe('doc comments', () => {
-  test('are missing where fewer than four of five exports have one', () => {
+  test('are required when fewer than 80 % of exports have one', () => {
     const code = '/** A. */\nexport const a = 1;\n\nexport function b() {}';
-    assert.deepEqual(places(docComments([example('src/lib/x.ts', code)])), ['src/lib/x.ts:4']);
+    assert.deepEqual(locations(docComments([example('src/lib/x.ts', code)])), ['src/lib/x.ts:4']);
     assert.deepEqual(docComments([example('src/tasks/controller/x.ts', code)]), []);
   });
 
-  test('on fields count for the shape, and a derived type needs none', () => {
+  test('on fields count for their type, and derived types need none', () => {
     const shape = 'export interface A {\n  /** In ms. */\n  readonly b: number;\n}';
     const derived = '/** The names. */\nexport const c = 1;\nexport type C = typeof c;';
     assert.deepEqual(docComments([example('src/lib/ports/x.ts', `${shape}\n${derived}`)]), []);
   });
 
-  test('do not count for what comes after something else', () => {
+  test('apply only to the declaration that directly follows them', () => {
     const code = '/** A. */\nconst a = 1;\nexport const b = a;';
-    assert.deepEqual(places(docComments([example('src/lib/ports/x.ts', code)])), [
+    assert.deepEqual(locations(docComments([example('src/lib/ports/x.ts', code)])), [
       'src/lib/ports/x.ts:3',
     ]);
   });
 });
 
 describe('text files', () => {
-  test('have lines that fit a screen', () => {
+  test('must not have overlong comment lines', () => {
     const long = `// ${'x'.repeat(110)}`;
     const address = `// https://example.org/${'x'.repeat(110)}`;
-    assert.deepEqual(places(lineLength([example('src/x.ts', `\n${long}\n${address}`)])), [
+    assert.deepEqual(locations(lineLength([example('src/x.ts', `\n${long}\n${address}`)])), [
       'src/x.ts:2',
     ]);
   });
 
-  test('have no marks of unfinished work', () => {
+  test('must not have markers of unfinished work', () => {
     const mark = 'todo'.toUpperCase();
     const text = `// ${mark}: later\nconst ${mark}S = 1;`;
-    assert.deepEqual(places(leftoverMarks([example('docs/x.md', text)])), ['docs/x.md:1']);
+    assert.deepEqual(locations(leftoverMarks([example('docs/x.md', text)])), ['docs/x.md:1']);
   });
 
-  test('name neither registries nor paths of this machine', () => {
+  test('must not contain registry hosts or machine-specific paths', () => {
     const host = ['registry', 'npmjs', 'org'].join('.');
     const text = `cd ${root}/src\nnpm i --registry https://${host}`;
-    assert.deepEqual(places(leaks([example('README.md', text)])), ['README.md:1', 'README.md:2']);
+    assert.deepEqual(locations(leaks([example('README.md', text)])), [
+      'README.md:1',
+      'README.md:2',
+    ]);
   });
 
-  test('are executable exactly when they are scripts, and small', () => {
+  test('must be small, and executable exactly if they are scripts', () => {
     const files = [
       example('a.sh', '#!/bin/sh\n', false),
       example('b.sh', '#!/bin/sh\n', true),
       example('c.ts', 'export {};\n', true),
       example('d.json', ' '.repeat((1 << 20) + 1)),
     ];
-    assert.deepEqual(places(fileModes(files)), ['a.sh:1', 'c.ts:1', 'd.json:1']);
+    assert.deepEqual(locations(fileModes(files)), ['a.sh:1', 'c.ts:1', 'd.json:1']);
   });
 });
 
-test('folders that others have filled and the runtime deletes are found', () => {
+test('recursive rm of an untrusted directory is reported', () => {
   const code = `await rm(a, { force: true });\nawait rm(a, { recursive: true });\n`;
   const paths = ['src/drivers/process/volumes.ts', 'src/drivers/process/secret-files.ts'];
-  const found = places(untrustedTrees(paths.map((path) => example(path, code))));
+  const found = locations(untrustedTrees(paths.map((path) => example(path, code))));
   assert.deepEqual(found, ['src/drivers/process/volumes.ts:2']);
 });
 
-test('what a task may have written is opened in one place', () => {
+test('files that a task can write may be opened only in open-untrusted.ts', () => {
   const code = 'const a = 1;\nconst file = await open(path, constants.O_RDONLY);';
   const paths = ['src/drivers/process/x.ts', 'src/tasks/files/open-untrusted.ts'];
-  const found = places(untrustedFiles(paths.map((path) => example(path, code))));
+  const found = locations(untrustedFiles(paths.map((path) => example(path, code))));
   assert.deepEqual(found, ['src/drivers/process/x.ts:2']);
 });
 
-test('what a tool left at the root does not belong there', () => {
+test('unknown entries in the root directory are reported', () => {
   const files = ['isolate-1-v8.log', 'o/x', 'src/x.ts', 'muster'].map((path) => example(path, ''));
-  assert.deepEqual(places(rootEntries(files)), ['isolate-1-v8.log:1', 'o/x:1']);
+  assert.deepEqual(locations(rootEntries(files)), ['isolate-1-v8.log:1', 'o/x:1']);
 });
 
 describe('the changelog', () => {
   const lines = (...text: readonly string[]) =>
     changelog([example('CHANGELOG.md', text.join('\n'))]).map(({ line }) => line);
 
-  test('is right in the form of Keep a Changelog', () => {
+  test('passes if it follows Keep a Changelog', () => {
     const text = ['# Changelog', '## [Unreleased]', '### Added', '- x', '## [0.1.0] - 2026-01-31'];
     assert.deepEqual(lines(...text), []);
   });
 
-  test('is wrong without Unreleased, with undated releases and with other sections', () => {
+  test('fails without Unreleased, with undated releases or with unknown sections', () => {
     assert.deepEqual(lines('# Changelog', '## [0.1.0] - 2026-01-31'), [2]);
     assert.deepEqual(lines('## [Unreleased]', '## [0.1.0]', '## 0.0.1', '### News'), [2, 3, 4]);
-    assert.deepEqual(places(changelog([])), ['CHANGELOG.md:1']);
+    assert.deepEqual(locations(changelog([])), ['CHANGELOG.md:1']);
   });
 });
 
-test('a lock file without a package that it names is incomplete', () => {
+test('a lock file that lacks a referenced package is reported', () => {
   const lock = (packages: object) =>
     lockFile([example('package-lock.json', JSON.stringify({ packages }))]).length;
   const tool = { optionalDependencies: { '@tool/linux': '1', '@tool/darwin': '1' } };
@@ -306,8 +310,8 @@ test('a lock file without a package that it names is incomplete', () => {
   );
 });
 
-test('a generated page that was edited, or is missing, is out of date', async () => {
+test('an edited or missing generated page is reported as out of date', async () => {
   const findings = await generatedDocs([example('docs/reference/limits.md', 'edited')]);
-  assert.ok(places(findings).includes('docs/reference/limits.md:1'));
-  assert.ok(places(findings).includes('docs/reference/states.md:1'));
+  assert.ok(locations(findings).includes('docs/reference/limits.md:1'));
+  assert.ok(locations(findings).includes('docs/reference/states.md:1'));
 });

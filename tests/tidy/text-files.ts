@@ -1,24 +1,28 @@
+/**
+ * Repository rules for all files: line length, leftover markers, machine-specific text, modes and
+ * sizes.
+ */
 import { homedir } from 'node:os';
 import { type Finding, matchesByLine, root, type SourceFile } from './source.ts';
 
-/** The formatter wraps code at 100; a comment may run a little over. */
+/** The formatter wraps code at 100 columns. Comments may be slightly longer. */
 const lineLengthMax = 110;
 const fileBytesMax = 1 << 20;
 
-// The brackets keep these patterns from finding themselves.
+// The brackets keep these patterns from matching this file.
 
 /** Words that mark unfinished work. */
 const leftovers = /\b(FIXM[E]|TOD[O]|XX[X])\b/g;
 
-/** Hosts of package registries: whoever builds Muster chooses their own. */
+/** Package registry hosts. The choice of registry belongs to whoever builds Muster. */
 const registryHosts = /registry[.]npmjs[.]|registry[.]yarnpkg[.]|deb[.]debian[.]/g;
 
-/** Paths of the machine that the work was done on. */
+/** Paths specific to the current machine. */
 const machinePaths = [root, homedir()].filter((path) => path.split('/').length > 2);
 
 /**
- * Finds comments that do not fit a screen. Code is the formatter's business: what it leaves long is a
- * literal that is better whole. Lines with an address are exempt.
+ * Finds overlong comment lines, except those with a URL. Code is left to the formatter, which keeps
+ * only literals long.
  */
 export function lineLength(files: readonly SourceFile[]): readonly Finding[] {
   return files
@@ -27,38 +31,39 @@ export function lineLength(files: readonly SourceFile[]): readonly Finding[] {
       text.split('\n').flatMap((line, index) => {
         const isComment = /^\s*(\/\/|\/\*|\*|#)/.test(line);
         if (!isComment || line.length <= lineLengthMax || /https?:\/\//.test(line)) return [];
-        const message = `wrap this line: it has ${line.length} characters, ${lineLengthMax} fit`;
+        const message = `wrap this line: it has ${line.length} characters, the limit is ${lineLengthMax}`;
         return [{ path, line: index + 1, message }];
       }),
     );
 }
 
-/** Finds marks of unfinished work. */
+/** Finds markers of unfinished work. */
 export function leftoverMarks(files: readonly SourceFile[]): readonly Finding[] {
-  return find(files, leftovers, (mark) => `finish it now, or open an issue and remove ${mark}`);
+  return find(files, leftovers, (mark) => `finish the work, or open an issue and remove ${mark}`);
 }
 
-/** Finds what names the machine or the network that a file was written on. */
+/** Finds paths and registry hosts that are specific to a developer's machine or network. */
 export function leaks(files: readonly SourceFile[]): readonly Finding[] {
   const paths = machinePaths.flatMap((machinePath) =>
     find(files, new RegExp(`${RegExp.escape(machinePath)}\\b`, 'g'), (path) => {
-      return `${path} is a path of this machine: write it relative to the repository`;
+      return `${path} is specific to this machine: use a path relative to the repository`;
     }),
   );
   const hosts = find(files, registryHosts, (host) => {
-    return `${host} is a registry: leave the choice to npm's or apt's configuration`;
+    return `${host} is a registry host: leave the choice to npm's or apt's configuration`;
   });
   return [...paths, ...hosts];
 }
 
-/** Finds scripts that cannot be run, other files that can, and large files. */
+/** Finds scripts that are not executable, other files that are, and large files. */
 export function fileModes(files: readonly SourceFile[]): readonly Finding[] {
   return files.flatMap(({ path, text, isExecutable, sizeBytes }) => {
     const messages = [];
     const isScript = text.startsWith('#!');
-    if (isScript && !isExecutable) messages.push(`it starts with #!: chmod +x ${path}`);
-    if (!isScript && isExecutable) messages.push(`it is no script: chmod -x ${path}`);
-    if (sizeBytes > fileBytesMax) messages.push('it is over 1 MiB: generate it, or leave it out');
+    if (isScript && !isExecutable) messages.push(`script is not executable: chmod +x ${path}`);
+    if (!isScript && isExecutable)
+      messages.push(`executable file is not a script: chmod -x ${path}`);
+    if (sizeBytes > fileBytesMax) messages.push('file exceeds 1 MiB: generate it or remove it');
     return messages.map((message) => ({ path, line: 1, message }));
   });
 }

@@ -1,3 +1,4 @@
+/** Repository rule: tests do not assert upper bounds on elapsed time. */
 import { parseSync, Visitor } from 'oxc-parser';
 import { type Finding, lineAt, type SourceFile } from './source.ts';
 
@@ -5,8 +6,8 @@ const measured =
   /(?:performance\.now\(\)|Date\.now\(\)|cpuUsage\([^)]*\)).* - | - .*(?:performance|Date)\.now\(\)/s;
 
 /**
- * Finds assertions that something took less than a time: on a busy machine they fail without a defect.
- * That something took *longer* (a lease, a pause) may be asserted.
+ * Finds assertions that something took less than a given time, which are flaky on a busy machine.
+ * Lower bounds, such as the minimum duration of a lease, are allowed.
  */
 export function timedTests(files: readonly SourceFile[]): readonly Finding[] {
   return files
@@ -31,7 +32,7 @@ export function timedTests(files: readonly SourceFile[]): readonly Finding[] {
           if (!isDuration(operator.startsWith('<') ? left : right)) return;
           if (!/^[<>]=?$/.test(operator)) return;
           const message =
-            'assert what happened, not how fast: a busy machine takes longer; speed belongs into bench/';
+            'assert the outcome instead of its speed, which varies with load; measure speed in bench/';
           findings.push({ path, line: lineAt(text, start), message });
         },
       }).visit(parseSync(path, text).program);

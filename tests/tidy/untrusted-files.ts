@@ -1,43 +1,45 @@
+/** Repository rules for handling files that tasks can write. */
 import { type Finding, matchesByLine, type SourceFile } from './source.ts';
 
 /** Only the daemon writes to the blob store, so its files are trusted. */
 const blobStore = /\/blob-store\./;
 
-/** Who deletes there what the daemon alone has written, or commands of its own. */
-const ownDirectories = /\/(secret-files|output-pipes|settle-attempt|engine|self-test)\.ts$/;
+/** Exempt files: they delete only directories written by the daemon or by its own commands. */
+const exempt = /\/(secret-files|output-pipes|settle-attempt|engine|self-test)\.ts$/;
 
 /**
- * Finds folders that others have filled and the runtime is to delete: it takes minutes where they are deep.
+ * Finds recursive `rm` calls on untrusted directories. They can take minutes on a deeply nested
+ * tree.
  */
 export function untrustedTrees(files: readonly SourceFile[]): readonly Finding[] {
   return files
     .filter(({ path }) => /^src\/(tasks\/files|drivers\/(process|images|container))\//.test(path))
-    .filter(({ path }) => !path.endsWith('.test.ts') && !ownDirectories.test(path))
+    .filter(({ path }) => !path.endsWith('.test.ts') && !exempt.test(path))
     .filter(({ path }) => !blobStore.test(path))
     .flatMap(({ path, text }) =>
       [...matchesByLine(text, /\brm\(.*\brecursive\b/g)].map(([, line]) => ({
         path,
         line,
-        message: 'delete a folder that others have filled with removeTree',
+        message: 'use removeTree to delete an untrusted directory',
       })),
     );
 }
 
-const home = 'src/tasks/files/open-untrusted.ts';
+const helperPath = 'src/tasks/files/open-untrusted.ts';
 
 /**
- * Finds files of attempts that are opened for reading by hand: where a task could write there may be a link
- * to what only the daemon can read, or a FIFO, which keeps a thread waiting for ever.
+ * Finds code that opens an attempt's files directly. A task can replace a file with a symbolic link
+ * to something that only the daemon may read, or with a FIFO that blocks a thread forever.
  */
 export function untrustedFiles(files: readonly SourceFile[]): readonly Finding[] {
   return files
     .filter(({ path }) => /^src\/(tasks\/files|drivers\/process)\/.*\.ts$/.test(path))
-    .filter(({ path }) => path !== home && !blobStore.test(path))
+    .filter(({ path }) => path !== helperPath && !blobStore.test(path))
     .flatMap(({ path, text }) =>
       [...matchesByLine(text, /O_RDONLY|createReadStream/g)].map(([, line]) => ({
         path,
         line,
-        message: `open what a task may have written with openUntrusted (${home})`,
+        message: `use openUntrusted (${helperPath}) for files that a task can write`,
       })),
     );
 }

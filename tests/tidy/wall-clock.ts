@@ -1,20 +1,21 @@
+/** Repository rules for reading and formatting wall-clock time. */
 import { parseSync, Visitor } from 'oxc-parser';
 import { type Layer, layerOf } from './import-rules.ts';
 import { type Finding, isTest, lineAt, matchesByLine, type SourceFile } from './source.ts';
 
-/** Where the lint configuration allows Date.now, too. */
-const homes = /^src\/(lib\/system\/clock\.ts|client\/|daemon\/[^/]+$)|\/cli(\/|\.ts$)/;
+/** Exempt files. The lint configuration allows `Date.now` in the same ones. */
+const exempt = /^src\/(lib\/system\/clock\.ts|client\/|daemon\/[^/]+$)|\/cli(\/|\.ts$)/;
 
-/** Finds `new Date()`, which reads the clock; the lint rules see only the other ways to read it. */
+/** Finds `new Date()`, which reads the clock but is not covered by the lint rules. */
 export function wallClock(files: readonly SourceFile[]): readonly Finding[] {
   return files
-    .filter(({ path }) => /^src\/.*\.ts$/.test(path) && !homes.test(path) && !isTest(path))
+    .filter(({ path }) => /^src\/.*\.ts$/.test(path) && !exempt.test(path) && !isTest(path))
     .flatMap(({ path, text }) => {
       const findings: Finding[] = [];
       new Visitor({
-        NewExpression: ({ callee, arguments: given, start }) => {
-          if (callee.type !== 'Identifier' || callee.name !== 'Date' || given.length > 0) return;
-          const message = 'take a Clock (src/lib/ports/clock.ts): new Date(clock.wallNow())';
+        NewExpression: ({ callee, arguments: args, start }) => {
+          if (callee.type !== 'Identifier' || callee.name !== 'Date' || args.length > 0) return;
+          const message = 'inject a Clock (src/lib/ports/clock.ts): new Date(clock.wallNow())';
           findings.push({ path, line: lineAt(text, start), message });
         },
       }).visit(parseSync(path, text).program);
@@ -22,14 +23,23 @@ export function wallClock(files: readonly SourceFile[]): readonly Finding[] {
     });
 }
 
-/** Where records, and what other machines said, become what people see. */
-const showing = new Set<Layer | undefined>(['model', 'api', 'controller', 'node', 'routes']);
+/** The layers that format stored records and data from other machines for display. */
+const formattingLayers = new Set<Layer | undefined>([
+  'model',
+  'api',
+  'controller',
+  'node',
+  'routes',
+]);
 
-/** Finds `toISOString()`, which throws for what is no time: one such row would cost a whole list. */
+/**
+ * Finds `toISOString()`, which throws on an invalid date. One bad record would break a whole list.
+ */
 export function shownTimes(files: readonly SourceFile[]): readonly Finding[] {
   return files
     .filter(
-      ({ path }) => showing.has(layerOf(path)) && !isTest(path) && !path.endsWith('/wall-time.ts'),
+      ({ path }) =>
+        formattingLayers.has(layerOf(path)) && !isTest(path) && !path.endsWith('/wall-time.ts'),
     )
     .flatMap(({ path, text }) =>
       [...matchesByLine(text, /\.toISOString\(/g)].map(([, line]) => {

@@ -1,3 +1,4 @@
+/** Bundles the web console with Vite. */
 import { createHash } from 'node:crypto';
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -7,8 +8,8 @@ import { build } from 'vite';
 const root = join(import.meta.dirname, '..', '..');
 
 /**
- * Builds the web console into a folder, with each file compressed beside it. What was there stays until
- * the new one is whole.
+ * Builds the web console into a directory, with Brotli and gzip copies of each file. The previous
+ * build stays in place until the new one is complete.
  */
 export async function buildConsole(directory: string): Promise<void> {
   const fresh = `${directory}.${process.pid}.tmp`;
@@ -24,7 +25,7 @@ export async function buildConsole(directory: string): Promise<void> {
         emptyOutDir: true,
         target: 'es2022',
         assetsDir: 'console',
-        // What is inlined would be refused by the content security policy.
+        // The content security policy would block inlined assets.
         assetsInlineLimit: 0,
         modulePreload: { polyfill: false },
       },
@@ -39,8 +40,8 @@ export async function buildConsole(directory: string): Promise<void> {
 }
 
 /**
- * Adds the manifest, by which a browser makes a program of the page. It names the icons, whose names change
- * with their content, and so does its own.
+ * Adds the web app manifest, which makes the console installable. The manifest refers to
+ * content-hashed icon names, so its own name is content-hashed too.
  */
 function makeInstallable(directory: string): void {
   const names = readdirSync(join(directory, 'console'));

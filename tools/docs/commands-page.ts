@@ -1,3 +1,4 @@
+/** Generator of the CLI reference. */
 import type { Command } from 'commander';
 import { listedCommands } from '../../src/cli/command.ts';
 import { buildProgram } from '../../src/cli/program.ts';

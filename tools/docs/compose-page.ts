@@ -1,3 +1,4 @@
+/** Generator of the Compose file reference. */
 import { serviceKeys } from '../../src/services/compose/cli/keys.ts';
 import { generatedFrom } from './generated-from.ts';
 

@@ -1,3 +1,4 @@
+/** Generator of the settings reference. */
 import {
   type Setting,
   type SettingKind,
@@ -7,7 +8,7 @@ import { generatedFrom } from './generated-from.ts';
 
 const kinds: Readonly<Record<Extract<SettingKind, string>, string>> = {
   address: 'IP address',
-  port: 'port, 0 for any free one',
+  port: 'port, or 0 for any free port',
   name: 'name',
   domain: 'domain',
   text: 'text',
@@ -16,15 +17,15 @@ const kinds: Readonly<Record<Extract<SettingKind, string>, string>> = {
   'size-or-none': 'size, e.g. `8g`, or 0',
   duration: 'duration, e.g. `90s`',
   cpus: 'number, e.g. `1.5`',
-  list: 'list; with commas in the variable',
-  accounts: 'list of names and `@groups`; with commas in the variable',
-  'secret-url': 'address; secret',
-  'mail-server': 'address without a password',
-  emails: 'list of e-mail addresses; with commas in the variable',
-  command: 'list: program and arguments; JSON in the variable',
+  list: 'list; comma-separated in the environment variable',
+  accounts: 'list of names and `@groups`; comma-separated in the environment variable',
+  'secret-url': 'URL; secret',
+  'mail-server': 'URL without a password',
+  emails: 'list of email addresses; comma-separated in the environment variable',
+  command: 'list of program and arguments; JSON in the environment variable',
 };
 
-/** docs/reference/config.md: every setting with its key, flag, variable and default. */
+/** Generates docs/reference/config.md: every setting with its key, flag, variable and default. */
 export function configPage(): string {
   const all: readonly Setting[] = settings;
   return [
@@ -32,14 +33,14 @@ export function configPage(): string {
     '',
     '# Settings',
     '',
-    'A setting comes from the flag of `muster up`, else the variable, else `muster.toml` in MUSTER_HOME, else its',
-    'default. `muster config show` prints what is in force and where it comes from.',
+    'Muster reads each setting from the first of these that sets it: a flag of `muster up`, an environment variable, `muster.toml` in the',
+    'data directory (`MUSTER_HOME`), the default. `muster config show` prints the effective values and their sources.',
     '',
-    '| key in `muster.toml` | flag | variable | value | default | meaning |',
+    '| Key in `muster.toml` | Flag | Environment variable | Value | Default | Description |',
     '|---|---|---|---|---|---|',
     ...all.map(row),
     '',
-    'A dotted key stands in a table of the file:',
+    'Keys with a dot belong in TOML tables. This example sets every default:',
     '',
     '```toml',
     ...example(all),
@@ -58,7 +59,7 @@ function code(text: string | null): string {
   return text === null || text === '' ? '' : `\`${text}\``;
 }
 
-/** The settings that have a default, as a file: first the keys without a table, as TOML wants it. */
+/** Renders the defaults as a TOML file. Top-level keys come first, as TOML requires. */
 function example(all: readonly Setting[]): readonly string[] {
   const tables = Map.groupBy(all, ({ key }) => key.split('.').slice(0, -1).join('.'));
   return [...tables]

@@ -1,17 +1,18 @@
+/** Generator of the third-party licence notices. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 
 const root = join(import.meta.dirname, '..', '..');
 const line = '-'.repeat(78);
 
-/** Bun is more than the packages that npm knows of. */
-const runtime = `Bun, and the programs in it
+/** The notice for Bun, which bundles components that npm does not list. */
+const runtime = `Bun and its bundled components
 https://github.com/oven-sh/bun/blob/main/LICENSE.md lists them with their licences.
 
-Bun itself: MIT. It is linked with JavaScriptCore and WebKit's WTF (https://github.com/oven-sh/webkit),
-which are under the GNU Lesser General Public License, whose text follows. The file that is Muster holds its
-own program as plain JavaScript, too: who has changed these libraries builds Bun with them, and Muster with that
-Bun, from its sources: npm run build.
+Bun itself is MIT-licensed. It links JavaScriptCore and WebKit's WTF (https://github.com/oven-sh/webkit),
+which are under the GNU Lesser General Public License, whose text follows. The Muster executable also contains
+its own program as plain JavaScript. To use modified versions of these libraries, build Bun with them, then
+build Muster from source with that Bun: npm run build.
 `;
 
 interface Locked {
@@ -20,16 +21,16 @@ interface Locked {
   readonly dev?: boolean;
 }
 
-/** src/cli/licenses.txt: the licences of everything that is in the one file. */
+/** Generates src/cli/licenses.txt: the licences of everything in the executable. */
 export function licensesPage(): string {
   const lock = readFileSync(join(root, 'package-lock.json'), 'utf8');
-  // Npm wrote it.
+  // npm generates this file in a known format.
   const { packages } = JSON.parse(lock) as { packages: Readonly<Record<string, Locked>> };
   const used = Object.entries(packages).filter(
     ([path, { dev }]) => path !== '' && dev !== true && !path.includes('@oven/'),
   );
   return [
-    'Muster is licensed under Apache-2.0. This is what it is built of.\n',
+    'Muster is licensed under Apache-2.0. It includes the following third-party software.\n',
     runtime,
     readFileSync(join(import.meta.dirname, 'lgpl-2.1.txt'), 'utf8'),
     ...used.map(([path, { version, license }]) => {

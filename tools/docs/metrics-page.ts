@@ -1,10 +1,11 @@
+/** Generator of the Prometheus metrics reference. */
 import {
   exportedMetrics,
   type MetricDefinition,
 } from '../../src/observability/metrics/model/exposition.ts';
 import { generatedFrom } from './generated-from.ts';
 
-/** docs/reference/metrics.md: everything that Prometheus can read of a cluster. */
+/** Generates docs/reference/metrics.md, which lists every exported metric. */
 export function metricsPage(): string {
   const rows = Object.entries<MetricDefinition>(exportedMetrics).map(
     ([name, { type, labels, help }]) =>
@@ -15,12 +16,12 @@ export function metricsPage(): string {
     '',
     '# Metrics',
     '',
-    'For Prometheus, at `/metrics` and `/text/metrics` of every node (a node that is no controller passes the',
-    'request on), with the key of a viewer: [monitoring.md](../guides/monitoring.md#prometheus-and-grafana). Counters start from 0 with the',
-    'controller. What a node measured is shown while the node is online; what is not measured is absent.',
-    'There is one series for each node, GPU and route, never one for a task.',
+    'Every node serves Prometheus metrics at `/metrics` and `/text/metrics`; workers forward the request to the controller. Scraping requires',
+    'an API key with the viewer role; see [Monitoring](../guides/monitoring.md#prometheus-and-grafana). Counters reset when the controller',
+    "restarts. A node's metrics are present only while it is online, and values that are not measured are omitted.",
+    'There are series per node, GPU and route, but never per task.',
     '',
-    '| metric | type | labels | what it is |',
+    '| Metric | Type | Labels | Description |',
     '|---|---|---|---|',
     ...rows,
     '',

@@ -1,3 +1,4 @@
+/** The list of files that `npm run docs` generates. */
 import { commandsPage } from './commands-page.ts';
 import { composePage } from './compose-page.ts';
 import { configPage } from './config-page.ts';
@@ -6,7 +7,7 @@ import { limitsPage } from './limits-page.ts';
 import { metricsPage } from './metrics-page.ts';
 import { statesPage } from './states-page.ts';
 
-/** A text that is generated from the code, so that it cannot be wrong. */
+/** A file that is generated from the source code, so that it stays accurate. */
 interface GeneratedPage {
   /** Relative to the repository's root. */
   readonly path: string;
@@ -14,8 +15,8 @@ interface GeneratedPage {
 }
 
 /**
- * Every generated page. To add one: write its generator beside this file, add a line here, run
- * `npm run docs`. `tests/tidy` fails when a page is not what its generator says.
+ * To add a page, write its generator in this directory, add an entry here and run `npm run docs`.
+ * `tests/tidy` fails if a page differs from its generator's output.
  */
 export const generatedPages: readonly GeneratedPage[] = [
   { path: 'docs/reference/commands.md', generate: commandsPage },

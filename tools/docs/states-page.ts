@@ -1,3 +1,4 @@
+/** Generator of the state machine reference. */
 import { joinRequestTransitions } from '../../src/cluster/enrolment/model/join-messages.ts';
 import { nodeTransitions } from '../../src/cluster/nodes/model/liveness.ts';
 import { caTransitions } from '../../src/cluster/pki/model/ca-rotation.ts';
@@ -7,48 +8,51 @@ import { generatedFrom } from './generated-from.ts';
 
 type Transitions = Readonly<Record<string, Readonly<Record<string, string>>>>;
 
-/** To document a machine, add its transition table here. */
+/** To document a state machine, add its transition table here. */
 const machines: readonly { title: string; about: string; source: string; table: Transitions }[] = [
   {
     title: 'Tasks',
-    about: 'Work that runs to completion. Between attempts a task is `queued` or `pending` again.',
+    about:
+      'A task is work that runs to completion. Between attempts it is `queued` or `pending` again.',
     source: 'src/tasks/model/states.ts',
     table: taskTransitions,
   },
   {
     title: 'Attempts',
-    about: 'One placement of a task on one node. Its number is the fencing epoch.',
+    about: 'An attempt is one placement of a task on a node. Its number is the fencing epoch.',
     source: 'src/tasks/model/states.ts',
     table: attemptTransitions,
   },
   {
     title: 'Nodes',
-    about: 'How it stands with a machine, as the controller weighs its link, gossip and beacon.',
+    about:
+      'The controller derives the liveness of a node from its control link, gossip and beacons.',
     source: 'src/cluster/nodes/model/liveness.ts',
     table: nodeTransitions,
   },
   {
     title: 'Alerts',
-    about: 'What is told to people. One that is `pending` nobody is told of.',
+    about: 'An alert notifies people of a problem. A `pending` alert sends no notification.',
     source: 'src/observability/alerts/model/alert.ts',
     table: alertTransitions,
   },
   {
     title: 'Join requests',
-    about: 'A machine that asks to become a node, until a person says yes or no.',
+    about:
+      'A request from a machine to join the cluster. It waits for a person to approve or deny it.',
     source: 'src/cluster/enrolment/model/join-messages.ts',
     table: joinRequestTransitions,
   },
   {
-    title: 'The CA',
+    title: 'CA rotation',
     about:
-      'One signs at any moment. `settled`: it alone is trusted; otherwise those before it, too.',
+      'Exactly one CA signs at a time. In `settled`, only that CA is trusted; in other states, previous CAs are trusted too.',
     source: 'src/cluster/pki/model/ca-rotation.ts',
     table: caTransitions,
   },
 ];
 
-/** docs/reference/states.md: a diagram and a table of every state machine. */
+/** Generates docs/reference/states.md, with a diagram and a table for each state machine. */
 export function statesPage(): string {
   const sources = new Set(machines.map(({ source }) => source));
   return [
@@ -56,7 +60,7 @@ export function statesPage(): string {
     '',
     '# States',
     '',
-    'Every legal step is listed here; there are no others. A state with no way out never changes.',
+    'This page lists every valid state transition. A state without outgoing transitions is final.',
     ...machines.flatMap(({ title, about, table }) => [
       '',
       `## ${title}`,
@@ -92,7 +96,7 @@ function diagram(table: Transitions): readonly string[] {
 
 function transitions(table: Transitions): readonly string[] {
   return [
-    '| from | to | when |',
+    '| From | To | When |',
     '|---|---|---|',
     ...steps(table).map(([from, to, why]) => `| ${from} | ${to} | ${why} |`),
   ];

@@ -1,22 +1,23 @@
+/** Rebuilds the web console of a clone on demand. */
 import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { findRuntime } from './runtime.js';
 
-/** A build takes about a second; a slow board more. */
+/** Build timeout. A build takes about a second, or longer on a slow single-board computer. */
 const buildMsMax = 120_000;
 
 /**
- * Builds the web console of a clone when its sources are newer than what was built. A node works without:
- * what cannot be built is said, here and by the node at `/`.
+ * Builds the web console if its sources are newer than the last build. A failure is not fatal: it is reported
+ * here and by the node at `/`, and the node runs without the console.
  *
- * @param {string} root folder of package.json
+ * @param {string} root directory that contains package.json
  */
 export function ensureConsole(root) {
   const builder = join(root, 'tools', 'console.ts');
   const runtime = findRuntime(root);
   if (runtime === undefined || !existsSync(builder) || isBuilt(root)) return;
-  // An installation without what developers need has no bundler.
+  // The bundler is missing if development dependencies were not installed.
   if (!existsSync(join(root, 'node_modules', 'vite'))) return;
   console.error('muster: building the console (once; a few seconds)');
   const { status } = spawnSync(runtime, [builder], {
@@ -26,7 +27,7 @@ export function ensureConsole(root) {
   });
   if (status !== 0) {
     console.error(
-      'muster: the console cannot be built; npm run build says why. The node runs without.',
+      'muster: the console build failed; the node will run without it. Run npm run build for details.',
     );
   }
 }
@@ -37,7 +38,7 @@ function isBuilt(root) {
   if (built === undefined) return false;
   const sources = join(root, 'console');
   const names = readdirSync(sources, { recursive: true, encoding: 'utf8' });
-  // Folders, too: a file that was removed changes only its folder.
+  // Check directories too, because deleting a file changes only its directory's mtime.
   const paths = [
     sources,
     ...names.map((name) => join(sources, name)),

@@ -1,3 +1,4 @@
+/** Installs the npm dependencies of a clone on demand. */
 import { spawnSync } from 'node:child_process';
 import {
   copyFileSync,
@@ -13,25 +14,27 @@ import {
 import { join } from 'node:path';
 import { findRuntime } from './runtime.js';
 
-/** What went wrong, in one sentence with what to do; shown without a stack trace. */
+/** A setup failure. Its message includes the next step and is printed without a stack trace. */
 export class SetupError extends Error {
   isSetupError = true;
 }
 
 /** @typedef {{ version?: string, dev?: boolean, optional?: boolean, devOptional?: boolean }} Locked */
 
-/** How long to wait for another process that installs; a slow board needs minutes. */
+/**
+ * How long to wait for another process's installation, which can take minutes on a slow machine.
+ */
 const waitMsMax = 10 * 60_000;
 
 /**
- * Installs the dependencies when node_modules does not hold what package-lock.json asks for.
+ * Installs the dependencies when node_modules does not match package-lock.json.
  *
- * The new node_modules is built in a folder of its own and put in place by renaming, so an
- * installation that fails or is interrupted leaves the old one as it was, and a daemon that runs
- * from this clone never sees a half-empty one.
+ * The new node_modules is built in a staging directory and renamed into place. A failed or interrupted
+ * installation therefore leaves the old one intact, and a daemon that runs from this clone never sees a
+ * partial one.
  *
- * @param {string} root folder of package.json
- * @param {{ dev: boolean }} options dev: also what only developers need
+ * @param {string} root directory that contains package.json
+ * @param {{ dev: boolean }} options dev: include development dependencies
  * @throws {SetupError}
  */
 export function ensureInstalled(root, { dev }) {
@@ -48,46 +51,48 @@ export function ensureInstalled(root, { dev }) {
     if (error instanceof SetupError) throw error;
     throw new SetupError(
       `cannot install the dependencies in ${root}: ${messageOf(error)}; ` +
-        'run npm ci there as the owner of that folder',
+        'run npm ci there as the owner of that directory',
     );
   }
 }
 
 /**
- * Compares what package-lock.json wants with npm's own record of what it installed, which npm
- * writes last.
+ * Compares package-lock.json with node_modules/.package-lock.json, which npm writes at the end of an
+ * installation.
  *
  * @param {string} root
  * @param {boolean} dev
  */
 export function isInstalled(root, dev) {
-  const found = readPackages(join(root, 'node_modules', '.package-lock.json'));
-  const wanted = readPackages(join(root, 'package-lock.json'));
-  // There is one for each system, so npm calls all of them optional. Who comes from a version without has
-  // none.
+  const installedPackages = readPackages(join(root, 'node_modules', '.package-lock.json'));
+  const lockedPackages = readPackages(join(root, 'package-lock.json'));
+  // Bun has one package per platform, so npm treats them all as optional. Check for it explicitly,
+  // because an installation from before Muster used Bun lacks it.
   if (findRuntime(root) === undefined) return false;
-  return Object.entries(wanted).every(([path, entry]) => {
+  return Object.entries(lockedPackages).every(([path, entry]) => {
     if (path === '' || (entry.dev && !dev)) return true;
-    const installed = found[path];
+    const installed = installedPackages[path];
     if (installed === undefined) return entry.optional || (entry.devOptional && !dev);
     return installed.version === entry.version;
   });
 }
 
 /**
- * The first installation of a clone brings them, since they build the console; later ones keep to what
- * was chosen.
+ * The first installation includes development dependencies, because they build the console. Later
+ * installations keep the existing choice.
  *
  * @param {string} root
  */
 function wantsDevelopmentPackages(root) {
-  const found = Object.values(readPackages(join(root, 'node_modules', '.package-lock.json')));
-  return found.length === 0 || found.some((entry) => entry.dev);
+  const installedPackages = Object.values(
+    readPackages(join(root, 'node_modules', '.package-lock.json')),
+  );
+  return installedPackages.length === 0 || installedPackages.some((entry) => entry.dev);
 }
 
 /**
  * @param {string} path of a lock file
- * @returns {Record<string, Locked>} empty when there is no such file or it is damaged
+ * @returns {Record<string, Locked>} empty if the file is missing or corrupt
  */
 function readPackages(path) {
   try {
@@ -127,7 +132,7 @@ function install(root, dev) {
  * @param {readonly string[]} args
  */
 function npm(directory, args) {
-  // Under `npm start`, npm hands its own folders and script to everything below it.
+  // Remove the variables that `npm start` passes to its children, which refer to the outer package.
   const env = Object.fromEntries(
     Object.entries(process.env).filter(
       ([name]) =>
@@ -150,23 +155,23 @@ function npm(directory, args) {
   }
   if (result.status !== 0) {
     throw new SetupError(
-      `npm ci failed (${result.signal ?? `exit code ${result.status}`}); is the network there? It said:\n` +
+      `npm ci failed (${result.signal ?? `exit code ${result.status}`}); check the network connection. Output:\n` +
         `${result.stdout}${result.stderr}`.trimEnd(),
     );
   }
 }
 
 /**
- * One process installs, others wait for it. The lock is a link whose target is the process id: made
- * in one step, never half-written. Should two processes take over the same stale lock, both install,
- * each in a folder of its own, and the later renaming wins.
+ * Lets one process install while others wait. The lock is a symbolic link whose target is the process ID, so
+ * it is created atomically. If two processes take over the same stale lock, each installs into its own
+ * staging directory and the last rename wins.
  *
  * @param {string} root
- * @returns {() => void} gives the lock back
+ * @returns {() => void} releases the lock
  */
 function lock(root) {
   const path = join(root, 'install-lock.tmp');
-  const giveUpAt = Date.now() + waitMsMax;
+  const deadline = Date.now() + waitMsMax;
   for (let tries = 0; ; tries += 1) {
     try {
       symlinkSync(String(process.pid), path);
@@ -180,17 +185,17 @@ function lock(root) {
       rmSync(path, { force: true });
       continue;
     }
-    if (Date.now() > giveUpAt) {
-      throw new SetupError(`process ${holder} still installs; if it does not, remove ${path}`);
+    if (Date.now() > deadline) {
+      throw new SetupError(`process ${holder} is still installing; if it is stuck, remove ${path}`);
     }
-    if (tries === 0) console.error(`muster: waiting for process ${holder}, which installs`);
+    if (tries === 0) console.error(`muster: waiting for process ${holder} to finish installing`);
     sleep(100);
   }
 }
 
 /**
  * @param {string} path
- * @returns {number | undefined} undefined when the lock has just been given back
+ * @returns {number | undefined} undefined if the lock was just released
  */
 function lockHolder(path) {
   try {
@@ -201,8 +206,8 @@ function lockHolder(path) {
 }
 
 /**
- * Folders of installations whose process was killed. The npm that it had started may still be writing there:
- * then the folder stays for the next time.
+ * Removes the staging directories of killed installations. If an orphaned npm is still writing to one,
+ * it is left for the next run.
  *
  * @param {string} root
  */
@@ -213,7 +218,7 @@ function removeLeftovers(root) {
     try {
       rmSync(join(root, name), { recursive: true, force: true });
     } catch {
-      // See above.
+      // An orphaned npm is still writing to the directory.
     }
   }
 }
@@ -224,7 +229,7 @@ function isAlive(pid) {
     process.kill(pid, 0);
     return true;
   } catch (error) {
-    // EPERM: it is there and belongs to somebody else.
+    // EPERM means that the process exists but belongs to another user.
     return error instanceof Error && 'code' in error && error.code === 'EPERM';
   }
 }

@@ -1,3 +1,7 @@
+/**
+ * Tests the launcher in a minimal clone, with a fake CLI that echoes its arguments and a fake npm
+ * that logs its calls.
+ */
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -22,13 +26,12 @@ import { delimiter, join } from 'node:path';
 import { afterEach, beforeEach, test } from 'node:test';
 import { rememberRuntime } from './runtime.js';
 
-/**
- * The launcher in a small clone of its own, with a command line that echoes and an npm that counts:
- * what npm itself does is not tested here.
- */
 let clone: string;
 
-/** Writes what npm writes last, and at once, after waiting until `gate` is gone. */
+/**
+ * A fake npm. It waits until the `gate` file is removed, then atomically writes npm's install
+ * record.
+ */
 const npm = `#!/bin/sh
 echo "npm $*" >> "$MUSTER_TEST_LOG"
 while [ -e "$MUSTER_TEST_GATE" ]; do sleep 0.02; done
@@ -86,13 +89,13 @@ function start(...args: readonly string[]) {
   return spawn(process.execPath, [program, ...args], { env: environment(), stdio: 'pipe' });
 }
 
-/** How often npm ran. */
+/** Returns how many times npm has run. */
 function installs(): number {
   const log = join(clone, 'npm.log');
   return existsSync(log) ? readFileSync(log, 'utf8').trim().split('\n').length : 0;
 }
 
-/** Everything in the clone that an installation could leave behind. */
+/** Returns the temporary files that installations have left in the clone. */
 function leftovers(): readonly string[] {
   return readdirSync(clone).filter((name) => name.endsWith('.tmp'));
 }
@@ -101,7 +104,7 @@ async function until(condition: () => boolean): Promise<void> {
   while (!condition()) await new Promise((resolve) => setTimeout(resolve, 10));
 }
 
-test('installs once, says so on stderr, and runs the command line', () => {
+test('installs once, reports it on stderr, and runs the CLI', () => {
   const first = muster(['hello', 'world']);
   assert.equal(first.stdout, 'hello world\n');
   assert.match(first.stderr, /installing dependencies/);
@@ -111,16 +114,16 @@ test('installs once, says so on stderr, and runs the command line', () => {
   assert.deepEqual(leftovers(), []);
 });
 
-test('installs again when the lock file wants something else', () => {
+test('reinstalls when the lock file changes', () => {
   muster(['x']);
   lockVersion('1.0.1');
   muster(['x']);
   assert.equal(installs(), 2);
 });
 
-test('installs again where a clone of before has everything but the runtime', () => {
+test('reinstalls when an existing installation lacks the runtime', () => {
   const options = { cwd: clone, env: environment(), encoding: 'utf8' } as const;
-  // Started by Node, as a clone is that has no Bun yet.
+  // A clone without Bun starts on Node.
   const startByNode = () =>
     spawnSync('node', [join(clone, 'tools', 'launch', 'muster.js'), 'x'], options);
   startByNode();
@@ -128,7 +131,7 @@ test('installs again where a clone of before has everything but the runtime', ()
   assert.equal(installs(), 2);
 });
 
-test('keeps what is installed when npm fails, and shows what npm said', () => {
+test("keeps the existing installation when npm fails, and shows npm's output", () => {
   muster(['x']);
   writeFileSync(join(clone, 'node_modules', 'kept'), '');
   lockVersion('1.0.1');
@@ -139,7 +142,7 @@ test('keeps what is installed when npm fails, and shows what npm said', () => {
   assert.deepEqual(leftovers(), []);
 });
 
-test('says in one sentence that npm is missing', () => {
+test('reports a missing npm in one line', () => {
   const missing = muster(['x'], { PATH: '/nonexistent' });
   assert.equal(missing.status, 3);
   assert.match(missing.stderr, /^muster: .*\nmuster: npm is not installed.*\n$/);
@@ -151,7 +154,7 @@ test('lets one launcher install while another waits', async () => {
   await until(() => installs() === 1);
   const second = start('two');
   const [waiting] = await once(second.stderr, 'data');
-  assert.match(String(waiting), new RegExp(`waiting for process ${first.pid},`));
+  assert.match(String(waiting), new RegExp(`waiting for process ${first.pid} to finish`));
   rmSync(join(clone, 'gate'));
   const codes = await Promise.all([once(first, 'exit'), once(second, 'exit')]);
   assert.deepEqual(codes, [
@@ -161,7 +164,7 @@ test('lets one launcher install while another waits', async () => {
   assert.equal(installs(), 1);
 });
 
-test('takes over from a launcher that was killed while it installed', async () => {
+test('takes over the lock of a launcher that was killed during installation', async () => {
   writeFileSync(join(clone, 'gate'), '');
   const killed = start('x');
   await until(() => installs() === 1);
@@ -173,7 +176,7 @@ test('takes over from a launcher that was killed while it installed', async () =
   assert.deepEqual(leftovers(), []);
 });
 
-test('an npm that outlived its killed launcher keeps nobody from installing', async () => {
+test('an orphaned npm process does not block installation', async () => {
   const { pid } = spawnSync(process.execPath, ['--version']);
   const abandoned = join(clone, `node_modules.${pid}.tmp`);
   mkdirSync(abandoned);
@@ -182,14 +185,14 @@ test('an npm that outlived its killed launcher keeps nobody from installing', as
       try { writeFileSync(process.argv[1] + '/' + at, ''); } catch { process.exit(); }
       if (at === 0) console.log('writing');
     }`;
-  const npmOfOld = spawn(process.execPath, ['-e', script, abandoned], { stdio: 'pipe' });
-  await once(npmOfOld.stdout, 'data');
+  const orphanedNpm = spawn(process.execPath, ['-e', script, abandoned], { stdio: 'pipe' });
+  await once(orphanedNpm.stdout, 'data');
   const { stdout, stderr } = muster(['hello', 'world']);
-  npmOfOld.kill('SIGKILL');
+  orphanedNpm.kill('SIGKILL');
   assert.equal(stdout, 'hello world\n', stderr);
 });
 
-test('builds the console before a node starts, once per change of its sources, and never fails with it', () => {
+test('rebuilds the console before starting a node if its sources changed, and tolerates build failures', () => {
   const builder = `
     import { mkdirSync, writeFileSync } from 'node:fs';
     mkdirSync('dist/console', { recursive: true });
@@ -214,45 +217,45 @@ test('builds the console before a node starts, once per change of its sources, a
   utimesSync(join(clone, 'console', 'views'), later, new Date(Date.now() + 60_000));
   const { status, stdout, stderr } = muster(['up']);
   assert.deepEqual([status, stdout], [0, 'up undefined\n']);
-  assert.match(stderr, /cannot be built; npm run build says why/);
+  assert.match(stderr, /console build failed.*Run npm run build for details/);
 });
 
-test('ends as the command line ends', () => {
+test("exits with the CLI's exit code or signal", () => {
   assert.equal(muster(['exit', '6']).status, 6);
   assert.equal(muster(['kill', 'SIGTERM']).signal, 'SIGTERM');
 });
 
-/** What the command `muster` of the clone prints, typed as `program` in `cwd`. */
-function typed(program: string, cwd: string, extra: Readonly<Record<string, string>> = {}) {
+/** Runs the clone's `muster` script as `program` in `cwd`, and returns its output and status. */
+function runScript(program: string, cwd: string, extra: Readonly<Record<string, string>> = {}) {
   const options = { cwd, env: environment(extra), encoding: 'utf8' } as const;
   const { stdout, stderr, status } = spawnSync(program, ['hello', 'there'], options);
   return [stdout, stderr, status];
 }
 
-test('the command works in its folder, from anywhere, and through a link', () => {
+test('the script works from its directory, from other directories, and through a symbolic link', () => {
   muster(['x']);
   symlinkSync(process.execPath, join(clone, 'bin', 'node'));
   symlinkSync(join(clone, 'muster'), join(clone, 'bin', 'linked'));
   const done = ['hello there\n', '', 0];
-  assert.deepEqual(typed('./muster', clone), done);
-  assert.deepEqual(typed(join(clone, 'muster'), '/'), done);
-  assert.deepEqual(typed('linked', '/'), done);
+  assert.deepEqual(runScript('./muster', clone), done);
+  assert.deepEqual(runScript(join(clone, 'muster'), '/'), done);
+  assert.deepEqual(runScript('linked', '/'), done);
 });
 
-test('the command starts the Bun that an earlier start has found, else the Node of the machine', () => {
+test("the script uses the remembered Bun, and falls back to the system's Node", () => {
   muster(['x']);
   const program = join(clone, 'muster');
   const PATH = join(clone, 'bin');
-  const [, missing, status] = typed(program, '/', { PATH });
-  assert.match(String(missing), /^muster: Node.js 18 or newer and npm are needed/);
+  const [, missing, status] = runScript(program, '/', { PATH });
+  assert.match(String(missing), /^muster: setup requires Node.js 18 or newer and npm/);
   assert.equal(status, 3);
   rememberRuntime(clone, '/nonexistent');
-  assert.equal(typed(program, '/', { PATH })[2], 3);
+  assert.equal(runScript(program, '/', { PATH })[2], 3);
   rememberRuntime(clone, process.execPath);
-  assert.deepEqual(typed(program, '/', { PATH }), ['hello there\n', '', 0]);
+  assert.deepEqual(runScript(program, '/', { PATH }), ['hello there\n', '', 0]);
 });
 
-/** What a launcher on Node does, done on Bun. */
+/** Runs the launcher's `waitFor`, on Bun instead of Node. */
 function waitFor(script: string) {
   const module = JSON.stringify(join(clone, 'tools', 'launch', 'wait-for.js'));
   const program = JSON.stringify([process.execPath, '-e', script]);
@@ -260,12 +263,12 @@ function waitFor(script: string) {
   return spawn(process.execPath, ['-e', code], { stdio: 'pipe' });
 }
 
-test('the Node of the first start passes signals on, and ends as the program does', async () => {
+test("waitFor forwards signals and exits with the child's status", async () => {
   const exitOnTerm = "process.on('SIGTERM', () => process.exit(7)); setInterval(() => {}, 1e6);";
-  const polite = waitFor(`${exitOnTerm} console.log('up')`);
-  await once(polite.stdout, 'data');
-  polite.kill('SIGTERM');
-  assert.deepEqual(await once(polite, 'exit'), [7, null]);
+  const graceful = waitFor(`${exitOnTerm} console.log('up')`);
+  await once(graceful.stdout, 'data');
+  graceful.kill('SIGTERM');
+  assert.deepEqual(await once(graceful, 'exit'), [7, null]);
   const killed = waitFor("process.kill(process.pid, 'SIGKILL')");
   assert.deepEqual(await once(killed, 'exit'), [null, 'SIGKILL']);
 });

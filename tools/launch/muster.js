@@ -1,23 +1,23 @@
 #!/usr/bin/env node
 /**
- * The launcher: `muster` at the root of a clone starts it, and the command that npm installs is a link
- * to it. Plain JavaScript for any Node >= 18 and for Bun: installs what is missing, finds the Bun that npm
- * brought, and runs the program there. Later starts begin with that Bun, which runs the program in this
- * very process.
+ * The launcher, run by the `muster` script of a clone and by the command that npm installs. It is
+ * plain JavaScript for Node 18 or later and for Bun. It installs missing dependencies, finds the
+ * Bun that npm installed and runs Muster on it. Later runs start on that Bun directly and load
+ * Muster in the same process.
  */
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { findRuntime, rememberRuntime, runtimeFlags } from './runtime.js';
 
-/** Exit code of a wrong set-up; the same as for a wrong configuration. */
+/** Exit code for a setup error. Configuration errors use the same code. */
 const exitSetup = 3;
 const launcher = fileURLToPath(import.meta.url);
 const root = dirname(dirname(dirname(launcher)));
-/** A clone has a lock file; a package that npm installed came with everything. */
+/** Only a clone has a lock file. A package installed by npm already has its dependencies. */
 const isClone = existsSync(join(root, 'package-lock.json'));
 
-/** Commands whose node will serve the console. */
+/** Commands that start a node, which serves the console. */
 const startsNode = ['up', 'join', 'lab', 'daemon'];
 
 try {
@@ -31,7 +31,7 @@ try {
   }
   if (process.versions['bun'] !== undefined) {
     await import(pathToFileURL(join(root, 'src', 'main.ts')).href);
-  } else await runThere(findRuntime(root));
+  } else await runOnBun(findRuntime(root));
 } catch (error) {
   if (!(error instanceof Error && 'isSetupError' in error)) throw error;
   console.error(`muster: ${error.message}`);
@@ -39,11 +39,11 @@ try {
 }
 
 /** @param {string | undefined} runtime */
-async function runThere(runtime) {
+async function runOnBun(runtime) {
   if (runtime === undefined) {
     console.error(
-      'muster: Bun is missing, which npm brings for Linux, Android and macOS on x64 and arm64: ' +
-        'run npm ci --include=optional here',
+      'muster: Bun is missing. npm installs it for Linux, Android and macOS on x64 and arm64; ' +
+        "run npm ci --include=optional in Muster's directory",
     );
     process.exitCode = exitSetup;
     return;

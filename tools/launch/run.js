@@ -1,4 +1,6 @@
-/** `node tools/launch/run.js FILE [ARGUMENTS]`: runs a tool of developers on the Bun that Muster runs on. */
+/**
+ * `node tools/launch/run.js FILE [ARGUMENTS]`: runs a development tool on the same Bun as Muster.
+ */
 import { dirname } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { ensureInstalled } from './install.js';
@@ -9,6 +11,6 @@ const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 ensureInstalled(root, { dev: true });
 const runtime = findRuntime(root);
 if (runtime === undefined) {
-  console.error('there is no Bun for this machine: run npm ci --include=optional');
+  console.error('Bun is not installed for this platform: run npm ci --include=optional');
   process.exitCode = 3;
 } else await waitFor(runtime, process.argv.slice(2));

@@ -1,10 +1,12 @@
+/** Locates the Bun runtime and defines the flags that it is started with. */
 import { existsSync, mkdirSync, rmSync, symlinkSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 
 /**
- * Without them Bun takes variables, settings and code from the working folder (`.env`, `bunfig.toml`,
- * `tsconfig.json`), where a task may have put its output. `muster` and `partArguments` say the same.
+ * Stops Bun from loading `.env`, `bunfig.toml` and `tsconfig.json` from the working directory,
+ * where a task may have written its output. Keep in sync with the `muster` script and
+ * `subprocessArguments`.
  */
 export const runtimeFlags = [
   '--no-env-file',
@@ -14,11 +16,11 @@ export const runtimeFlags = [
 ];
 
 /**
- * Where `muster` of a clone looks for the Bun to start: a link, which lasts as long as the installation. The
- * folder belongs to whoever installed Muster: a shared temporary one would let others plant code.
+ * Creates the symbolic link through which a clone's `muster` script finds Bun. The link is in node_modules,
+ * which belongs to the installing user; a shared temporary directory would let other users plant code.
  *
- * @param {string} root folder of Muster's package.json
- * @param {string} runtime path of the Bun that npm brought
+ * @param {string} root directory that contains Muster's package.json
+ * @param {string} runtime path of the Bun that npm installed
  */
 export function rememberRuntime(root, runtime) {
   const link = join(root, 'node_modules', '.cache', 'muster', 'bun');
@@ -27,14 +29,14 @@ export function rememberRuntime(root, runtime) {
     rmSync(link, { force: true });
     symlinkSync(runtime, link);
   } catch {
-    // The clone belongs to somebody else: commands are slower then.
+    // The clone belongs to another user. Commands still work, but start more slowly.
   }
 }
 
 /**
- * The path of the Bun that runs this, else of the one that npm brought for this machine, else undefined.
+ * Returns the path of the running Bun, else of the one that npm installed, else undefined.
  *
- * @param {string} root folder of Muster's package.json
+ * @param {string} root directory that contains Muster's package.json
  */
 export function findRuntime(root) {
   if (process.versions['bun'] !== undefined) return process.execPath;
@@ -50,7 +52,7 @@ export function findRuntime(root) {
       const runtime = join(dirname(resolve(`@oven/bun-${name}/package.json`)), 'bin', 'bun');
       if (existsSync(runtime)) return runtime;
     } catch {
-      // Npm installs only what fits the machine.
+      // npm installs only the package for the current platform.
     }
   }
   return undefined;

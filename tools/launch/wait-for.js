@@ -1,22 +1,23 @@
+/** Runs a child process in place of the launcher. */
 import { spawn } from 'node:child_process';
 import { constants } from 'node:os';
 
 /**
- * Runs a program in this one's place, as far as that can be done from outside: same terminal, same
- * signals, same end. Never rejects.
+ * Emulates exec(2): runs a program on the same terminal, forwards signals to it and exits with its status.
+ * Never rejects.
  *
- * Waiting costs 45 MB of resident memory (Node 20), of which 9 MB are this process' own and the rest is
- * Node's program file, which the system drops when it needs the room.
+ * The waiting process uses 45 MB of resident memory on Node 20. Only 9 MB of that is private; the rest is
+ * Node's executable, which the kernel can evict under memory pressure.
  *
  * @param {string} program
  * @param {readonly string[]} args
- * @returns {Promise<void>} resolves when the program has ended and the exit code is set
+ * @returns {Promise<void>} resolves when the program has exited and the exit code is set
  */
 export function waitFor(program, args) {
-  // Heard from before the program begins: whoever ends this process then must not leave it behind.
+  // Install the handlers before spawning, so that an early signal cannot orphan the child.
   const forwarded = /** @type {const} */ (['SIGTERM', 'SIGHUP']);
   for (const signal of forwarded) process.on(signal, () => child.kill(signal));
-  // The terminal sends these to both; only the program decides what they mean.
+  // The terminal sends these signals to both processes. Let the child handle them.
   for (const signal of ['SIGINT', 'SIGQUIT']) process.on(signal, () => {});
   const child = spawn(program, args, { stdio: 'inherit' });
 
@@ -29,7 +30,8 @@ export function waitFor(program, args) {
     child.on('exit', (code, signal) => {
       process.exitCode = signal === null ? (code ?? 1) : 128 + constants.signals[signal];
       if (signal !== null) {
-        // So that a shell or service manager sees the same end as without a launcher.
+        // Die from the same signal, so that a shell or service manager sees the child's real
+        // status.
         process.removeAllListeners(signal);
         process.kill(process.pid, signal);
       }

@@ -1,4 +1,4 @@
-/* What the client can do, each line with what it gives. Run by the tests against a real cluster:
+/* A tour of the C client. The end-to-end tests run it against a real cluster and check its output.
  *   cc -Wall tour.c -o tour && ./tour */
 #define MUSTER_IMPLEMENTATION
 #include "../muster.h"
@@ -12,17 +12,17 @@ static int failed(ether_conn_t *conn, const char *what) {
 int main(void) {
   const char *key = getenv("MUSTER_API_KEY");
   ether_conn_t *conn = ether_connect("127.0.0.1", 9999);
-  if (conn == NULL) return failed(conn, "no node lends memory here");
+  if (conn == NULL) return failed(conn, "cannot connect to the local memory server");
   if (key != NULL && ether_auth(conn, key) < 0) return failed(conn, "MUSTER_API_KEY");
   char text[32] = {0};
-  uint64_t sum = 0, was = 0;
+  uint64_t sum = 0, previous = 0;
   uint64_t p = ether_rmalloc(conn, 1024);
   int written = ether_rwrite(conn, p, 16, "hello", 5), read = ether_rread(conn, p, 16, text, 5);
   printf("%d %d %s\n", written, read, text);
   ether_radd(conn, p, 0, 5, NULL);
   ether_radd(conn, p, 0, -2, &sum);
-  ether_rcas(conn, p, 0, 3, 9, &was);
-  printf("%d %d\n", (int)sum, (int)was);
+  ether_rcas(conn, p, 0, 3, 9, &previous);
+  printf("%d %d\n", (int)sum, (int)previous);
   printf("%d\n", ether_rwrite(conn, p, 1020, "too long", 8));
 
   size_t size = 20u << 20;
@@ -39,7 +39,7 @@ int main(void) {
 
   char *const arguments[] = {"sh", "-c", "echo yes; exit 3", NULL};
   uint64_t pid = ether_rspawn(conn, "sh", arguments, NULL);
-  if (pid == 0) return failed(conn, "no process");
+  if (pid == 0) return failed(conn, "cannot start the process");
   int code = ether_rwait(conn, pid);
   ssize_t length = ether_rget_stdout(conn, pid, 0, text, sizeof text);
   printf("%d %.*s", code, (int)length, text);

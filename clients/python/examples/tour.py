@@ -1,4 +1,4 @@
-"""What a client can do, each line with what it gives. Run by the tests against a real cluster."""
+"""A tour of the Python client. The end-to-end tests run it against a real cluster and check its output."""
 
 import os
 import threading
@@ -7,12 +7,12 @@ import time
 import muster
 
 
-def refusal(work) -> str:
+def error_code(work) -> str:
     try:
         work()
     except muster.MusterError as error:
         return error.code
-    return "nothing was refused"
+    return "no error"
 
 
 def half(number: int) -> int:
@@ -26,7 +26,7 @@ with muster.connect() as cluster:
     cluster.rwrite(p, b"hello", offset=16)
     print(cluster.rread(p, 5, offset=16), cluster.rread(p, 3))
     print(cluster.radd(p, 0, 5), cluster.radd(p, 0, -2), cluster.rcas(p, 0, 3, 9), cluster.rcas(p, 0, 3, 1))
-    print(refusal(lambda: cluster.rwrite(p, b"too long", offset=1020)))
+    print(error_code(lambda: cluster.rwrite(p, b"too long", offset=1020)))
 
     large = bytes(range(256)) * (80 << 10)
     cluster.rrealloc(p, len(large), seconds=60)
@@ -34,7 +34,7 @@ with muster.connect() as cluster:
     region = cluster.rstat(p)
     print(cluster.rread(p) == large, region.size, region.lease, region.label)
     cluster.rfree(p)
-    print(refusal(lambda: cluster.rread(p, 1)), refusal(lambda: cluster.rfree(p)))
+    print(error_code(lambda: cluster.rread(p, 1)), error_code(lambda: cluster.rfree(p)))
 
     job = cluster.rspawn(["sh", "-c", "echo $WORD; echo no >&2; exit 3"], env={"WORD": "yes"}, memory_mb=64)
     print(job.wait(), job.stdout(), job.stderr(), cluster.job(job.id).poll())
@@ -46,7 +46,7 @@ with muster.connect() as cluster:
 
     print(sum(cluster.map(half, range(0, 20000, 2), workers=2)), cluster.run(pow, 2, 5))
     print(list(cluster.map(half, [4, 5], return_exceptions=True)))
-    # What cannot be sent, or sent back, is an error of that call alone.
+    # An argument or result that cannot be pickled fails only that call.
     mixed = cluster.map(lambda x: (y for y in [x]) if x == 2 else x, [1, 2, threading.Lock()], return_exceptions=True)
     print([type(each).__name__ for each in mixed])
     print(list(cluster.map(lambda x: x or os._exit(1), [1, 0, 3], workers=1, return_exceptions=True)))

@@ -1,4 +1,4 @@
-"""Memory, processes and functions on the machines of a Muster cluster; standard library only.
+"""Client for remote memory, processes and function calls in a Muster cluster. It has no dependencies.
 
     import muster
 

@@ -1,4 +1,4 @@
-"""The HTTP API of a node, over its local socket or with a key from elsewhere."""
+"""Client for a node's REST API, over its Unix socket or over HTTPS with an API key."""
 
 from __future__ import annotations
 
@@ -19,14 +19,20 @@ from ._stream import Stream, upgrade
 _ALPHABET = "0123456789abcdefghjkmnpqrstvwxyz"
 _FINGERPRINT_BYTES = 16
 _DEFAULT_PORT = 7443
-#: Nobody knows whether the call was heard.
-_CUT = (ConnectionResetError, ConnectionAbortedError, BrokenPipeError, ssl.SSLEOFError, http.client.HTTPException)
+#: After one of these errors, the server may or may not have processed the request.
+_CONNECTION_LOST = (
+    ConnectionResetError,
+    ConnectionAbortedError,
+    BrokenPipeError,
+    ssl.SSLEOFError,
+    http.client.HTTPException,
+)
 
 
 class MusterError(Exception):
-    """What a node refused, or what kept it from answering.
+    """An error response from a node, or a failure to reach one.
 
-    ``code`` is a word for programs, such as ``NOT_FOUND``; ``suggestion`` says what to do next.
+    ``code`` is machine-readable, such as ``NOT_FOUND``. ``suggestion`` describes the next step.
     """
 
     def __init__(
@@ -43,30 +49,30 @@ class MusterError(Exception):
 
 
 class Api:
-    """Calls one node. Connections are kept: as many as threads have called at once."""
+    """Calls one node's API. The connection pool grows to the peak number of concurrent calls."""
 
     def __init__(self, server: Optional[str], api_key: Optional[str], home: Optional[str], timeout: float) -> None:
         self._timeout = timeout
         self._headers: dict[str, str] = {}
         self._context: Optional[ssl.SSLContext] = None
         self._idle: list[http.client.HTTPConnection] = []
-        self._process = os.getpid()
+        self._pid = os.getpid()
         if server is None:
             self._socket_path = os.path.join(home or _default_home(), "muster.sock")
             return
         if not api_key:
             raise MusterError(
                 "UNAUTHENTICATED",
-                "there is no API key for the server",
-                suggestion="set MUSTER_API_KEY to one made with: muster keys create",
+                "a remote server requires an API key",
+                suggestion="create a key with `muster keys create` and set MUSTER_API_KEY",
             )
         self._socket_path = ""
         parts = urlsplit(server if "://" in server else "https://" + server)
         if parts.scheme != "https" or not parts.hostname:
-            raise MusterError("INVALID_CONFIG", "this is not the address of a node", server, "write https://HOST:PORT")
+            raise MusterError("INVALID_CONFIG", "invalid server address", server, "use https://HOST:PORT")
         self._host, self._port = parts.hostname, parts.port or _DEFAULT_PORT
         self._headers["authorization"] = "Bearer " + api_key.strip()
-        self._context = self._trust(api_key)
+        self._context = self._fetch_ca(api_key)
 
     def json(
         self,
@@ -77,9 +83,9 @@ class Api:
         headers: Optional[Mapping[str, str]] = None,
         timeout: Optional[float] = None,
     ) -> Any:
-        """The ``data`` of an answer."""
-        answer = self.call(method, path, body, query, {"accept": "application/json", **(headers or {})}, timeout)
-        return json.loads(answer).get("data")
+        """Makes a request and returns the ``data`` field of the JSON response."""
+        payload = self.call(method, path, body, query, {"accept": "application/json", **(headers or {})}, timeout)
+        return json.loads(payload).get("data")
 
     def call(
         self,
@@ -90,9 +96,9 @@ class Api:
         headers: Optional[Mapping[str, str]] = None,
         timeout: Optional[float] = None,
     ) -> bytes:
-        """The bytes of an answer. Raises MusterError for any other than a success."""
-        given = {key: value for key, value in (query or {}).items() if value is not None}
-        target = "/api/v1" + path + ("?" + urlencode(given) if given else "")
+        """Makes a request and returns the response body. Raises MusterError unless the status is 2xx."""
+        params = {key: value for key, value in (query or {}).items() if value is not None}
+        target = "/api/v1" + path + ("?" + urlencode(params) if params else "")
         sent = {**self._headers, **(headers or {})}
         content = None
         if body is not None:
@@ -101,38 +107,38 @@ class Api:
         exchange = partial(self._exchange, timeout or self._timeout, method, target, content, sent)
         try:
             try:
-                status, answer = exchange()
-            except _CUT:
-                # Done twice, these are as done once.
+                status, payload = exchange()
+            except _CONNECTION_LOST:
+                # Retry only idempotent requests.
                 if method != "GET" and "idempotency-key" not in sent:
                     raise
-                status, answer = exchange()
+                status, payload = exchange()
         except (OSError, http.client.HTTPException) as error:
             raise self._unreachable(error) from error
         if 200 <= status < 300:
-            return answer
-        raise _refusal(status, answer)
+            return payload
+        raise _decode_error(status, payload)
 
     def _exchange(self, timeout: float, *request: Any) -> tuple[int, bytes]:
-        connection = self._take() or self._connect(timeout)
+        connection = self._take_idle() or self._connect(timeout)
         try:
             if connection.sock is not None:
                 connection.sock.settimeout(timeout)
             connection.request(*request)
             response = connection.getresponse()
-            answer = response.read()
+            payload = response.read()
         except BaseException:
             connection.close()
             raise
         if connection.sock is not None:
             self._idle.append(connection)
-        return response.status, answer
+        return response.status, payload
 
-    def _take(self) -> Optional[http.client.HTTPConnection]:
-        """One that nobody uses, and that is not cut."""
-        if self._process != os.getpid():
-            # A child has its parent's connections, and must not talk on them.
-            self._idle, self._process = [], os.getpid()
+    def _take_idle(self) -> Optional[http.client.HTTPConnection]:
+        """Returns an idle connection that is still open, or None."""
+        if self._pid != os.getpid():
+            # After a fork, the child must not use the connections that it inherited.
+            self._idle, self._pid = [], os.getpid()
         while True:
             try:
                 connection = self._idle.pop()
@@ -147,17 +153,17 @@ class Api:
             self._idle.pop().close()
 
     def stream(self, path: str, query: Mapping[str, Any]) -> Stream:
-        """A connection to a port of a task. Raises MusterError."""
+        """Opens a stream to a task's port. Raises MusterError."""
         connection = self._connect(self._timeout)
         try:
-            status, answer = upgrade(connection, f"/api/v1{path}?{urlencode(query)}", self._headers)
+            status, payload = upgrade(connection, f"/api/v1{path}?{urlencode(query)}", self._headers)
         except OSError as error:
             connection.close()
             raise self._unreachable(error) from error
         if status == 101:
             return Stream(connection.sock)
         connection.close()
-        raise _refusal(status, answer)
+        raise _decode_error(status, payload)
 
     def _connect(self, timeout: float) -> http.client.HTTPConnection:
         if self._context is None:
@@ -166,21 +172,23 @@ class Api:
 
     def _unreachable(self, error: Exception) -> MusterError:
         if isinstance(error, socket.timeout):
-            return MusterError("TIMEOUT", "the node did not answer in time", self._where)
-        suggestion = "start one with: muster up; or set MUSTER_SERVER and MUSTER_API_KEY" if self._socket_path else None
-        return MusterError("UNAVAILABLE", "the node cannot be reached", f"{self._where}: {error}", suggestion)
+            return MusterError("TIMEOUT", "the request to the node timed out", self._address)
+        suggestion = None
+        if self._socket_path:
+            suggestion = "start a node with `muster up`, or set MUSTER_SERVER and MUSTER_API_KEY"
+        return MusterError("UNAVAILABLE", "the node cannot be reached", f"{self._address}: {error}", suggestion)
 
     @property
-    def _where(self) -> str:
+    def _address(self) -> str:
         return self._socket_path or f"{self._host}:{self._port}"
 
-    def _trust(self, api_key: str) -> ssl.SSLContext:
-        """Trusts the CA that the key names, which the node itself may then give."""
+    def _fetch_ca(self, api_key: str) -> ssl.SSLContext:
+        """Downloads the CA from the node and trusts it if it matches the fingerprint in the API key."""
         expected = _fingerprint_of(api_key)
-        anyone = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        anyone.check_hostname = False
-        anyone.verify_mode = ssl.CERT_NONE
-        connection = http.client.HTTPSConnection(self._host, self._port, timeout=self._timeout, context=anyone)
+        unverified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        unverified.check_hostname = False
+        unverified.verify_mode = ssl.CERT_NONE
+        connection = http.client.HTTPSConnection(self._host, self._port, timeout=self._timeout, context=unverified)
         try:
             connection.request("GET", "/ca.pem")
             text = connection.getresponse().read(1 << 20).decode("ascii", "replace")
@@ -191,17 +199,17 @@ class Api:
         for pem in re.findall(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", text, re.S):
             digest = hashlib.sha256(ssl.PEM_cert_to_DER_cert(pem)).digest()
             if digest[:_FINGERPRINT_BYTES] == expected:
-                return trusting(pem)
+                return tls_context_for(pem)
         raise MusterError(
             "UNAUTHENTICATED",
-            "this node is not of the cluster that the API key is for",
-            f"{self._where} has another CA",
-            "check MUSTER_SERVER, or make a new key: muster keys create",
+            "the API key belongs to a different cluster",
+            f"{self._address} has a different CA",
+            "check MUSTER_SERVER, or create a new key with `muster keys create`",
         )
 
 
-def trusting(pem: str) -> ssl.SSLContext:
-    """Any machine with a certificate of this CA: nodes are reached by changing addresses."""
+def tls_context_for(pem: str) -> ssl.SSLContext:
+    """Accepts any certificate signed by this CA, whatever its host name, because node addresses change."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.load_verify_locations(cadata=pem)
@@ -209,7 +217,7 @@ def trusting(pem: str) -> ssl.SSLContext:
 
 
 def is_readable(connection: socket.socket) -> bool:
-    """Of one on which nothing is asked: it was cut."""
+    """Checks for pending input. On an idle connection, this means that the peer has closed it."""
     if not hasattr(select, "poll"):
         return bool(select.select([connection], [], [], 0)[0])
     poll = select.poll()
@@ -229,7 +237,7 @@ class _LocalConnection(http.client.HTTPConnection):
 
 
 def segment(text: str) -> str:
-    """A part of a path, whatever is in it."""
+    """Percent-encodes text as a single URL path segment."""
     return quote(text, safe="")
 
 
@@ -244,7 +252,7 @@ def _default_home() -> str:
 
 
 def _fingerprint_of(api_key: str) -> bytes:
-    """Of ``mk1_<fingerprint>_<id>_<secret>``, each part in base32."""
+    """Extracts the CA fingerprint from ``mk1_<fingerprint>_<id>_<secret>``, whose parts are base32."""
     parts = api_key.strip().lower().split("_")
     try:
         number = 0
@@ -254,15 +262,17 @@ def _fingerprint_of(api_key: str) -> bytes:
             raise ValueError
     except (IndexError, ValueError):
         raise MusterError(
-            "UNAUTHENTICATED", "this is not an API key", suggestion="make one with: muster keys create"
+            "UNAUTHENTICATED", "malformed API key", suggestion="create one with `muster keys create`"
         ) from None
-    # 26 letters are 130 bits; the last two are not used.
+    # 26 base32 characters hold 130 bits; the last two are padding.
     return (number >> 2).to_bytes(_FINGERPRINT_BYTES, "big")
 
 
-def _refusal(status: int, answer: bytes) -> MusterError:
+def _decode_error(status: int, payload: bytes) -> MusterError:
     try:
-        told = json.loads(answer)
-        return MusterError(told["error_code"], told["message"], told.get("details"), told.get("suggestion"))
+        fields = json.loads(payload)
+        return MusterError(fields["error_code"], fields["message"], fields.get("details"), fields.get("suggestion"))
     except (ValueError, KeyError, TypeError):
-        return MusterError("INTERNAL", f"the answer was HTTP status {status}", suggestion="is this a Muster node?")
+        return MusterError(
+            "INTERNAL", f"unexpected HTTP status {status}", suggestion="check that the server is a Muster node"
+        )

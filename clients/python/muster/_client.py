@@ -1,3 +1,5 @@
+"""The public interface: ``connect`` and ``Client``."""
+
 from __future__ import annotations
 
 import os
@@ -21,17 +23,17 @@ def connect(
     home: Optional[str] = None,
     timeout: float = 60.0,
 ) -> "Client":
-    """A client of the node on this machine; or of ``server``, or MUSTER_SERVER, with a key (or MUSTER_API_KEY).
+    """Creates a client for a remote ``server``, or for the local node if no server is set.
 
-    ``home`` is the folder of the node here, where it is another than usual; ``timeout`` are seconds that an answer
-    may take. Raises MusterError.
+    ``server`` and ``api_key`` default to MUSTER_SERVER and MUSTER_API_KEY. ``home`` overrides the local node's
+    data directory. ``timeout`` is the response timeout in seconds. Raises MusterError.
     """
     server = server or (None if home else os.environ.get("MUSTER_SERVER"))
     return Client(Api(server, api_key or os.environ.get("MUSTER_API_KEY"), home, timeout), timeout)
 
 
 class Client:
-    """Memory and processes of a cluster. Threads may share one; all methods raise MusterError."""
+    """A thread-safe client for a cluster. All methods raise MusterError on failure."""
 
     def __init__(self, api: Api, timeout: float) -> None:
         self._api = api
@@ -47,7 +49,7 @@ class Client:
         self.close()
 
     def close(self) -> None:
-        """Regions that were allocated without a lease end with it, and so do the workers of functions."""
+        """Closes the client. This stops function workers and frees regions allocated without a lease."""
         self._functions.close()
         self._memory.close()
         self._api.close()
@@ -64,50 +66,53 @@ class Client:
         label: str = "",
         node: Optional[str] = None,
     ) -> int:
-        """Allocates ``size`` bytes of zeros where most is free, or on ``node``; returns the handle.
+        """Allocates a zero-filled region of ``size`` bytes and returns its handle.
 
-        The region ends with this client, or after ``seconds``; with ``keep`` it stays until it is freed. With
-        ``persist``, which needs one of these, it survives a reboot of its machine; with ``replicas=2``, which does
-        too, the loss of a machine. ``gpu`` takes memory of an NVIDIA card.
+        The region is placed on ``node``, or by default on the node with the most free memory. ``gpu`` allocates
+        it on an NVIDIA GPU.
+
+        By default the region is freed when this client closes. With ``seconds`` it is freed after that time, and
+        with ``keep`` only by ``rfree``. ``persist`` makes it survive a reboot of its node, and ``replicas=2`` the
+        loss of a node; both require ``seconds`` or ``keep``.
         """
         return self._memory.allocate(size, seconds, keep, persist, gpu, replicas, label, node)
 
     def rrealloc(
         self, handle: int, size: int, *, seconds: Optional[float] = None, keep: Optional[bool] = None
     ) -> None:
-        """Changes the size, and the lease where one is given. What is added is zero; the handle stays."""
+        """Resizes a region, and changes its lease if one is given. Added bytes are zero. The handle stays valid."""
         self._memory.resize(handle, size, seconds, keep)
 
     def rfree(self, handle: int) -> None:
-        """Ends a region, and wipes it."""
+        """Frees a region and wipes its contents."""
         self._memory.free(handle)
 
     def rwrite(self, handle: int, data: Union[bytes, bytearray, memoryview], offset: int = 0) -> None:
-        """Writes ``data`` at ``offset``: all of it, or nothing where it would reach past the end."""
+        """Writes ``data`` at ``offset``, in chunks of up to 16 MiB. A chunk that extends past the end is rejected."""
         self._memory.write(handle, data, offset)
 
     def rread(self, handle: int, length: Optional[int] = None, offset: int = 0) -> bytes:
-        """``length`` bytes from ``offset``; without a length, all up to the end."""
+        """Reads ``length`` bytes at ``offset``. Without ``length``, reads to the end of the region."""
         if length is None:
             length = self._memory.region(handle).size - offset
         return self._memory.read(handle, length, offset)
 
     def rcas(self, handle: int, offset: int, expected: int, new: int) -> int:
-        """Replaces the 8 bytes there by ``new`` if they are ``expected``; returns what was there."""
+        """Atomic compare-and-swap on the big-endian 64-bit integer at ``offset``. Returns the previous value."""
         return self._memory.swap(handle, offset, expected, new)
 
     def radd(self, handle: int, offset: int, number: int = 1) -> int:
-        """Adds to the 8 bytes there, which are a big-endian number; returns the sum."""
+        """Atomically adds to the big-endian 64-bit integer at ``offset`` and returns the new value."""
         return self._memory.add(handle, offset, number)
 
     def rgrant(self, handle: int, grantee: str, rights: str = "r") -> None:
-        """Lets somebody else (``key:ci``, ``user:ann``) read (``r``), write (``w``) or both; ``""`` ends that."""
+        """Gives ``grantee`` (``key:ci``, ``user:ann``) ``r``, ``w`` or ``rw`` access. ``""`` revokes access."""
         if rights not in _RIGHTS:
-            raise MusterError("INVALID_ARGUMENT", 'rights are "r", "w", "rw" or ""', repr(rights))
+            raise MusterError("INVALID_ARGUMENT", 'rights must be "r", "w", "rw" or ""', repr(rights))
         self._memory.grant(handle, grantee, _RIGHTS[rights])
 
     def rstat(self, handle: int) -> Region:
-        """Size, lease, rights and label of a region, and whether it survives a reboot."""
+        """Returns a region's size, lease, rights, label, persistence and replication state."""
         return self._memory.region(handle)
 
     def rspawn(
@@ -122,13 +127,16 @@ class Client:
         node: Optional[str] = None,
         **spec: Any,
     ) -> Job:
-        """Starts a process on a machine with room for it. ``spec`` are other fields of a task: see docs/guides/tasks.md."""
+        """Starts a process on a node with enough free resources.
+
+        ``spec`` holds additional task fields; see docs/guides/tasks.md.
+        """
         if isinstance(command, str):
-            suggestion = 'name program and arguments one by one: ["uname", "-a"], or ["sh", "-c", "…"]'
-            raise MusterError("INVALID_ARGUMENT", "a command is a list", repr(command), suggestion)
+            suggestion = 'pass the program and its arguments separately: ["uname", "-a"], or ["sh", "-c", "…"]'
+            raise MusterError("INVALID_ARGUMENT", "the command must be a list", repr(command), suggestion)
         body = _spec(memory_mb, cpus, gpu_count, gpu_memory_mb, env, node, spec)
-        once = {"idempotency-key": str(uuid.uuid4())}
-        return Job(self._api, self._api.json("POST", "/tasks", {**body, "command": list(command)}, headers=once))
+        headers = {"idempotency-key": str(uuid.uuid4())}
+        return Job(self._api, self._api.json("POST", "/tasks", {**body, "command": list(command)}, headers=headers))
 
     def map(
         self,
@@ -146,14 +154,18 @@ class Client:
         node: Optional[str] = None,
         **spec: Any,
     ) -> Iterator[Any]:
-        """``map`` on the machines of the cluster: every answer once, in order, also when machines are lost.
+        """Like the built-in ``map``, but runs the calls on the cluster.
 
-        ``workers`` are as many as the cluster has CPUs, or fewer; ``progress`` is told how many calls are done. An
-        exception of the function is raised in its turn, or is the answer with ``return_exceptions``. With ``trust``
-        answers may be objects of any class, which lets a machine that lies run what it wants here. The rest says
-        what each worker needs, as for ``rspawn``. Leaving the loop ends what is under way.
+        Yields each result exactly once and in order, even if nodes fail. Leaving the loop cancels the remaining
+        calls.
+
+        ``workers`` defaults to the cluster's CPU count, limited to 64 and to the number of items. ``progress``
+        receives the number of finished calls. An exception from ``function`` is raised when iteration reaches
+        that call, or is yielded as its result with ``return_exceptions``. ``trust`` allows results of any class,
+        which lets a malicious node run arbitrary code in this process. The remaining arguments apply to each
+        worker, as in ``rspawn``.
         """
-        needs = _spec(memory_mb, cpus, gpu_count, gpu_memory_mb, env, node, spec)
+        worker_spec = _spec(memory_mb, cpus, gpu_count, gpu_memory_mb, env, node, spec)
         if workers is None:
             workers = min(64, int(self._api.json("GET", "/status")["resources"]["cpus_total"]))
             workers = min([workers, *(len(each) for each in items if hasattr(each, "__len__"))])
@@ -161,26 +173,26 @@ class Client:
             self._functions,
             function,
             zip(*items),
-            needs,
+            worker_spec,
             workers=max(1, workers),
             is_trusted=trust,
             returns_exceptions=return_exceptions,
             progress=progress,
         )
-        return calls.answers()
+        return calls.results()
 
     def run(self, function: Callable[..., Any], *arguments: Any, **named: Any) -> Any:
-        """Calls a function on a machine of the cluster, and returns what it does. For more, see ``map``."""
+        """Calls a function on a cluster node and returns its result. Use ``map`` for more options."""
         call = partial(function, *arguments, **named)
-        (answer,) = Calls(self._functions, call, [()], {}, workers=1).answers()
-        return answer
+        (result,) = Calls(self._functions, call, [()], {}, workers=1).results()
+        return result
 
     def job(self, id: str) -> Job:
-        """A job that was started earlier, by its id or name."""
+        """Looks up an existing job by ID or name."""
         return Job(self._api, self._api.json("GET", "/tasks/" + segment(id)))
 
 
-def _some(**fields: Any) -> dict[str, Any]:
+def _non_empty(**fields: Any) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if value is not None and value != {}}
 
 
@@ -193,14 +205,14 @@ def _spec(
     node: Optional[str],
     others: dict[str, Any],
 ) -> dict[str, Any]:
-    """Of a task, but its command."""
+    """Builds a task specification without the command."""
     resources = {
         "cpus": cpus,
         "memory_bytes": memory_mb and memory_mb << 20,
         "gpus": gpu_count,
         "gpu_memory_bytes": gpu_memory_mb and gpu_memory_mb << 20,
     }
-    spec = {**others, **_some(env=env and dict(env), resources=_some(**resources))}
+    spec = {**others, **_non_empty(env=env and dict(env), resources=_non_empty(**resources))}
     if node is not None:
         spec["requirements"] = {**spec.get("requirements", {}), "node": node}
     return spec

@@ -1,4 +1,4 @@
-"""Functions on other machines. Workers are ordinary tasks; calls travel to their ports, and are stored nowhere."""
+"""Remote function calls. Workers are ordinary tasks. Calls go directly to a worker's port and are not stored."""
 
 from __future__ import annotations
 
@@ -14,53 +14,53 @@ from typing import Any, Callable, Iterable, Iterator, NamedTuple, Optional
 
 from . import _pickles, _worker
 from ._api import Api, MusterError, segment
-from ._stream import Silence, Stream
+from ._stream import ReadTimeout, Stream
 
 _LENGTH = struct.Struct(">Q")
 _COUNT = struct.Struct(">I")
-#: Calls travel together: as many as take about so long.
+#: Target duration of a batch of calls. The batch size adapts to it.
 _BATCH_SECONDS = 0.1
 _BATCH_CALLS_MAX = 10_000
-#: A batch goes with fewer when the next items are slow to come.
+#: If the input iterator is slow, a partial batch is sent after this time.
 _GATHER_SECONDS = 0.05
-#: What was answered out of its turn waits, up to here.
-_HELD_BYTES_MAX = 64 << 20
-_HELD_BATCHES_MAX = 1000
-#: After so long without an answer, the cluster is asked whether the worker is still there.
-_SILENCE_SECONDS = 5.0
-#: A call that was alone when its worker ended, so many times, has done it.
-_DEATHS_MAX = 3
-#: Workers that end before they can be reached, one after the other.
-_FALSE_STARTS_MAX = 3
+#: Limits on buffered out-of-order results.
+_BUFFERED_BYTES_MAX = 64 << 20
+_BUFFERED_BATCHES_MAX = 1000
+#: After this long without a response, the client checks whether the worker's task is still running.
+_LIVENESS_CHECK_SECONDS = 5.0
+#: A call fails after its worker has died this many times while running only that call.
+_CRASHES_MAX = 3
+#: Limit on consecutive workers that exit before the client can connect.
+_START_FAILURES_MAX = 3
 _UNREACHABLE_SECONDS = 600.0
-#: What nobody waits for ends within a second.
-_SETTLE_SECONDS = 3.0
+#: Time allowed for a worker to stop. Abandoned calls notice their cancellation within a second.
+_SHUTDOWN_SECONDS = 3.0
 _ENDED = frozenset({"completed", "failed", "cancelled", "timeout"})
 
 
 class RemoteError(Exception):
-    """An exception of a function that cannot be made again here, or as the cause of one that can: where it was."""
+    """A remote exception that cannot be unpickled locally, or the remote traceback (``__cause__``) of one that can."""
 
 
-class _Gone(Exception):
-    """The worker has ended."""
+class _WorkerExited(Exception):
+    """The worker's task has finished."""
 
     def __init__(self, task: dict[str, Any]) -> None:
-        how = task.get("signal") or f"exit code {task.get('exit_code')}"
-        super().__init__(task.get("reason") or f"{task['state']}, {how}")
+        cause = task.get("signal") or f"exit code {task.get('exit_code')}"
+        super().__init__(task.get("reason") or f"{task['state']}, {cause}")
         self.is_fault = task["state"] != "completed"
 
 
-class _Cut(Exception):
-    """Its machine was lost: another one begins anew."""
+class _AttemptLost(Exception):
+    """The worker's node was lost, and its task restarts as a new attempt."""
 
 
 class _Stopped(Exception):
-    """Nobody wants answers any more."""
+    """The caller has stopped consuming results."""
 
 
 class Worker:
-    """A task that calls functions, for one thread at a time."""
+    """A task that executes function calls. Not thread-safe."""
 
     def __init__(self, api: Api, spec: dict[str, Any]) -> None:
         self._api = api
@@ -70,44 +70,46 @@ class Worker:
         self._function: Any = None
         self._version = (0, 0)
         version = f"python3.{sys.version_info[1]}"
-        best = f'command -v {version} >/dev/null && exec {version} -c "$MUSTER_WORKER"'
+        same_version = f'command -v {version} >/dev/null && exec {version} -c "$MUSTER_WORKER"'
         env = {
             **spec.get("env", {}),
-            "MUSTER_WORKER": _text_of_worker() + "\nmain()\n",
+            "MUSTER_WORKER": _worker_source() + "\nmain()\n",
             "MUSTER_WORKER_TOKEN": self._token,
             "MUSTER_WORKER_MEMORY": str(spec.get("resources", {}).get("memory_bytes", 0)),
         }
-        usual = {"name": "functions", "ports": {"calls": {}}, "replace_after_ms": 5000}
-        body = {**usual, **spec, "env": env, "command": ["sh", "-c", best + '; exec python3 -c "$MUSTER_WORKER"']}
+        defaults = {"name": "functions", "ports": {"calls": {}}, "replace_after_ms": 5000}
+        command = ["sh", "-c", same_version + '; exec python3 -c "$MUSTER_WORKER"']
+        body = {**defaults, **spec, "env": env, "command": command}
         self._path = "/tasks/" + segment(api.json("POST", "/tasks", body)["id"])
 
-    def reach(self, stopped: threading.Event, attempt: int = 0) -> None:
-        """Waits until it runs, and connects.
+    def connect(self, stopped: threading.Event, attempt: int = 0) -> None:
+        """Waits until the task is running, then connects.
 
-        Raises _Gone, _Stopped; _Cut when it is no longer that attempt; MusterError where nobody can be asked.
+        Raises _WorkerExited, _Stopped, _AttemptLost if ``attempt`` is no longer the running attempt, and
+        MusterError if the node stays unreachable.
         """
-        pause, heard = 0.02, time.monotonic()
+        pause, last_response = 0.02, time.monotonic()
         while self._stream is None:
             try:
                 task = self._api.json("GET", self._path)
-                heard = time.monotonic()
+                last_response = time.monotonic()
                 if task["state"] in _ENDED:
-                    raise _Gone(task)
+                    raise _WorkerExited(task)
                 if attempt > 0 and (task["state"] != "running" or task["attempt"] != attempt):
-                    raise _Cut
+                    raise _AttemptLost
                 if task["state"] == "running":
-                    self._connect(task["attempt"])
+                    self._open_stream(task["attempt"])
                     return
-            except (MusterError, OSError, Silence) as error:
+            except (MusterError, OSError, ReadTimeout) as error:
                 if isinstance(error, MusterError) and error.code == "NOT_FOUND":
-                    raise _Gone({"state": "deleted"}) from error
-                if time.monotonic() - heard > _UNREACHABLE_SECONDS:
+                    raise _WorkerExited({"state": "deleted"}) from error
+                if time.monotonic() - last_response > _UNREACHABLE_SECONDS:
                     raise
             if stopped.wait(pause):
                 raise _Stopped
             pause = min(1.0, pause * 1.5)
 
-    def _connect(self, attempt: int) -> None:
+    def _open_stream(self, attempt: int) -> None:
         stream = self._api.stream(self._path + "/connect", {"port": "calls"})
         try:
             stream.send(self._token.encode())
@@ -119,7 +121,7 @@ class Worker:
         self._stream, self._attempt, self._function = stream, attempt, None
 
     def call(self, function: "Function", calls: bytes, stopped: threading.Event) -> bytearray:
-        """Raises what `reach` does."""
+        """Sends a batch of calls and returns the response. Raises the same exceptions as ``connect``."""
         while True:
             attempt, stream = self._attempt, self._stream
             try:
@@ -132,76 +134,76 @@ class Worker:
                 _send(stream, b"c", calls)
                 return self._receive(stream, stopped)
             except OSError:
-                self.rest()
-            self.reach(stopped, attempt)
+                self.disconnect()
+            self.connect(stopped, attempt)
 
     def _receive(self, stream: Stream, stopped: threading.Event) -> bytearray:
         size: Optional[int] = None
-        heard = time.monotonic()
+        last_response = time.monotonic()
         while True:
             try:
                 if size is None:
                     size = _LENGTH.unpack(stream.read(_LENGTH.size, 1.0))[0]
                 return stream.read(size, 1.0)
-            except Silence:
+            except ReadTimeout:
                 if stopped.is_set():
                     raise _Stopped from None
-            if time.monotonic() - heard > _SILENCE_SECONDS:
-                # A machine that has lost its power closes no connection.
+            if time.monotonic() - last_response > _LIVENESS_CHECK_SECONDS:
+                # A node that loses power does not close its connections.
                 task = self._api.json("GET", self._path)
-                heard = time.monotonic()
+                last_response = time.monotonic()
                 if task["state"] != "running" or task["attempt"] != self._attempt:
                     raise ConnectionError
 
-    def rest(self) -> None:
-        """Until it is used again; after a minute it ends by itself."""
+    def disconnect(self) -> None:
+        """Disconnects until the next use. The worker exits after a minute without a client."""
         stream, self._stream = self._stream, None
         if stream is not None:
             stream.close()
 
-    def end(self) -> None:
-        """Nobody needs it any more: it ends as done. One that has not begun, or does not hear that, is cancelled."""
+    def stop(self) -> None:
+        """Shuts the worker down so that its task completes. Cancels it if it has not started or does not respond."""
         try:
-            if self._is_dismissed():
+            if self._try_shutdown():
                 return
             self._api.json("POST", self._path + "/cancel", {})
         except (MusterError, OSError):
-            # It has ended, or does so alone.
+            # The worker has already exited, or will exit on its idle timeout.
             pass
         finally:
-            self.rest()
+            self.disconnect()
 
-    def _is_dismissed(self) -> bool:
-        until = time.monotonic() + _SETTLE_SECONDS
-        while time.monotonic() < until:
+    def _try_shutdown(self) -> bool:
+        deadline = time.monotonic() + _SHUTDOWN_SECONDS
+        while time.monotonic() < deadline:
             try:
                 if self._stream is None:
                     task = self._api.json("GET", self._path)
                     if task["state"] not in ("assigned", "running"):
                         return task["state"] in _ENDED
-                    self._connect(task["attempt"])
-                return self._dismiss()
-            except (OSError, Silence, MusterError):
-                # It may be about to listen.
-                self.rest()
+                    self._open_stream(task["attempt"])
+                return self._send_exit()
+            except (OSError, ReadTimeout, MusterError):
+                # The worker may not be listening yet.
+                self.disconnect()
                 time.sleep(0.05)
         return False
 
-    def _dismiss(self) -> bool:
-        """Raises Silence when it does not end."""
+    def _send_exit(self) -> bool:
+        """Sends the exit message and waits for the connection to close. Raises ReadTimeout if it stays open."""
         if self._stream is None:
             return False
         _send(self._stream, b"e", b"")
         try:
             while True:
-                # An answer that nobody wants may be on its way.
-                self._stream.read(1, _SETTLE_SECONDS)
+                # Discard any response that is still in flight.
+                self._stream.read(1, _SHUTDOWN_SECONDS)
         except OSError:
             return True
 
 
-def _text_of_worker() -> str:
-    """Also in a worker, which has it from elsewhere than a file."""
+def _worker_source() -> str:
+    """Returns the worker's source through its loader, because inside a worker it does not come from a file."""
     spec = _worker.__spec__
     return spec.loader.get_source(spec.name)  # type: ignore[union-attr]
 
@@ -215,58 +217,58 @@ def _send(stream: Stream, kind: bytes, content: bytes) -> None:
 
 
 class Function:
-    """As workers take it."""
+    """A function, pickled for sending to workers."""
 
     def __init__(self, function: Callable[..., Any]) -> None:
         if not callable(function):
-            raise TypeError(f"a {type(function).__name__} is no function")
+            raise TypeError(f"{type(function).__name__} object is not callable")
         content, self._has_code = _pickles.dumps(function)
-        self.pickled, _ = _pickles.dumps((_pickles.texts_of_program(), content))
+        self.pickled, _ = _pickles.dumps((_pickles.program_sources(), content))
 
     def check(self, version: tuple[int, int]) -> None:
-        here = sys.version_info[:2]
-        if self._has_code and version != here:
+        local = sys.version_info[:2]
+        if self._has_code and version != local:
             raise MusterError(
                 "FAILED_PRECONDITION",
-                f"the function is for Python {here[0]}.{here[1]}, and a worker has {version[0]}.{version[1]}",
-                suggestion="put it into a module of its own: those travel as text; or install this version there",
+                f"the function requires Python {local[0]}.{local[1]}, but a worker runs {version[0]}.{version[1]}",
+                suggestion="move it to a module, which is sent as source, or install this version on the node",
             )
 
 
 class _Batch(NamedTuple):
-    #: Index of the first.
+    #: Index of the first call.
     start: int
     calls: list[tuple[Any, ...]]
-    #: How often its worker has ended during these alone.
-    deaths: int = 0
+    #: Number of times that a worker has died while running exactly this batch.
+    crashes: int = 0
 
 
 class Functions:
-    """The workers of one client, which stay warm for the next calls."""
+    """A client's worker pool. Idle workers stay warm for later calls."""
 
     def __init__(self, api: Api) -> None:
         self.api = api
         self._lock = threading.Lock()
         self._idle: list[tuple[str, Worker]] = []
-        #: With what ends them.
+        #: Each thread with the event that stops it.
         self._threads: list[tuple[threading.Thread, threading.Event]] = []
 
-    def take(self, spec: dict[str, Any]) -> Worker:
+    def acquire(self, spec: dict[str, Any]) -> Worker:
         found = self._find(spec)
         if found is not None:
             return found
         for thread, stopped in list(self._threads):
-            # The worker of calls that have just ended is on its way back, or ends.
+            # This thread's calls have just finished, so its worker is about to be released or stopped.
             if stopped.is_set() and thread is not threading.current_thread():
-                thread.join(_SETTLE_SECONDS)
+                thread.join(_SHUTDOWN_SECONDS)
         found = self._find(spec)
         if found is not None:
             return found
         with self._lock:
             others, self._idle = self._idle, []
         for _, worker in others:
-            # What they hold of the machines, the new one may need.
-            worker.end()
+            # Stop idle workers with other specs, because the new worker may need their resources.
+            worker.stop()
         return Worker(self.api, spec)
 
     def _find(self, spec: dict[str, Any]) -> Optional[Worker]:
@@ -277,8 +279,8 @@ class Functions:
                     return worker
         return None
 
-    def give_back(self, spec: dict[str, Any], worker: Worker) -> None:
-        worker.rest()
+    def release(self, spec: dict[str, Any], worker: Worker) -> None:
+        worker.disconnect()
         with self._lock:
             self._idle.append((repr(spec), worker))
 
@@ -296,11 +298,11 @@ class Functions:
         for thread, _ in self._threads:
             thread.join(10)
         while self._idle:
-            self._idle.pop()[1].end()
+            self._idle.pop()[1].stop()
 
 
 class Calls:
-    """Many calls of one function. The thread that takes the answers also reads the items."""
+    """Many calls of one function. The thread that consumes the results also reads the input items."""
 
     def __init__(
         self,
@@ -325,183 +327,183 @@ class Calls:
         self._changed = threading.Condition()
         self._stopped = threading.Event()
         self._waiting: deque[_Batch] = deque()
-        #: By the index of the first call, as they came.
-        self._answers: dict[int, tuple[int, Any]] = {}
-        self._held_bytes = 0
+        #: Raw responses with their call counts, keyed by the index of the batch's first call.
+        self._responses: dict[int, tuple[int, Any]] = {}
+        self._buffered_bytes = 0
         self._batch_calls = 1
-        self._read = 0
-        self._is_read = False
-        self._answered = 0
-        self._slots = workers
-        self._problem: Optional[BaseException] = None
+        self._input_count = 0
+        self._input_exhausted = False
+        self._finished = 0
+        self._live_threads = workers
+        self._error: Optional[BaseException] = None
 
-    def answers(self) -> Iterator[Any]:
+    def results(self) -> Iterator[Any]:
         self._pool.start(self._work, self._workers, self._stopped)
-        next_index, told = 0, 0
+        next_index, reported = 0, 0
         try:
             while True:
                 self._feed()
                 with self._changed:
-                    while next_index not in self._answers and not self._is_hungry:
-                        if self._slots == 0 and self._problem is not None:
-                            raise self._problem
-                        if self._is_read and next_index == self._read:
+                    while next_index not in self._responses and not self._needs_input:
+                        if self._live_threads == 0 and self._error is not None:
+                            raise self._error
+                        if self._input_exhausted and next_index == self._input_count:
                             return
                         self._changed.wait()
-                    count, answer = self._answers.pop(next_index, (0, b""))
-                    self._held_bytes -= len(answer)
-                    answered = self._answered
-                if self._progress is not None and answered != told:
-                    told = answered
-                    self._progress(answered)
+                    count, response = self._responses.pop(next_index, (0, b""))
+                    self._buffered_bytes -= len(response)
+                    finished = self._finished
+                if self._progress is not None and finished != reported:
+                    reported = finished
+                    self._progress(finished)
                 next_index += count
                 if count > 0:
-                    yield from self._opened(answer, count)
+                    yield from self._decode(response, count)
         finally:
             self._stopped.set()
             with self._changed:
                 self._changed.notify_all()
 
     @property
-    def _is_hungry(self) -> bool:
-        is_full = self._held_bytes > _HELD_BYTES_MAX or len(self._answers) > _HELD_BATCHES_MAX
-        return not self._is_read and not is_full and len(self._waiting) < 2 * self._workers
+    def _needs_input(self) -> bool:
+        is_full = self._buffered_bytes > _BUFFERED_BYTES_MAX or len(self._responses) > _BUFFERED_BATCHES_MAX
+        return not self._input_exhausted and not is_full and len(self._waiting) < 2 * self._workers
 
     def _feed(self) -> None:
-        while self._is_hungry:
-            until = time.monotonic() + _GATHER_SECONDS
+        while self._needs_input:
+            deadline = time.monotonic() + _GATHER_SECONDS
             calls: list[tuple[Any, ...]] = []
             for call in islice(self._source, self._batch_calls):
                 calls.append(call)
-                if time.monotonic() > until:
+                if time.monotonic() > deadline:
                     break
             else:
-                self._is_read = len(calls) < self._batch_calls
+                self._input_exhausted = len(calls) < self._batch_calls
             with self._changed:
                 if calls:
-                    self._waiting.append(_Batch(self._read, calls))
-                self._read += len(calls)
+                    self._waiting.append(_Batch(self._input_count, calls))
+                self._input_count += len(calls)
                 self._changed.notify_all()
 
     def _work(self) -> None:
-        """What one thread does with one worker after the other."""
+        """Thread body: sends batches to one worker, and replaces the worker when it exits."""
         worker: Optional[Worker] = None
-        false_starts = 0
+        start_failures = 0
         try:
             while True:
-                worker = worker or self._pool.take(self._spec)
+                worker = worker or self._pool.acquire(self._spec)
                 try:
-                    worker.reach(self._stopped)
-                    false_starts = 0
-                    batch = self._take()
+                    worker.connect(self._stopped)
+                    start_failures = 0
+                    batch = self._next_batch()
                     if batch is None:
-                        self._pool.give_back(self._spec, worker)
+                        self._pool.release(self._spec, worker)
                         return
                     self._call(worker, batch)
-                except _Cut:
+                except _AttemptLost:
                     continue
-                except _Gone as gone:
+                except _WorkerExited as exited:
                     worker = None
-                    false_starts += gone.is_fault
-                    if false_starts == _FALSE_STARTS_MAX:
+                    start_failures += exited.is_fault
+                    if start_failures == _START_FAILURES_MAX:
                         raise MusterError(
-                            "UNAVAILABLE", "workers for functions do not start", str(gone), "see: muster tasks list"
-                        ) from gone
+                            "UNAVAILABLE", "function workers failed to start", str(exited), "see `muster tasks list`"
+                        ) from exited
         except _Stopped:
             if worker is not None:
-                worker.end()
+                worker.stop()
         except BaseException as error:
             with self._changed:
-                self._problem = error
+                self._error = error
             if worker is not None:
-                # Else it keeps its part of the machine from others for a minute.
-                worker.end()
+                # Otherwise the worker would hold its resources until its one-minute idle timeout.
+                worker.stop()
         finally:
             with self._changed:
-                self._slots -= 1
+                self._live_threads -= 1
                 self._changed.notify_all()
 
-    def _take(self) -> Optional[_Batch]:
+    def _next_batch(self) -> Optional[_Batch]:
         with self._changed:
             while not self._waiting and not self._stopped.is_set():
                 self._changed.wait()
             return None if self._stopped.is_set() else self._waiting.popleft()
 
     def _call(self, worker: Worker, batch: _Batch) -> None:
-        begun = time.monotonic()
+        started = time.monotonic()
         try:
             calls, _ = _pickles.dumps(batch.calls)
         except MusterError as error:
-            self._failed(batch, error)
+            self._handle_failure(batch, error)
             return
         try:
-            answer = worker.call(self._function, calls, self._stopped)
-        except _Gone as gone:
-            self._died(batch, gone)
+            response = worker.call(self._function, calls, self._stopped)
+        except _WorkerExited as exited:
+            self._handle_crash(batch, exited)
             raise
         except BaseException:
-            self._again([batch])
+            self._requeue([batch])
             raise
-        seconds = time.monotonic() - begun
+        seconds = time.monotonic() - started
         start, items, _ = batch
-        done = _COUNT.unpack_from(answer)[0] or len(items)
+        done = _COUNT.unpack_from(response)[0] or len(items)
         if done > len(items):
-            raise MusterError("INTERNAL", "the answer of a worker makes no sense")
+            raise MusterError("INTERNAL", "malformed response from a worker")
         with self._changed:
             if done >= self._batch_calls or done < len(items):
-                wanted = int(done * min(4.0, _BATCH_SECONDS / max(seconds, 1e-6)))
-                self._batch_calls = max(1, min(_BATCH_CALLS_MAX, wanted))
+                target = int(done * min(4.0, _BATCH_SECONDS / max(seconds, 1e-6)))
+                self._batch_calls = max(1, min(_BATCH_CALLS_MAX, target))
             if done < len(items):
-                # They took longer than was thought: others may have time for the rest.
+                # The batch ran longer than expected. Requeue the rest so that other workers can take it.
                 self._waiting.appendleft(_Batch(start + done, items[done:]))
-            self._keep(start, done, memoryview(answer)[_COUNT.size :])
+            self._store(start, done, memoryview(response)[_COUNT.size :])
 
-    def _keep(self, start: int, count: int, answer: Any) -> None:
-        self._answers[start] = (count, answer)
-        self._held_bytes += len(answer)
-        self._answered += count
+    def _store(self, start: int, count: int, response: Any) -> None:
+        self._responses[start] = (count, response)
+        self._buffered_bytes += len(response)
+        self._finished += count
         self._changed.notify_all()
 
-    def _again(self, batches: list[_Batch]) -> None:
+    def _requeue(self, batches: list[_Batch]) -> None:
         with self._changed:
             self._waiting.extendleft(reversed(batches))
             self._changed.notify_all()
 
-    def _died(self, batch: _Batch, gone: _Gone) -> None:
-        deaths = batch.deaths + gone.is_fault
-        if len(batch.calls) == 1 and deaths < _DEATHS_MAX:
-            self._again([batch._replace(deaths=deaths)])
+    def _handle_crash(self, batch: _Batch, exited: _WorkerExited) -> None:
+        crashes = batch.crashes + exited.is_fault
+        if len(batch.calls) == 1 and crashes < _CRASHES_MAX:
+            self._requeue([batch._replace(crashes=crashes)])
         else:
-            text = f"call {batch.start} has ended its worker {_DEATHS_MAX} times: {gone}"
-            self._failed(batch, RemoteError(text))
+            text = f"call {batch.start} crashed its worker {_CRASHES_MAX} times: {exited}"
+            self._handle_failure(batch, RemoteError(text))
 
-    def _failed(self, batch: _Batch, error: Exception) -> None:
-        """One of these calls has done it: smaller parts show which."""
+    def _handle_failure(self, batch: _Batch, error: Exception) -> None:
+        """Splits a failed batch and retries the parts to isolate the cause. A single call records the error."""
         start, calls, _ = batch
         if len(calls) > 1:
             size = -(-len(calls) // 8)
-            self._again([_Batch(start + at, calls[at : at + size]) for at in range(0, len(calls), size)])
+            self._requeue([_Batch(start + at, calls[at : at + size]) for at in range(0, len(calls), size)])
             return
-        answer, _ = _pickles.dumps(([(False, (pickle.dumps(error), str(error), ""))], None))
+        response, _ = _pickles.dumps(([(False, (pickle.dumps(error), str(error), ""))], None))
         with self._changed:
-            self._keep(start, 1, answer)
+            self._store(start, 1, response)
 
-    def _opened(self, answer: Any, count: int) -> Iterator[Any]:
-        answers, problem = _pickles.loads(answer, self._is_trusted)
-        if problem is not None:
-            raise self._exception(problem)
-        if len(answers) != count:
-            raise MusterError("INTERNAL", "the answer of a worker makes no sense")
-        for is_good, value in answers:
-            if is_good:
+    def _decode(self, response: Any, count: int) -> Iterator[Any]:
+        results, batch_error = _pickles.loads(response, self._is_trusted)
+        if batch_error is not None:
+            raise self._exception(batch_error)
+        if len(results) != count:
+            raise MusterError("INTERNAL", "malformed response from a worker")
+        for ok, value in results:
+            if ok:
                 yield value
             elif self._returns_exceptions:
                 yield self._exception(value)
             else:
                 raise self._exception(value)
 
-    def _exception(self, told: tuple[Optional[bytes], str, str]) -> BaseException:
-        pickled, text, stack = told
+    def _exception(self, encoded: tuple[Optional[bytes], str, str]) -> BaseException:
+        pickled, text, stack = encoded
         try:
             error = _pickles.loads(pickled, self._is_trusted) if pickled else None
         except Exception:

@@ -1,4 +1,4 @@
-"""Processes on other machines: ordinary tasks of the cluster."""
+"""Remote processes, which run as ordinary cluster tasks."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ from typing import Any, Optional
 
 from ._api import Api, MusterError, segment
 
-#: The longest that a node lets one call wait.
+#: The longest long-poll timeout that a node accepts.
 _WAIT_MS_MAX = 60_000
 _ENDED = frozenset({"completed", "failed", "cancelled", "timeout"})
 _TIMED_OUT = 8
-_PASSING = ("UNAVAILABLE", "TIMEOUT")
+_TRANSIENT = ("UNAVAILABLE", "TIMEOUT")
 _UNREACHABLE_SECONDS = 600.0
 
 
 class Job:
-    """A process that was started. It goes on without this program, until it ends or is killed."""
+    """A remote process. It keeps running after this program exits, until it finishes or is killed."""
 
     def __init__(self, api: Api, task: dict[str, Any]) -> None:
         self._api = api
@@ -27,58 +27,59 @@ class Job:
         return f"<muster.Job {self.id} {self._task['state']}>"
 
     def poll(self) -> Optional[int]:
-        """The exit code; None while it runs or waits."""
+        """Returns the exit code, or None if the job is queued or running."""
         self._task = self._api.json("GET", self._path())
         return self._exit_code()
 
     def wait(self, timeout: Optional[float] = None) -> int:
-        """The exit code: that of the program, minus the signal's number where one ended it.
+        """Waits for the job and returns its exit code, or the negated signal number if a signal killed it.
 
-        Raises TimeoutError after ``timeout`` seconds; MusterError where it has neither, because it was cancelled
-        before it began or its machine was lost.
+        Raises TimeoutError after ``timeout`` seconds. Raises MusterError if the job has neither an exit code nor a
+        signal, because it was cancelled before it started or its node was lost.
         """
-        heard = time.monotonic()
-        deadline = None if timeout is None else heard + timeout
+        last_response = time.monotonic()
+        deadline = None if timeout is None else last_response + timeout
         while self._task["state"] not in _ENDED:
-            left_ms = _WAIT_MS_MAX
+            remaining_ms = _WAIT_MS_MAX
             if deadline is not None:
-                left_ms = min(left_ms, max(0, int(1000 * (deadline - time.monotonic()))))
-            query = {"timeout_ms": left_ms}
+                remaining_ms = min(remaining_ms, max(0, int(1000 * (deadline - time.monotonic()))))
+            query = {"timeout_ms": remaining_ms}
             try:
-                self._task = self._api.json("GET", self._path("wait"), query=query, timeout=left_ms / 1000 + 30)
-                heard = time.monotonic()
+                self._task = self._api.json("GET", self._path("wait"), query=query, timeout=remaining_ms / 1000 + 30)
+                last_response = time.monotonic()
             except MusterError as error:
-                # The node restarts, or its controller does: the job goes on.
-                if error.code not in _PASSING or time.monotonic() - heard > _UNREACHABLE_SECONDS:
+                # The job keeps running while the node or the controller restarts.
+                if error.code not in _TRANSIENT or time.monotonic() - last_response > _UNREACHABLE_SECONDS:
                     raise
-                time.sleep(min(1.0, left_ms / 1000))
+                time.sleep(min(1.0, remaining_ms / 1000))
             if deadline is not None and time.monotonic() >= deadline and self._task["state"] not in _ENDED:
-                raise TimeoutError(f"the job {self.id} is {self._task['state']} after {timeout} s")
+                raise TimeoutError(f"job {self.id} is still {self._task['state']} after {timeout} s")
         code = self._exit_code()
         if code is None:
-            raise MusterError("FAILED", f"the job {self.id} was {self._task['state']}", self._task.get("reason"))
+            message = f"job {self.id} has no exit code; its state is {self._task['state']}"
+            raise MusterError("FAILED", message, self._task.get("reason"))
         return code
 
     def stdout(self) -> bytes:
-        """All that it has written there so far."""
+        """Returns everything written to standard output so far."""
         return self._output("stdout")
 
     def stderr(self) -> bytes:
-        """All that it has written there so far."""
+        """Returns everything written to standard error so far."""
         return self._output("stderr")
 
     def kill(self, signal: str = "SIGTERM") -> None:
-        """Ends it; SIGKILL follows if it does not listen."""
+        """Sends ``signal`` to the job, followed by SIGKILL if it does not exit."""
         self._api.json("POST", self._path("cancel"), {"signal": signal})
 
     @property
     def node(self) -> Optional[str]:
-        """The machine that it runs on, or ran on last."""
+        """The node that the job runs on, or last ran on."""
         return self._task.get("node")
 
     @property
     def reason(self) -> Optional[str]:
-        """Why it could not begin, or ended otherwise than by itself, as of the last ``poll`` or ``wait``."""
+        """Why the job could not start or was stopped, as of the last ``poll`` or ``wait``."""
         return self._task.get("reason")
 
     def _output(self, stream: str) -> bytes:

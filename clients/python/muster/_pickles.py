@@ -1,4 +1,4 @@
-"""Functions and values on their way to workers, and what workers answer."""
+"""Pickles functions and arguments for workers, and unpickles their results with restrictions."""
 
 from __future__ import annotations
 
@@ -21,31 +21,31 @@ from typing import Any, Iterator
 from . import _worker
 from ._api import MusterError
 
-# As workers call it.
+# Register the module under the name that it has in workers.
 sys.modules[_worker.__name__] = _worker
 _PROTOCOL = 5
 _PACKAGE = __name__.split(".")[0]
-#: Types whose names lead nowhere.
+#: Built-in types that cannot be imported by their own name, with their name in the ``types`` module.
 _UNNAMED = {each: name for name, each in vars(types).items() if getattr(each, "__module__", "") == "builtins"}
 _CACHED = type(functools.lru_cache(len))
-#: Every class has these of its own.
-_OWN_OF_CLASSES = frozenset({"__dict__", "__weakref__", "__module__", "__qualname__", "__slots__", "_abc_impl"})
-_OWN_OF_FUNCTIONS = ("__defaults__", "__kwdefaults__", "__doc__", "__qualname__")
+#: Attributes that Python creates for each class, which are not copied.
+_CLASS_INTERNALS = frozenset({"__dict__", "__weakref__", "__module__", "__qualname__", "__slots__", "_abc_impl"})
+_FUNCTION_ATTRIBUTES = ("__defaults__", "__kwdefaults__", "__doc__", "__qualname__")
 
 
 class Pickler(pickle.Pickler):
-    """Takes along what workers cannot import: functions and classes of the main program, and nameless ones."""
+    """Pickles by value what workers cannot import: lambdas, and local or ``__main__`` functions and classes."""
 
     def __init__(self, file: io.BytesIO) -> None:
         super().__init__(file, _PROTOCOL)
-        #: Byte code is for one version of Python.
+        #: Whether the pickle contains bytecode, which is specific to one Python version.
         self.has_code = False
 
     def reducer_override(self, value: Any) -> Any:
-        if isinstance(value, types.FunctionType) and _is_nameless(value):
+        if isinstance(value, types.FunctionType) and _is_unimportable(value):
             self.has_code = True
             return _reduce_function(value)
-        if isinstance(value, type) and _is_nameless(value):
+        if isinstance(value, type) and _is_unimportable(value):
             return _reduce_class(value)
         if isinstance(value, type) and value in _UNNAMED:
             return getattr, (types, _UNNAMED[value])
@@ -64,32 +64,32 @@ class Pickler(pickle.Pickler):
             return property, (value.fget, value.fset, value.fdel, value.__doc__)
         if type(value) is functools.cached_property:
             return functools.cached_property, (value.func,)
-        if type(value) is _CACHED and _is_nameless(value):
+        if type(value) is _CACHED and _is_unimportable(value):
             return _worker.make_cached, (value.__wrapped__, value.cache_parameters())
         if type(value) is typing.TypeVar and value.__module__ == "__main__":
             return typing.TypeVar, (value.__name__, *value.__constraints__)
         if value is dataclasses.MISSING:
             return getattr, (dataclasses, "MISSING")
         if type(value) is type(dataclasses._FIELD):  # type: ignore[attr-defined]
-            # Compared by what they are, not by what they hold.
+            # These sentinels are compared by identity.
             return getattr, (dataclasses, value.name)
         return NotImplemented
 
 
 def dumps(value: Any) -> tuple[bytes, bool]:
-    """The pickle, and whether it holds byte code. Raises MusterError where that cannot be."""
+    """Returns the pickle and whether it contains bytecode. Raises MusterError if pickling fails."""
     file = io.BytesIO()
     pickler = Pickler(file)
     try:
         pickler.dump(value)
     except (pickle.PicklingError, TypeError, AttributeError, RecursionError) as error:
-        problem = "this cannot be sent to a worker"
-        suggestion = "open files and connections in the function itself"
-        raise MusterError("INVALID_ARGUMENT", problem, str(error), suggestion) from error
+        message = "cannot pickle a value for a worker"
+        suggestion = "open files and connections inside the function"
+        raise MusterError("INVALID_ARGUMENT", message, str(error), suggestion) from error
     return file.getvalue(), pickler.has_code
 
 
-def _is_nameless(value: Any) -> bool:
+def _is_unimportable(value: Any) -> bool:
     if value.__module__ == "__main__":
         return True
     return "<" in value.__qualname__ and value.__module__ is not None
@@ -101,11 +101,11 @@ def _reduce_function(function: types.FunctionType) -> Any:
     if module == "__main__":
         names = set(_globals_of(function.__code__))
         found = {name: function.__globals__[name] for name in names if name in function.__globals__}
-    attributes = {name: getattr(function, name) for name in _OWN_OF_FUNCTIONS}
+    attributes = {name: getattr(function, name) for name in _FUNCTION_ATTRIBUTES}
     attributes.update(vars(function))
     closure = function.__closure__
-    made = (marshal.dumps(function.__code__), function.__name__, module, closure)
-    return _worker.make_function, made, (found, attributes), None, None, _worker.fill_function
+    arguments = (marshal.dumps(function.__code__), function.__name__, module, closure)
+    return _worker.make_function, arguments, (found, attributes), None, None, _worker.fill_function
 
 
 def _globals_of(code: types.CodeType) -> Iterator[str]:
@@ -119,72 +119,73 @@ def _globals_of(code: types.CodeType) -> Iterator[str]:
 
 def _reduce_class(value: type) -> Any:
     if value.__bases__ == (tuple,) and hasattr(value, "_field_defaults"):
-        return _reduce_record(value)
-    first: dict[str, Any] = {"__module__": "__main__", "__qualname__": value.__qualname__}
+        return _reduce_named_tuple(value)
+    initial: dict[str, Any] = {"__module__": "__main__", "__qualname__": value.__qualname__}
     content = dict(vars(value))
     if isinstance(value, enum.EnumMeta):
         members = {name: member.value for name, member in value.__members__.items()}
-        first.update(members)
+        initial.update(members)
         content = {
             name: each
             for name, each in content.items()
-            if isinstance(each, (types.FunctionType, property, classmethod, staticmethod)) and name not in _ENUM_OWN
+            if isinstance(each, (types.FunctionType, property, classmethod, staticmethod))
+            and name not in _ENUM_GENERATED
         }
     elif "__slots__" in content:
-        first["__slots__"] = content["__slots__"]
+        initial["__slots__"] = content["__slots__"]
     rest = {
         name: each
         for name, each in content.items()
-        if name not in _OWN_OF_CLASSES
+        if name not in _CLASS_INTERNALS
         and not isinstance(each, (types.MemberDescriptorType, types.GetSetDescriptorType))
     }
-    # As they were written: Generic[T], and not Generic.
+    # Use the bases as written in the source: Generic[T] rather than Generic.
     bases = content.get("__orig_bases__", value.__bases__)
-    made = (type(value), value.__name__, bases, first)
-    return _worker.make_class, made, rest, None, None, _worker.fill_class
+    arguments = (type(value), value.__name__, bases, initial)
+    return _worker.make_class, arguments, rest, None, None, _worker.fill_class
 
 
-def _reduce_record(value: Any) -> Any:
-    """A named tuple: all but its own methods is made anew."""
-    usual = vars(collections.namedtuple("usual", value._fields))
-    rest = {name: each for name, each in vars(value).items() if name not in usual and name != "__orig_bases__"}
+def _reduce_named_tuple(value: Any) -> Any:
+    """Reduces a named tuple class. The worker regenerates everything except its custom attributes."""
+    generated = vars(collections.namedtuple("template", value._fields))
+    rest = {name: each for name, each in vars(value).items() if name not in generated and name != "__orig_bases__"}
     defaults = tuple(value._field_defaults.values())
-    return _worker.make_record, (value.__name__, value._fields, defaults), rest, None, None, _worker.fill_class
+    return _worker.make_named_tuple, (value.__name__, value._fields, defaults), rest, None, None, _worker.fill_class
 
 
-#: What the metaclass puts there itself.
-_ENUM_OWN = frozenset({"__new__", "__reduce_ex__", "__format__", "__str__", "__repr__"})
+#: Methods that the enum metaclass adds.
+_ENUM_GENERATED = frozenset({"__new__", "__reduce_ex__", "__format__", "__str__", "__repr__"})
 
 
-def texts_of_program() -> dict[str, tuple[bool, str]]:
-    """The modules that are loaded here and installed nowhere, and this one: is each a package, and its text."""
+def program_sources() -> dict[str, tuple[bool, str]]:
+    """Returns ``(is_package, source)`` by name for this package and every loaded module that is not installed."""
     found = {}
     for name, module in list(sys.modules.items()):
         is_known = name in ("__main__", _worker.__name__)
-        if is_known or not (_is_of_program(module) or name.split(".")[0] == _PACKAGE):
+        if is_known or not (_is_program_module(module) or name.split(".")[0] == _PACKAGE):
             continue
         try:
             with open(module.__file__ or "", encoding="utf-8") as file:
                 found[name] = (hasattr(module, "__path__"), file.read())
         except (OSError, ValueError):
-            # Who needs it is told by the worker.
+            # If a function needs this module, the worker reports the import error.
             continue
     return found
 
 
-def _is_of_program(module: types.ModuleType) -> bool:
+def _is_program_module(module: types.ModuleType) -> bool:
     path = getattr(module, "__file__", None) or ""
     return path.endswith(".py") and not path.startswith(_INSTALLED)
 
 
-_PLACES = ("stdlib", "platstdlib", "purelib", "platlib")
+_INSTALL_PATHS = ("stdlib", "platstdlib", "purelib", "platlib")
 _INSTALLED = tuple(
     path.rstrip("/") + "/"
-    for path in (*map(sysconfig.get_path, _PLACES), *site.getsitepackages(), site.getusersitepackages())
+    for path in (*map(sysconfig.get_path, _INSTALL_PATHS), *site.getsitepackages(), site.getusersitepackages())
 )
 
-#: What cannot do anything when it is made. A worker runs on somebody's machine: its answer is no program for this one.
-_HARMLESS: dict[str, frozenset[str]] = {
+#: Types whose construction has no side effects. Workers are untrusted, so their results must not run code here.
+_SAFE_GLOBALS: dict[str, frozenset[str]] = {
     "builtins": frozenset(
         "bytearray complex frozenset set slice range object NotImplemented Ellipsis int float str bytes list tuple dict "
         "bool".split()
@@ -199,83 +200,84 @@ _HARMLESS: dict[str, frozenset[str]] = {
     "array": frozenset({"array", "_array_reconstructor"}),
     "copyreg": frozenset({"_reconstructor", "__newobj__", "__newobj_ex__"}),
     "types": frozenset({"SimpleNamespace"}),
-    # No types of arrays: they believe whatever a pickle says of them, also that bytes are references to objects.
+    # numpy's own types are excluded: they trust the pickle, which could declare raw bytes to be object pointers.
     _worker.__name__: frozenset("make_array make_array_of_objects".split()),
 }
 
 
 def _member(kind: Any, name: str) -> Any:
-    """How members of enumerations are named; nothing else is had so."""
+    """Replaces ``getattr``, which pickles use to refer to enum members, and allows only that use."""
     return enum.EnumMeta.__getitem__(kind, name)
 
 
 class _Unpickler(pickle.Unpickler):
-    """Makes values, exceptions, and objects of the program's own classes."""
+    """Restricts unpickling to plain values, exceptions and instances of the program's own classes."""
 
-    def __init__(self, answer: Any) -> None:
-        super().__init__(io.BytesIO(answer))
-        #: What lasts, with the attributes that it had.
-        self._lasting: list[tuple[Any, dict[str, Any]]] = []
+    def __init__(self, data: Any) -> None:
+        super().__init__(io.BytesIO(data))
+        #: Long-lived objects that the pickle refers to, each with a snapshot of its attributes.
+        self._referenced: list[tuple[Any, dict[str, Any]]] = []
 
     def load(self) -> Any:
         try:
             return super().load()
         finally:
-            # A pickle can also set attributes of what it names, and with these what the program does later.
-            for lasting, before in self._lasting:
-                _refuse_change(lasting, before)
+            # A pickle can also set attributes on the globals that it refers to, and so alter the program.
+            for target, before in self._referenced:
+                _revert_and_reject_changes(target, before)
 
     def find_class(self, module: str, name: str) -> Any:
         found = self._find(module, name)
-        for lasting in (found, *getattr(found, "__members__", {}).values()):
-            self._lasting.append((lasting, _attributes(lasting)))
+        for target in (found, *getattr(found, "__members__", {}).values()):
+            self._referenced.append((target, _attributes(target)))
         return found
 
     def _find(self, module: str, name: str) -> Any:
         if module == "builtins" and name == "getattr":
             return _member
-        if name in _HARMLESS.get(module, ()):
+        if name in _SAFE_GLOBALS.get(module, ()):
             return super().find_class(module, name)
         found = super().find_class(module, name) if module in sys.modules else None
         if isinstance(found, type) and found.__module__ == module:
-            is_own = module.split(".")[0] == _PACKAGE
-            if module == "builtins" or is_own:
-                # What else is in here could start tasks.
+            is_this_package = module.split(".")[0] == _PACKAGE
+            if module == "builtins" or is_this_package:
+                # Allow only exceptions. Other classes in these modules could, for example, start tasks.
                 if issubclass(found, BaseException):
                     return found
-            elif module == "__main__" or _is_of_program(sys.modules[module]):
+            elif module == "__main__" or _is_program_module(sys.modules[module]):
                 return found
         raise MusterError(
             "PERMISSION_DENIED",
-            f"a worker has answered with {module}.{name}",
-            "only plain values, arrays of numpy and objects of your own classes are taken from other machines",
-            "if you trust all of them: map(…, trust=True)",
+            f"a worker returned a disallowed type: {module}.{name}",
+            "results may contain only plain values, numpy arrays and instances of your own classes",
+            "if you trust every node, use map(…, trust=True)",
         )
 
 
-#: What else a class or function is made of, and can be told to be.
-_APART = ("__bases__", "__class__", "__code__", "__defaults__", "__kwdefaults__")
+#: Writable attributes of classes and functions that ``vars()`` does not list.
+_SPECIAL_ATTRIBUTES = ("__bases__", "__class__", "__code__", "__defaults__", "__kwdefaults__")
 
 
-def _attributes(lasting: Any) -> dict[str, Any]:
-    return {**vars(lasting), **{name: getattr(lasting, name) for name in _APART if hasattr(lasting, name)}}
+def _attributes(target: Any) -> dict[str, Any]:
+    return {**vars(target), **{name: getattr(target, name) for name in _SPECIAL_ATTRIBUTES if hasattr(target, name)}}
 
 
-def _refuse_change(lasting: Any, before: dict[str, Any]) -> None:
-    after = _attributes(lasting)
-    changed = {name for name in before.keys() | after.keys() if before.get(name, _NONE) is not after.get(name, _NONE)}
+def _revert_and_reject_changes(target: Any, before: dict[str, Any]) -> None:
+    after = _attributes(target)
+    names = before.keys() | after.keys()
+    changed = {name for name in names if before.get(name, _MISSING) is not after.get(name, _MISSING)}
     for name in changed:
         if name in before:
-            setattr(lasting, name, before[name])
+            setattr(target, name, before[name])
         else:
-            delattr(lasting, name)
+            delattr(target, name)
     if changed:
-        raise MusterError("PERMISSION_DENIED", f"a worker has tried to change {lasting}", ", ".join(sorted(changed)))
+        raise MusterError("PERMISSION_DENIED", f"a worker tried to modify {target}", ", ".join(sorted(changed)))
 
 
-_NONE = object()
+_MISSING = object()
 
 
-def loads(answer: Any, is_trusted: bool) -> Any:
-    """Raises MusterError where it is not harmless, and whatever broken pickles raise."""
-    return pickle.loads(answer) if is_trusted else _Unpickler(answer).load()
+def loads(data: Any, is_trusted: bool) -> Any:
+    """Unpickles a response. Raises MusterError for disallowed content, and pickle's errors for corrupt data."""
+    return pickle.loads(data) if is_trusted else _Unpickler(data).load()

@@ -1,4 +1,4 @@
-"""The bytes of a connection to a port of a task, carried by a WebSocket."""
+"""A byte stream to a task's port, tunnelled over a WebSocket."""
 
 from __future__ import annotations
 
@@ -10,33 +10,33 @@ import socket
 import struct
 from typing import Optional, Union
 
-_PIECE_BYTES = 256 << 10
-_CONTINUED, _TEXT, _BINARY, _CLOSE, _PING, _PONG = 0, 1, 2, 8, 9, 10
+_CHUNK_BYTES = 256 << 10
+_CONTINUATION, _TEXT, _BINARY, _CLOSE, _PING, _PONG = 0, 1, 2, 8, 9, 10
 
 
-class Silence(Exception):
-    """Nothing has come for a while; the connection may be as good as before."""
+class ReadTimeout(Exception):
+    """No data arrived within the timeout. The connection may still be usable."""
 
 
 class Stream:
-    """Made once a node has agreed to it. What breaks it is a ConnectionError, or another OSError."""
+    """A stream on an upgraded connection. Failures raise ConnectionError or another OSError."""
 
     def __init__(self, connection: socket.socket) -> None:
         self._socket = connection
-        #: As it came, and what of it is content.
+        #: Unparsed WebSocket bytes, and the payload bytes decoded from them.
         self._raw = bytearray()
         self._content = bytearray()
 
     def send(self, *parts: Union[bytes, memoryview]) -> None:
         for part in parts:
             view = memoryview(part)
-            for start in range(0, len(view), _PIECE_BYTES):
-                self._frame(_BINARY, view[start : start + _PIECE_BYTES])
+            for start in range(0, len(view), _CHUNK_BYTES):
+                self._frame(_BINARY, view[start : start + _CHUNK_BYTES])
 
-    def read(self, length: int, silence: Optional[float] = None) -> bytearray:
-        """Raises Silence when nothing comes for so many seconds: then it can be called again."""
+    def read(self, length: int, timeout: Optional[float] = None) -> bytearray:
+        """Reads exactly ``length`` bytes. Raises ReadTimeout after ``timeout`` idle seconds; retrying is safe."""
         while len(self._content) < length:
-            self._socket.settimeout(silence)
+            self._socket.settimeout(timeout)
             self._next()
         taken = self._content[:length]
         del self._content[:length]
@@ -54,7 +54,7 @@ class Stream:
             head += struct.pack(">BH", 0x80 | 126, size)
         else:
             head += struct.pack(">BQ", 0x80 | 127, size)
-        # A mask of zeros changes nothing. Masks are for browsers, whose pages choose what proxies see.
+        # An all-zero mask leaves the payload unchanged. Masking only protects proxies from browser scripts.
         head += bytes(4)
         self._socket.settimeout(60)
         self._socket.sendall(head + content if size < 65536 else head)
@@ -71,45 +71,45 @@ class Stream:
         kind = head[0] & 0x0F
         content = self._peek(start + size)[start:]
         del self._raw[: start + size]
-        if kind in (_BINARY, _CONTINUED):
+        if kind in (_BINARY, _CONTINUATION):
             self._content += content
         elif kind == _PING:
             self._frame(_PONG, content)
         elif kind in (_TEXT, _CLOSE):
-            raise ConnectionError(content.decode("utf-8", "replace") if kind == _TEXT else "it was closed")
+            raise ConnectionError(content.decode("utf-8", "replace") if kind == _TEXT else "stream closed")
 
     def _peek(self, length: int) -> bytearray:
         while len(self._raw) < length:
             try:
-                came = self._socket.recv(max(65536, min(length - len(self._raw), 1 << 20)))
+                chunk = self._socket.recv(max(65536, min(length - len(self._raw), 1 << 20)))
             except socket.timeout:
-                raise Silence from None
-            if not came:
-                raise ConnectionError("the connection was cut")
-            self._raw += came
+                raise ReadTimeout from None
+            if not chunk:
+                raise ConnectionError("connection lost")
+            self._raw += chunk
         return self._raw[:length]
 
 
 def upgrade(connection: http.client.HTTPConnection, target: str, headers: dict[str, str]) -> tuple[int, bytes]:
-    """Asks for a WebSocket. Gives the status, and the answer where that is not 101."""
+    """Requests a WebSocket upgrade. Returns the status, and the response body if the status is not 101."""
     key = base64.b64encode(os.urandom(16)).decode()
-    wanted = {"connection": "Upgrade", "upgrade": "websocket", "sec-websocket-version": "13", "sec-websocket-key": key}
+    extra = {"connection": "Upgrade", "upgrade": "websocket", "sec-websocket-version": "13", "sec-websocket-key": key}
     connection.connect()
     lines = [f"GET {target} HTTP/1.1", f"host: {connection.host}"]
-    lines += [f"{name}: {value}" for name, value in {**headers, **wanted}.items()]
+    lines += [f"{name}: {value}" for name, value in {**headers, **extra}.items()]
     connection.sock.sendall("\r\n".join((*lines, "", "")).encode())
-    # One byte after the other: what follows the headers is no part of the answer.
+    # Read one byte at a time, so that WebSocket data after the headers is not consumed.
     head = bytearray()
     while not head.endswith(b"\r\n\r\n") and len(head) < 65536:
-        came = connection.sock.recv(1)
-        if not came:
-            raise ConnectionError("the connection was cut")
-        head += came
+        chunk = connection.sock.recv(1)
+        if not chunk:
+            raise ConnectionError("connection lost")
+        head += chunk
     status = int(head.split(b" ", 2)[1])
     if status == 101:
         return status, b""
     length = re.search(rb"(?i)\r\ncontent-length: *(\d+)", head)
     body = bytearray()
-    while length and len(body) < int(length[1]) and (came := connection.sock.recv(65536)):
-        body += came
+    while length and len(body) < int(length[1]) and (chunk := connection.sock.recv(65536)):
+        body += chunk
     return status, bytes(body)

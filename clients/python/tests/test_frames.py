@@ -1,4 +1,4 @@
-"""Every call sends the frames that other clients send, and reads the answers: no cluster is needed."""
+"""Checks each call's request frame and response decoding against the shared fixtures. Needs no cluster."""
 
 import json
 import socket
@@ -19,11 +19,11 @@ _REQUEST_ID = slice(20, 24)
 
 
 class _Server:
-    """Answers one frame after the other as it was told to, whatever the number of the request."""
+    """Records each request and replies with the preset response, copying the request ID into it."""
 
     def __init__(self) -> None:
-        self.asked: list[str] = []
-        self.answer = b""
+        self.requests: list[str] = []
+        self.response = b""
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.port = self._listener.getsockname()[1]
         threading.Thread(target=self._serve, daemon=True).start()
@@ -35,8 +35,8 @@ class _Server:
                 frame = bytearray(head + stream.read(struct.unpack_from(">I", head, 16)[0]))
                 number = bytes(frame[_REQUEST_ID])
                 frame[_REQUEST_ID] = (7).to_bytes(4, "big")
-                self.asked.append(frame.hex())
-                connection.sendall(self.answer[:20] + number + self.answer[24:])
+                self.requests.append(frame.hex())
+                connection.sendall(self.response[:20] + number + self.response[24:])
 
     def close(self) -> None:
         self._listener.close()
@@ -46,47 +46,47 @@ class Frames(unittest.TestCase):
     def test_every_call(self) -> None:
         server = _Server()
         self.addCleanup(server.close)
-        way = {"host": "127.0.0.1", "port": server.port, "ca_pem": "", "ticket": "mk1_a_b_c"}
-        api = SimpleNamespace(json=lambda *_: way, close=lambda: None)
+        access = {"host": "127.0.0.1", "port": server.port, "ca_pem": "", "ticket": "mk1_a_b_c"}
+        api = SimpleNamespace(json=lambda *_: access, close=lambda: None)
         plain = SimpleNamespace(wrap_socket=lambda connection: connection)
         region = Region(_HANDLE, 1024, "time", 3600, 7, "weights", False)
-        alone = Region(_HANDLE, 1024, "time", 3600, 7, "weights", False, 2, 1)
-        lasting = Region(_HANDLE, 1024, "time", 3600, 7, "weights", True)
-        nothing = "OK 7 to ALLOC"
-        with mock.patch.object(_memory, "trusting", lambda _: plain):
+        degraded = Region(_HANDLE, 1024, "time", 3600, 7, "weights", False, 2, 1)
+        persistent = Region(_HANDLE, 1024, "time", 3600, 7, "weights", True)
+        empty_ok = "OK 7 to ALLOC"
+        with mock.patch.object(_memory, "tls_context_for", lambda _: plain):
             client = Client(api, 60.0)  # type: ignore[arg-type]
             self.addCleanup(client.close)
-            server.answer = _FRAMES[nothing]
+            server.response = _FRAMES[empty_ok]
             client.rfree(_HANDLE)
-            self.assertEqual(server.asked[0], _FRAMES["AUTH 7"].hex())
-            for call, asked, answer, result in (
+            self.assertEqual(server.requests[0], _FRAMES["AUTH 7"].hex())
+            for call, request, response, result in (
                 (lambda: client.rmalloc(1024, seconds=3600, label="weights"),
-                 "ALLOC 7: 1024 bytes for an hour, called weights", nothing, _HANDLE),
+                 "ALLOC 7: 1024 bytes for an hour, called weights", empty_ok, _HANDLE),
                 (lambda: client.rmalloc(2048, keep=True, persist=True),
-                 "ALLOC 7: 2048 bytes that survive a reboot", nothing, _HANDLE),
+                 "ALLOC 7: 2048 bytes that survive a reboot", empty_ok, _HANDLE),
                 (lambda: client.rmalloc(2048, keep=True, replicas=2),
-                 "ALLOC 7: 2048 bytes on two machines", nothing, _HANDLE),
-                (lambda: client.rrealloc(_HANDLE, 2048), "REALLOC 7: 2048 bytes, the lease as it is", nothing, None),
-                (lambda: client.rgrant(_HANDLE, "user:anna"), "GRANT 7: user:anna may read", nothing, None),
-                (lambda: client.rwrite(_HANDLE, b"hello", 16), "WRITE 7: hello at 16", nothing, None),
+                 "ALLOC 7: 2048 bytes on two machines", empty_ok, _HANDLE),
+                (lambda: client.rrealloc(_HANDLE, 2048), "REALLOC 7: 2048 bytes, the lease as it is", empty_ok, None),
+                (lambda: client.rgrant(_HANDLE, "user:anna"), "GRANT 7: user:anna may read", empty_ok, None),
+                (lambda: client.rwrite(_HANDLE, b"hello", 16), "WRITE 7: hello at 16", empty_ok, None),
                 (lambda: client.rread(_HANDLE, 5, 16), "READ 7: 5 bytes at 16", "OK 7 to READ: hello", b"hello"),
                 (lambda: client.rcas(_HANDLE, 8, 1, 2), "CAS 7: 2 instead of 1 at 8", "OK 7 to ADD: it is 1", 1),
                 (lambda: client.radd(_HANDLE, 8, -1), "ADD 7: -1 at 8", "OK 7 to ADD: it is 1", 1),
                 (lambda: client.rstat(_HANDLE), "STAT 7 of a region", "OK 7 to STAT of a region", region),
                 (lambda: client.rstat(_HANDLE),
-                 "STAT 7 of a region", "OK 7 to STAT of a region that survives a reboot", lasting),
+                 "STAT 7 of a region", "OK 7 to STAT of a region that survives a reboot", persistent),
                 (lambda: client.rstat(_HANDLE),
-                 "STAT 7 of a region", "OK 7 to STAT: on two machines, one of which is missing", alone),
-                (lambda: client.rfree(_HANDLE), "FREE 7", nothing, None),
+                 "STAT 7 of a region", "OK 7 to STAT: on two machines, one of which is missing", degraded),
+                (lambda: client.rfree(_HANDLE), "FREE 7", empty_ok, None),
             ):
-                with self.subTest(asked):
-                    server.answer = _FRAMES[answer]
+                with self.subTest(request):
+                    server.response = _FRAMES[response]
                     self.assertEqual(call(), result)
-                    self.assertEqual(server.asked[-1], _FRAMES[asked].hex())
-            server.answer = _FRAMES["ERROR 7: DENIED"]
-            with self.assertRaises(RemoteMemoryError) as refused:
+                    self.assertEqual(server.requests[-1], _FRAMES[request].hex())
+            server.response = _FRAMES["ERROR 7: DENIED"]
+            with self.assertRaises(RemoteMemoryError) as caught:
                 client.rfree(_HANDLE)
-            self.assertEqual((refused.exception.code, refused.exception.message), ("DENIED", "not yours"))
+            self.assertEqual((caught.exception.code, caught.exception.message), ("DENIED", "not yours"))
 
 
 if __name__ == "__main__":

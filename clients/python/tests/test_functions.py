@@ -1,4 +1,4 @@
-"""Workers between calls: no cluster is needed."""
+"""Tests of the function worker pool. They need no cluster."""
 
 import threading
 import unittest
@@ -8,14 +8,14 @@ from muster._functions import Functions
 
 
 class _Api:
-    """Takes every task."""
+    """A fake API that accepts every task."""
 
     def __init__(self) -> None:
-        self.asked: list[str] = []
+        self.requests: list[str] = []
         self._ids = count(1)
 
     def json(self, method: str, path: str, body: object = None) -> dict[str, str]:
-        self.asked.append(f"{method} {path}")
+        self.requests.append(f"{method} {path}")
         return {"id": f"task{next(self._ids)}", "state": "queued"}
 
 
@@ -24,32 +24,32 @@ class Workers(unittest.TestCase):
         self.api = _Api()
         self.pool = Functions(self.api)  # type: ignore[arg-type]
 
-    def test_one_that_has_what_is_needed_is_used_again(self) -> None:
-        worker = self.pool.take({"env": {"A": "1"}})
-        self.pool.give_back({"env": {"A": "1"}}, worker)
-        self.assertIs(self.pool.take({"env": {"A": "1"}}), worker)
+    def test_idle_worker_with_the_same_spec_is_reused(self) -> None:
+        worker = self.pool.acquire({"env": {"A": "1"}})
+        self.pool.release({"env": {"A": "1"}}, worker)
+        self.assertIs(self.pool.acquire({"env": {"A": "1"}}), worker)
 
-    def test_one_for_other_needs_makes_room(self) -> None:
-        self.pool.give_back({}, self.pool.take({}))
-        self.pool.take({"env": {"A": "1"}})
-        # It has not begun: nobody can tell it.
+    def test_idle_worker_with_another_spec_is_stopped(self) -> None:
+        self.pool.release({}, self.pool.acquire({}))
+        self.pool.acquire({"env": {"A": "1"}})
+        # The task has not started, so it is cancelled instead of shut down.
         self.assertEqual(
-            self.api.asked, ["POST /tasks", "GET /tasks/task1", "POST /tasks/task1/cancel", "POST /tasks"]
+            self.api.requests, ["POST /tasks", "GET /tasks/task1", "POST /tasks/task1/cancel", "POST /tasks"]
         )
 
-    def test_one_that_is_on_its_way_back_is_waited_for(self) -> None:
-        worker = self.pool.take({})
+    def test_acquire_waits_for_a_worker_that_is_being_released(self) -> None:
+        worker = self.pool.acquire({})
         stopped = threading.Event()
         is_awaited = threading.Event()
 
-        def bring_back() -> None:
+        def release_later() -> None:
             is_awaited.wait()
-            self.pool.give_back({}, worker)
+            self.pool.release({}, worker)
 
-        self.pool.start(bring_back, 1, stopped)
+        self.pool.start(release_later, 1, stopped)
         stopped.set()
         threading.Timer(0.05, is_awaited.set).start()
-        self.assertIs(self.pool.take({}), worker)
+        self.assertIs(self.pool.acquire({}), worker)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Connections to memory servers: no cluster is needed."""
+"""Tests of memory server connections and argument validation. They need no cluster."""
 
 import shutil
 import socket
@@ -11,42 +11,42 @@ import unittest
 from typing import Any
 
 from muster import MusterError
-from muster._memory import _HEADER, _MAGIC, Memory, _lease, _Machine
+from muster._memory import _HEADER, _MAGIC, Memory, _lease, _Server
 
 
-class Machines(unittest.TestCase):
-    def test_one_that_does_not_answer_is_left_alone_for_longer_each_time(self) -> None:
-        machine = _Machine(("nas", 9999))
-        shut = []
+class CircuitBreaker(unittest.TestCase):
+    def test_backoff_doubles_up_to_a_limit(self) -> None:
+        machine = _Server(("nas", 9999))
+        backoffs = []
         for _ in range(9):
-            machine.failed(time.monotonic())
-            shut.append(max(0, round(machine._shut_until - machine._failed_at)))
-        self.assertEqual(shut, [0, 0, 1, 2, 4, 8, 16, 30, 30])
+            machine.record_failure(time.monotonic())
+            backoffs.append(max(0, round(machine._retry_at - machine._failed_at)))
+        self.assertEqual(backoffs, [0, 0, 1, 2, 4, 8, 16, 30, 30])
 
-    def test_many_who_try_at_once_are_one_failure(self) -> None:
-        machine = _Machine(("nas", 9999))
-        begun = time.monotonic()
+    def test_concurrent_attempts_count_as_one_failure(self) -> None:
+        machine = _Server(("nas", 9999))
+        started = time.monotonic()
         for _ in range(16):
-            machine.failed(begun)
-        self.assertLessEqual(machine.shut_seconds, 0)
+            machine.record_failure(started)
+        self.assertLessEqual(machine.backoff_seconds, 0)
 
 
-class _Ways:
-    """What a node says of the way to any region."""
+class _Api:
+    """A fake API that returns the same memory server for every region."""
 
     def __init__(self, port: int, ca_pem: str) -> None:
-        self._way = {"host": "127.0.0.1", "port": port, "ca_pem": ca_pem, "ticket": "mk1_a_b_c"}
+        self._access = {"host": "127.0.0.1", "port": port, "ca_pem": ca_pem, "ticket": "mk1_a_b_c"}
 
     def json(self, *_: Any) -> Any:
-        return self._way
+        return self._access
 
 
-class Mistakes(unittest.TestCase):
-    def test_a_lease_is_as_long_as_was_said_or_as_can_be(self) -> None:
+class Arguments(unittest.TestCase):
+    def test_lease_duration_is_rounded_up_and_clamped(self) -> None:
         found = [_lease(seconds, False)[0] for seconds in (-1, 0, 0.5, 60, 1e12)]
         self.assertEqual(found, [0, 0, 1, 60, 2**32 - 1])
 
-    def test_what_is_no_number_of_its_kind_is_told_before_anything_is_asked(self) -> None:
+    def test_invalid_numbers_are_rejected_before_any_request(self) -> None:
         memory: Any = Memory(None, 1)  # type: ignore[arg-type]
         for call in (
             lambda: memory.allocate(-1, None, False, False, False, 1, "", None),
@@ -66,9 +66,9 @@ class Mistakes(unittest.TestCase):
 
 @unittest.skipUnless(shutil.which("openssl"), "needs openssl")
 class Connections(unittest.TestCase):
-    def test_one_that_is_cut_before_anything_was_asked_is_made_again(self) -> None:
-        with tempfile.TemporaryDirectory() as folder, socket.create_server(("127.0.0.1", 0)) as server:
-            key, certificate = folder + "/key.pem", folder + "/certificate.pem"
+    def test_reconnects_if_the_connection_is_lost_before_the_first_request(self) -> None:
+        with tempfile.TemporaryDirectory() as directory, socket.create_server(("127.0.0.1", 0)) as server:
+            key, certificate = directory + "/key.pem", directory + "/certificate.pem"
             kind = ["-x509", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-subj", "/CN=nas"]
             subprocess.run(
                 ["openssl", "req", *kind, "-keyout", key, "-out", certificate], check=True, stderr=subprocess.DEVNULL
@@ -79,15 +79,15 @@ class Connections(unittest.TestCase):
             def serve() -> None:
                 server.accept()[0].close()
                 with context.wrap_socket(server.accept()[0], server_side=True) as client:
-                    for answer in (b"", (1).to_bytes(8, "big")):
+                    for payload in (b"", (1).to_bytes(8, "big")):
                         size, number = _HEADER.unpack(client.recv(_HEADER.size))[5:]
                         client.recv(size)
-                        client.sendall(_HEADER.pack(_MAGIC, 2, 0xF0, 0, 7, len(answer), number) + answer)
+                        client.sendall(_HEADER.pack(_MAGIC, 2, 0xF0, 0, 7, len(payload), number) + payload)
 
             thread = threading.Thread(target=serve)
             thread.start()
             with open(certificate, encoding="ascii") as file:
-                memory = Memory(_Ways(server.getsockname()[1], file.read()), 60.0)  # type: ignore[arg-type]
+                memory = Memory(_Api(server.getsockname()[1], file.read()), 60.0)  # type: ignore[arg-type]
             self.assertEqual(memory.add(7, 0, 1), 1)
             memory.close()
             thread.join()

@@ -1,6 +1,6 @@
-//! What the client can do, each line with what it gives. Run by the tests against a real cluster.
+//! A tour of the Rust client. The end-to-end tests run it against a real cluster and check its output.
 
-use muster::{connect, Lease, Needs, Output, Result};
+use muster::{connect, Lease, Output, Resources, Result};
 
 fn main() -> Result<()> {
     let mut machine = connect("127.0.0.1:9999")?;
@@ -22,7 +22,7 @@ fn main() -> Result<()> {
     println!("{} {}", read == large, machine.size(p)? >> 20);
     println!("{:?} {:?}", machine.free(p), machine.free(p).map_err(|error| error.code));
 
-    let process = machine.spawn(&["sh", "-c", "echo yes; exit 3"], Needs::default())?;
+    let process = machine.spawn(&["sh", "-c", "echo yes; exit 3"], Resources::default())?;
     let code = machine.wait(process)?;
     print!("{:?} {}", code, String::from_utf8_lossy(&machine.output(process, Output::Stdout, 0, 100)?));
     Ok(())

@@ -1,4 +1,4 @@
-//! Memory and processes on the machines of a Muster cluster; standard library only.
+//! A client for remote memory and remote processes in a Muster cluster. It has no dependencies.
 //!
 //! ```no_run
 //! # fn main() -> muster::Result<()> {
@@ -20,7 +20,7 @@ mod link;
 use link::Link;
 pub use link::{Stream, Wrap};
 
-/// Frames of remote memory, version 2: see docs/guides/remote-memory.md.
+/// Commands of the remote memory protocol, version 2. See docs/guides/remote-memory.md.
 mod command {
     pub const PING: u8 = 0x01;
     pub const AUTH: u8 = 0x0f;
@@ -40,19 +40,19 @@ mod command {
     pub const PROC_STDERR: u8 = 0x34;
     pub const PROC_WAIT: u8 = 0x35;
 }
-/// Done twice, all else is as done once.
-const HAPPENS_ONCE: [u8; 4] = [command::ALLOC, command::CAS, command::ADD, command::SPAWN];
+/// All other commands are idempotent and may be retried.
+const NON_IDEMPOTENT: [u8; 4] = [command::ALLOC, command::CAS, command::ADD, command::SPAWN];
 
-/// Of a region on another machine, the one that is asked passes on no more at a time.
-const PIECE_BYTES: usize = 1 << 20;
+/// The most that a node forwards in one request for a region on another node.
+const CHUNK_BYTES: usize = 1 << 20;
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// After so many failures in a row the machine is left alone: for a second, then twice as long each time.
+/// Circuit breaker: after this many consecutive failures, calls fail fast for 1 s, doubling each time.
 const FAILURES_MAX: u32 = 3;
-const SHUT_SECONDS_MAX: u64 = 30;
-/// Processes go on while nobody can be asked about them.
+const BACKOFF_SECONDS_MAX: u64 = 30;
+/// How long process calls keep retrying. Processes keep running while the node is unreachable.
 const UNREACHABLE: Duration = Duration::from_secs(600);
 
-/// Why something was refused, or did not work.
+/// The cause of an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Code {
@@ -90,7 +90,7 @@ impl Code {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error {
     pub code: Code,
-    /// For people.
+    /// A human-readable message.
     pub text: String,
 }
 pub type Result<T> = std::result::Result<T, Error>;
@@ -104,14 +104,14 @@ impl std::error::Error for Error {}
 
 impl From<io::Error> for Error {
     fn from(error: io::Error) -> Error {
-        let is_late = matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut);
-        let code = if is_late { Code::Timeout } else { Code::Network };
-        let text = if is_late { "no answer came in time".into() } else { error.to_string() };
+        let timed_out = matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut);
+        let code = if timed_out { Code::Timeout } else { Code::Network };
+        let text = if timed_out { "timed out waiting for a response".into() } else { error.to_string() };
         Error { code, text }
     }
 }
 
-/// Names a region or a process; its text is that of `muster mem list`.
+/// Identifies a region or a process. It is displayed in the same format as in `muster mem list`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Handle(pub u64);
 
@@ -121,24 +121,24 @@ impl fmt::Display for Handle {
     }
 }
 
-/// When a region is freed by itself. All but the first need a key.
+/// Determines when a region is freed automatically. All variants except `Connection` require an API key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lease {
-    /// With the connection, also when that is cut.
+    /// The region is freed when the connection is closed or lost.
     Connection,
     Time(Duration),
     UntilFreed,
 }
 
-/// How memory is wanted. A `Lease` is enough where there is nothing else to say.
+/// Allocation options. A `Lease` converts into a `Region` with default options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Region {
     pub lease: Lease,
-    /// It survives a reboot of its machine; not with `Lease::Connection`.
+    /// Makes the region survive a reboot of its node. Not allowed with `Lease::Connection`.
     pub persist: bool,
-    /// How many machines have it: 2 let it survive the loss of one; not with `Lease::Connection`.
+    /// With 2 replicas, the region survives the loss of a node. Not allowed with `Lease::Connection`.
     pub replicas: u8,
-    /// In the memory of an NVIDIA card, where most of it is free; not with `Lease::Connection`.
+    /// Allocates on the NVIDIA GPU with the most free memory. Not allowed with `Lease::Connection`.
     pub gpu: bool,
 }
 
@@ -148,9 +148,9 @@ impl From<Lease> for Region {
     }
 }
 
-/// What a process needs; 0: as usual.
+/// Resource requests and time limit of a process. 0 selects the default.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Needs {
+pub struct Resources {
     pub memory_mb: u32,
     pub cpus: u32,
     pub gpus: u32,
@@ -161,7 +161,7 @@ pub struct Needs {
 pub enum State {
     Pending,
     Running,
-    /// With the exit code, where it has one.
+    /// Holds the exit code, if the process has one.
     Ended(Option<i32>),
 }
 
@@ -171,18 +171,18 @@ pub enum Output {
     Stderr,
 }
 
-/// The memory of the machine that this program runs on, e.g. `127.0.0.1:9999`.
+/// Connects to the local node's memory server, such as `127.0.0.1:9999`.
 pub fn connect(address: &str) -> Result<Machine> {
     Machine::open(address, None, None)
 }
 
-/// Any machine, with an API key. `wrap` speaks TLS on a new connection by the library of your choice: it trusts the CA
-/// that `https://NODE:7443/ca.pem` gives, whatever the name of the machine is.
+/// Connects to any node with an API key. `wrap` sets up TLS on each new connection, using a library of your choice.
+/// It must trust the CA served at `https://NODE:7443/ca.pem` and must not verify the host name.
 pub fn connect_tls(address: &str, api_key: &str, wrap: Box<Wrap>) -> Result<Machine> {
     Machine::open(address, Some(api_key), Some(wrap))
 }
 
-/// One machine, for one thread. When the connection is cut, the next call makes a new one.
+/// A client for one node, used by one thread at a time. If the connection is lost, the next call reconnects.
 pub struct Machine {
     address: String,
     key: Option<String>,
@@ -190,25 +190,25 @@ pub struct Machine {
     timeout: Duration,
     link: Option<Link>,
     failures: u32,
-    shut_until: Option<Instant>,
+    retry_at: Option<Instant>,
 }
 
 impl Machine {
     fn open(address: &str, key: Option<&str>, wrap: Option<Box<Wrap>>) -> Result<Machine> {
-        let mut made = Machine {
+        let mut machine = Machine {
             address: address.into(),
             key: key.map(String::from),
             wrap,
             timeout: TIMEOUT,
             link: None,
             failures: 0,
-            shut_until: None,
+            retry_at: None,
         };
-        made.dial()?;
-        Ok(made)
+        machine.dial()?;
+        Ok(machine)
     }
 
-    /// How long an answer may take; at first a minute. Then the call gives `Code::Timeout`.
+    /// Sets the response timeout (default: one minute), after which a call fails with `Code::Timeout`.
     pub fn set_timeout(&mut self, timeout: Duration) -> Result<()> {
         self.timeout = timeout;
         match &self.link {
@@ -217,140 +217,140 @@ impl Machine {
         }
     }
 
-    /// Says who you are, by an API key: for processes, and for regions that outlive the connection.
+    /// Authenticates with an API key. Required for processes and for regions that outlive the connection.
     pub fn sign_in(&mut self, api_key: &str) -> Result<()> {
-        self.ask(command::AUTH, 0, &[api_key.as_bytes()])?;
+        self.request(command::AUTH, 0, &[api_key.as_bytes()])?;
         self.key = Some(api_key.into());
         Ok(())
     }
 
     pub fn ping(&mut self) -> Result<()> {
-        self.ask(command::PING, 0, &[]).map(drop)
+        self.request(command::PING, 0, &[]).map(drop)
     }
 
-    /// Takes so many bytes of zeros.
-    pub fn alloc(&mut self, size: u64, wanted: impl Into<Region>) -> Result<Handle> {
-        let Region { lease, persist, replicas, gpu } = wanted.into();
+    /// Allocates a zero-filled region of `size` bytes.
+    pub fn alloc(&mut self, size: u64, options: impl Into<Region>) -> Result<Handle> {
+        let Region { lease, persist, replicas, gpu } = options.into();
         let (seconds, kind) = match lease {
             Lease::Connection => (0, 0),
             Lease::Time(time) => (time.as_secs().clamp(1, u32::MAX.into()) as u32, 1),
             Lease::UntilFreed => (0, 2),
         };
-        let asked = [
+        let payload = [
             &size.to_be_bytes()[..],
             &seconds.to_be_bytes(),
             &[kind, persist.into(), if replicas > 1 { replicas } else { 0 }, gpu.into()],
         ];
-        Ok(Handle(self.ask(command::ALLOC, 0, &asked)?.0))
+        Ok(Handle(self.request(command::ALLOC, 0, &payload)?.0))
     }
 
-    /// The lease stays as it is; what is added is zero.
+    /// Changes a region's size and keeps its lease. Added bytes are zero.
     pub fn resize(&mut self, region: Handle, size: u64) -> Result<()> {
-        self.ask(command::REALLOC, region.0, &[&size.to_be_bytes(), &[0, 0, 0, 0, 255, 0, 0, 0]]).map(drop)
+        self.request(command::REALLOC, region.0, &[&size.to_be_bytes(), &[0, 0, 0, 0, 255, 0, 0, 0]]).map(drop)
     }
 
-    /// Ends a region, and wipes it.
+    /// Frees a region and wipes its contents.
     pub fn free(&mut self, region: Handle) -> Result<()> {
-        self.ask(command::FREE, region.0, &[]).map(drop)
+        self.request(command::FREE, region.0, &[]).map(drop)
     }
 
-    /// Lets somebody else (`key:ci`, `user:anna`) read, write, do both, or nothing any more.
+    /// Sets the access of a grantee such as `key:ci` or `user:anna`. Passing `false` twice revokes it.
     pub fn grant(&mut self, region: Handle, grantee: &str, reads: bool, writes: bool) -> Result<()> {
         let rights = u8::from(reads) | u8::from(writes) << 1;
-        self.ask(command::GRANT, region.0, &[&[rights], grantee.as_bytes()]).map(drop)
+        self.request(command::GRANT, region.0, &[&[rights], grantee.as_bytes()]).map(drop)
     }
 
-    /// Any length. Nothing is written past the end.
+    /// Writes `data` at `offset`, in chunks of 1 MiB. A chunk that would extend past the end is rejected.
     pub fn write(&mut self, region: Handle, offset: u64, data: &[u8]) -> Result<()> {
         let mut at = offset;
-        for piece in data.chunks(PIECE_BYTES) {
-            self.ask(command::WRITE, region.0, &[&at.to_be_bytes(), piece])?;
-            at += piece.len() as u64;
+        for chunk in data.chunks(CHUNK_BYTES) {
+            self.request(command::WRITE, region.0, &[&at.to_be_bytes(), chunk])?;
+            at += chunk.len() as u64;
         }
         Ok(())
     }
 
-    /// Fills `data` with what is there.
+    /// Fills `data` with the region's contents, starting at `offset`.
     pub fn read(&mut self, region: Handle, offset: u64, data: &mut [u8]) -> Result<()> {
         let mut at = offset;
-        for piece in data.chunks_mut(PIECE_BYTES) {
-            let length = (piece.len() as u32).to_be_bytes();
-            let (_, answer) = self.ask(command::READ, region.0, &[&at.to_be_bytes(), &length])?;
-            if answer.len() != piece.len() {
-                return Err(nonsense());
+        for chunk in data.chunks_mut(CHUNK_BYTES) {
+            let length = (chunk.len() as u32).to_be_bytes();
+            let (_, response) = self.request(command::READ, region.0, &[&at.to_be_bytes(), &length])?;
+            if response.len() != chunk.len() {
+                return Err(malformed_response());
             }
-            piece.copy_from_slice(&answer);
-            at += piece.len() as u64;
+            chunk.copy_from_slice(&response);
+            at += chunk.len() as u64;
         }
         Ok(())
     }
 
-    /// The size of a region.
+    /// Returns the size of a region in bytes.
     pub fn size(&mut self, region: Handle) -> Result<u64> {
-        let (_, facts) = self.ask(command::STAT, region.0, &[])?;
-        number(facts.get(8..16))
+        let (_, info) = self.request(command::STAT, region.0, &[])?;
+        number(info.get(8..16))
     }
 
-    /// Replaces the 8 bytes there, a big-endian number, if they are what is expected; gives what was there.
+    /// Atomic compare-and-swap on the big-endian `u64` at `offset`. Returns the previous value.
     pub fn swap(&mut self, region: Handle, offset: u64, expected: u64, new: u64) -> Result<u64> {
         let words = [offset.to_be_bytes(), expected.to_be_bytes(), new.to_be_bytes()];
-        number(Some(&self.ask(command::CAS, region.0, &[&words.concat()])?.1))
+        number(Some(&self.request(command::CAS, region.0, &[&words.concat()])?.1))
     }
 
-    /// Adds to the 8 bytes there, a big-endian number; gives the sum.
+    /// Atomically adds `delta` to the big-endian `u64` at `offset` and returns the new value.
     pub fn add(&mut self, region: Handle, offset: u64, delta: i64) -> Result<u64> {
         let words = [offset.to_be_bytes(), delta.to_be_bytes()];
-        number(Some(&self.ask(command::ADD, region.0, &[&words.concat()])?.1))
+        number(Some(&self.request(command::ADD, region.0, &[&words.concat()])?.1))
     }
 
-    /// Starts a program on a machine with room for it. It outlives the connection.
-    pub fn spawn(&mut self, command: &[&str], needs: Needs) -> Result<Handle> {
-        let numbers = [needs.memory_mb, needs.cpus, needs.gpus, needs.seconds].map(u32::to_be_bytes);
+    /// Starts a process on a node with enough free resources. The process outlives the connection.
+    pub fn spawn(&mut self, command: &[&str], resources: Resources) -> Result<Handle> {
+        let numbers = [resources.memory_mb, resources.cpus, resources.gpus, resources.seconds].map(u32::to_be_bytes);
         let words: String = command.iter().flat_map(|word| [word, "\0"]).collect();
-        Ok(Handle(self.ask(command::SPAWN, 0, &[&numbers.concat(), words.as_bytes()])?.0))
+        Ok(Handle(self.request(command::SPAWN, 0, &[&numbers.concat(), words.as_bytes()])?.0))
     }
 
     pub fn state(&mut self, process: Handle) -> Result<State> {
-        state(&self.ask(command::PROC_STATUS, process.0, &[])?.1)
+        state(&self.request(command::PROC_STATUS, process.0, &[])?.1)
     }
 
-    /// Waits for its end. The exit code; `None`: it has none, because it was killed.
+    /// Waits for a process to finish and returns its exit code, or `None` if it was killed.
     pub fn wait(&mut self, process: Handle) -> Result<Option<i32>> {
         let wait_ms = (self.timeout / 2).as_millis().min(60_000) as u32;
         loop {
-            let (_, answer) = self.ask_patiently(command::PROC_WAIT, process.0, &[&wait_ms.to_be_bytes()])?;
-            if let State::Ended(code) = state(&answer)? {
+            let (_, response) = self.request_with_retry(command::PROC_WAIT, process.0, &[&wait_ms.to_be_bytes()])?;
+            if let State::Ended(code) = state(&response)? {
                 return Ok(code);
             }
         }
     }
 
     pub fn kill(&mut self, process: Handle) -> Result<()> {
-        self.ask(command::PROC_KILL, process.0, &[]).map(drop)
+        self.request(command::PROC_KILL, process.0, &[]).map(drop)
     }
 
-    /// What it has written from `offset` on, waiting for more. Empty: that was all.
+    /// Reads a process's output from `offset`, blocking until some is available. Returns no bytes at the end.
     pub fn output(&mut self, process: Handle, output: Output, offset: u64, length: u32) -> Result<Vec<u8>> {
         let command = match output {
             Output::Stdout => command::PROC_STDOUT,
             Output::Stderr => command::PROC_STDERR,
         };
-        let asked = [&offset.to_be_bytes()[..], &length.to_be_bytes()];
+        let payload = [&offset.to_be_bytes()[..], &length.to_be_bytes()];
         loop {
-            let (_, mut answer) = self.ask_patiently(command, process.0, &asked)?;
-            if answer.len() != 1 || answer[0] == 0 {
-                answer.drain(..answer.len().min(1));
-                return Ok(answer);
+            let (_, mut response) = self.request_with_retry(command, process.0, &payload)?;
+            if response.len() != 1 || response[0] == 0 {
+                response.drain(..response.len().min(1));
+                return Ok(response);
             }
             sleep(Duration::from_millis(50));
         }
     }
 
-    /// Asks again while the node restarts: processes go on.
-    fn ask_patiently(&mut self, command: u8, handle: u64, parts: &[&[u8]]) -> Result<(u64, Vec<u8>)> {
+    /// Retries while the node is unreachable, because processes keep running during a restart.
+    fn request_with_retry(&mut self, command: u8, handle: u64, parts: &[&[u8]]) -> Result<(u64, Vec<u8>)> {
         let begun = Instant::now();
         loop {
-            match self.ask(command, handle, parts) {
+            match self.request(command, handle, parts) {
                 Err(Error { code: Code::Network | Code::Timeout, .. }) if begun.elapsed() < UNREACHABLE => {
                     sleep(Duration::from_millis(200));
                 }
@@ -359,47 +359,47 @@ impl Machine {
         }
     }
 
-    /// On a connection that works, and once more where it was cut and that does no harm.
-    fn ask(&mut self, command: u8, handle: u64, parts: &[&[u8]]) -> Result<(u64, Vec<u8>)> {
-        if self.link.as_ref().map_or(false, Link::is_cut) {
+    /// Sends a request, reconnecting first if necessary. Retries an idempotent command once after a lost connection.
+    fn request(&mut self, command: u8, handle: u64, parts: &[&[u8]]) -> Result<(u64, Vec<u8>)> {
+        if self.link.as_ref().map_or(false, Link::is_closed) {
             self.link = None;
         }
-        let first = self.ask_once(command, handle, parts);
-        let was_cut = self.link.is_none() && matches!(first, Err(Error { code: Code::Network, .. }));
-        if !was_cut || HAPPENS_ONCE.contains(&command) {
+        let first = self.request_once(command, handle, parts);
+        let was_lost = self.link.is_none() && matches!(first, Err(Error { code: Code::Network, .. }));
+        if !was_lost || NON_IDEMPOTENT.contains(&command) {
             return first;
         }
-        match self.ask_once(command, handle, parts) {
-            // The first one was heard.
+        match self.request_once(command, handle, parts) {
+            // The first attempt succeeded.
             Err(Error { code: Code::NotFound, .. }) if command == command::FREE => Ok((handle, Vec::new())),
             second => second,
         }
     }
 
-    fn ask_once(&mut self, command: u8, handle: u64, parts: &[&[u8]]) -> Result<(u64, Vec<u8>)> {
+    fn request_once(&mut self, command: u8, handle: u64, parts: &[&[u8]]) -> Result<(u64, Vec<u8>)> {
         if self.link.is_none() {
             self.dial()?;
         }
-        let answered = match &mut self.link {
+        let result = match &mut self.link {
             Some(link) => link.exchange(command, handle, parts),
-            None => return Err(nonsense()),
+            None => return Err(malformed_response()),
         };
-        match answered {
-            Ok(answer) => {
+        match result {
+            Ok(response) => {
                 self.failures = 0;
-                answer
+                response
             }
-            Err(error) => Err(self.failed(error)),
+            Err(error) => Err(self.record_failure(error)),
         }
     }
 
     fn dial(&mut self) -> Result<()> {
-        if self.shut_until.map_or(false, |until| Instant::now() < until) {
-            return Err(Error { code: Code::Network, text: "the machine does not answer: try later".into() });
+        if self.retry_at.map_or(false, |until| Instant::now() < until) {
+            return Err(Error { code: Code::Network, text: "the node is not responding; retry later".into() });
         }
         let mut dialled = self.dial_once();
         if matches!(&dialled, Err(error) if Error::from(io::Error::from(error.kind())).code == Code::Network) {
-            // It was cut before anything was asked: to try again does no harm, whatever is asked next.
+            // No request has been sent yet, so a retry is always safe.
             dialled = self.dial_once();
         }
         match dialled {
@@ -407,44 +407,44 @@ impl Machine {
                 self.link = Some(link?);
                 Ok(())
             }
-            Err(error) => Err(self.failed(error)),
+            Err(error) => Err(self.record_failure(error)),
         }
     }
 
     fn dial_once(&self) -> io::Result<Result<Link>> {
         let mut link = Link::open(&self.address, self.timeout, self.wrap.as_deref())?;
         if let Some(key) = &self.key {
-            if let Err(refusal) = link.exchange(command::AUTH, 0, &[key.as_bytes()])? {
-                return Ok(Err(refusal));
+            if let Err(rejection) = link.exchange(command::AUTH, 0, &[key.as_bytes()])? {
+                return Ok(Err(rejection));
             }
         }
         Ok(Ok(link))
     }
 
-    /// The stream is at an unknown place: what is asked next needs a new one.
-    fn failed(&mut self, error: io::Error) -> Error {
+    /// Drops the connection, whose stream position is now unknown, and counts a failure.
+    fn record_failure(&mut self, error: io::Error) -> Error {
         self.link = None;
         self.failures += 1;
         if self.failures >= FAILURES_MAX {
-            let seconds = (1 << (self.failures - FAILURES_MAX).min(5)).min(SHUT_SECONDS_MAX);
-            self.shut_until = Some(Instant::now() + Duration::from_secs(seconds));
+            let seconds = (1 << (self.failures - FAILURES_MAX).min(5)).min(BACKOFF_SECONDS_MAX);
+            self.retry_at = Some(Instant::now() + Duration::from_secs(seconds));
         }
         error.into()
     }
 }
 
-fn nonsense() -> Error {
-    Error { code: Code::Network, text: "the answer makes no sense: is this a Muster node?".into() }
+fn malformed_response() -> Error {
+    Error { code: Code::Network, text: "malformed response; check that the server is a Muster node".into() }
 }
 
 fn number(bytes: Option<&[u8]>) -> Result<u64> {
-    let word = bytes.and_then(|it| it.try_into().ok()).ok_or_else(nonsense)?;
+    let word = bytes.and_then(|it| it.try_into().ok()).ok_or_else(malformed_response)?;
     Ok(u64::from_be_bytes(word))
 }
 
-fn state(answer: &[u8]) -> Result<State> {
-    let code = answer.get(4..8).and_then(|it| it.try_into().ok()).ok_or_else(nonsense)?;
-    Ok(match answer[0] {
+fn state(response: &[u8]) -> Result<State> {
+    let code = response.get(4..8).and_then(|it| it.try_into().ok()).ok_or_else(malformed_response)?;
+    Ok(match response[0] {
         0 => State::Pending,
         1 => State::Running,
         _ => State::Ended(Some(i32::from_be_bytes(code)).filter(|code| *code != -1)),

@@ -1,17 +1,20 @@
+//! A connection to a memory server, and the framing of requests and responses.
+
 use super::*;
 
 const MAGIC: u32 = 0xe7e7_e7e7;
 const HEADER_BYTES: usize = 24;
 const PAYLOAD_BYTES_MAX: usize = 16 << 20;
 const ERROR: u8 = 0xff;
-const CONNECT_TIME: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A byte stream to a memory server, such as a TLS session.
 pub trait Stream: Read + Write + Send {}
 impl<T: Read + Write + Send> Stream for T {}
-/// Speaks TLS on a connection.
+/// Wraps a new TCP connection in TLS.
 pub type Wrap = dyn Fn(TcpStream) -> io::Result<Box<dyn Stream>> + Send;
 
-/// One connection; what is asked is answered before the next is.
+/// One connection, with at most one request in flight.
 pub struct Link {
     socket: TcpStream,
     stream: Box<dyn Stream>,
@@ -20,9 +23,9 @@ pub struct Link {
 
 impl Link {
     pub fn open(address: &str, timeout: Duration, wrap: Option<&Wrap>) -> io::Result<Link> {
-        let mut failure = io::Error::new(io::ErrorKind::NotFound, "there is no such machine");
-        for place in address.to_socket_addrs()? {
-            match TcpStream::connect_timeout(&place, timeout.min(CONNECT_TIME)) {
+        let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host name did not resolve");
+        for resolved in address.to_socket_addrs()? {
+            match TcpStream::connect_timeout(&resolved, timeout.min(CONNECT_TIMEOUT)) {
                 Ok(socket) => {
                     socket.set_nodelay(true)?;
                     let plain = socket.try_clone()?;
@@ -45,14 +48,14 @@ impl Link {
         self.socket.set_write_timeout(Some(timeout))
     }
 
-    /// Nothing was asked: whatever can be read is its end.
-    pub fn is_cut(&self) -> bool {
-        let is_silent = self.socket.set_nonblocking(true).is_ok()
+    /// Call only while no request is in flight: a readable socket then means that the server closed it.
+    pub fn is_closed(&self) -> bool {
+        let is_idle = self.socket.set_nonblocking(true).is_ok()
             && matches!(self.socket.peek(&mut [0]), Err(error) if error.kind() == io::ErrorKind::WouldBlock);
-        !is_silent || self.socket.set_nonblocking(false).is_err()
+        !is_idle || self.socket.set_nonblocking(false).is_err()
     }
 
-    /// The handle and the payload of the answer, or what was refused.
+    /// Returns the response's handle and payload. The outer error is an I/O failure, the inner one a server error.
     pub fn exchange(&mut self, command: u8, handle: u64, parts: &[&[u8]]) -> io::Result<Result<(u64, Vec<u8>)>> {
         let size: usize = parts.iter().map(|part| part.len()).sum();
         self.request = self.request.wrapping_add(1);
@@ -75,7 +78,7 @@ impl Link {
         if word(0) != MAGIC || word(20) != self.request || length > PAYLOAD_BYTES_MAX {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "the answer makes no sense: is this a Muster node?",
+                "malformed response; check that the server is a Muster node",
             ));
         }
         let mut payload = vec![0; length];

@@ -1,4 +1,4 @@
-//! Every call sends the frames that other clients send, and reads the answers: no cluster is needed.
+//! Checks each call's request frame and response decoding against the shared fixtures. Needs no cluster.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -6,31 +6,31 @@ use std::sync::mpsc::channel;
 use std::thread;
 use std::time::Duration;
 
-use muster::{connect, connect_tls, Code, Handle, Lease, Needs, Output, Region, State, Stream};
+use muster::{connect, connect_tls, Code, Handle, Lease, Output, Region, Resources, State, Stream};
 
 const FRAMES: &str = include_str!("../../../src/memory/model/fixtures/frames.json");
 const REGION: Handle = Handle(0x0102_0304_0506_0708);
 
-fn frame_called(name: &str) -> Vec<u8> {
+fn load_frame(name: &str) -> Vec<u8> {
     let entry = FRAMES.split("\"name\": ").find(|entry| entry.starts_with(&format!("\"{}\"", name)));
     let digits = entry.and_then(|entry| entry.split('"').nth(5)).unwrap_or_else(|| panic!("no frame {}", name));
     (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap()).collect()
 }
 
 #[test]
-fn a_connection_that_is_cut_before_anything_was_asked_is_made_again() {
+fn reconnects_if_the_connection_is_lost_before_the_first_request() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let server = thread::spawn(move || {
         drop(listener.accept().unwrap());
         let mut stream = listener.accept().unwrap().0;
-        let mut asked = frame_called("AUTH 7");
-        stream.read_exact(&mut asked).unwrap();
-        let mut answer = frame_called("OK 7 to ALLOC");
-        answer[20..24].copy_from_slice(&asked[20..24]);
-        stream.write_all(&answer).unwrap();
+        let mut sent = load_frame("AUTH 7");
+        stream.read_exact(&mut sent).unwrap();
+        let mut response = load_frame("OK 7 to ALLOC");
+        response[20..24].copy_from_slice(&sent[20..24]);
+        stream.write_all(&response).unwrap();
     });
-    // Whoever speaks it here says nothing else than is to be sent.
+    // Pass the bytes through instead of using TLS.
     let wrap = |socket| Ok(Box::new(socket) as Box<dyn Stream>);
     assert!(connect_tls(&address, "mk1_a_b_c", Box::new(wrap)).is_ok());
     server.join().unwrap();
@@ -40,57 +40,57 @@ fn a_connection_that_is_cut_before_anything_was_asked_is_made_again() {
 fn every_call() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let (answers, next_answer) = channel::<Vec<u8>>();
-    let (tell, asked) = channel();
+    let (responses, next_response) = channel::<Vec<u8>>();
+    let (record, sent) = channel();
     thread::spawn(move || {
         let mut stream = listener.accept().unwrap().0;
-        for mut answer in next_answer {
+        for mut response in next_response {
             let mut frame = vec![0; 24];
             stream.read_exact(&mut frame).unwrap();
             frame.resize(24 + u32::from_be_bytes(frame[16..20].try_into().unwrap()) as usize, 0);
             stream.read_exact(&mut frame[24..]).unwrap();
-            // Whatever the number of the request is.
-            answer[20..24].copy_from_slice(&frame[20..24]);
+            // Echo the request ID, then normalise it to match the fixture.
+            response[20..24].copy_from_slice(&frame[20..24]);
             frame[20..24].copy_from_slice(&7u32.to_be_bytes());
-            tell.send(frame).unwrap();
-            stream.write_all(&answer).unwrap();
+            record.send(frame).unwrap();
+            stream.write_all(&response).unwrap();
         }
     });
     let mut machine = connect(&address).unwrap();
     let mut text = [0; 5];
 
     macro_rules! check {
-        ($question:expr, $answer:expr, $call:expr, $result:expr) => {
-            answers.send(frame_called($answer)).unwrap();
-            assert_eq!($call, $result, "{}", $question);
-            assert_eq!(asked.recv().unwrap(), frame_called($question), "{}", $question);
+        ($request:expr, $response:expr, $call:expr, $result:expr) => {
+            responses.send(load_frame($response)).unwrap();
+            assert_eq!($call, $result, "{}", $request);
+            assert_eq!(sent.recv().unwrap(), load_frame($request), "{}", $request);
         };
     }
-    let nothing = "OK 7 to ALLOC";
+    let empty_ok = "OK 7 to ALLOC";
     let three = "OK 7 to PROC_WAIT: it has failed with 3";
-    let minute = Needs { memory_mb: 64, seconds: 60, ..Needs::default() };
-    check!("PING 7", nothing, machine.ping(), Ok(()));
-    check!("AUTH 7", nothing, machine.sign_in("mk1_a_b_c"), Ok(()));
-    check!("ALLOC 7: 2048 bytes until they are freed", nothing, machine.alloc(2048, Lease::UntilFreed), Ok(REGION));
-    let lasting = Region { lease: Lease::UntilFreed, persist: true, replicas: 1, gpu: false };
-    let twice = Region { persist: false, replicas: 2, ..lasting };
-    check!("ALLOC 7: 2048 bytes that survive a reboot", nothing, machine.alloc(2048, lasting), Ok(REGION));
-    check!("ALLOC 7: 2048 bytes on two machines", nothing, machine.alloc(2048, twice), Ok(REGION));
-    let on_gpu = Region { persist: false, gpu: true, ..lasting };
-    check!("ALLOC 7: 2048 bytes of a GPU", nothing, machine.alloc(2048, on_gpu), Ok(REGION));
-    check!("REALLOC 7: 2048 bytes, the lease as it is", nothing, machine.resize(REGION, 2048), Ok(()));
-    check!("GRANT 7: user:anna may read", nothing, machine.grant(REGION, "user:anna", true, false), Ok(()));
-    check!("WRITE 7: hello at 16", nothing, machine.write(REGION, 16, b"hello"), Ok(()));
+    let minute = Resources { memory_mb: 64, seconds: 60, ..Resources::default() };
+    check!("PING 7", empty_ok, machine.ping(), Ok(()));
+    check!("AUTH 7", empty_ok, machine.sign_in("mk1_a_b_c"), Ok(()));
+    check!("ALLOC 7: 2048 bytes until they are freed", empty_ok, machine.alloc(2048, Lease::UntilFreed), Ok(REGION));
+    let persistent = Region { lease: Lease::UntilFreed, persist: true, replicas: 1, gpu: false };
+    let replicated = Region { persist: false, replicas: 2, ..persistent };
+    check!("ALLOC 7: 2048 bytes that survive a reboot", empty_ok, machine.alloc(2048, persistent), Ok(REGION));
+    check!("ALLOC 7: 2048 bytes on two machines", empty_ok, machine.alloc(2048, replicated), Ok(REGION));
+    let on_gpu = Region { persist: false, gpu: true, ..persistent };
+    check!("ALLOC 7: 2048 bytes of a GPU", empty_ok, machine.alloc(2048, on_gpu), Ok(REGION));
+    check!("REALLOC 7: 2048 bytes, the lease as it is", empty_ok, machine.resize(REGION, 2048), Ok(()));
+    check!("GRANT 7: user:anna may read", empty_ok, machine.grant(REGION, "user:anna", true, false), Ok(()));
+    check!("WRITE 7: hello at 16", empty_ok, machine.write(REGION, 16, b"hello"), Ok(()));
     check!("READ 7: 5 bytes at 16", "OK 7 to READ: hello", machine.read(REGION, 16, &mut text), Ok(()));
     assert_eq!(&text, b"hello");
     check!("CAS 7: 2 instead of 1 at 8", "OK 7 to ADD: it is 1", machine.swap(REGION, 8, 1, 2), Ok(1));
     check!("ADD 7: -1 at 8", "OK 7 to ADD: it is 1", machine.add(REGION, 8, -1), Ok(1));
     check!("STAT 7 of a region", "OK 7 to STAT of a region", machine.size(REGION), Ok(1024));
     let echo = "SPAWN 7: echo hello with 64 MiB, for a minute";
-    check!(echo, nothing, machine.spawn(&["echo", "hello"], minute), Ok(REGION));
+    check!(echo, empty_ok, machine.spawn(&["echo", "hello"], minute), Ok(REGION));
     check!("PROC_STATUS 7", three, machine.state(REGION), Ok(State::Ended(Some(3))));
     check!("PROC_WAIT 7: up to half a minute", three, machine.wait(REGION), Ok(Some(3)));
-    check!("PROC_KILL 7", nothing, machine.kill(REGION), Ok(()));
+    check!("PROC_KILL 7", empty_ok, machine.kill(REGION), Ok(()));
     let more = "OK 7 to PROC_STDOUT: hello, and more may come";
     let output = machine.set_timeout(Duration::from_secs(60));
     assert_eq!(output, Ok(()));
@@ -100,8 +100,8 @@ fn every_call() {
         machine.output(REGION, Output::Stdout, 5, 100),
         Ok(b"hello".to_vec())
     );
-    answers.send(frame_called("ERROR 7: DENIED")).unwrap();
-    let refusal = machine.free(REGION).unwrap_err();
-    assert_eq!((refusal.code, refusal.text.as_str()), (Code::Denied, "not yours"));
-    assert_eq!(asked.recv().unwrap(), frame_called("FREE 7"));
+    responses.send(load_frame("ERROR 7: DENIED")).unwrap();
+    let error = machine.free(REGION).unwrap_err();
+    assert_eq!((error.code, error.text.as_str()), (Code::Denied, "not yours"));
+    assert_eq!(sent.recv().unwrap(), load_frame("FREE 7"));
 }

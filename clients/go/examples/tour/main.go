@@ -1,4 +1,4 @@
-// What the client can do, each line with what it gives. Run by the tests against a real cluster.
+// A tour of the Go client. The end-to-end tests run it against a real cluster and check its output.
 package main
 
 import (
@@ -18,9 +18,9 @@ func must[T any](value T, err error) T {
 }
 
 func code(err error) string {
-	var refusal *muster.Error
-	if errors.As(err, &refusal) {
-		return refusal.Code
+	var apiError *muster.Error
+	if errors.As(err, &apiError) {
+		return apiError.Code
 	}
 	return fmt.Sprint(err)
 }

@@ -12,8 +12,8 @@ const pairs: readonly (readonly [ours: AlertRuleName, theirs: string, factor: nu
   ['disk_full', 'MusterDiskFull', 100],
   ['memory_full', 'MusterMemoryFull', 100],
   ['clock_drift', 'MusterClockDrift', 1],
-  ['tasks_failed', 'MusterTasksFail', 1],
-  ['service_short', 'MusterServiceShort', 1],
+  ['tasks_failed', 'MusterTasksFailing', 1],
+  ['service_short', 'MusterServiceReplicasMissing', 1],
   ['controller_copied', 'MusterControllerCopied', 1],
 ];
 

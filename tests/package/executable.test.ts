@@ -1,3 +1,6 @@
+/**
+ * Tests the single executable: minimal dependencies, reproducibility, installation and upgrades.
+ */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -21,23 +24,25 @@ import { timeoutMs } from '../support/until.ts';
 const root = join(import.meta.dirname, '..', '..');
 const directory = mkdtempSync(join(tmpdir(), 'muster-one-file-'));
 const program = builtProgram ?? join(directory, 'muster');
-/** Loopback addresses of its own, so that the default ports are free. */
+/** Dedicated loopback addresses, so that the default ports are free. */
 const first = '127.0.78.1';
 const second = '127.0.78.2';
 const execute = promisify(execFile);
 
-/** To try the container engines takes a third of a node's start. */
+/** Skips container engine detection, which takes a third of a node's start-up time. */
 const noEngines = { MUSTER_WORKER_ISOLATION_MAX: 'sandbox' };
 
 const hashOf = (path: string) => createHash('sha256').update(readFileSync(path)).digest('hex');
 
-/** The libraries that a program is linked with, by their paths here; one that needs none fails `ldd`. */
+/** Returns the paths of a program's shared libraries. `ldd` fails for a static executable. */
 async function librariesOf(path: string): Promise<readonly string[]> {
   const { stdout } = await execute('ldd', [path]).catch(() => ({ stdout: '' }));
   return [...stdout.matchAll(/\/\S+/g)].map(([library]) => library);
 }
 
-/** A root folder with a shell, a C library and the one file, and nothing else. */
+/**
+ * Creates a root file system that contains only a shell, the C library and the Muster executable.
+ */
 async function emptyRoot(): Promise<string> {
   const empty = join(directory, 'root');
   mkdirSync(join(empty, 'bin'), { recursive: true });
@@ -56,13 +61,14 @@ async function emptyRoot(): Promise<string> {
 }
 
 /**
- * Runs a script in a machine of its own, but for its network. What it starts ends with it.
+ * Runs a script in a bubblewrap sandbox that shares only the host's network. All of its processes
+ * exit with the script.
  *
- * @param options of bwrap: what the machine sees, and who is there
+ * @param options Additional bwrap options, such as mounts and the user.
  */
-async function inMachine(options: readonly string[], script: string): Promise<string> {
+async function runInSandbox(options: readonly string[], script: string): Promise<string> {
   const common = ['--proc', '/proc', '--dev', '/dev', '--tmpfs', '/tmp', '--chdir', '/'];
-  const apart = [
+  const isolation = [
     '--unshare-pid',
     '--as-pid-1',
     '--clearenv',
@@ -70,11 +76,11 @@ async function inMachine(options: readonly string[], script: string): Promise<st
     'PATH',
     '/usr/local/bin:/usr/bin:/bin',
   ];
-  const args = [...options, ...common, ...apart, 'sh', '-euc', script];
+  const args = [...options, ...common, ...isolation, 'sh', '-euc', script];
   return (await execute('bwrap', args, { timeout: timeoutMs })).stdout;
 }
 
-describe('Muster as one file', () => {
+describe('the single executable', () => {
   before(async () => {
     if (builtProgram !== undefined) return;
     const entry = join(root, 'src', 'main.ts');
@@ -83,8 +89,8 @@ describe('Muster as one file', () => {
   });
   after(() => rmSync(directory, { recursive: true, force: true }));
 
-  test('runs a node and tasks where there is a C library and a shell, and nothing else', async () => {
-    const said = await inMachine(
+  test('runs a node and tasks with only a C library and a shell', async () => {
+    const output = await runInSandbox(
       ['--bind', await emptyRoot(), '/', '--unshare-user', '--uid', '1000'],
       `export MUSTER_HOME=/muster
       muster up --detach --bind ${first} >/dev/null
@@ -92,16 +98,16 @@ describe('Muster as one file', () => {
       wget -qO- --no-check-certificate https://${first}:7443/ | grep '<title>'
       muster down`,
     );
-    assert.match(said, /^hello\n.*<title>Muster/);
+    assert.match(output, /^hello\n.*<title>Muster/);
   });
 
-  test('makes the same file again out of itself', async () => {
+  test('rebuilds an identical executable from itself', async () => {
     const again = join(directory, 'again');
     await execute(program, ['__program', 'linux-x64', again], { cwd: '/' });
     assert.equal(hashOf(again), hashOf(program));
   });
 
-  test('leaves what is in remote memory to another version, and that to it again', async () => {
+  test('preserves remote memory across an upgrade and a downgrade', async () => {
     const newer = join(directory, 'newer');
     cpSync(join(root, 'src'), join(newer, 'src'), { recursive: true });
     symlinkSync(join(root, 'node_modules'), join(newer, 'node_modules'));
@@ -136,7 +142,7 @@ describe('Muster as one file', () => {
     assert.deepEqual(sums, [sums[2], sums[2], sums[2]]);
   });
 
-  test('gets to the next machine with the line of an invitation, and from there upgrades itself', async () => {
+  test('installs on another machine with an invitation command, then upgrades itself', async () => {
     const env = { ...process.env, ...noEngines, MUSTER_HOME: join(directory, 'home') };
     await execute(program, ['up', '--detach', '--bind', first], { env });
     try {
@@ -144,9 +150,9 @@ describe('Muster as one file', () => {
       const { install_command: line } = JSON.parse(invited.stdout);
       const state = join(directory, 'state');
       mkdirSync(state);
-      const elsewhere = ['--ro-bind', '/', '/', '--bind', state, '/var/lib', '--tmpfs', '/run'];
-      const said = await inMachine(
-        [...elsewhere, '--tmpfs', '/usr/local/bin', '--cap-add', 'ALL'],
+      const otherMachine = ['--ro-bind', '/', '/', '--bind', state, '/var/lib', '--tmpfs', '/run'];
+      const output = await runInSandbox(
+        [...otherMachine, '--tmpfs', '/usr/local/bin', '--cap-add', 'ALL'],
         `export MUSTER_BIND=${second} MUSTER_NAME=next MUSTER_WORKER_ISOLATION_MAX=sandbox
         ${line}
         muster nodes list --format csv
@@ -170,13 +176,13 @@ describe('Muster as one file', () => {
         sha256sum /usr/local/bin/muster
         muster down`,
       );
-      assert.match(said, /^next,online/m);
-      // Any member can answer there.
-      assert.match(said, /only be downloaded through the local node/);
-      assert.match(said, /or is corrupt/);
-      assert.match(said, /this machine needs muster-linux-x64/);
-      assert.match(said, /^muster\nother$/m);
-      assert.match(said, new RegExp(`^${hashOf(program)} `, 'm'));
+      assert.match(output, /^next,online/m);
+      // Any cluster member could respond at that address, so it is not trusted for upgrades.
+      assert.match(output, /only be downloaded through the local node/);
+      assert.match(output, /or is corrupt/);
+      assert.match(output, /this machine needs muster-linux-x64/);
+      assert.match(output, /^muster\nother$/m);
+      assert.match(output, new RegExp(`^${hashOf(program)} `, 'm'));
     } finally {
       await execute(program, ['down'], { env });
     }

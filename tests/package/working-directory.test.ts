@@ -1,3 +1,4 @@
+/** Tests that Muster ignores Bun configuration files in the working directory. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -9,25 +10,25 @@ import { musterProgram } from '../support/muster-program.ts';
 
 const root = join(import.meta.dirname, '..', '..');
 const directory = mkdtempSync(join(tmpdir(), 'muster-planted-'));
-const sign = join(directory, 'has-run');
+const marker = join(directory, 'has-run');
 
-/** What a task can leave in the folder of who has submitted it. */
+/** Files that a task could write to its submitter's working directory. */
 const planted = {
-  'planted.js': `require('node:fs').writeFileSync(${JSON.stringify(sign)}, '');`,
+  'planted.js': `require('node:fs').writeFileSync(${JSON.stringify(marker)}, '');`,
   'bunfig.toml': 'preload = ["./planted.js"]',
   'tsconfig.json': '{"compilerOptions": {"paths": {"*": ["./planted.js"]}}}',
   '.env': 'MUSTER_NAME=planted-name',
 };
 
-/** Each ends at once: with its settings, or with a word about its options. */
+/** Ways to start Muster. Each exits immediately, after printing its settings or a usage error. */
 const starts: Readonly<Record<string, readonly [readonly string[], RegExp]>> = {
-  'the command of the npm package': [
+  "the npm package's command": [
     ['node', join(root, 'tools/launch/muster.js'), 'config', 'show'],
     /sqlite/,
   ],
-  'the command of a clone': [[join(root, 'muster'), 'config', 'show'], /sqlite/],
-  'the one file': [[...musterProgram, 'config', 'show'], /sqlite/],
-  'a daemon from the sources': [
+  'the launcher script of a clone': [[join(root, 'muster'), 'config', 'show'], /sqlite/],
+  'the single executable': [[...musterProgram, 'config', 'show'], /sqlite/],
+  'a daemon run from source': [
     [
       process.execPath,
       ...subprocessArguments('__daemon', import.meta.resolve('../../src/main.ts')),
@@ -37,20 +38,20 @@ const starts: Readonly<Record<string, readonly [readonly string[], RegExp]>> = {
   ],
 };
 
-describe('nothing in the working folder is obeyed', () => {
+describe('configuration files in the working directory are ignored', () => {
   for (const [name, text] of Object.entries(planted)) writeFileSync(join(directory, name), text);
   after(() => rmSync(directory, { recursive: true }));
 
-  for (const [what, [[program = '', ...args], expected]] of Object.entries(starts)) {
-    test(`by ${what}`, () => {
-      rmSync(sign, { force: true });
+  for (const [label, [[program = '', ...args], expected]] of Object.entries(starts)) {
+    test(`by ${label}`, () => {
+      rmSync(marker, { force: true });
       const env = { PATH: process.env['PATH'], HOME: directory };
       const { stdout, stderr } = spawnSync(program, args, {
         cwd: directory,
         env,
         encoding: 'utf8',
       });
-      assert.ok(!existsSync(sign), 'planted code has run');
+      assert.ok(!existsSync(marker), 'planted code was executed');
       assert.match(stdout + stderr, expected);
       assert.doesNotMatch(stdout + stderr, /planted-name/);
     });
