@@ -1,59 +1,71 @@
+/**
+ * Interfaces for resolving credentials, hashing passwords and checking operating system accounts.
+ */
 import type { ApiRole, Creator, Scope, StoredPassword } from './model/roles.ts';
 
-/** Whom credentials belong to, and what they may do now. */
+/** The holder of a credential, with the holder's current role. */
 export interface Identity {
   readonly name: string;
-  /** The account that they depend on; null: none. */
+  /** The account that the credential belongs to, or null if there is none. */
   readonly user: string | null;
   readonly role: ApiRole;
 }
 
-/** A key may open a part of the API only. */
+/** The identity behind an API key, which can be limited to parts of the API. */
 export interface KeyIdentity extends Identity {
   readonly keyId: string;
-  /** Absent: all of it. */
+  /** Absent if the key can use the whole API. */
   readonly scopes?: readonly Scope[] | undefined;
 }
 
 export interface SessionIdentity extends Identity {
   readonly sessionId: string;
-  /** With what it was made; null: at the machine of a controller. */
+  /** The principal that created the session. Null if it was created locally on a controller. */
   readonly maker: Creator | null;
 }
 
-/** Finds who shows a key or a session; undefined: it is not good. */
+/**
+ * Resolves an API key or session secret to an identity. Returns undefined if the credential is
+ * invalid.
+ */
 export interface IdentitySource {
   ofKey(text: string): KeyIdentity | undefined;
   ofSession(secret: string): SessionIdentity | undefined;
 }
 
 /**
- * Turns passwords into what can be stored, and checks them. Both cost much time and memory on purpose, and
- * reject with RESOURCE_EXHAUSTED when too many others wait.
+ * Hashes and verifies passwords. Both operations are deliberately slow and memory-hard, and reject
+ * with RESOURCE_EXHAUSTED when too many calls are queued.
  */
 export interface Passwords {
   seal(password: string): Promise<StoredPassword>;
-  /** @param stored undefined: there is no such account; that takes as long, and is false */
+  /**
+   * @param stored Undefined for an unknown account. The check then takes just as long and returns
+   *   false.
+   */
   isRight(password: string, stored: StoredPassword | undefined): Promise<boolean>;
 }
 
-/** Whether a password is that of an account of this machine. */
+/** The result of checking a password against an operating system account. */
 export type HostVerdict =
   | { readonly kind: 'good' }
-  /** Unknown, or the password is not its. */
+  /** The account is unknown or the password is incorrect. */
   | { readonly kind: 'wrong' }
-  /** The account may not be used, or not by a password alone; why, for people. */
+  /**
+   * The account cannot be used, or requires more than a password. `reason` is shown to the user.
+   */
   | { readonly kind: 'unusable'; readonly reason: string };
 
-/** The accounts of people on this machine, as its operating system knows them. */
+/** The operating system's user accounts on this host. */
 export interface HostAccounts {
-  /** Names of the account's groups; undefined: there is no such account. */
+  /** Returns the names of the account's groups, or undefined if the account does not exist. */
   groupsOf(name: string): Promise<readonly string[] | undefined>;
-  /** Was it locked, or has it expired? */
+  /** Whether the account is locked or has expired. */
   isClosed(name: string): Promise<boolean>;
   /**
-   * Rejects with UNAVAILABLE (the machine cannot check passwords now), TIMEOUT, RESOURCE_EXHAUSTED.
-   * @param remoteHost where the person is
+   * Checks a password. Rejects with UNAVAILABLE (the host cannot check passwords at the moment),
+   * TIMEOUT or RESOURCE_EXHAUSTED.
+   * @param remoteHost The client's address.
    */
   verify(name: string, password: string, remoteHost: string): Promise<HostVerdict>;
 }

@@ -1,3 +1,4 @@
+/** Tests password hashing with real scrypt. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { limits } from '../lib/limits.ts';
@@ -6,7 +7,7 @@ import { ScryptPasswords } from './scrypt-passwords.ts';
 const passwords = new ScryptPasswords();
 const stored = await passwords.seal('correct horse');
 
-test('a password is right when it is the same, however its letters were typed', async () => {
+test('only the same password matches, in any Unicode normalisation form', async () => {
   assert.equal(await passwords.isRight('correct horse', stored), true);
   assert.equal(await passwords.isRight('correct hors', stored), false);
   assert.equal(await passwords.isRight('', stored), false);
@@ -14,20 +15,20 @@ test('a password is right when it is the same, however its letters were typed', 
   assert.equal(await passwords.isRight('cafe\u0301 au lait', accent), true);
 });
 
-test('what is stored does not tell the password, nor that two are the same', async () => {
+test('hashes are salted and do not contain the password', async () => {
   const again = await passwords.seal('correct horse');
   assert.notEqual(again.hash, stored.hash);
   assert.notEqual(again.salt, stored.salt);
   assert.ok(!JSON.stringify(stored).includes('horse'));
 });
 
-test('the parameters that were stored are the ones that count', async () => {
+test('verification uses the stored cost parameters', async () => {
   const changed = { ...stored, p: 1 };
   assert.equal(await passwords.isRight('correct horse', changed), false);
 });
 
-test('an unknown account costs the same work', async () => {
-  // The quickest of some, which is the work itself: a busy machine only adds to it.
+test('verification takes as long for an unknown account', async () => {
+  // Take the minimum of several runs, because load on the machine can only add time.
   const quickest = async (account: typeof stored | undefined) => {
     const tookMs: number[] = [];
     for (let tries = 0; tries < 5; tries++) {
@@ -37,16 +38,16 @@ test('an unknown account costs the same work', async () => {
     }
     return Math.min(...tookMs);
   };
-  // A missing check would take a thousandth.
+  // A skipped check would take about a thousandth of the time.
   assert.ok((await quickest(undefined)) > (await quickest(stored)) / 50);
 });
 
-test('the event loop stays free, and who would wait too long is refused', async () => {
+test('checks run asynchronously and are rejected when the queue is full', async () => {
   const all = Array.from({ length: limits.waitingSigninsMax + 3 }, () =>
     passwords.isRight('x', { ...stored, n: 2 }),
   );
-  const answers = await Promise.allSettled(all);
-  const refused = answers.filter(({ status }) => status === 'rejected');
-  assert.equal(refused.length, 1);
+  const results = await Promise.allSettled(all);
+  const rejected = results.filter(({ status }) => status === 'rejected');
+  assert.equal(rejected.length, 1);
   assert.equal(await passwords.isRight('correct horse', stored), true);
 });

@@ -1,3 +1,4 @@
+/** Password hashing with scrypt, and a concurrency limit for password checks. */
 import { randomBytes, scrypt, timingSafeEqual } from 'node:crypto';
 import { MusterError } from '../lib/errors.ts';
 import { limits } from '../lib/limits.ts';
@@ -5,25 +6,25 @@ import type { StoredPassword } from './model/roles.ts';
 import type { Passwords } from './ports.ts';
 
 /**
- * 32 MiB and about a quarter of a second on a small machine: one of OWASP's equivalent settings (Password
- * Storage Cheat Sheet), with the least memory among them that attackers' GPUs still feel.
+ * Costs 32 MiB and about 250 ms on a small machine. Of the equivalent settings in OWASP's Password
+ * Storage Cheat Sheet, this is the one with the least memory that still slows down GPU attacks.
  */
-const usualCost = { n: 2 ** 15, r: 8, p: 3 } as const;
+const defaultCost = { n: 2 ** 15, r: 8, p: 3 } as const;
 const saltBytes = 16;
 const hashBytes = 32;
-/** Checks at once. They run in libuv's threads, which files and names need too. */
-const checksAtOnceMax = 2;
+/** Concurrent checks. They run in libuv's thread pool, which file I/O and DNS lookups also need. */
+const concurrentChecksMax = 2;
 
-/** Stands in where there is no account: its hash is that of no password. */
-const nobody = { salt: '00'.repeat(saltBytes), hash: '00'.repeat(hashBytes) };
+/** Dummy hash for unknown accounts. No password matches it. */
+const dummyHash = { salt: '00'.repeat(saltBytes), hash: '00'.repeat(hashBytes) };
 
-/** Passwords by scrypt, outside the event loop. */
+/** Hashes and verifies passwords with scrypt, off the event loop. */
 export class ScryptPasswords implements Passwords {
   readonly #cost: Pick<StoredPassword, 'n' | 'r' | 'p'>;
-  readonly #turns = new Turns(checksAtOnceMax);
+  readonly #limiter = new Turns(concurrentChecksMax);
 
-  /** @param cost of new passwords; those that are stored keep theirs */
-  constructor(cost: Pick<StoredPassword, 'n' | 'r' | 'p'> = usualCost) {
+  /** @param cost Parameters for new hashes. A stored hash is verified with its own parameters. */
+  constructor(cost: Pick<StoredPassword, 'n' | 'r' | 'p'> = defaultCost) {
     this.#cost = cost;
   }
 
@@ -34,10 +35,10 @@ export class ScryptPasswords implements Passwords {
   }
 
   async isRight(password: string, stored: StoredPassword | undefined): Promise<boolean> {
-    const { n, r, p, salt, hash } = stored ?? { ...this.#cost, ...nobody };
+    const { n, r, p, salt, hash } = stored ?? { ...this.#cost, ...dummyHash };
     const derived = await this.#derive(password, { n, r, p, salt: Buffer.from(salt, 'hex') });
-    const wanted = Buffer.from(hash, 'hex');
-    const isEqual = wanted.length === derived.length && timingSafeEqual(wanted, derived);
+    const expected = Buffer.from(hash, 'hex');
+    const isEqual = expected.length === derived.length && timingSafeEqual(expected, derived);
     return isEqual && stored !== undefined;
   }
 
@@ -45,12 +46,12 @@ export class ScryptPasswords implements Passwords {
     password: string,
     { n, r, p, salt }: { n: number; r: number; p: number; salt: Buffer },
   ): Promise<Buffer> {
-    return await this.#turns.take(async () => {
-      // The same letters may be typed as different code points (RFC 8265, 4.2.2).
-      const letters = password.normalize('NFKC');
+    return await this.#limiter.take(async () => {
+      // The same characters can be entered as different code points (RFC 8265, 4.2.2).
+      const normalized = password.normalize('NFKC');
       const options = { N: n, r, p, maxmem: 256 * r * (n + p + 2) };
       return await new Promise<Buffer>((resolve, reject) => {
-        scrypt(letters, salt, hashBytes, options, (error, hash) => {
+        scrypt(normalized, salt, hashBytes, options, (error, hash) => {
           if (error) reject(error);
           else resolve(hash);
         });
@@ -59,21 +60,21 @@ export class ScryptPasswords implements Passwords {
   }
 }
 
-/** Lets only some checks of passwords run at once; the others wait in line, and the line has an end. */
+/** A semaphore with a bounded wait queue that limits concurrent password checks. */
 export class Turns {
-  readonly #atOnceMax: number;
+  readonly #concurrencyMax: number;
   #running = 0;
   readonly #waiting: (() => void)[] = [];
 
-  constructor(atOnceMax: number) {
-    this.#atOnceMax = atOnceMax;
+  constructor(concurrencyMax: number) {
+    this.#concurrencyMax = concurrencyMax;
   }
 
-  /** Rejects with RESOURCE_EXHAUSTED when too many others wait. */
+  /** Runs `work` when a slot is free. Rejects with RESOURCE_EXHAUSTED if the queue is full. */
   async take<Result>(work: () => Promise<Result>): Promise<Result> {
-    if (this.#running >= this.#atOnceMax) {
-      if (this.#waiting.length >= limits.waitingSigninsMax) throw tooMany();
-      // Whoever ends hands its place on, so that nobody comes in between.
+    if (this.#running >= this.#concurrencyMax) {
+      if (this.#waiting.length >= limits.waitingSigninsMax) throw tooManySigninsError();
+      // A finishing check passes its slot directly to a waiter, so new calls cannot jump the queue.
       await new Promise<void>((resolve) => this.#waiting.push(resolve));
     } else this.#running += 1;
     try {
@@ -86,9 +87,9 @@ export class Turns {
   }
 }
 
-function tooMany(): MusterError {
-  return new MusterError('RESOURCE_EXHAUSTED', 'too many people sign in at this moment', {
-    details: `${limits.waitingSigninsMax} wait already`,
+function tooManySigninsError(): MusterError {
+  return new MusterError('RESOURCE_EXHAUSTED', 'too many concurrent sign-in attempts', {
+    details: `${limits.waitingSigninsMax} attempts are already queued`,
     suggestion: 'try again in a few seconds',
   });
 }

@@ -1,3 +1,7 @@
+/**
+ * The audit log: role checks, rate-limited audit entries, and the middleware that applies both to
+ * endpoints.
+ */
 import { toMusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -22,17 +26,20 @@ import type { AuditRecord } from '../../tasks/model/records.ts';
 import type { AuditView, audit as endpoints } from '../api/audit.ts';
 import type { ApiRole } from '../model/roles.ts';
 
-/** Kinds of lines that are counted; past it the one that was first is forgotten. */
-const kindsMax = 10_000;
+/** Maximum number of rate limiters. Above it, the oldest is evicted. */
+const limitersMax = 10_000;
 
 const actorOf = ({ principal }: Caller): string => principal?.actor ?? 'anonymous';
 
-/** Writes the append-only audit log: every change, who asked for it, and how it ended. */
+/** Writes the append-only audit log, which records each change with its actor and result. */
 export class Audit {
   readonly #store: Store;
   readonly #clock: Clock;
-  /** By who does what with which result, so that nobody can hide one behind many others. */
-  readonly #bounded = new Map<string, AuditLines>();
+  /**
+   * One limiter per result, action and actor, so that a flood of one kind cannot suppress another
+   * kind.
+   */
+  readonly #limiters = new Map<string, AuditLines>();
 
   constructor(store: Store, clock: Clock) {
     this.#store = store;
@@ -40,10 +47,11 @@ export class Audit {
   }
 
   /**
-   * Checks the role, then does the work, which makes its change by `commit`: that writes a line about it,
-   * and asks once more whether the caller may. The line of work that commits nothing follows as soon as it is
-   * done, if the disk takes it. A refusal and a failure are logged by themselves.
-   * @param needed null: any sign-in will do
+   * Checks the caller's role, then runs `work`. The work stores its change through `commit`, which
+   * adds the audit entry and checks the caller's authorisation again. If the work commits nothing,
+   * the entry is written afterwards on a best-effort basis. Denials and failures get their own
+   * entries.
+   * @param needed The required role, or null to allow any authenticated caller.
    */
   async change<Result>(
     caller: Caller,
@@ -57,17 +65,17 @@ export class Audit {
       requireStill(caller);
       const commit = this.#commitBy(caller, change);
       const result = await work(commit, caller);
-      if (!commit.isDone) await this.#linesOf(caller, change, 'ok').add(caller, change);
+      if (!commit.isDone) await this.#limiterFor(caller, change, 'ok').add(caller, change);
       return result;
     } catch (error) {
       const { code, message } = toMusterError(error);
       const failed = { ...change, details: `${code}: ${message}` };
-      await this.#linesOf(caller, change, 'failed').add(caller, failed);
+      await this.#limiterFor(caller, change, 'failed').add(caller, failed);
       throw error;
     }
   }
 
-  /** Checks the role before anything is tried; a refusal is logged. */
+  /** Checks the caller's role, and records a denial if an authenticated caller lacks it. */
   async require(caller: Caller, needed: ApiRole | null, change: AuditLine): Promise<void> {
     try {
       if (needed === null) requireSignedIn(caller);
@@ -78,37 +86,39 @@ export class Audit {
     }
   }
 
-  /** What has happened already. */
+  /** Records a change that has already happened. */
   async note(caller: Caller, change: AuditLine): Promise<void> {
     await this.#append(caller, change, 'ok');
   }
 
   /**
-   * For a change that needs no role.
-   * @param actor who made it, where the caller was nobody before
+   * Returns an audited commit for a change that requires no role.
+   * @param actor The actor to record if the caller was not authenticated before the change.
    */
   commitOf(caller: Caller, change: AuditLine, actor?: string): AuditedCommit {
     return commitWith(this.#line(caller, change, 'ok', actor));
   }
 
-  /** Somebody was turned away before anything was tried. */
+  /** Records a denied request. */
   async denied(caller: Caller, change: AuditLine): Promise<void> {
-    await this.#linesOf(caller, change, 'denied').add(caller, change);
+    await this.#limiterFor(caller, change, 'denied').add(caller, change);
   }
 
-  /** The same, by something that will go on trying. */
+  /** Records a denied request from a client that is expected to keep retrying. */
   async deniedAgain(caller: Caller, change: AuditLine): Promise<void> {
-    await this.#linesOf(caller, change, 'denied').addOnce(caller, change);
+    await this.#limiterFor(caller, change, 'denied').addOnce(caller, change);
   }
 
-  #linesOf(caller: Caller, { action }: AuditLine, result: AuditRecord['result']): AuditLines {
+  #limiterFor(caller: Caller, { action }: AuditLine, result: AuditRecord['result']): AuditLines {
     const kind = `${result} ${action} ${actorOf(caller)}`;
-    const known = this.#bounded.get(kind);
+    const known = this.#limiters.get(kind);
     if (known !== undefined) return known;
-    const lines = new AuditLines(this.#clock, (who, change) => this.#append(who, change, result));
-    this.#bounded.set(kind, lines);
-    const [oldest = kind] = this.#bounded.keys();
-    if (this.#bounded.size > kindsMax) this.#bounded.delete(oldest);
+    const lines = new AuditLines(this.#clock, (actor, change) =>
+      this.#append(actor, change, result),
+    );
+    this.#limiters.set(kind, lines);
+    const [oldest = kind] = this.#limiters.keys();
+    if (this.#limiters.size > limitersMax) this.#limiters.delete(oldest);
     return lines;
   }
 
@@ -116,7 +126,7 @@ export class Audit {
     return new AuditedCommit([this.#line(caller, change, 'ok')], () => requireStill(caller));
   }
 
-  /** What went wrong is more telling than that it could not be logged, so the latter is not thrown. */
+  /** Ignores write errors, so that they do not mask the error that is being recorded. */
   async #append(caller: Caller, change: AuditLine, result: AuditRecord['result']): Promise<void> {
     await this.#store.commit([this.#line(caller, change, result)]).catch(() => undefined);
   }
@@ -145,9 +155,9 @@ export class Audit {
 const minuteMs = 60_000;
 
 /**
- * What the audit log says of one caller who does, or tries, the same again and again. Bounded, so that
- * nobody can push everything else out of the log: what is past the bound is counted, and told with the first
- * of a later minute.
+ * Rate-limits the audit entries of a caller that repeats an action, so that the caller cannot push
+ * other entries out of the log. Entries above the per-minute limit are counted, and the count is
+ * written before the first entry of a later minute.
  */
 export class AuditLines {
   readonly #clock: Clock;
@@ -162,22 +172,22 @@ export class AuditLines {
   async add(caller: Caller, change: AuditLine): Promise<void> {
     await this.#beginMinute(caller, change);
     if (this.#minute.lines >= limits.repeatedAuditLinesMax) {
-      this.#minute.unnamed += 1;
+      this.#minute.suppressed += 1;
       return;
     }
     this.#minute.lines += 1;
     await this.#write(caller, change);
   }
 
-  /** For what programs and open pages try again and again: one line a minute for each address. */
+  /** Writes at most one entry per minute and address. For programs and browser tabs that retry. */
   async addOnce(caller: Caller, change: AuditLine): Promise<void> {
     await this.#beginMinute(caller, change);
     const known = `${change.action} ${caller.source}`;
     if (this.#minute.known.has(known)) {
-      this.#minute.unnamed += 1;
+      this.#minute.suppressed += 1;
       return;
     }
-    // Bounded by the lines.
+    // The entry limit also bounds the size of the set.
     if (this.#minute.lines < limits.repeatedAuditLinesMax) this.#minute.known.add(known);
     await this.add(caller, change);
   }
@@ -185,14 +195,15 @@ export class AuditLines {
   async #beginMinute(caller: Caller, { action }: AuditLine): Promise<void> {
     const nowMs = this.#clock.now();
     if (nowMs - this.#minute.sinceMs < minuteMs) return;
-    const { unnamed } = this.#minute;
+    const { suppressed } = this.#minute;
     this.#minute = newMinute(nowMs);
-    if (unnamed > 0) await this.#write(caller, { action, subject: `${unnamed} more before` });
+    if (suppressed > 0)
+      await this.#write(caller, { action, subject: `${suppressed} earlier entries suppressed` });
   }
 }
 
 function newMinute(sinceMs: number) {
-  return { sinceMs, lines: 0, unnamed: 0, known: new Set<string>() };
+  return { sinceMs, lines: 0, suppressed: 0, known: new Set<string>() };
 }
 
 export function auditOperations(store: Store): Operations<typeof endpoints, unknown> {
@@ -205,26 +216,29 @@ export function auditOperations(store: Store): Operations<typeof endpoints, unkn
   };
 }
 
-/** A line of the audit log. */
+/** Converts an audit record to its API representation. */
 export function auditView(line: AuditRecord): AuditView {
   return { ...line, at: isoTime(line.at) };
 }
 
-/** What the operations of a controller are told besides their input. */
+/** The context that a controller operation receives in addition to its input. */
 export interface Call extends Asked {
   readonly caller: KnownCaller;
-  /** By it the operation makes its change: with its line of the audit log, while the caller still may. */
+  /**
+   * Commits the operation's change with its audit entry, provided that the caller is still
+   * authorised.
+   */
   readonly commit: AuditedCommit;
 }
 
-/** Asks for the role that a verb needs, and writes down what it changes. */
+/** Returns middleware that enforces an endpoint's required role and audits its changes. */
 export function conductWith(audit: Audit): EndpointMiddleware<Call> {
-  return async (it, input, asked, work) => {
-    const { caller, life } = asked;
-    // Whoever calls has checked the input.
+  return async (it, input, context, work) => {
+    const { caller, life } = context;
+    // The input has already been validated against the endpoint's schema.
     const line = it.audit?.(input as never);
     if (line === undefined) {
-      return await conductAlone(it, input, asked, (call) =>
+      return await conductAlone(it, input, context, (call) =>
         work({ ...call, commit: commitWith() }),
       );
     }

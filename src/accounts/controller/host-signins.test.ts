@@ -1,3 +1,4 @@
+/** Tests sign-in with host accounts against a fake account database. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
@@ -5,19 +6,19 @@ import { MusterError } from '../../lib/errors.ts';
 import type { HostAccounts, HostVerdict } from '../ports.ts';
 import { HostSignins } from './host-signins.ts';
 
-/** A machine with the accounts alice (in sudo) and bob; every password is `right`. */
+/** A host with the accounts alice (in the group sudo) and bob. Every password is `right`. */
 function machine() {
   const groups = new Map([
     ['alice', ['alice', 'sudo']],
     ['bob', ['bob']],
   ]);
   const closed = new Set<string>();
-  const asked: string[] = [];
+  const attempts: string[] = [];
   const accounts: HostAccounts = {
     groupsOf: async (name) => groups.get(name),
     isClosed: async (name) => closed.has(name),
     verify: async (name, password, remoteHost): Promise<HostVerdict> => {
-      asked.push(`${name} from ${remoteHost}`);
+      attempts.push(`${name} from ${remoteHost}`);
       return password === 'right' ? { kind: 'good' } : { kind: 'wrong' };
     },
   };
@@ -32,16 +33,16 @@ function machine() {
     isTaken: (name) => taken.has(name),
     dependents: () => dependents,
   });
-  return { groups, closed, asked, accounts, clock, taken, dependents, signins };
+  return { groups, closed, asked: attempts, accounts, clock, taken, dependents, signins };
 }
 
-/** Lets what was started by a timer come to its end. */
+/** Waits for the asynchronous work that a timer started. */
 async function settled(): Promise<void> {
   await new Promise((resolve) => setImmediate(resolve));
 }
 
-test('an account that is listed signs in, and has its role from then on', async () => {
-  const { signins, asked } = machine();
+test('a listed account can sign in and then has its role', async () => {
+  const { signins, asked: attempts } = machine();
   assert.equal(signins.roleOf('alice@nas'), undefined);
   assert.deepEqual(await signins.verify('alice', 'right', '192.0.2.7'), {
     kind: 'good',
@@ -50,20 +51,20 @@ test('an account that is listed signs in, and has its role from then on', async 
   assert.equal(signins.roleOf('alice@nas'), 'admin');
   assert.equal(signins.roleOf('alice@other'), undefined);
   assert.equal(signins.roleOf('alice'), undefined);
-  assert.deepEqual(asked, ['alice from 192.0.2.7']);
+  assert.deepEqual(attempts, ['alice from 192.0.2.7']);
 });
 
-test('an account that is not listed is never tried, whatever password comes', async () => {
-  const { signins, asked, clock } = machine();
+test('the password of an unlisted account is never checked', async () => {
+  const { signins, asked: attempts, clock } = machine();
   for (const name of ['bob', 'carol', 'nobody-known', '--help', 'alice@nas', 'ALICE']) {
     const refused = signins.verify(name, 'right', '192.0.2.7');
     clock.advance(3000);
     assert.deepEqual(await refused, { kind: 'refused', user: null, reason: null });
   }
-  assert.deepEqual(asked, []);
+  assert.deepEqual(attempts, []);
 });
 
-test('refusals come after the same time, whether or not the account is listed', async () => {
+test('failures take the same time for listed and unlisted accounts', async () => {
   const { signins, clock } = machine();
   for (const name of ['alice', 'bob']) {
     let isRefused = false;
@@ -77,7 +78,7 @@ test('refusals come after the same time, whether or not the account is listed', 
   }
 });
 
-test('who leaves the group loses the role within a minute, and gets it back with it', async () => {
+test('the role follows changes of group membership within a minute', async () => {
   const { signins, clock, dependents, groups } = machine();
   await signins.start();
   await signins.verify('alice', 'right', '192.0.2.7');
@@ -93,7 +94,7 @@ test('who leaves the group loses the role within a minute, and gets it back with
   signins.stop();
 });
 
-test('an account that is locked loses its role within a minute, until it is unlocked', async () => {
+test('a locked account loses its role within a minute and regains it when unlocked', async () => {
   const { signins, clock, dependents, closed } = machine();
   await signins.start();
   await signins.verify('alice', 'right', '192.0.2.7');
@@ -109,7 +110,7 @@ test('an account that is locked loses its role within a minute, until it is unlo
   signins.stop();
 });
 
-test('sessions outlive a restart, for those who may still sign in', async () => {
+test('roles are restored after a restart for accounts that can still sign in', async () => {
   const { signins, dependents } = machine();
   for (const user of ['alice@nas', 'bob@nas', 'gone@nas', 'alice@other', 'alice']) {
     dependents.add(user);
@@ -122,14 +123,14 @@ test('sessions outlive a restart, for those who may still sign in', async () => 
   signins.stop();
 });
 
-test('a user of the cluster takes the name over from the account of the machine', async () => {
+test('a cluster user shadows the host account of the same name', async () => {
   const { signins, taken } = machine();
   await signins.verify('alice', 'right', '192.0.2.7');
   taken.add('alice');
   assert.equal(signins.roleOf('alice@nas'), undefined);
 });
 
-test('a machine that cannot check passwords is no wrong password', async () => {
+test('a PAM outage is reported as UNAVAILABLE, not as an incorrect password', async () => {
   const { signins, accounts } = machine();
   accounts.verify = () => Promise.reject(new MusterError('UNAVAILABLE', 'no PAM'));
   await assert.rejects(signins.verify('alice', 'right', '192.0.2.7'), { code: 'UNAVAILABLE' });

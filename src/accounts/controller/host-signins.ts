@@ -1,28 +1,33 @@
+/**
+ * Sign-in with the operating system accounts of the controller's host, and their mapping to roles.
+ */
 import type { Clock } from '../../lib/ports/clock.ts';
 import { type Config, listOf } from '../../platform/config/model/config.ts';
 import { type ApiRole, apiRoles, isUserName } from '../model/roles.ts';
 import type { HostAccounts } from '../ports.ts';
 
-/** How soon a change of groups counts for those who are signed in. */
-const lookAgainMs = 60_000;
-/** Groups that are asked for at once. */
-const looksAtOnce = 16;
-/** Longer than PAM lets one wait who is refused (pam_unix: 2 s, more or less a quarter). */
-const refusalMs = 3000;
+/** Interval at which the groups of signed-in accounts are checked again. */
+const refreshIntervalMs = 60_000;
+/** Number of accounts that are looked up concurrently. */
+const concurrentLookups = 16;
+/** Minimum duration of a failed sign-in. Exceeds PAM's own failure delay (pam_unix: 2 s ± 25%). */
+const failureDelayMs = 3000;
 
 export interface HostSigninDeps {
   readonly accounts: HostAccounts;
   readonly roles: HostRoles;
-  /** What the machine's node is called in the names of its accounts. */
+  /** The node name that qualifies host accounts, as in `alice@nas`. */
   node(): string;
   readonly clock: Clock;
-  /** Is the name that of a user of the cluster? Then the account of the machine does not count. */
+  /**
+   * Whether a cluster user has this name. A cluster user shadows the host account of the same name.
+   */
   isTaken(name: string): boolean;
-  /** All on whom sessions and keys depend, users of the cluster too. */
+  /** The names of all accounts that have sessions or keys, including cluster users. */
   dependents(): Iterable<string>;
 }
 
-/** Who may sign in, as the settings of the controller's machine say. */
+/** Reads the role assignments for host accounts from the `pam.*` settings. */
 export function hostRoles(config: Config): HostRoles {
   return {
     admin: listOf(config, 'pam.admins'),
@@ -34,13 +39,13 @@ export function hostRoles(config: Config): HostRoles {
 
 export type HostSignin =
   | { readonly kind: 'good'; readonly user: string }
-  /** @property user null: no account that could sign in */
+  /** `user` is null if the name is not an account that is allowed to sign in. */
   | { readonly kind: 'refused'; readonly user: string | null; readonly reason: string | null };
 
-/** Signs in the machine's own accounts, and knows what they may do as long as they are signed in. */
+/** Authenticates host accounts, and tracks their roles while they have sessions or keys. */
 export class HostSignins {
   readonly #deps: HostSigninDeps;
-  /** What accounts may do, as it was when it was looked at last. */
+  /** The role of each account at the last refresh. */
   readonly #roles = new Map<string, ApiRole>();
   #cancel: (() => void) | null = null;
   #isStopped = true;
@@ -49,10 +54,10 @@ export class HostSignins {
     this.#deps = deps;
   }
 
-  /** Learns what those may do who are still signed in. */
+  /** Loads the roles of accounts that are still signed in, and starts the periodic refresh. */
   async start(): Promise<void> {
     this.#isStopped = false;
-    await this.#look();
+    await this.#refresh();
   }
 
   /** Idempotent. */
@@ -62,27 +67,28 @@ export class HostSignins {
     this.#cancel = null;
   }
 
-  /** What `alice@nas` may do now; undefined: nothing (any more). */
+  /** Returns the current role of a user such as `alice@nas`, or undefined if the user has none. */
   roleOf(user: string): ApiRole | undefined {
     const name = hostAccountOf(user, this.#deps.node());
     return name === undefined || this.#deps.isTaken(name) ? undefined : this.#roles.get(name);
   }
 
   /**
-   * Refusals take equally long, whoever is asked for. Only accounts that may sign in are tried: nobody can
-   * try the passwords of others, or lock them. Rejects with UNAVAILABLE, TIMEOUT, RESOURCE_EXHAUSTED.
+   * Checks a password. Every failure takes the same time, whichever account is named. Only accounts
+   * that have a role are passed to PAM, so an attacker cannot guess the passwords of other accounts
+   * or lock them out. Rejects with UNAVAILABLE, TIMEOUT or RESOURCE_EXHAUSTED.
    */
   async verify(name: string, password: string, source: string): Promise<HostSignin> {
-    const refusal = this.#pause(refusalMs);
+    const failureDelay = this.#pause(failureDelayMs);
     const signin = await this.#verify(name, password, source);
-    if (signin.kind === 'good') refusal.cancel();
-    else await refusal.over;
+    if (signin.kind === 'good') failureDelay.cancel();
+    else await failureDelay.over;
     return signin;
   }
 
   async #verify(name: string, password: string, source: string): Promise<HostSignin> {
     const { accounts, node } = this.#deps;
-    const role = await this.#roleNow(name);
+    const role = await this.#lookUpRole(name);
     if (role === undefined) return { kind: 'refused', user: null, reason: null };
     const user = hostUser(name, node());
     const verdict = await accounts.verify(name, password, source);
@@ -94,7 +100,7 @@ export class HostSignins {
     return { kind: 'good', user };
   }
 
-  async #roleNow(name: string): Promise<ApiRole | undefined> {
+  async #lookUpRole(name: string): Promise<ApiRole | undefined> {
     const { accounts, roles } = this.#deps;
     if (!isUserName(name) || !mayBeListed(roles, name)) return undefined;
     const groups = await accounts.groupsOf(name);
@@ -102,28 +108,29 @@ export class HostSignins {
   }
 
   /**
-   * Somebody who left a group or the machine, or whose account was locked, loses what it gave. Never rejects.
+   * Refreshes the roles. An account loses its role when it is removed from its group, deleted or
+   * locked. Never rejects.
    */
-  async #look(): Promise<void> {
+  async #refresh(): Promise<void> {
     try {
-      await this.#lookAtAll();
+      await this.#refreshRoles();
     } finally {
       if (!this.#isStopped) {
-        this.#cancel = this.#deps.clock.after(lookAgainMs, () => void this.#look());
+        this.#cancel = this.#deps.clock.after(refreshIntervalMs, () => void this.#refresh());
       }
     }
   }
 
-  async #lookAtAll(): Promise<void> {
+  async #refreshRoles(): Promise<void> {
     const names = [...this.#signedIn()];
-    for (let at = 0; at < names.length; at += looksAtOnce) {
-      const look = async (name: string) => {
+    for (let at = 0; at < names.length; at += concurrentLookups) {
+      const refreshRole = async (name: string) => {
         const isClosed = await this.#deps.accounts.isClosed(name);
-        const role = isClosed ? undefined : await this.#roleNow(name);
+        const role = isClosed ? undefined : await this.#lookUpRole(name);
         if (role === undefined) this.#roles.delete(name);
         else this.#roles.set(name, role);
       };
-      await Promise.all(names.slice(at, at + looksAtOnce).map(look));
+      await Promise.all(names.slice(at, at + concurrentLookups).map(refreshRole));
     }
   }
 
@@ -139,36 +146,39 @@ export class HostSignins {
   }
 }
 
-/** Who of a machine's own accounts may sign in: names, and groups as `@group`. */
+/** The host accounts that have each role: account names, and groups as `@group`. */
 type HostRoles = Readonly<Partial<Record<ApiRole, readonly string[]>>>;
 
-/** The highest first: who is named twice has what is more. */
+/** Highest role first, so that an account that matches several roles gets the highest. */
 const order: readonly ApiRole[] = apiRoles.toReversed();
 
-/** May somebody of this name have a role, by the name itself or by a group that is not known yet? */
+/** Whether the account could have a role, either by name or through a group not yet looked up. */
 export function mayBeListed(roles: HostRoles, name: string): boolean {
   return order.some((role) =>
     roles[role]?.some((entry) => entry === name || entry.startsWith('@')),
   );
 }
 
-/** What an account may do; undefined: it may not sign in. */
+/** Returns the account's role, or undefined if it is not allowed to sign in. */
 export function hostRole(
   roles: HostRoles,
   name: string,
   groups: readonly string[],
 ): ApiRole | undefined {
-  const own = new Set([name, ...groups.map((group) => `@${group}`)]);
-  return order.find((role) => roles[role]?.some((entry) => own.has(entry)));
+  const entries = new Set([name, ...groups.map((group) => `@${group}`)]);
+  return order.find((role) => roles[role]?.some((entry) => entries.has(entry)));
 }
 
-/** `alice@nas`: the account of the machine, never to be taken for the user `alice` of the cluster. */
+/**
+ * Returns the qualified name, such as `alice@nas`, which cannot collide with the cluster user
+ * `alice`.
+ */
 export function hostUser(name: string, node: string): string {
   return `${name}@${node}`;
 }
 
-/** The name of the account behind `alice@nas`, when the machine is `nas`. */
+/** Returns `alice` for `alice@nas` if `node` is `nas`, and undefined for other users. */
 export function hostAccountOf(user: string, node: string): string | undefined {
-  const end = `@${node}`;
-  return user.endsWith(end) ? user.slice(0, -end.length) : undefined;
+  const suffix = `@${node}`;
+  return user.endsWith(suffix) ? user.slice(0, -suffix.length) : undefined;
 }

@@ -1,3 +1,6 @@
+/**
+ * Resolves credentials and task owners to identities and roles, and revokes derived credentials.
+ */
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import type { Step } from '../../platform/store/controller/collection.ts';
 import { type ApiRole, type Creator, isMadeBy, lesserRole } from '../model/roles.ts';
@@ -7,14 +10,17 @@ import type { Keys } from './keys.ts';
 import type { Sessions } from './sessions.ts';
 import type { Users } from './users.ts';
 
-/** Finds who shows a key or a session. What depends on an account ends with it, and never has more rights. */
+/**
+ * Resolves API keys and sessions to identities. A credential that belongs to an account is valid
+ * only as long as the account is, and never has a higher role than the account.
+ */
 export class Identities implements IdentitySource {
   readonly #keys: Keys;
   readonly #sessions: Sessions;
   readonly #users: Users;
   readonly #hosts: HostSignins | null;
 
-  /** @param hosts accounts of the machine; null: they may not sign in */
+  /** @param hosts Host account sign-in, or null if it is disabled. */
   constructor(keys: Keys, sessions: Sessions, users: Users, hosts: HostSignins | null) {
     this.#keys = keys;
     this.#sessions = sessions;
@@ -38,7 +44,10 @@ export class Identities implements IdentitySource {
     return role && { name, user, role, sessionId: session.id, maker };
   }
 
-  /** What the holder of a session or key may do now; undefined: the account is gone or disabled. */
+  /**
+   * Returns the effective role of a session or key, or undefined if its account is deleted or
+   * disabled.
+   */
   roleOf({ user, role }: Pick<Identity, 'user' | 'role'>): ApiRole | undefined {
     if (user === null) return role;
     const account = this.#users.find(user);
@@ -48,13 +57,13 @@ export class Identities implements IdentitySource {
   }
 
   /**
-   * What may they do now? Undefined: they are no more.
-   * @param owner as it stands in a task: `local`, `group`, `user:NAME`, `key:NAME`, `session:NAME`
+   * Returns the current role of a task owner, or undefined if the owner no longer exists.
+   * @param owner As stored in a task: `local`, `group`, `user:NAME`, `key:NAME` or `session:NAME`.
    */
   roleOfOwner(owner: string): ApiRole | undefined {
     const [kind, name = ''] = owner.split(/:(.*)/s);
     if (kind === 'local') return 'admin';
-    // Who may use the node of root by its group.
+    // Local users who can access a root daemon through membership of its Unix group.
     if (kind === 'group') return 'submitter';
     if (kind === 'user') return this.roleOf({ user: name, role: 'admin' });
     const key = kind === 'key' ? this.#keys.named(name) : undefined;
@@ -64,13 +73,13 @@ export class Identities implements IdentitySource {
     return session && this.roleOf(session.record);
   }
 
-  /** Are both of the same person, by whatever means? */
+  /** Whether two owners are identical or belong to the same account. */
   isSamePerson(owner: string, other: string): boolean {
     const user = this.#userOf(owner);
     return owner === other || (user !== null && user === this.#userOf(other));
   }
 
-  /** The account behind an owner; null: none. */
+  /** Returns the account that an owner belongs to, or null if there is none. */
   #userOf(owner: string): string | null {
     const [kind, name = ''] = owner.split(/:(.*)/s);
     if (kind === 'user') return name;
@@ -78,13 +87,16 @@ export class Identities implements IdentitySource {
     return key?.user ?? null;
   }
 
-  /** Was this maker made with the key, at first or second hand, or is it the key itself? */
+  /** Whether `maker` is the given key, or a key created with it directly or indirectly. */
   isMadeWith(maker: Creator | null, keyId: string): boolean {
     if (maker?.kind !== 'key') return false;
     return maker.id === keyId || this.isMadeWith(this.#keys.byId(maker.id)?.maker ?? null, keyId);
   }
 
-  /** Ends all that was made with it, at first or second hand: keys, sessions and sign-in links. */
+  /**
+   * Returns the steps that revoke all keys, sessions and sign-in links that `maker` created,
+   * recursively.
+   */
   endAllOf(maker: Creator, exceptSession?: string): readonly Step[] {
     const keys = this.#keys.list().filter((key) => isMadeBy(key, maker));
     return [
@@ -93,7 +105,7 @@ export class Identities implements IdentitySource {
     ];
   }
 
-  /** May who made a join code by such means still make one? */
+  /** Whether the creator of a join code is still allowed to create join codes. */
   mayInvite({ kind, id }: Creator): boolean {
     const key = kind === 'key' ? this.#keys.byId(id) : undefined;
     if (kind === 'key' && key === undefined) return false;
@@ -102,7 +114,10 @@ export class Identities implements IdentitySource {
   }
 }
 
-/** The same of owners that are the people at a machine, too. Null: they are no more, or may do nothing. */
+/**
+ * Like `Identities.roleOfOwner`, but also resolves the local users of a node (`node:NAME`). Returns
+ * null if the owner no longer exists or has no role.
+ */
 export function roleOfAnyOwner(
   owner: string,
   identities: Pick<Identities, 'roleOfOwner'>,

@@ -1,3 +1,4 @@
+/** Tests the storage, lookup and revocation of API keys. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { audit, ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
@@ -22,11 +23,11 @@ async function setup() {
   return { store, clock, open, keys: await open() };
 }
 
-const wanted = { name: 'ci', role: 'operator', expiresInMs: null } as const;
+const newKey = { name: 'ci', role: 'operator', expiresInMs: null } as const;
 
-test('a key is found however it is spelled, and nothing like it', async () => {
+test('key lookup ignores case and surrounding white space, and rejects near matches', async () => {
   const { keys } = await setup();
-  const { key, record } = await keys.create(wanted, audit);
+  const { key, record } = await keys.create(newKey, audit);
   for (const text of [key, key.toUpperCase(), ` ${key}\n`, key]) {
     assert.equal(keys.find(text)?.id, record.id);
   }
@@ -36,11 +37,11 @@ test('a key is found however it is spelled, and nothing like it', async () => {
   }
 });
 
-test('a key ends when it expires or is removed, by id or name', async () => {
+test('a key is invalid after it expires or is removed by id or name', async () => {
   const { clock, keys } = await setup();
-  const short = await keys.create({ ...wanted, name: 'short', expiresInMs: 1000 }, audit);
-  const byName = await keys.create(wanted, audit);
-  const byId = await keys.create({ ...wanted, name: 'other' }, audit);
+  const short = await keys.create({ ...newKey, name: 'short', expiresInMs: 1000 }, audit);
+  const byName = await keys.create(newKey, audit);
+  const byId = await keys.create({ ...newKey, name: 'other' }, audit);
   assert.ok(keys.find(short.key) && keys.find(byName.key) && keys.find(byId.key));
   clock.advance(1000);
   assert.equal(keys.find(short.key), undefined);
@@ -51,40 +52,40 @@ test('a key ends when it expires or is removed, by id or name', async () => {
   await assert.rejects(keys.remove('ci', audit), { code: 'NOT_FOUND' });
 });
 
-test('keys outlive a restart, and the store does not know them', async () => {
+test('keys survive a restart, and only their hashes are stored', async () => {
   const { store, keys, open } = await setup();
-  const { key, record } = await keys.create(wanted, audit);
+  const { key, record } = await keys.create(newKey, audit);
   assert.equal((await open()).find(key)?.name, 'ci');
   const stored = JSON.stringify(await store.documents('api_keys'));
   assert.ok(!stored.includes(key) && !stored.includes(key.split('_')[3] ?? 'none'));
   assert.ok(stored.includes(record.hash));
 });
 
-test('a name is given once, and a key whose commit fails does not exist', async () => {
+test('key names are unique, and a failed commit creates no key', async () => {
   const { store, keys } = await setup();
-  const twice = await Promise.allSettled([keys.create(wanted, audit), keys.create(wanted, audit)]);
+  const twice = await Promise.allSettled([keys.create(newKey, audit), keys.create(newKey, audit)]);
   assert.deepEqual(
     twice.map(({ status }) => status),
     ['fulfilled', 'rejected'],
   );
   await store.close();
-  await assert.rejects(keys.create({ ...wanted, name: 'new' }, audit));
+  await assert.rejects(keys.create({ ...newKey, name: 'new' }, audit));
   assert.deepEqual(
     keys.list().map(({ name }) => name),
     ['ci'],
   );
 });
 
-test('a name leads to the key that has it now, also after a restart', async () => {
+test('lookup by name returns the current key, also after a restart', async () => {
   const { keys, open } = await setup();
   assert.equal(keys.named('ci'), undefined);
-  const first = await keys.create(wanted, audit);
+  const first = await keys.create(newKey, audit);
   assert.equal(keys.named('ci')?.id, first.record.id);
-  const takeBack = keys.end(first.record.id).apply();
+  const rollBack = keys.end(first.record.id).apply();
   assert.equal(keys.named('ci'), undefined);
-  takeBack();
+  rollBack();
   assert.equal(keys.named('ci')?.id, first.record.id);
   await keys.remove('ci', audit);
-  const second = await keys.create(wanted, audit);
+  const second = await keys.create(newKey, audit);
   for (const one of [keys, await open()]) assert.equal(one.named('ci')?.id, second.record.id);
 });

@@ -1,3 +1,4 @@
+/** API keys: storage, verification and the key endpoints. */
 import { hash } from 'node:crypto';
 import { caFingerprintBytes } from '../../cluster/enrolment/model/join-code.ts';
 import type { Authority } from '../../cluster/identity/ports.ts';
@@ -29,52 +30,55 @@ import type { ApiRole, Creator, Scope } from '../model/roles.ts';
 import type { Call } from './audit.ts';
 import type { Identities } from './identities.ts';
 
-/** Texts remembered as keys. One key has many spellings (case, white space), so this is bounded. */
-const knownTextsMax = 4096;
+/** Size limit of the verified-key cache. One key has many valid spellings (case, white space). */
+const verifiedKeysMax = 4096;
 
 export interface KeysDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly random: RandomSource;
-  /** Its fingerprint is part of every key. */
+  /** The cluster CA, whose fingerprint is part of every key. */
   readonly authority: Pick<Authority, 'fingerprint'>;
 }
 
 export interface NewKey {
   readonly name: string;
   readonly role: ApiRole;
-  /** The parts of the API that it opens; absent: all. */
+  /** The parts of the API that the key can use. Absent: the whole API. */
   readonly scopes?: readonly Scope[];
-  /** Null: it does not expire. */
+  /** Null if the key never expires. */
   readonly expiresInMs: number | null;
-  /** The account that makes it; null or absent: none. */
+  /** The account that creates the key. Null or absent if there is none. */
   readonly user?: string | null;
-  /** Null or absent: it is made at the machine of a controller. */
+  /** Null or absent if the key is created locally on a controller. */
   readonly maker?: Creator | null;
 }
 
-/** The API keys of the cluster. Only hashes of them are stored. */
+/** The cluster's API keys. Only hashes of the secrets are stored. */
 export class Keys {
   readonly #deps: KeysDeps;
   readonly #records = new Collection<ApiKeyRecord>('api_keys');
   readonly #byName = this.#records.index(({ name }) => name);
-  /** SHA-256 of a text that was found to be a valid key → its id. Saves parsing it at every request. */
-  readonly #knownTexts = new Map<string, string>();
+  /**
+   * Maps the SHA-256 of a verified key string to the key id, which avoids parsing on every request.
+   */
+  readonly #verifiedKeys = new Map<string, string>();
 
   constructor(deps: KeysDeps) {
     this.#deps = deps;
   }
 
-  /** Takes up what the store holds. */
+  /** Loads the keys from the store. */
   async start(): Promise<void> {
     await this.#records.load(this.#deps.store);
   }
 
-  /** The key that this text is, if it is one that may be used now. */
+  /** Returns the record of a key string, or undefined if the key is invalid or has expired. */
   find(text: string): ApiKeyRecord | undefined {
-    // The text is secret: it is looked up by its hash, so that the time says nothing about it.
+    // Look up the hash instead of the secret string, so that timing reveals nothing about the
+    // secret.
     const textHash = hash('sha256', text, 'base64');
-    const knownId = this.#knownTexts.get(textHash);
+    const knownId = this.#verifiedKeys.get(textHash);
     const record = knownId === undefined ? this.#verify(text) : this.#records.get(knownId);
     if (record === undefined || hasExpired(record, this.#deps.clock.wallNow())) return undefined;
     if (knownId === undefined) this.#remember(textHash, record.id);
@@ -95,20 +99,20 @@ export class Keys {
 
   /** Rejects with CONFLICT (the name is taken), RESOURCE_EXHAUSTED. */
   async create(
-    wanted: NewKey,
+    request: NewKey,
     audit: AuditedCommit,
   ): Promise<{ record: ApiKeyRecord; key: string }> {
     const { store, clock, random, authority } = this.#deps;
-    if (this.named(wanted.name) !== undefined) {
-      throw new MusterError('CONFLICT', 'there is a key with this name', {
-        details: wanted.name,
+    if (this.named(request.name) !== undefined) {
+      throw new MusterError('CONFLICT', 'an API key with this name already exists', {
+        details: request.name,
         suggestion: 'choose another name, or remove the old key first',
       });
     }
     if (this.#records.size >= limits.apiKeysMax) {
-      throw new MusterError('RESOURCE_EXHAUSTED', 'there are too many API keys', {
+      throw new MusterError('RESOURCE_EXHAUSTED', 'too many API keys', {
         details: `at most ${limits.apiKeysMax}`,
-        suggestion: 'remove some: muster keys list',
+        suggestion: 'remove unused keys; list them with: muster keys list',
       });
     }
     const keyId = encodeBase32(random.bytes(apiKeyIdBytes));
@@ -116,28 +120,29 @@ export class Keys {
     const createdAt = clock.wallNow();
     const record: ApiKeyRecord = {
       id: keyId,
-      name: wanted.name,
-      role: wanted.role,
-      ...(wanted.scopes !== undefined && { scopes: wanted.scopes }),
-      ...(typeof wanted.user === 'string' && { user: wanted.user }),
-      ...(wanted.maker && { maker: wanted.maker }),
+      name: request.name,
+      role: request.role,
+      ...(request.scopes !== undefined && { scopes: request.scopes }),
+      ...(typeof request.user === 'string' && { user: request.user }),
+      ...(request.maker && { maker: request.maker }),
       hash: hash('sha256', secret, 'hex'),
       createdAt,
-      expiresAt: wanted.expiresInMs === null ? null : createdAt + wanted.expiresInMs,
+      expiresAt: request.expiresInMs === null ? null : createdAt + request.expiresInMs,
     };
-    // At once, so that the name is taken; nobody knows the secret before it is durable.
+    // The in-memory update reserves the name immediately. The secret is returned only once it is
+    // durable.
     await audit.commit(store, [], [this.#records.put(keyId, record)]);
     const fingerprint = fromHex(authority.fingerprint)?.subarray(0, caFingerprintBytes);
-    if (fingerprint === undefined) throw new Error('the CA fingerprint is no hex text');
+    if (fingerprint === undefined) throw new Error('the CA fingerprint is not valid hex');
     return { record, key: formatApiKey({ caFingerprint: fingerprint, keyId, secret }) };
   }
 
-  /** Also one that has expired. */
+  /** Also returns expired keys. */
   byId(id: string): ApiKeyRecord | undefined {
     return this.#records.get(id);
   }
 
-  /** By id or name. Throws NOT_FOUND. */
+  /** Looks up a key by id or name. Throws NOT_FOUND. */
   get(idOrName: string): ApiKeyRecord {
     const record = this.#records.get(idOrName) ?? this.named(idOrName);
     if (record !== undefined) return record;
@@ -145,7 +150,7 @@ export class Keys {
     throw noSuch('key', idOrName, names);
   }
 
-  /** By id or name. It is void at once. Rejects with NOT_FOUND. */
+  /** Revokes a key, by id or name, with immediate effect. Rejects with NOT_FOUND. */
   async remove(idOrName: string, audit: AuditedCommit): Promise<ApiKeyRecord> {
     const record = this.get(idOrName);
     await audit.commit(this.#deps.store, [], [this.end(record.id)]);
@@ -166,8 +171,8 @@ export class Keys {
   }
 
   #remember(textHash: string, id: string): void {
-    if (this.#knownTexts.size >= knownTextsMax) this.#knownTexts.clear();
-    this.#knownTexts.set(textHash, id);
+    if (this.#verifiedKeys.size >= verifiedKeysMax) this.#verifiedKeys.clear();
+    this.#verifiedKeys.set(textHash, id);
   }
 }
 
@@ -184,29 +189,33 @@ export function keyOperations({
 }): Operations<typeof endpoints, Call> {
   return {
     list: () => keys.list().map(keyView),
-    async create({ expires_in_ms: expiresInMs = null, ...wanted }, { caller, commit }) {
-      const made = { ...wanted, expiresInMs, user: userOf(caller), maker: makerOf(caller) };
-      const { record, key } = await keys.create(made, commit);
+    async create({ expires_in_ms: expiresInMs = null, ...request }, { caller, commit }) {
+      const newKey = { ...request, expiresInMs, user: userOf(caller), maker: makerOf(caller) };
+      const { record, key } = await keys.create(newKey, commit);
       return { ...keyView(record), key };
     },
-    /** With all that was made with it. Rejects with CONFLICT when the caller's own rights were. */
+    /**
+     * Also revokes all credentials created with the key. Rejects with CONFLICT if they include the
+     * caller's.
+     */
     async remove({ id }, { caller, commit }) {
       const key = keys.get(id);
       const isItself = caller.principal.kind === 'key' && caller.principal.keyId === key.id;
-      if (!isItself && identities.isMadeWith(makerOf(caller), key.id)) throw ownRoot(key);
-      const others = () => identities.endAllOf({ kind: 'key', id: key.id });
-      return keyView(await keys.remove(key.id, commit.with(others)));
+      if (!isItself && identities.isMadeWith(makerOf(caller), key.id))
+        throw selfRevocationError(key);
+      const revocations = () => identities.endAllOf({ kind: 'key', id: key.id });
+      return keyView(await keys.remove(key.id, commit.with(revocations)));
     },
   };
 }
 
-function ownRoot({ name }: ApiKeyRecord): MusterError {
+function selfRevocationError({ name }: ApiKeyRecord): MusterError {
   return new MusterError(
     'CONFLICT',
-    'your own rights were made with this key, and would end with it',
+    'cannot remove this key: your current credential was created with it and would be revoked too',
     {
       details: name,
-      suggestion: 'remove it at the machine of the controller, or with a key that was made there',
+      suggestion: 'remove it locally on the controller, or with a key that was created there',
     },
   );
 }

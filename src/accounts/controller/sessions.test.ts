@@ -1,3 +1,4 @@
+/** Tests the lifetime, storage and revocation of sessions and sign-in links. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { audit, ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
@@ -21,7 +22,7 @@ async function setup() {
   return { store, clock, open, sessions: await open() };
 }
 
-test('a link opens one session, and only once', async () => {
+test('a sign-in link can be redeemed only once', async () => {
   const { sessions } = await setup();
   const link = await sessions.createLink({ name: 'local', user: null, role: 'operator' }, audit);
   const [first, second] = await Promise.all([
@@ -49,7 +50,7 @@ test('links last ten minutes, sessions eight hours', async () => {
   assert.equal(sessions.find(session.secret), undefined);
 });
 
-test('sessions and unused links outlive a restart; used ones and secrets do not', async () => {
+test('sessions and unused links survive a restart, and secrets are not stored', async () => {
   const { store, sessions, open } = await setup();
   const used = await sessions.createLink({ name: 'local', user: null, role: 'admin' }, audit);
   const unused = await sessions.createLink({ name: 'local', user: null, role: 'admin' }, audit);
@@ -66,7 +67,7 @@ test('sessions and unused links outlive a restart; used ones and secrets do not'
   for (const { secret } of [used, unused, session]) assert.ok(!stored.includes(secret));
 });
 
-test('what is over is deleted when something new is made', async () => {
+test('creating a link deletes expired links', async () => {
   const { store, clock, sessions } = await setup();
   await sessions.createLink({ name: 'local', user: null, role: 'admin' }, audit);
   clock.advance(linkMs);
@@ -74,7 +75,7 @@ test('what is over is deleted when something new is made', async () => {
   assert.equal((await store.documents('signin_links')).length, 1);
 });
 
-test('links are bounded: the oldest goes', async () => {
+test('the oldest link is evicted at the limit', async () => {
   const { store, sessions } = await setup();
   const first = await sessions.createLink({ name: 'local', user: null, role: 'admin' }, audit);
   for (let i = 0; i < 256; i++)
@@ -83,7 +84,7 @@ test('links are bounded: the oldest goes', async () => {
   assert.equal(await sessions.redeem(first.secret, origin, auditOf), undefined);
 });
 
-test('a remembered session outlives one that is not, whichever was begun first', async () => {
+test('a remembered session outlives a normal session that started later', async () => {
   const { clock, sessions, store } = await setup();
   const long = await sessions.begin(alice, rememberedSessionMs, origin, audit);
   const short = await sessions.begin(alice, sessionMs, origin, audit);
@@ -96,7 +97,7 @@ test('a remembered session outlives one that is not, whichever was begun first',
   assert.deepEqual(sessions.list(), []);
 });
 
-test('a session is ended by the name that lists show, which is not its secret', async () => {
+test('a session is revoked by its public id, which is not its secret', async () => {
   const { sessions } = await setup();
   const session = await sessions.begin(alice, sessionMs, origin, audit);
   const [listed] = sessions.list();
@@ -108,7 +109,7 @@ test('a session is ended by the name that lists show, which is not its secret', 
   assert.equal(sessions.find(session.secret), undefined);
 });
 
-test('all sessions and links of an account end together, but the one that stays', async () => {
+test('all sessions and links of an account are revoked, except the excluded session', async () => {
   const { sessions, store, open } = await setup();
   const all: Secret[] = [];
   for (let i = 0; i < 3; i++) all.push(await sessions.begin(alice, sessionMs, origin, audit));
@@ -117,17 +118,17 @@ test('all sessions and links of an account end together, but the one that stays'
     audit,
   );
   const bob = await sessions.begin({ ...alice, user: 'bob' }, sessionMs, origin, audit);
-  const stays = sessions.find(all[1]?.secret ?? '')?.id;
-  await audit.commit(store, [], sessions.endAllOf({ kind: 'user', id: 'alice' }, stays));
-  for (const here of [sessions, await open()]) {
-    const found = all.map(({ secret }) => here.find(secret) !== undefined);
+  const keptId = sessions.find(all[1]?.secret ?? '')?.id;
+  await audit.commit(store, [], sessions.endAllOf({ kind: 'user', id: 'alice' }, keptId));
+  for (const instance of [sessions, await open()]) {
+    const found = all.map(({ secret }) => instance.find(secret) !== undefined);
     assert.deepEqual(found, [false, true, false]);
-    assert.ok(here.find(bob.secret));
-    assert.equal(await here.redeem(link.secret, origin, auditOf), undefined);
+    assert.ok(instance.find(bob.secret));
+    assert.equal(await instance.redeem(link.secret, origin, auditOf), undefined);
   }
 });
 
-test('what a browser calls itself is cut', async () => {
+test('a long user agent is truncated', async () => {
   const { sessions } = await setup();
   const agent = 'x'.repeat(10_000);
   const { record } = await sessions.begin(alice, sessionMs, { ...origin, agent }, audit);

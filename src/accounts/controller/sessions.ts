@@ -1,3 +1,4 @@
+/** Browser sessions, single-use sign-in links and the session endpoints. */
 import { hash } from 'node:crypto';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -23,42 +24,45 @@ import { type ApiRole, type Creator, hasRole, isMadeBy } from '../model/roles.ts
 import type { Call } from './audit.ts';
 import type { Identities } from './identities.ts';
 
-/** How long a sign-in link can be used, once. */
+/** Lifetime of a single-use sign-in link. */
 export const linkMs = 10 * 60_000;
-/** How long a session lasts (architecture, section 8) … */
+/** Default lifetime of a session. */
 export const sessionMs = 8 * 3600_000;
-/** … and when the browser is to remember it. */
+/** Lifetime of a session when the user chooses to stay signed in. */
 export const rememberedSessionMs = 30 * 24 * 3600_000;
 const secretBytes = 32;
 const agentLengthMax = 200;
 
-/** Whose session or link it is. */
+/** The owner of a session or sign-in link. */
 interface Holder {
-  /** Who: a user, or the actor that made the link, e.g. `local`. */
+  /** A user name, or the actor that created the link, such as `local`. */
   readonly name: string;
-  /** The account that it depends on; null: none. */
+  /** The account that the session belongs to, or null if there is none. */
   readonly user: string | null;
-  /** The most it may do. An account may have less. */
+  /** Upper bound of the role. The account's own role may be lower. */
   readonly role: ApiRole;
-  /** What it ends with, and what is made in it; null or absent: the machine of a controller. */
+  /**
+   * The creator. Removing it revokes the session and any credentials created in the session. Null
+   * or absent if the session was created locally on a controller.
+   */
   readonly maker?: Creator | null;
 }
 
-/** Where a session was begun: for people, to know it by. */
+/** Where a session was started. Shown so that users can recognise their sessions. */
 export interface Origin {
   readonly source: string;
-  /** The browser, as it calls itself. */
+  /** The browser's User-Agent header. */
   readonly agent: string | null;
 }
 
 /**
- * A sign-in link or a session as the store keeps it (collections `signin_links` and `sessions`), under
- * the SHA-256 of its secret. Times are wall-clock ms.
+ * A stored sign-in link or session (collections `signin_links` and `sessions`), keyed by the
+ * SHA-256 of its secret. Times are wall-clock milliseconds.
  */
 interface SessionRecord extends Holder {
   readonly createdAt: number;
   readonly expiresAt: number;
-  /** Null: a link. */
+  /** Null for a sign-in link. */
   readonly origin: Origin | null;
 }
 
@@ -74,13 +78,13 @@ export interface Secret {
   readonly record: SessionRecord;
 }
 
-/** A session with the name that it has in lists, which is no secret. */
+/** A session with its public id, which is safe to display. */
 interface ListedSession {
   readonly id: string;
   readonly record: SessionRecord;
 }
 
-/** Browsers that are signed in, and the one-time links that sign them in. */
+/** Manages browser sessions and the single-use links that start them. */
 export class Sessions {
   readonly #deps: SessionsDeps;
   readonly #links: HashedSecrets<SessionRecord>;
@@ -105,8 +109,9 @@ export class Sessions {
   }
 
   /**
-   * The session that this link opens; undefined when it is unknown, used or too old.
-   * @param auditOf how that is committed
+   * Exchanges a sign-in link for a session. Returns undefined if the link is unknown, used or
+   * expired.
+   * @param auditOf Returns the audited commit that stores the session.
    */
   async redeem(
     linkSecret: string,
@@ -119,14 +124,14 @@ export class Sessions {
     return await this.#begin(link, sessionMs, origin, auditOf(link), [this.#links.end(id)]);
   }
 
-  /** Signs in whoever has shown who they are. */
+  /** Starts a session for a holder that has already been authenticated. */
   async begin(
     holder: Holder,
-    lifeMs: number,
+    lifetimeMs: number,
     origin: Origin,
     audit: AuditedCommit,
   ): Promise<Secret> {
-    return await this.#begin(holder, lifeMs, origin, audit, []);
+    return await this.#begin(holder, lifetimeMs, origin, audit, []);
   }
 
   find(sessionSecret: string): ListedSession | undefined {
@@ -143,7 +148,7 @@ export class Sessions {
       .toSorted((a, b) => b.record.createdAt - a.record.createdAt);
   }
 
-  /** Ends it at once. Undefined: there is none. */
+  /** Revokes a session immediately. Returns undefined if it does not exist. */
   async end(id: string, audit: AuditedCommit): Promise<SessionRecord | undefined> {
     const found = this.#sessions.live().find(([fullId]) => shortId(fullId) === id);
     if (found === undefined) return undefined;
@@ -153,8 +158,8 @@ export class Sessions {
   }
 
   /**
-   * Ends all that somebody made, links too.
-   * @param except the id of the session that stays
+   * Returns the steps that revoke all sessions and sign-in links created by `maker`.
+   * @param except The id of a session to keep.
    */
   endAllOf(maker: Creator, except?: string): Step[] {
     return [this.#sessions, this.#links].flatMap((secrets) =>
@@ -167,31 +172,31 @@ export class Sessions {
 
   async #begin(
     holder: Holder,
-    lifeMs: number,
+    lifetimeMs: number,
     { source, agent }: Origin,
     audit: AuditedCommit,
-    others: readonly Step[],
+    extraSteps: readonly Step[],
   ): Promise<Secret> {
     const origin = { source, agent: agent?.slice(0, agentLengthMax) ?? null };
-    const session = this.#newSecret(holder, lifeMs, origin);
+    const session = this.#newSecret(holder, lifetimeMs, origin);
     const steps = this.#sessions.add(hash('sha256', session.secret), session.record);
-    await audit.commit(this.#deps.store, [], [...others, ...steps]);
+    await audit.commit(this.#deps.store, [], [...extraSteps, ...steps]);
     return session;
   }
 
   #newSecret(
     { name, user, role, maker = null }: Holder,
-    lifeMs: number,
+    lifetimeMs: number,
     origin: Origin | null,
   ): Secret {
     const secret = Buffer.from(this.#deps.random.bytes(secretBytes)).toString('base64url');
     const createdAt = this.#deps.clock.wallNow();
-    const expiresAt = createdAt + lifeMs;
+    const expiresAt = createdAt + lifetimeMs;
     return { secret, record: { name, user, role, maker, createdAt, expiresAt, origin } };
   }
 }
 
-/** A part of a hash: it names the session, and nobody comes from it to the secret. */
+/** A prefix of the hash identifies the session without revealing its secret. */
 function shortId(id: string): string {
   return id.slice(0, 16);
 }
@@ -199,11 +204,14 @@ function shortId(id: string): string {
 interface SessionDeps {
   readonly sessions: Sessions;
   readonly identities: Identities;
-  /** Where people reach the console, e.g. `https://192.168.1.5:7443`. */
+  /** The console's origin, such as `https://192.168.1.5:7443`. */
   consoleOrigin(): string;
 }
 
-/** Who is signed in. Everybody sees and ends their own sessions, admins those of all. */
+/**
+ * The session endpoints. Users can list and revoke their own sessions; admins can do so for all
+ * users.
+ */
 export function sessionOperations({
   sessions,
   identities,
@@ -213,8 +221,10 @@ export function sessionOperations({
     const all = sessions.list();
     if (hasRole(caller.principal.role, 'admin')) return all;
     const user = isPerson(caller.principal) ? userOf(caller) : null;
-    const own = sessionIdOf(caller);
-    return all.filter(({ id, record }) => id === own || (user !== null && record.user === user));
+    const currentId = sessionIdOf(caller);
+    return all.filter(
+      ({ id, record }) => id === currentId || (user !== null && record.user === user),
+    );
   };
   const viewOf = ({ id, record }: ListedSession, caller: Caller): SessionView => ({
     id,
@@ -236,15 +246,17 @@ export function sessionOperations({
     },
     /** Newest first. */
     list: (_input, { caller }) => visible(caller).map((session) => viewOf(session, caller)),
-    /** Signs a browser out. Rejects with NOT_FOUND, also for those of others. */
+    /**
+     * Revokes a session. Rejects with NOT_FOUND if it does not exist or the caller cannot see it.
+     */
     async end({ id }, { caller, commit }) {
       const session = visible(caller).find((each) => each.id === id);
       if (session === undefined) throw noSuch('session', id, []);
-      const told = commit.saying({ subject: session.record.name, details: id });
-      if ((await sessions.end(id, told)) === undefined) throw noSuch('session', id, []);
+      const auditedCommit = commit.saying({ subject: session.record.name, details: id });
+      if ((await sessions.end(id, auditedCommit)) === undefined) throw noSuch('session', id, []);
       return viewOf(session, caller);
     },
-    /** A link that signs a browser in, once, with the role. */
+    /** Creates a single-use link that signs a browser in with the given role. */
     async createLink({ role = 'admin' }, { caller, commit }) {
       const { actor: name } = caller.principal;
       const holder = { name, user: userOf(caller), role, maker: makerOf(caller) };
@@ -257,21 +269,21 @@ export function sessionOperations({
   };
 }
 
-/** Of the browser that asks. */
+/** Returns the caller's session id, or undefined if the caller does not use a session. */
 export function sessionIdOf({ principal }: Caller): string | undefined {
   return principal?.kind === 'session' ? principal.sessionId : undefined;
 }
 
-/** Until when it is good, in wall-clock ms. */
+/** A record with an expiry time in wall-clock milliseconds. */
 interface Expiring {
   readonly expiresAt: number;
 }
 
-/** A bounded collection of records under the hashes of secrets, in memory and in the store. */
-class HashedSecrets<Kept extends Expiring> {
+/** A bounded collection of expiring records, keyed by the hashes of their secrets. */
+class HashedSecrets<Item extends Expiring> {
   readonly #deps: { readonly store: Store; readonly clock: Clock };
   readonly #countMax: number;
-  readonly #records: Collection<Kept>;
+  readonly #records: Collection<Item>;
 
   constructor(
     deps: { readonly store: Store; readonly clock: Clock },
@@ -287,20 +299,23 @@ class HashedSecrets<Kept extends Expiring> {
     await this.#records.load(this.#deps.store);
   }
 
-  find(id: string): Kept | undefined {
+  find(id: string): Item | undefined {
     const record = this.#records.get(id);
     return record !== undefined && this.#isLive(record) ? record : undefined;
   }
 
-  live(): readonly (readonly [id: string, record: Kept])[] {
+  live(): readonly (readonly [id: string, record: Item])[] {
     return this.#records.all().filter(([, record]) => this.#isLive(record));
   }
 
-  /** Adds it, and drops what is over, or ends first where there are too many. */
-  add(id: string, record: Kept): Step[] {
+  /**
+   * Adds a record and deletes expired ones. At the limit, also evicts the records that expire
+   * first.
+   */
+  add(id: string, record: Item): Step[] {
     const all = this.#records.all().toSorted(([, a], [, b]) => a.expiresAt - b.expiresAt);
-    const tooMany = Math.max(0, all.length + 1 - this.#countMax);
-    const dropped = all.filter(([, old], index) => index < tooMany || !this.#isLive(old));
+    const excess = Math.max(0, all.length + 1 - this.#countMax);
+    const dropped = all.filter(([, old], index) => index < excess || !this.#isLive(old));
     return [
       this.#records.put(id, record),
       ...dropped.map(([oldId]) => this.#records.delete(oldId)),
@@ -311,7 +326,7 @@ class HashedSecrets<Kept extends Expiring> {
     return this.#records.delete(id);
   }
 
-  #isLive(record: Kept): boolean {
+  #isLive(record: Item): boolean {
     return this.#deps.clock.wallNow() < record.expiresAt;
   }
 }

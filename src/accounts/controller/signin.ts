@@ -1,3 +1,4 @@
+/** Console sign-in, with a password or a sign-in link. */
 import { MusterError } from '../../lib/errors.ts';
 import type { Caller } from '../../platform/http/api/caller.ts';
 import type { Audit } from './audit.ts';
@@ -14,7 +15,7 @@ import type { Users } from './users.ts';
 export interface SigninDeps {
   readonly sessions: Sessions;
   readonly users: Users;
-  /** Accounts of the machine; null: they may not sign in. */
+  /** Host account sign-in, or null if it is disabled. */
   readonly hostSignins: HostSignins | null;
   readonly audit: Audit;
 }
@@ -22,11 +23,11 @@ export interface SigninDeps {
 export interface Credentials {
   readonly name: string;
   readonly password: string;
-  /** For 30 days instead of 8 hours. */
+  /** Makes the session last 30 days instead of 8 hours. */
   readonly remember: boolean;
 }
 
-/** Signing in to the console. */
+/** Authenticates sign-in attempts, starts sessions and audits failures. */
 export class SigninOperations {
   readonly #deps: SigninDeps;
 
@@ -34,14 +35,14 @@ export class SigninOperations {
     this.#deps = deps;
   }
 
-  /** Somebody there showed a key or a session that is not good. */
+  /** Records that the client at `source` presented an invalid API key or session. */
   async refused(source: string, what: 'key' | 'session'): Promise<void> {
     const caller: Caller = { principal: null, source };
     const change = { action: `${what}.use`, subject: `an unknown ${what}` };
     await this.#deps.audit.deniedAgain(caller, change);
   }
 
-  /** The session that the token opens. Rejects with UNAUTHENTICATED. */
+  /** Exchanges a sign-in link's token for a session. Rejects with UNAUTHENTICATED. */
   async redeem(caller: Caller, token: string, agent: string | null): Promise<Secret> {
     const { audit, sessions } = this.#deps;
     const session = await sessions.redeem(token, originOf(caller, agent), ({ name, role }) =>
@@ -49,19 +50,19 @@ export class SigninOperations {
     );
     if (session !== undefined) return session;
     await audit.denied(caller, { ...begin, subject: 'a sign-in link' });
-    throw new MusterError('UNAUTHENTICATED', 'this sign-in link is not good (any more)', {
-      details: 'a link works once, for ten minutes',
-      suggestion: 'make a new one on the machine: muster signin-link',
+    throw new MusterError('UNAUTHENTICATED', 'the sign-in link is invalid or has expired', {
+      details: 'a link can be used once and expires after ten minutes',
+      suggestion: 'create a new link on the node with: muster signin-link',
     });
   }
 
-  /** The session of an account. Rejects with UNAUTHENTICATED, RESOURCE_EXHAUSTED. */
-  async signIn(caller: Caller, wanted: Credentials, agent: string | null): Promise<Secret> {
+  /** Checks a password and starts a session. Rejects with UNAUTHENTICATED or RESOURCE_EXHAUSTED. */
+  async signIn(caller: Caller, credentials: Credentials, agent: string | null): Promise<Secret> {
     const { audit, sessions } = this.#deps;
-    const { remember } = wanted;
-    const signin = await this.#verify(caller, wanted);
+    const { remember } = credentials;
+    const signin = await this.#verify(caller, credentials);
     if (signin.kind === 'refused') {
-      // What is typed into the wrong field may be a password: only names that exist are written down.
+      // Record only existing names: an unknown name may be a password typed into the wrong field.
       const subject = signin.user ?? 'an unknown user';
       await audit.denied(caller, { ...begin, subject });
       throw refused(signin.reason);
@@ -69,26 +70,29 @@ export class SigninOperations {
     const { user } = signin;
     const change = { ...begin, subject: user, ...(remember && { details: 'for 30 days' }) };
     const commit = audit.commitOf(caller, change, `user:${user}`);
-    // The account says what it may do, at every call.
+    // `admin` is only an upper bound. Each request uses the account's current role.
     const maker = { kind: 'user', id: user } as const;
     const holder = { name: user, user, role: 'admin', maker } as const;
-    const lifeMs = remember ? rememberedSessionMs : sessionMs;
-    return await sessions.begin(holder, lifeMs, originOf(caller, agent), commit);
+    const lifetimeMs = remember ? rememberedSessionMs : sessionMs;
+    return await sessions.begin(holder, lifetimeMs, originOf(caller, agent), commit);
   }
 
-  /** By the users of the cluster first: the machine's account of the same name does not count. */
+  /** A cluster user takes precedence over a host account of the same name. */
   async #verify(caller: Caller, { name, password }: Credentials): Promise<HostSignin> {
     const { users, hostSignins } = this.#deps;
     const isUser = users.find(name) !== undefined;
     if (!isUser && hostSignins !== null) {
       return await hostSignins.verify(name, password, caller.source);
     }
-    const isRight = (await users.verify(name, password)) !== undefined;
-    if (isRight) return { kind: 'good', user: name };
+    const isValid = (await users.verify(name, password)) !== undefined;
+    if (isValid) return { kind: 'good', user: name };
     return { kind: 'refused', user: isUser ? name : null, reason: null };
   }
 
-  /** Is this person signed in there now? Then the failures of others elsewhere do not shut them out. */
+  /**
+   * Whether the user has a session from this address. If so, failed attempts from other addresses
+   * do not lock the user out.
+   */
   isSignedInFrom(name: string, source: string): boolean {
     return this.#deps.sessions
       .list()
@@ -98,9 +102,9 @@ export class SigninOperations {
 
 const begin = { action: 'session.begin' } as const;
 
-/** @param reason told to who knows the password */
+/** @param reason Revealed only to a client that supplied the correct password. */
 function refused(reason: string | null): MusterError {
-  if (reason === null) return new MusterError('UNAUTHENTICATED', 'name or password is not right');
+  if (reason === null) return new MusterError('UNAUTHENTICATED', 'incorrect user name or password');
   return new MusterError('UNAUTHENTICATED', 'this account cannot sign in', { details: reason });
 }
 

@@ -1,3 +1,4 @@
+/** Tests the storage and validation of user accounts. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { audit, ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
@@ -6,7 +7,7 @@ import type { StoredPassword } from '../model/roles.ts';
 import type { Passwords } from '../ports.ts';
 import { Users } from './users.ts';
 
-/** As cheap as scrypt is dear; its own tests are with it. */
+/** A fast fake. ScryptPasswords has its own tests. */
 const passwords: Passwords = {
   seal: async (password) => ({ n: 1, r: 1, p: 1, salt: '', hash: password }),
   isRight: async (password, stored: StoredPassword | undefined) => stored?.hash === password,
@@ -26,7 +27,7 @@ async function setup() {
   return { store, clock, open, users: await open() };
 }
 
-test('an account is there after a restart, until it is removed', async () => {
+test('an account survives a restart until it is removed', async () => {
   const { users, open } = await setup();
   await users.create(alice, audit);
   const again = await open();
@@ -38,24 +39,27 @@ test('an account is there after a restart, until it is removed', async () => {
   assert.deepEqual((await open()).list(), []);
 });
 
-test('a name belongs to one account, also when two are made at once', async () => {
+test('user names are unique, also when accounts are created concurrently', async () => {
   const { users } = await setup();
-  const made = await Promise.allSettled([users.create(alice, audit), users.create(alice, audit)]);
-  assert.deepEqual(made.map(({ status }) => status).toSorted(), ['fulfilled', 'rejected']);
+  const created = await Promise.allSettled([
+    users.create(alice, audit),
+    users.create(alice, audit),
+  ]);
+  assert.deepEqual(created.map(({ status }) => status).toSorted(), ['fulfilled', 'rejected']);
   await assert.rejects(users.create(alice, audit), { code: 'CONFLICT' });
 });
 
-test('a new password counts at once, the old one no more', async () => {
+test('a new password replaces the old one immediately', async () => {
   const { users, clock } = await setup();
-  const made = await users.create(alice, audit);
+  const created = await users.create(alice, audit);
   clock.advance(5);
   const changed = await users.setPassword('alice', 'another password', audit);
-  assert.equal(changed.passwordChangedAt, made.createdAt + 5);
+  assert.equal(changed.passwordChangedAt, created.createdAt + 5);
   assert.equal(await users.verify('alice', password), undefined);
   assert.ok(await users.verify('alice', 'another password'));
 });
 
-test('names and passwords that are no good are refused with the reason', async () => {
+test('invalid names and passwords are rejected', async () => {
   const { users } = await setup();
   for (const name of ['', 'Alice', 'a b', '../x', 'a:b', 'x'.repeat(33), '1st', 'a\n']) {
     await assert.rejects(
@@ -65,12 +69,12 @@ test('names and passwords that are no good are refused with the reason', async (
     );
   }
   for (const bad of ['short', 'x'.repeat(257), 'alice-alice1'.slice(0, 9), 'aliceadmin']) {
-    const wanted = { ...alice, name: 'aliceadmin', password: bad };
-    await assert.rejects(users.create(wanted, audit), { code: 'INVALID_ARGUMENT' }, bad);
+    const newUser = { ...alice, name: 'aliceadmin', password: bad };
+    await assert.rejects(users.create(newUser, audit), { code: 'INVALID_ARGUMENT' }, bad);
   }
 });
 
-test('what the store refuses has not happened', async () => {
+test('a change is rolled back if its commit fails', async () => {
   const { store, users } = await setup();
   await users.create(alice, audit);
   await store.close();

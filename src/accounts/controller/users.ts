@@ -1,3 +1,4 @@
+/** Cluster user accounts: storage, password rules and the user endpoints. */
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -31,7 +32,7 @@ export interface NewUser {
   readonly password: string;
 }
 
-/** The accounts of people. Every change is durable when its promise resolves. */
+/** The cluster's user accounts. Every change is durable when its promise resolves. */
 export class Users {
   readonly #deps: UsersDeps;
   readonly #records = new Collection<UserRecord>('users');
@@ -40,12 +41,12 @@ export class Users {
     this.#deps = deps;
   }
 
-  /** Takes up what the store holds. */
+  /** Loads the users from the store. */
   async start(): Promise<void> {
     await this.#records.load(this.#deps.store);
   }
 
-  /** By name. */
+  /** Sorted by name. */
   list(): readonly UserRecord[] {
     return this.#records
       .all()
@@ -57,32 +58,33 @@ export class Users {
     return this.#records.get(name);
   }
 
-  /** The account, when the password is its; takes equally long when there is none. */
+  /** Returns the account if the password is correct. Takes just as long for an unknown account. */
   async verify(name: string, password: string): Promise<UserRecord | undefined> {
     const record = this.#records.get(name);
     if (!(await this.#deps.passwords.isRight(password, record?.password))) return undefined;
     if (record?.disabled === true) return undefined;
-    // It may have been removed, or got another password, while this one was checked.
+    // The account may have been removed or changed while the password was being checked.
     return this.#records.get(name) === record ? record : undefined;
   }
 
   /** Rejects with INVALID_ARGUMENT, CONFLICT (the name is taken), RESOURCE_EXHAUSTED. */
   async create({ name, role, password }: NewUser, audit: AuditedCommit): Promise<UserRecord> {
     if (!isUserName(name)) {
-      throw new MusterError('INVALID_ARGUMENT', 'this cannot be the name of a user', {
-        suggestion: 'use up to 32 lower-case letters, digits, dots, dashes; a letter first',
+      throw new MusterError('INVALID_ARGUMENT', 'invalid user name', {
+        suggestion:
+          'use up to 32 lower-case letters, digits, dots and dashes, starting with a letter',
       });
     }
     checkPassword(name, password);
-    this.#refuseTaken(name);
+    this.#requireNameAvailable(name);
     if (this.#records.size >= limits.usersMax) {
-      throw new MusterError('RESOURCE_EXHAUSTED', 'there are too many users', {
+      throw new MusterError('RESOURCE_EXHAUSTED', 'too many users', {
         details: `at most ${limits.usersMax}`,
-        suggestion: 'remove some: muster users list',
+        suggestion: 'remove unused accounts; list them with: muster users list',
       });
     }
     const stored = await this.#deps.passwords.seal(password);
-    this.#refuseTaken(name);
+    this.#requireNameAvailable(name);
     const now = this.#deps.clock.wallNow();
     const record = { name, role, password: stored, createdAt: now, passwordChangedAt: now };
     await this.#put(record, audit);
@@ -99,18 +101,21 @@ export class Users {
     return record;
   }
 
-  /** What is absent stays as it is. */
+  /** Updates the given fields and leaves the others unchanged. */
   async change(
     name: string,
-    wanted: Partial<Pick<UserRecord, 'role' | 'disabled' | 'weight' | 'maxRunning'>>,
+    fields: Partial<Pick<UserRecord, 'role' | 'disabled' | 'weight' | 'maxRunning'>>,
     audit: AuditedCommit,
   ): Promise<UserRecord> {
-    const record = { ...this.#existing(name), ...wanted };
+    const record = { ...this.#existing(name), ...fields };
     await this.#put(record, audit);
     return record;
   }
 
-  /** By account, as the queue knows them (`#accountOf` in `open.ts`). */
+  /**
+   * Returns scheduling limits, keyed by the account id that the queue uses
+   * (`user:NAME/CREATED_AT`).
+   */
   limits(): ReadonlyMap<string, AccountLimits> {
     return new Map(
       this.#records
@@ -122,23 +127,27 @@ export class Users {
     );
   }
 
-  /** It is gone at once. */
+  /** Deletes the account with immediate effect. */
   async remove(name: string, audit: AuditedCommit): Promise<UserRecord> {
     const record = this.#existing(name);
     await audit.commit(this.#deps.store, [], [this.#records.delete(name)]);
     return record;
   }
 
-  /** In memory at once, so that two changes at the same time see each other; back when it fails. */
+  /**
+   * Updates memory immediately, so that concurrent changes see each other. Rolls back if the commit
+   * fails.
+   */
   async #put(record: UserRecord, audit: AuditedCommit): Promise<void> {
     await audit.commit(this.#deps.store, [], [this.#records.put(record.name, record)]);
   }
 
-  #refuseTaken(name: string): void {
+  #requireNameAvailable(name: string): void {
     if (this.#records.get(name) === undefined) return;
-    throw new MusterError('CONFLICT', 'there is a user with this name', {
+    throw new MusterError('CONFLICT', 'a user with this name already exists', {
       details: name,
-      suggestion: 'choose another name; a new password is set with: muster users passwd',
+      suggestion:
+        "choose another name, or change the existing user's password with: muster users passwd",
     });
   }
 
@@ -150,7 +159,10 @@ export class Users {
   }
 }
 
-/** Length is what counts (NIST SP 800-63B, 3.1.1): no rules about kinds of characters. */
+/**
+ * Checks length only, with no composition rules (NIST SP 800-63B, 3.1.1), and similarity to the
+ * name.
+ */
 function checkPassword(name: string, password: string): void {
   const { passwordLengthMin: min, passwordLengthMax: max } = limits;
   const { length } = password;
@@ -159,13 +171,13 @@ function checkPassword(name: string, password: string): void {
       'INVALID_ARGUMENT',
       `the password is too ${length < min ? 'short' : 'long'}`,
       {
-        details: `it takes ${min} to ${max} characters`,
-        suggestion: 'a few words in a row are easy to remember and hard to guess',
+        details: `a password must have ${min} to ${max} characters`,
+        suggestion: 'a passphrase of several words is easy to remember and hard to guess',
       },
     );
   }
   if (password.toLowerCase().includes(name) && name.length > length / 2) {
-    throw new MusterError('INVALID_ARGUMENT', 'the password is hardly more than the name');
+    throw new MusterError('INVALID_ARGUMENT', 'the password is too similar to the user name');
   }
 }
 
@@ -176,7 +188,9 @@ export interface UserDeps {
   readonly queue: Queue;
 }
 
-/** The accounts of people. Tasks of somebody who is removed go on: they belong to the cluster. */
+/**
+ * The user endpoints. Removing a user does not stop the user's tasks, which belong to the cluster.
+ */
 export function userOperations({
   users,
   sessions,
@@ -186,60 +200,65 @@ export function userOperations({
   const viewOf = (user: UserRecord) => userView(user, sessions);
   return {
     list: () => users.list().map(viewOf),
-    create: async (wanted, { commit }) => viewOf(await users.create(wanted, commit)),
-    /** Counts for sessions and keys at their next call. */
+    create: async (fields, { commit }) => viewOf(await users.create(fields, commit)),
+    /** Applies to the user's sessions and keys from their next request. */
     setRole: async ({ name, role }, { commit }) =>
       viewOf(await users.change(name, { role }, commit)),
     /**
-     * Admins set everybody's; others their own, and say what it is now. It ends all other sessions of the
-     * account. Rejects with UNAUTHENTICATED when the current one is not right.
+     * Admins can set any user's password. Users who change their own must supply the current
+     * password; if it is incorrect, this rejects with UNAUTHENTICATED. Revokes the account's other
+     * sessions.
      */
     async setPassword({ name, password, current_password: current = '' }, { caller, commit }) {
-      const isOwn = userOf(caller) === name;
-      if (isOwn && users.find(name) === undefined) throw ofTheMachine();
-      if (isOwn && (await users.verify(name, current)) === undefined) {
-        throw new MusterError('UNAUTHENTICATED', 'the current password is not right');
+      const isSelf = userOf(caller) === name;
+      if (isSelf && users.find(name) === undefined) throw hostAccountError();
+      if (isSelf && (await users.verify(name, current)) === undefined) {
+        throw new MusterError('UNAUTHENTICATED', 'the current password is incorrect');
       }
       const { principal } = caller;
-      const stays = principal.kind === 'session' ? principal.sessionId : undefined;
-      const others = () => sessions.endAllOf({ kind: 'user', id: name }, stays);
-      return viewOf(await users.setPassword(name, password, commit.with(others)));
+      const currentSessionId = principal.kind === 'session' ? principal.sessionId : undefined;
+      const revocations = () => sessions.endAllOf({ kind: 'user', id: name }, currentSessionId);
+      return viewOf(await users.setPassword(name, password, commit.with(revocations)));
     },
     /**
-     * Keeps the account, but ends its sessions and sign-in links, and its keys stop working until it is
-     * enabled again. Rejects with CONFLICT for one's own: who would undo it?
+     * Disabling keeps the account, revokes its sessions and sign-in links, and suspends its keys
+     * until it is enabled again. Rejects with CONFLICT for the caller's own account, to prevent a
+     * lockout.
      */
     async setDisabled({ name, disabled }, { caller, commit }) {
       if (disabled && userOf(caller) === name) {
-        throw new MusterError('CONFLICT', 'this is your own account', {
-          suggestion: 'let another admin disable it',
+        throw new MusterError('CONFLICT', 'you cannot disable your own account', {
+          suggestion: 'ask another admin to disable it',
         });
       }
-      const others = () => (disabled ? sessions.endAllOf({ kind: 'user', id: name }) : []);
-      return viewOf(await users.change(name, { disabled }, commit.with(others)));
+      const revocations = () => (disabled ? sessions.endAllOf({ kind: 'user', id: name }) : []);
+      return viewOf(await users.change(name, { disabled }, commit.with(revocations)));
     },
     async setLimits({ name, weight, max_running: maxRunning }, { commit }) {
-      const wanted = {
+      const fields = {
         ...(weight !== undefined && { weight }),
         ...(maxRunning !== undefined && { maxRunning }),
       };
-      const user = await users.change(name, wanted, commit);
+      const user = await users.change(name, fields, commit);
       queue.limit(users.limits());
       return viewOf(user);
     },
-    /** Ends their sessions, sign-in links and keys with them, and all that was made with those. */
+    /**
+     * Also revokes the user's sessions, sign-in links and keys, and all credentials created with
+     * them.
+     */
     async remove({ name }, { commit }) {
-      const others = () => identities.endAllOf({ kind: 'user', id: name });
-      const user = await users.remove(name, commit.with(others));
+      const revocations = () => identities.endAllOf({ kind: 'user', id: name });
+      const user = await users.remove(name, commit.with(revocations));
       queue.limit(users.limits());
       return viewOf(user);
     },
   };
 }
 
-function ofTheMachine(): MusterError {
-  return new MusterError('CONFLICT', 'your password is that of the machine you signed in with', {
-    suggestion: 'change it there: passwd',
+function hostAccountError(): MusterError {
+  return new MusterError('CONFLICT', 'cannot change the password of a host account', {
+    suggestion: 'run passwd on the host that you signed in to',
   });
 }
 

@@ -1,3 +1,4 @@
+/** Tests the formatting, parsing and validation of API keys. */
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
@@ -14,7 +15,7 @@ const apiKey = fc.record(
   { noNullPrototype: true },
 );
 
-test('an API key has the form that is documented', () => {
+test('an API key has the documented format', () => {
   const caFingerprint = new Uint8Array(16).fill(0xca);
   const key = { caFingerprint, keyId: '0a1b2c3d', secret: new Uint8Array(20).fill(0x5e) };
   assert.equal(
@@ -23,7 +24,7 @@ test('an API key has the form that is documented', () => {
   );
 });
 
-test('an API key is read back, with white space and capitals', () => {
+test('an API key round-trips, also with white space and in upper case', () => {
   fc.assert(
     fc.property(apiKey, (key) => {
       assert.deepEqual(parseApiKey(formatApiKey(key)), { ok: true, value: key });
@@ -35,7 +36,7 @@ test('an API key is read back, with white space and capitals', () => {
   );
 });
 
-test('what is no API key is refused without being repeated', () => {
+test('a malformed API key is rejected without being quoted', () => {
   const hostile = fc.oneof(
     fc.string({ unit: 'binary' }),
     fc.string().map((text) => `mk1_${text}`),
@@ -53,7 +54,7 @@ test('what is no API key is refused without being repeated', () => {
   );
 });
 
-test('an API key is valid for the right secret until it expires', () => {
+test('an API key is valid with the correct secret until it expires', () => {
   const hash = fromHex('ab'.repeat(32)) ?? assert.fail();
   const other = fromHex('cd'.repeat(32)) ?? assert.fail();
   const record: ApiKeyRecord = {

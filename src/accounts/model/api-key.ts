@@ -1,67 +1,71 @@
+/** The format, parsing and validation of API keys. */
 import { caFingerprintBytes } from '../../cluster/enrolment/model/join-code.ts';
 import { decodeBase32, encodeBase32, equalBytes, fromHex } from '../../lib/bytes.ts';
 import { type Parsed, wrong } from '../../lib/errors.ts';
 import type { ApiRole, Creator, Scope } from './roles.ts';
 
 /**
- * `mk1_<CA fingerprint>_<key id>_<secret>`, each part in base32. With the fingerprint in it, a client
- * that has nothing but a server's address and the key can fetch `/ca.pem` unverified, compare, and
- * trust that CA from then on.
+ * An API key has the form `mk1_<CA fingerprint>_<key id>_<secret>`, with each part in base32. The
+ * fingerprint lets a client that has only a server address and the key download `/ca.pem` over an
+ * unverified connection, check it, and trust that CA from then on.
  */
 export interface ApiKey {
   /** First 16 bytes of the SHA-256 of the cluster CA's certificate (DER). */
   readonly caFingerprint: Uint8Array;
-  /** Names the record: 8 base32 characters. */
+  /** Identifies the stored record: 8 base32 characters. */
   readonly keyId: string;
-  /** 20 random bytes: too many to guess, so a plain hash of them can be stored. */
+  /** 20 random bytes. That is too much entropy to guess, so an unsalted hash is safe to store. */
   readonly secret: Uint8Array;
 }
 
-/** One key as the store keeps it (collection `api_keys`, by id). Times are wall-clock ms. */
+/** A stored API key (collection `api_keys`, keyed by id). Times are wall-clock milliseconds. */
 export interface ApiKeyRecord {
   readonly id: string;
   readonly name: string;
   readonly role: ApiRole;
-  /** The parts of the API that it opens; absent: all. */
+  /** The parts of the API that the key can use. Absent: the whole API. */
   readonly scopes?: readonly Scope[];
-  /** The account that made it, with which it ends; absent: none. */
+  /** The account that created the key, if any. Removing the account revokes the key. */
   readonly user?: string;
-  /** Absent: it was made at the machine of a controller. */
+  /** Absent if the key was created locally on a controller. */
   readonly maker?: Creator;
   /** SHA-256 of the secret, lower-case hex. */
   readonly hash: string;
   readonly createdAt: number;
-  /** Null: it does not expire. */
+  /** Null if the key never expires. */
   readonly expiresAt: number | null;
 }
 
-/** Random bytes that a key id is made of. */
+/** Number of random bytes in a key id. */
 export const apiKeyIdBytes = 5;
-/** Random bytes of a secret. */
+/** Number of random bytes in a secret. */
 export const apiKeySecretBytes = 20;
 const pattern = /^mk1_([0-9a-z]{26})_([0-9a-z]{8})_([0-9a-z]{32})$/;
 
-/** The text that people keep; the caller vouches for the sizes of the parts. */
+/** Formats a key as a string. Does not check the sizes of the parts. */
 export function formatApiKey(key: ApiKey): string {
   return `mk1_${encodeBase32(key.caFingerprint)}_${key.keyId}_${encodeBase32(key.secret)}`;
 }
 
-/** White space around the key and letter case do not matter. Never throws, never repeats the key. */
+/**
+ * Parses a key, ignoring case and surrounding white space. Never throws. Errors never quote the
+ * key.
+ */
 export function parseApiKey(text: string): Parsed<ApiKey> {
   const parts = text.length > 256 ? null : pattern.exec(text.trim().toLowerCase());
-  if (!parts) return wrong('this is not an API key: it has the form mk1_…_…_…');
+  if (!parts) return wrong('invalid API key: expected the form mk1_…_…_…');
   const [fingerprint, keyId, secret] = parts.slice(1).map(decodeBase32);
   if (fingerprint?.length !== caFingerprintBytes || !keyId || !secret) {
-    return wrong('the API key has a typing mistake');
+    return wrong('invalid API key: check it for typing mistakes');
   }
   return { ok: true, value: { caFingerprint: fingerprint, keyId: encodeBase32(keyId), secret } };
 }
 
 /**
- * May the holder of this secret use the key now?
- * @param record what the store has under the key's id
- * @param secretHash SHA-256 of the secret shown
- * @param wallNow wall-clock ms
+ * Checks a presented secret against a stored key, including its expiry.
+ * @param record The record stored under the key's id, if any.
+ * @param secretHash SHA-256 of the presented secret.
+ * @param wallNow The current time in wall-clock milliseconds.
  */
 export function apiKeyVerdict(
   record: ApiKeyRecord | undefined,

@@ -1,3 +1,4 @@
+/** Tests the mapping of host accounts and groups to roles. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { hostAccountOf, hostRole, hostUser, mayBeListed } from '../controller/host-signins.ts';
@@ -5,26 +6,26 @@ import { isUserName } from './roles.ts';
 
 const roles = { admin: ['@sudo', 'carol'], operator: ['alice', '@users'], viewer: ['@users'] };
 
-test('who is named twice has the higher role, who is not named has none', () => {
+test('an account gets its highest matching role, and an unlisted account gets none', () => {
   assert.equal(hostRole(roles, 'alice', ['alice', 'users']), 'operator');
   assert.equal(hostRole(roles, 'alice', ['alice', 'sudo']), 'admin');
   assert.equal(hostRole(roles, 'carol', []), 'admin');
   assert.equal(hostRole(roles, 'mallory', ['mallory']), undefined);
 });
 
-test('an account is no group of the same name, and a group no account', () => {
+test('account names and group names do not match each other', () => {
   assert.equal(hostRole(roles, 'sudo', ['alice']), undefined);
   assert.equal(hostRole(roles, 'mallory', ['carol', '@sudo']), undefined);
 });
 
-test('without groups in the settings, unknown names need not be looked up', () => {
+test('unlisted names need no lookup when the settings name no groups', () => {
   const named = { admin: ['carol'], operator: [], viewer: [] };
   assert.equal(mayBeListed(named, 'carol'), true);
   assert.equal(mayBeListed(named, 'mallory'), false);
   assert.equal(mayBeListed(roles, 'mallory'), true);
 });
 
-test('an account of a machine is never the user of the cluster with its name', () => {
+test('a host account name cannot collide with a cluster user name', () => {
   const user = hostUser('alice', 'nas');
   assert.equal(user, 'alice@nas');
   assert.equal(isUserName(user), false);

@@ -1,18 +1,21 @@
+/** Roles, API key scopes and the stored form of user accounts. */
+
 /**
- * What callers of the API may do, each role including the one before it: looks; also submits work, and
- * handles what is their own; also handles the work of others; also changes nodes, users and keys.
+ * API roles in ascending order; each includes the previous one. A viewer can read. A submitter can
+ * also submit work and manage their own. An operator can also manage the work of others. An admin
+ * can also manage nodes, users and keys.
  */
 export const apiRoles = ['viewer', 'submitter', 'operator', 'admin'] as const;
 export type ApiRole = (typeof apiRoles)[number];
-/** What the users of a machine may do in the cluster: one of them, or nothing. */
+/** The cluster roles that a node's local users can have. `none` grants no access. */
 export const localRoles = ['none', ...apiRoles] as const;
 
-/** What follows on "people there may", for people. */
+/** Describes each local role. The text completes a sentence such as "local users may …". */
 export const localRoleText: Readonly<Record<(typeof localRoles)[number], string>> = {
   none: 'do nothing in the cluster',
-  viewer: 'look at everything',
-  submitter: 'submit work and handle their own',
-  operator: 'handle the work of everybody',
+  viewer: 'view everything',
+  submitter: 'submit work and manage their own',
+  operator: 'manage the work of all users',
   admin: 'do everything',
 };
 
@@ -23,39 +26,44 @@ const ranks: Readonly<Record<ApiRole, number>> = {
   admin: 4,
 };
 
-/** Has the role, or one that includes it. */
+/** Whether `role` is `needed` or a higher role. */
 export function hasRole(role: ApiRole | null, needed: ApiRole): boolean {
   return role !== null && ranks[role] >= ranks[needed];
 }
 
-/** The lesser of two roles. */
+/** Returns the lower of two roles. */
 export function lesserRole(a: ApiRole, b: ApiRole): ApiRole {
   return ranks[a] <= ranks[b] ? a : b;
 }
 
 /**
- * With what keys, sessions, sign-in links and join codes were made: an API key, an account, or the node that
- * vouched for the person at it. When that is removed, they end with it.
+ * The creator of a key, session, sign-in link or join code: an API key, an account, or the node
+ * that authenticated a local user. Removing the creator revokes everything that it created.
  */
 export interface Creator {
   readonly kind: 'key' | 'user' | 'node';
-  /** Of a user: the name. */
+  /** The key id, node id or user name. */
   readonly id: string;
 }
 
-/** What was made by somebody who can be removed; absent or null: at the machine of a controller. */
-interface Made {
+/**
+ * A credential with a creator. `maker` is absent or null if it was created locally on a controller.
+ */
+interface CreatedCredential {
   readonly maker?: Creator | null;
-  /** The account that it depends on; absent or null: none. */
+  /** The account that the credential belongs to. Absent or null if there is none. */
   readonly user?: string | null;
 }
 
-/** Does it end with this maker? */
-export function isMadeBy({ maker, user }: Made, { kind, id }: Creator): boolean {
+/** Whether the credential must be revoked when this creator is removed. */
+export function isMadeBy({ maker, user }: CreatedCredential, { kind, id }: Creator): boolean {
   return (kind === 'user' && user === id) || (maker?.kind === kind && maker.id === id);
 }
 
-/** Parts of the API that a key can be limited to. What manages people and keys is in none of them. */
+/**
+ * The parts of the API that a key can be limited to. No scope covers the management of users and
+ * keys.
+ */
 export const scopes = [
   'tasks',
   'services',
@@ -68,8 +76,8 @@ export const scopes = [
 ] as const;
 export type Scope = (typeof scopes)[number];
 
-/** The tags of the OpenAPI document that a scope opens. */
-const tagsOf: Readonly<Record<Scope, readonly string[]>> = {
+/** The OpenAPI tags that each scope grants access to. */
+const tagsByScope: Readonly<Record<Scope, readonly string[]>> = {
   tasks: ['tasks', 'files'],
   services: ['services'],
   memory: ['memory'],
@@ -81,16 +89,16 @@ const tagsOf: Readonly<Record<Scope, readonly string[]>> = {
 };
 
 /**
- * May a key with these scopes call a route with this tag? What has no tag, or one that no scope names,
- * is for keys without limits.
+ * Whether a key with these scopes can call a route with this tag. Routes without a tag, or with a
+ * tag that belongs to no scope, require an unscoped key.
  */
 export function scopesAllow(limitedTo: readonly Scope[], tag: string | undefined): boolean {
-  return tag !== undefined && limitedTo.some((scope) => tagsOf[scope].includes(tag));
+  return tag !== undefined && limitedTo.some((scope) => tagsByScope[scope].includes(tag));
 }
 
-/** A password as it is stored: what it takes to check one, and nothing to find it by. */
+/** A salted password hash with the parameters needed to verify it. */
 export interface StoredPassword {
-  /** Cost parameters of scrypt (RFC 7914), as they were when the password was set. */
+  /** The scrypt cost parameters (RFC 7914) in effect when the password was set. */
   readonly n: number;
   readonly r: number;
   readonly p: number;
@@ -100,25 +108,25 @@ export interface StoredPassword {
   readonly hash: string;
 }
 
-/** A person's account as the store keeps it (collection `users`, by name). Times are wall-clock ms. */
+/** A stored user account (collection `users`, keyed by name). Times are wall-clock milliseconds. */
 export interface UserRecord {
   readonly name: string;
   readonly role: ApiRole;
   readonly password: StoredPassword;
   readonly createdAt: number;
   readonly passwordChangedAt: number;
-  /** It is kept, and opens nothing; absent: no. */
+  /** A disabled account is retained but cannot authenticate. Default: false. */
   readonly disabled?: boolean;
-  /** One of 2 is due twice as much of the cluster as one of 1; absent: 1. */
+  /** Fair-share weight: weight 2 is entitled to twice the resources of weight 1. Default: 1. */
   readonly weight?: number;
-  /** So many of its tasks run at once; absent or null: as many as fit. */
+  /** Maximum number of concurrently running tasks. Absent or null: no limit. */
   readonly maxRunning?: number | null;
 }
 
-/** What a weight may be. */
+/** The allowed range of fair-share weights. */
 export const accountWeights = { min: 0.01, max: 100 } as const;
 
-/** Names as Unix has them: they stand in logs, in tables, and as the owner of tasks. */
+/** Unix-style user names, which are safe to use in logs, in tables and as task owners. */
 export const userNamePattern = '^[a-z_][a-z0-9._-]{0,31}$';
 
 const userName = new RegExp(userNamePattern);

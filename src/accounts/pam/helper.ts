@@ -1,20 +1,23 @@
+/**
+ * The `__accounts` subprocess. It calls Linux-PAM through FFI to check one password, then exits.
+ */
 import { CString, dlopen, JSCallback, type Pointer, read, toArrayBuffer } from 'bun:ffi';
 import { writeSync } from 'node:fs';
 import { json } from 'node:stream/consumers';
 import { openCLibrary } from '../../lib/system/libc.ts';
 import { type PamAnswer, type PamRequest, pamCodes } from './protocol.ts';
 
-/** Kinds of messages of a conversation, and items (security/_pam_types.h). */
+/** Message styles and item types from security/_pam_types.h. */
 const promptHidden = 1;
 const promptShown = 2;
 const itemUser = 2;
 const itemRemoteHost = 4;
-/** PAM itself bounds a conversation to as many messages (PAM_MAX_NUM_MSG). */
+/** PAM's own limit on the messages in one conversation call (PAM_MAX_NUM_MSG). */
 const messagesMax = 32;
 /** Size of a `pam_response`: a pointer and an int, aligned. */
 const responseBytes = 16;
 const pointerBytes = 8;
-/** prctl(2): end with the daemon; no core dump, and no debugger of the same user. */
+/** PR_SET_PDEATHSIG and PR_SET_DUMPABLE; see prctl(2). */
 const setParentDeathSignal = 1;
 const setDumpable = 4;
 const sigkill = 9;
@@ -24,8 +27,8 @@ type Checked = Extract<PamAnswer, { kind: 'checked' }>;
 type Libraries = ReturnType<typeof openLibraries>;
 
 /**
- * Asks PAM whether the password is the account's, and whether the account may be used. It blocks, and a
- * module of the host can crash or hang: only a helper process may call it.
+ * Authenticates the account with PAM and checks that the account can be used. This blocks, and a
+ * PAM module can crash or hang, so it must run only in the helper process.
  */
 export function askPam(request: PamRequest): PamAnswer {
   let libraries: Libraries;
@@ -35,7 +38,7 @@ export function askPam(request: PamRequest): PamAnswer {
     const problem = error instanceof Error ? error.message : String(error);
     return { kind: 'unusable', problem: `the library libpam.so.0 cannot be used: ${problem}` };
   }
-  hideFromOthers(libraries);
+  hardenProcess(libraries);
   if (request.account === null) return { kind: 'checked', code: 0, step: 'start', text: '' };
   return check(libraries, request, request.account);
 }
@@ -50,7 +53,7 @@ function openLibraries() {
     pam_strerror: { args: ['ptr', 'int'], returns: 'ptr' },
     pam_end: { args: ['ptr', 'int'], returns: 'int' },
   });
-  // PAM frees what it is given, so that must come from the C library.
+  // PAM frees the responses, so they must be allocated by the C library.
   const libc = openCLibrary({
     calloc: { args: ['u64', 'u64'], returns: 'ptr' },
     strdup: { args: ['ptr'], returns: 'ptr' },
@@ -59,14 +62,17 @@ function openLibraries() {
   return { pam, libc };
 }
 
-/** A module that crashes would leave the password in a core dump; one that hangs outlives the daemon. */
-function hideFromOthers({ libc }: Libraries): void {
+/**
+ * Disables core dumps and same-user debuggers, which could expose the password, and makes the
+ * kernel kill this process when the daemon exits, in case a module hangs.
+ */
+function hardenProcess({ libc }: Libraries): void {
   libc.prctl(setDumpable, 0);
   libc.prctl(setParentDeathSignal, sigkill);
 }
 
-/** As C wants it. */
-function zeroEnded(text: string): Buffer {
+/** Encodes a NUL-terminated C string. */
+function cString(text: string): Buffer {
   return Buffer.from(`${text}\0`);
 }
 
@@ -76,35 +82,35 @@ function check(
   account: Account,
 ): PamAnswer {
   const { pam } = libraries;
-  const converse = new JSCallback(conversation(libraries, account.password), {
+  const conversationCallback = new JSCallback(conversation(libraries, account.password), {
     args: ['int', 'ptr', 'ptr', 'ptr'],
     returns: 'int',
   });
-  // struct pam_conv: the function, and data for it. PAM copies it.
-  const talk = BigUint64Array.of(BigInt(converse.ptr ?? 0), 0n);
+  // struct pam_conv: the callback and its application data. PAM copies the struct.
+  const pamConv = BigUint64Array.of(BigInt(conversationCallback.ptr ?? 0), 0n);
   const slot = new BigUint64Array(1);
-  const directory = serviceDirectory === null ? null : zeroEnded(serviceDirectory);
-  const names = [zeroEnded(service), zeroEnded(account.name)] as const;
-  const code = pam.pam_start_confdir(...names, talk, directory, slot);
+  const directory = serviceDirectory === null ? null : cString(serviceDirectory);
+  const names = [cString(service), cString(account.name)] as const;
+  const code = pam.pam_start_confdir(...names, pamConv, directory, slot);
   const handle = pointerIn(slot);
   if (code !== pamCodes.success || handle === null) {
-    return { kind: 'checked', step: 'start', code, text: meaningOf(libraries, handle, code) };
+    return { kind: 'checked', step: 'start', code, text: errorText(libraries, handle, code) };
   }
-  pam.pam_set_item(handle, itemRemoteHost, zeroEnded(remoteHost));
+  pam.pam_set_item(handle, itemRemoteHost, cString(remoteHost));
   const outcome = signIn(libraries, handle, account.name);
-  const text = meaningOf(libraries, handle, outcome.code);
+  const text = errorText(libraries, handle, outcome.code);
   pam.pam_end(handle, outcome.code);
   return { kind: 'checked', ...outcome, text };
 }
 
-/** What a C function has put there. */
+/** Reads the pointer that a C function wrote to an output parameter. */
 function pointerIn(slot: BigUint64Array): Pointer | null {
   const address = Number(slot[0] ?? 0n);
-  // Bun marks its addresses, which are plain numbers.
+  // Bun's Pointer type is a branded number.
   return address === 0 ? null : (address as Pointer);
 }
 
-function meaningOf({ pam }: Libraries, handle: Pointer | null, code: number): string {
+function errorText({ pam }: Libraries, handle: Pointer | null, code: number): string {
   const text = pam.pam_strerror(handle, code);
   return text === null ? `code ${code}` : String(new CString(text));
 }
@@ -112,7 +118,7 @@ function meaningOf({ pam }: Libraries, handle: Pointer | null, code: number): st
 function signIn({ pam }: Libraries, handle: Pointer, name: string): Pick<Checked, 'step' | 'code'> {
   const code = pam.pam_authenticate(handle, 0);
   if (code !== pamCodes.success) return { step: 'authenticate', code };
-  // A module may map a name to another: then it is not who was asked for.
+  // A module may map the name to a different account. Treat that as an unknown user.
   const slot = new BigUint64Array(1);
   pam.pam_get_item(handle, itemUser, slot);
   const user = pointerIn(slot);
@@ -122,36 +128,39 @@ function signIn({ pam }: Libraries, handle: Pointer, name: string): Pick<Checked
   return { step: 'account', code: pam.pam_acct_mgmt(handle, 0) };
 }
 
-/** Answers the first hidden question with the password. Whoever asks for more cannot be satisfied here. */
+/**
+ * Returns a PAM conversation function that answers the first hidden prompt with the password. Any
+ * other prompt fails the conversation.
+ */
 function conversation({ libc }: Libraries, password: string) {
-  let isTold = false;
+  let isPasswordSent = false;
   return (count: number, messages: Pointer, responses: Pointer): number => {
     if (count < 1 || count > messagesMax) return pamCodes.sessionFailed;
     const block = libc.calloc(count, responseBytes);
     if (block === null) return pamCodes.sessionFailed;
-    // struct pam_response: a pointer and an int; only the pointers are set.
-    const answers = new BigUint64Array(toArrayBuffer(block, 0, count * responseBytes));
+    // struct pam_response is a pointer and an int. Only the pointers are set.
+    const responseWords = new BigUint64Array(toArrayBuffer(block, 0, count * responseBytes));
     for (let index = 0; index < count; index++) {
-      // Linux-PAM passes an array of pointers to messages, which begin with their style.
+      // Linux-PAM passes an array of pointers to messages. The style is a message's first field.
       const message = read.ptr(messages, index * pointerBytes) as Pointer;
       const style = read.i32(message, 0);
-      if (style === promptShown || (style === promptHidden && isTold)) {
+      if (style === promptShown || (style === promptHidden && isPasswordSent)) {
         return pamCodes.sessionFailed;
       }
       if (style !== promptHidden) continue;
-      isTold = true;
-      const answer = libc.strdup(zeroEnded(password));
-      answers[(index * responseBytes) / pointerBytes] = BigInt(answer ?? 0);
+      isPasswordSent = true;
+      const passwordCopy = libc.strdup(cString(password));
+      responseWords[(index * responseBytes) / pointerBytes] = BigInt(passwordCopy ?? 0);
     }
     new BigUint64Array(toArrayBuffer(responses, 0, pointerBytes))[0] = BigInt(block);
     return pamCodes.success;
   };
 }
 
-/** Where `ask-helper.ts` listens. */
-const answers = 3;
+/** The file descriptor from which `pam-accounts.ts` reads the response. */
+const responseFd = 3;
 
-// The process that `ask-helper.ts` starts: one question on standard input, one line as the answer.
-// The daemon wrote it.
+// Read one request from standard input and write one line of response. The daemon wrote the
+// request, so it needs no validation.
 const request = (await json(process.stdin)) as PamRequest;
-writeSync(answers, `${JSON.stringify(askPam(request))}\n`);
+writeSync(responseFd, `${JSON.stringify(askPam(request))}\n`);

@@ -1,3 +1,4 @@
+/** Tests host account authentication against the real PAM library, with temporary service files. */
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -24,13 +25,13 @@ const log: Log = {
   error() {},
 };
 
-/** Accounts by a PAM service of these lines. */
+/** Returns accounts backed by a PAM service file with these lines. */
 function accountsBy(lines: readonly string[], clock: Clock = system): PamAccounts {
   writeFileSync(join(directory, 'test'), `${lines.join('\n')}\n`);
   return new PamAccounts({ service: 'test', serviceDirectory: directory }, clock, log);
 }
 
-/** A line that runs a script as a module of PAM: it gets the password on its standard input. */
+/** Returns a service file line that runs a script as a PAM module, with the password on stdin. */
 function script(lines: string): string {
   const path = join(directory, 'module.sh');
   writeFileSync(path, `#!/bin/sh\n${lines}\n`, { mode: 0o755 });
@@ -41,7 +42,7 @@ const permit = 'account required pam_permit.so';
 const verify = (accounts: PamAccounts, password = 'right') =>
   accounts.verify('root', password, '192.0.2.7');
 
-test('a password is right when PAM says so, whatever letters it has', async () => {
+test('PAM verifies passwords, including ones with special characters', async () => {
   const accounts = accountsBy([script('[ "$(cat)" = "päss wörd \\"$" ]'), permit]);
   assert.deepEqual(await verify(accounts, 'päss wörd "$'), { kind: 'good' });
   assert.deepEqual(await verify(accounts, 'wrong'), { kind: 'wrong' });
@@ -49,7 +50,7 @@ test('a password is right when PAM says so, whatever letters it has', async () =
   assert.deepEqual(await verify(accounts, 'päss wörd "$\0'), { kind: 'wrong' });
 });
 
-test('PAM learns who asks from where, and nothing of the daemon’s environment', async () => {
+test('PAM receives the user and remote host, but not the daemon’s environment', async () => {
   const seen = join(directory, 'seen');
   process.env['MUSTER_SECRET_OF_A_TEST'] = 'x';
   const accounts = accountsBy([script(`cat >/dev/null; env > ${seen}`), permit]);
@@ -61,10 +62,10 @@ test('PAM learns who asks from where, and nothing of the daemon’s environment'
   assert.doesNotMatch(environment, /MUSTER_SECRET/);
 });
 
-test('a password is in no command line and no environment while PAM looks at it', async () => {
+test('the password appears in neither the command line nor the environment of the helper', async () => {
   const seen = join(directory, 'processes');
-  const look = `cat >/dev/null; tr '\\0' '\\n' < /proc/$PPID/cmdline > ${seen}; tr '\\0' '\\n' < /proc/$PPID/environ >> ${seen} || true`;
-  await verify(accountsBy([script(look), permit]), 'the very secret');
+  const dumpProcess = `cat >/dev/null; tr '\\0' '\\n' < /proc/$PPID/cmdline > ${seen}; tr '\\0' '\\n' < /proc/$PPID/environ >> ${seen} || true`;
+  await verify(accountsBy([script(dumpProcess), permit]), 'the very secret');
   const shown = readFileSync(seen, 'utf8');
   assert.match(shown, /__accounts/);
   assert.doesNotMatch(shown, /very secret/);
@@ -72,10 +73,10 @@ test('a password is in no command line and no environment while PAM looks at it'
 
 for (const [outcome, reason] of [
   ['acct_expired', /the account has expired/],
-  ['new_authtok_reqd', /set a new one on the machine/],
-  ['perm_denied', /does not let the account in/],
+  ['new_authtok_reqd', /set a new one on the host/],
+  ['perm_denied', /denies access to this account/],
 ] as const) {
-  test(`an account that is ${outcome} is told so, when the password is right`, async () => {
+  test(`the account status ${outcome} is reported only if the password is correct`, async () => {
     const accounts = accountsBy([
       script('[ "$(cat)" = right ]'),
       `account required pam_debug.so acct=${outcome}`,
@@ -88,39 +89,39 @@ for (const [outcome, reason] of [
   });
 }
 
-test('a module that asks for more than a password is not answered twice', async () => {
+test('a second password prompt is not answered', async () => {
   const accounts = accountsBy([
     script('[ "$(cat)" = right ]'),
-    // pam_unix asks by itself when it is not told to use what was given.
+    // pam_unix prompts again unless it is configured to reuse the first password.
     'auth required pam_unix.so nodelay',
     permit,
   ]);
   assert.notDeepEqual(await verify(accounts), { kind: 'good' });
 });
 
-test('a module that hangs is killed at the deadline, with all that it has started', async () => {
+test('a hanging module is killed at the deadline, along with its child processes', async () => {
   const pidFile = join(directory, 'pid');
-  const begun = Promise.withResolvers<() => void>();
+  const timerStarted = Promise.withResolvers<() => void>();
   const clock = {
     ...system,
-    after: (_ms: number, back: () => void) => (begun.resolve(back), noop),
+    after: (_ms: number, callback: () => void) => (timerStarted.resolve(callback), noop),
   };
   const accounts = accountsBy(
     [script(`echo $$ > ${pidFile}.new; mv ${pidFile}.new ${pidFile}; exec sleep 1000`), permit],
     clock,
   );
   const verified = verify(accounts);
-  const deadlineIsOver = await begun.promise;
+  const expireDeadline = await timerStarted.promise;
   while (!existsSync(pidFile)) await nextTurn();
-  deadlineIsOver();
+  expireDeadline();
   await assert.rejects(verified, { code: 'TIMEOUT' });
   const stat = `/proc/${readFileSync(pidFile, 'utf8').trim()}/stat`;
-  // Killed, though perhaps not yet taken away by init.
+  // The process may still be a zombie that init has not reaped.
   const isGone = () => !existsSync(stat) || /\) [ZX] /.test(readFileSync(stat, 'utf8'));
   while (!isGone()) await nextTurn();
 });
 
-test('a module that crashes takes only the helper along', async () => {
+test('a crashing module kills only the helper process', async () => {
   const accounts = accountsBy([script('kill -SEGV $PPID'), permit]);
   await assert.rejects(
     verify(accounts),
@@ -131,14 +132,14 @@ test('a module that crashes takes only the helper along', async () => {
   });
 });
 
-test('a service that is not there, or asks for a module that is not there, lets nobody in', async () => {
+test('a missing service file or module denies sign-in', async () => {
   const none = new PamAccounts({ service: 'none', serviceDirectory: directory }, system, log);
   await assert.rejects(verify(none), { code: 'UNAVAILABLE' });
   assert.match(JSON.stringify(warned.at(-1)), /PAM service none/);
   assert.notEqual((await verify(accountsBy(['auth required nosuch.so', permit]))).kind, 'good');
 });
 
-test('groups are those of the host, and unknown names have none and are not logged', async () => {
+test('groups come from the host, and unknown names have no groups and are not logged', async () => {
   warned.length = 0;
   const accounts = accountsBy([permit]);
   assert.ok((await accounts.groupsOf('root'))?.includes('root'));
@@ -148,14 +149,14 @@ test('groups are those of the host, and unknown names have none and are not logg
   assert.deepEqual(warned, []);
 });
 
-test('it is known whether PAM can be used', async () => {
+test('the availability of PAM and of a service file is detected', async () => {
   assert.equal(await pamProblem(system), null);
   assert.equal(await hasPamService('other'), true);
   assert.equal(await hasPamService('no-such-service'), false);
 });
 
 const isRoot = process.getuid?.() === 0;
-test('where there is no PAM, it is said in a sentence', {
+test('a missing PAM library produces a clear error', {
   skip: !isRoot && 'only root can hide a library',
 }, async () => {
   const hide =
@@ -164,13 +165,13 @@ test('where there is no PAM, it is said in a sentence', {
   const shell = `${hide} && exec "$@" 3>&1 >/dev/null`;
   const command = ['--mount', 'sh', '-c', shell, 'sh', process.execPath, ...helper];
   const { stdout } = spawnSync('unshare', command, { input: '{}', encoding: 'utf8' });
-  const answer = JSON.parse(stdout);
-  assert.equal(answer.kind, 'unusable');
-  assert.match(answer.problem, /^the library libpam\.so\.0 cannot be used: /);
+  const response = JSON.parse(stdout);
+  assert.equal(response.kind, 'unusable');
+  assert.match(response.problem, /^the library libpam\.so\.0 cannot be used: /);
 });
 
 test('a real account signs in with its real password until it is locked or expires', {
-  skip: !isRoot && 'only root may make accounts',
+  skip: !isRoot && 'only root can create accounts',
 }, async () => {
   const name = `mustert${process.pid}`;
   execFileSync('useradd', ['--no-create-home', '--shell', '/bin/sh', name]);

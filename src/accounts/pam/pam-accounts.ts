@@ -1,3 +1,7 @@
+/**
+ * Host accounts backed by PAM, `id` and `getent`. Each password check runs in its own helper
+ * process.
+ */
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -17,28 +21,30 @@ import { Turns } from '../scrypt-passwords.ts';
 import { type PamAnswer, type PamRequest, pamCodes } from './protocol.ts';
 
 const run = promisify(execFile);
-/** A second factor, or a directory far away, takes its time; nobody waits longer in front of a form. */
+/**
+ * Long enough for a second factor or a slow directory service, short enough for a user at a form.
+ */
 const deadlineMs = 15_000;
-const groupsMs = 2000;
+const lookupTimeoutMs = 2000;
 const dayMs = 86_400_000;
-/** A helper takes 50 MB for as long as it lives. */
-const atOnceMax = 2;
+/** Each helper process uses about 50 MB. */
+const concurrentHelpersMax = 2;
 
 interface PamOptions {
-  /** Name of the PAM service: the file in /etc/pam.d that says how accounts are checked. */
+  /** The PAM service name: the file in /etc/pam.d that configures authentication. */
   readonly service: string;
-  /** Folder of the service files; absent: that of the system. */
+  /** The directory of the service files. Default: the system's. */
   readonly serviceDirectory?: string;
 }
 
 type Checked = Extract<PamAnswer, { kind: 'checked' }>;
 
-/** The accounts of this machine, by PAM. Each question is answered by a process of its own. */
+/** This host's accounts. A crashing or hanging PAM module affects only one helper process. */
 export class PamAccounts implements HostAccounts {
   readonly #options: PamOptions;
   readonly #clock: Clock;
   readonly #log: Log;
-  readonly #turns = new Turns(atOnceMax);
+  readonly #limiter = new Turns(concurrentHelpersMax);
 
   constructor(options: PamOptions, clock: Clock, log: Log) {
     this.#options = options;
@@ -48,39 +54,44 @@ export class PamAccounts implements HostAccounts {
 
   async groupsOf(name: string): Promise<readonly string[] | undefined> {
     try {
-      // Names of groups may have spaces: -z keeps them apart. `id` asks whatever the host asks.
-      const options = { timeout: groupsMs, env: hostEnvironment };
+      // Group names may contain spaces, so use -z. `id` uses the host's NSS configuration.
+      const options = { timeout: lookupTimeoutMs, env: hostEnvironment };
       const { stdout } = await run('id', ['-Gnz', '--', name], options);
       return stdout.split('\0').filter((group) => group !== '');
     } catch (error) {
-      const said = error instanceof Error && 'stderr' in error ? String(error.stderr) : '';
-      // Names that somebody typed are not logged: they may be passwords.
-      if (!said.includes('no such user')) {
-        this.#log.warn('the groups of an account cannot be read', { error: said.slice(0, 200) });
+      const stderr = error instanceof Error && 'stderr' in error ? String(error.stderr) : '';
+      // Do not log unknown names: they may be passwords typed into the wrong field.
+      if (!stderr.includes('no such user')) {
+        this.#log.warn('failed to read the groups of a host account', {
+          error: stderr.slice(0, 200),
+        });
       }
       return undefined;
     }
   }
 
   async isClosed(name: string): Promise<boolean> {
-    const options = { timeout: groupsMs, env: hostEnvironment };
-    // Accounts of a directory have no line there: it is for PAM alone to say whether they may sign in.
+    const options = { timeout: lookupTimeoutMs, env: hostEnvironment };
+    // Directory accounts (LDAP, SSSD) have no shadow entry. Only PAM can reject them.
     const { stdout } = await run('getent', ['shadow', name], options).catch(() => ({ stdout: '' }));
-    // See shadow(5): the password, and the day from which the account cannot be used.
+    // See shadow(5): the password hash and the account's expiry date in days since the epoch.
     const [, password = '', , , , , , expiresDay = ''] = stdout.trimEnd().split(':');
-    // `usermod --lock` puts the mark before the password; the mark alone is an account that never had one.
+    // `usermod --lock` prefixes the hash with `!`. Without a hash, the account never had a
+    // password.
     const isLocked = /^![^!*]/.test(password);
     const today = Math.floor(this.#clock.wallNow() / dayMs);
     return isLocked || (expiresDay !== '' && Number(expiresDay) <= today);
   }
 
   async verify(name: string, password: string, remoteHost: string): Promise<HostVerdict> {
-    // C ends a text there: what follows would not count.
+    // A C string ends at NUL, so PAM would ignore the rest of the password.
     if (password.includes('\0')) return { kind: 'wrong' };
     try {
-      const answer = await this.#turns.take(() => this.#ask({ name, password }, remoteHost));
-      if (answer.kind === 'unusable') throw unavailable(answer.problem);
-      return this.#verdictOf(name, answer);
+      const response = await this.#limiter.take(() =>
+        this.#request({ name, password }, remoteHost),
+      );
+      if (response.kind === 'unusable') throw unavailable(response.problem);
+      return this.#verdictOf(name, response);
     } catch (error) {
       const { message, details } = toMusterError(error);
       this.#log.warn(message, { account: name, details });
@@ -88,10 +99,10 @@ export class PamAccounts implements HostAccounts {
     }
   }
 
-  async #ask(account: PamRequest['account'], remoteHost: string): Promise<PamAnswer> {
+  async #request(account: PamRequest['account'], remoteHost: string): Promise<PamAnswer> {
     const { service, serviceDirectory = null } = this.#options;
     const request = { service, serviceDirectory, remoteHost, account };
-    return await askHelper(request, this.#clock);
+    return await runHelper(request, this.#clock);
   }
 
   #verdictOf(name: string, { step, code, text }: Checked): HostVerdict {
@@ -99,17 +110,17 @@ export class PamAccounts implements HostAccounts {
     const { service } = this.#options;
     if (step === 'start') throw unavailable(`PAM service ${service}: ${printable(text)}`);
     if (code !== pamCodes.authenticationFailed) {
-      this.#log.warn('PAM refused an account', { account: name, service, step, code, text });
+      this.#log.warn('PAM rejected an account', { account: name, service, step, code, text });
     }
     if (step === 'account') return { kind: 'unusable', reason: reasons[code] ?? notAllowed };
     if (code === pamCodes.sessionFailed) {
-      return { kind: 'unusable', reason: 'this machine asks for more than a password' };
+      return { kind: 'unusable', reason: 'the host requires more than a password to sign in' };
     }
     return { kind: 'wrong' };
   }
 }
 
-/** Whether accounts of this machine can sign in; null: they are not to. */
+/** Returns diagnostics for host account sign-in, or null if it is disabled. */
 export async function hostSigninFacts(
   config: Config,
   clock: Clock,
@@ -125,19 +136,19 @@ export async function hostSigninFacts(
   };
 }
 
-/** Why PAM cannot be used on this machine; null: it can. */
+/** Returns the reason why PAM cannot be used on this host, or null if it works. */
 export async function pamProblem(clock: Clock): Promise<string | null> {
-  const nothing = { service: '', serviceDirectory: null, remoteHost: '', account: null };
+  const probe = { service: '', serviceDirectory: null, remoteHost: '', account: null };
   try {
-    const answer = await askHelper(nothing, clock);
-    return answer.kind === 'unusable' ? answer.problem : null;
+    const response = await runHelper(probe, clock);
+    return response.kind === 'unusable' ? response.problem : null;
   } catch (error) {
     const { message, details } = toMusterError(error);
     return [message, details].filter(Boolean).join(': ');
   }
 }
 
-/** Where distributions and administrators put the files of services. */
+/** The directories in which administrators and distributions install PAM service files. */
 const serviceDirectories = ['/etc/pam.d', '/usr/lib/pam.d'];
 
 export async function hasPamService(service: string): Promise<boolean> {
@@ -147,8 +158,8 @@ export async function hasPamService(service: string): Promise<boolean> {
   return (await Promise.all(found)).some((file) => file?.isFile() === true);
 }
 
-const notAllowed = 'this machine does not let the account in';
-const newPassword = 'the password has expired: set a new one on the machine, with passwd';
+const notAllowed = 'the host denies access to this account';
+const newPassword = 'the password has expired: set a new one on the host with passwd';
 const reasons: Readonly<Record<number, string>> = {
   [pamCodes.newPasswordRequired]: newPassword,
   [pamCodes.authenticationExpired]: newPassword,
@@ -156,68 +167,71 @@ const reasons: Readonly<Record<number, string>> = {
 };
 
 function unavailable(details: string): MusterError {
-  return new MusterError('UNAVAILABLE', 'the accounts of this machine cannot be checked', {
+  return new MusterError('UNAVAILABLE', 'host account authentication is unavailable', {
     details,
-    suggestion: 'see: muster doctor',
+    suggestion: 'run: muster doctor',
   });
 }
 
-/** Whatever asks the host for its accounts does not depend on what the daemon was started with. */
+/** A fixed environment, so that account lookups do not depend on the daemon's environment. */
 const hostEnvironment = { PATH: '/usr/sbin:/usr/bin:/sbin:/bin', LC_ALL: 'C' };
 
 /**
- * Starts a process that asks PAM once and ends. It, and whatever a module has started in it, is killed at
- * the deadline. Rejects with TIMEOUT, or UNAVAILABLE when it dies of the host's modules.
+ * Runs one PAM request in a helper process. At the deadline, the helper and its descendants are
+ * killed. Rejects with TIMEOUT, or with UNAVAILABLE if the helper crashes.
  */
-async function askHelper(request: PamRequest, clock: Clock): Promise<PamAnswer> {
+async function runHelper(request: PamRequest, clock: Clock): Promise<PamAnswer> {
   const child = spawn(process.execPath, subprocessArguments('__accounts', import.meta.url), {
     cwd: '/',
     env: hostEnvironment,
-    // The answer has a pipe of its own: what modules print is not for us.
+    // The response has its own pipe, because PAM modules may write to stdout and stderr.
     stdio: ['pipe', 'ignore', 'ignore', 'pipe'],
-    // Signals for the daemon's group are not for it.
+    // A separate process group does not receive signals sent to the daemon's group.
     detached: true,
   });
   const { promise: line, resolve, reject } = Promise.withResolvers<string>();
-  const cancel = clock.after(deadlineMs, () => reject(tooLate()));
+  const cancel = clock.after(deadlineMs, () => reject(timeoutError()));
   child.once('error', (error) => reject(toMusterError(error)));
   child.once('exit', (code, signal) => {
-    if (code !== 0) reject(died(signal ?? `exit code ${code}`));
+    if (code !== 0) reject(helperCrashError(signal ?? `exit code ${code}`));
   });
   child.stdin?.on('error', () => {
-    // It is gone before it has read: how it ended says more.
+    // The helper exited before reading. The exit handler reports a more useful error.
   });
   child.stdin?.end(JSON.stringify(request));
-  const answers = child.stdio[3] as Readable; // A pipe that we read, as asked for above.
-  // Not its end: what a module leaves running may hold the pipe open.
-  createInterface(answers).once('line', resolve);
+  const responsePipe = child.stdio[3] as Readable; // Configured as a pipe in `stdio` above.
+  // Wait for a line instead of EOF: a process started by a module may keep the pipe open.
+  createInterface(responsePipe).once('line', resolve);
   try {
-    // Our own helper wrote it.
+    // The helper's output is trusted.
     return JSON.parse(await line) as PamAnswer;
   } finally {
     cancel();
-    answers.destroy();
+    responsePipe.destroy();
     await killTree(child);
   }
 }
 
-/** Modules start programs in sessions of their own, so the tree is walked; one that has ended is left. */
+/**
+ * Walks the process tree, since modules may start new sessions. Does nothing if the helper has
+ * exited.
+ */
 async function killTree({ pid, exitCode, signalCode }: ChildProcess): Promise<void> {
   if (pid === undefined || exitCode !== null || signalCode !== null) return;
-  const below = descendants(await readProcessTable(), pid);
-  for (const each of [pid, ...below]) sendSignal(each, 'SIGKILL');
+  const descendantPids = descendants(await readProcessTable(), pid);
+  for (const each of [pid, ...descendantPids]) sendSignal(each, 'SIGKILL');
 }
 
-function tooLate(): MusterError {
-  return new MusterError('TIMEOUT', 'the accounts of this machine did not answer in time', {
+function timeoutError(): MusterError {
+  return new MusterError('TIMEOUT', 'host account authentication timed out', {
     details: `PAM took longer than ${deadlineMs / 1000} s`,
-    suggestion: 'is the directory service of this machine (LDAP, SSSD) reachable?',
+    suggestion: 'check that this host can reach its directory service (LDAP, SSSD)',
   });
 }
 
-function died(how: string): MusterError {
-  return new MusterError('UNAVAILABLE', 'the accounts of this machine cannot be checked', {
-    details: `the process that asks PAM ended with ${how}`,
-    suggestion: 'see: muster doctor, and the log of this node',
+function helperCrashError(how: string): MusterError {
+  return new MusterError('UNAVAILABLE', 'host account authentication is unavailable', {
+    details: `the PAM helper process ended with ${how}`,
+    suggestion: 'run muster doctor and check the log of this node',
   });
 }

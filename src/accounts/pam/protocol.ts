@@ -1,29 +1,33 @@
-/** What the daemon asks a helper process, as JSON on its standard input. */
+/** The messages between the daemon and the PAM helper process. */
+
+/** The daemon's request, sent as JSON on the helper's standard input. */
 export interface PamRequest {
-  /** Name of the service: the file in /etc/pam.d. */
+  /** The PAM service name: a file in /etc/pam.d. */
   readonly service: string;
-  /** Folder of the service files; null: that of the system. */
+  /** The directory of the service files, or null for the system's. */
   readonly serviceDirectory: string | null;
-  /** Where the person is, for the log of the host and for modules that decide by it. */
+  /**
+   * The client's address (PAM_RHOST), for the host's log and for modules that filter by address.
+   */
   readonly remoteHost: string;
-  /** Null: only see whether PAM can be used at all. */
+  /** Null to check only whether the PAM library can be loaded. */
   readonly account: { readonly name: string; readonly password: string } | null;
 }
 
-/** Its answer, as one line of JSON. */
+/** The helper's response, sent as one line of JSON. */
 export type PamAnswer =
   | {
       readonly kind: 'checked';
-      /** Return code of Linux-PAM; 0: good. */
+      /** The Linux-PAM return code. 0 means success. */
       readonly code: number;
-      /** Which call gave it. */
+      /** The PAM call that returned the code. */
       readonly step: 'start' | 'authenticate' | 'account';
-      /** What the code means, in PAM's words. */
+      /** PAM's description of the code, from pam_strerror. */
       readonly text: string;
     }
   | { readonly kind: 'unusable'; readonly problem: string };
 
-/** Return codes of Linux-PAM (security/_pam_types.h) that mean something to people. */
+/** The Linux-PAM return codes (security/_pam_types.h) that Muster handles. */
 export const pamCodes = {
   success: 0,
   authenticationFailed: 7,

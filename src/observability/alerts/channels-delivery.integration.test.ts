@@ -1,3 +1,4 @@
+/** Tests delivery through each notification channel against local servers and commands. */
 import assert from 'node:assert/strict';
 import { createHmac } from 'node:crypto';
 import { once } from 'node:events';
@@ -32,7 +33,7 @@ const message: AlertMessage = {
   alerts: [],
 };
 
-test('a webhook gets the message as JSON, signed so that it knows whose it is', async (t) => {
+test('a webhook receives the message as signed JSON', async (t) => {
   const hook = await testWebhook(t);
   const channel = createWebhookChannel({ url: hook.url, secret: 's3cret', clock });
   assert.equal(channel.target, new URL(hook.url).origin);
@@ -42,25 +43,29 @@ test('a webhook gets the message as JSON, signed so that it knows whose it is', 
   assert.equal(post.message.title, message.title);
   assert.ok(post.body.includes('"content":"[home] nas'));
   const timestamp = String(post.headers['x-muster-timestamp']);
-  const wanted = createHmac('sha256', 's3cret').update(`${timestamp}.${post.body}`).digest('hex');
-  assert.equal(post.headers['x-muster-signature'], `sha256=${wanted}`);
+  const expected = createHmac('sha256', 's3cret').update(`${timestamp}.${post.body}`).digest('hex');
+  assert.equal(post.headers['x-muster-signature'], `sha256=${expected}`);
   await createWebhookChannel({ url: hook.url, secret: null, clock }).send(message, never);
   assert.equal(hook.posts[1]?.headers['x-muster-signature'], undefined);
 });
 
-test('a webhook that refuses, redirects or is not there is a failure that says so, without secrets', async (t) => {
+test('a webhook error, redirect or connection failure is reported without secrets', async (t) => {
   const hook = await testWebhook(t);
   const other = await testWebhook(t);
   const channel = createWebhookChannel({ url: hook.url, secret: 's3cret', clock });
   hook.answer(500);
-  await assert.rejects(channel.send(message, never), { details: 'it answered 500: not now' });
+  await assert.rejects(channel.send(message, never), { details: 'HTTP 500: not now' });
   hook.answer(307, { location: other.url });
   await assert.rejects(channel.send(message, never), {
-    message: 'the webhook redirects elsewhere',
+    message: 'the webhook responded with a redirect',
   });
   assert.deepEqual(other.posts, []);
-  const nowhere = createWebhookChannel({ url: 'http://127.0.0.1:9/?key=t0p', secret: null, clock });
-  await assert.rejects(nowhere.send(message, never), (error) => {
+  const unreachable = createWebhookChannel({
+    url: 'http://127.0.0.1:9/?key=t0p',
+    secret: null,
+    clock,
+  });
+  await assert.rejects(unreachable.send(message, never), (error) => {
     assert.ok(error instanceof MusterError);
     assert.equal(error.message, 'the webhook cannot be reached');
     assert.ok(!JSON.stringify([error.message, error.details]).includes('t0p'));
@@ -68,10 +73,10 @@ test('a webhook that refuses, redirects or is not there is a failure that says s
   });
 });
 
-test('a topic of ntfy gets the text, with a title in any language', async (t) => {
-  const taken: { readonly headers: IncomingHttpHeaders; readonly body: string }[] = [];
+test('an ntfy topic receives the text and a non-ASCII title', async (t) => {
+  const received: { readonly headers: IncomingHttpHeaders; readonly body: string }[] = [];
   const server = createServer(async (request, response) => {
-    taken.push({ headers: request.headers, body: await text(request) });
+    received.push({ headers: request.headers, body: await text(request) });
     response.end();
   }).listen(0, '127.0.0.1');
   t.after(() => server.close());
@@ -81,13 +86,13 @@ test('a topic of ntfy gets the text, with a title in any language', async (t) =>
   const channel = createNtfyChannel(`http://127.0.0.1:${port}/secret-topic`);
   assert.equal(channel.target, `http://127.0.0.1:${port}`);
   await channel.send({ ...message, title: 'Größe\r\nx: y' }, never);
-  const [post] = taken;
+  const [post] = received;
   assert.equal(post?.body, message.text);
   const title = String(post?.headers['title']).replace(/^=\?UTF-8\?B\?(.*)\?=$/, '$1');
   assert.equal(Buffer.from(title, 'base64').toString(), 'Größe\r\nx: y');
 });
 
-test('an e-mail arrives with its lines as they were, and the server is told who sends it', async (t) => {
+test('an e-mail is sent with authentication and arrives with its lines intact', async (t) => {
   const server = await testSmtpServer(t);
   const channel = createEmailChannel({
     server: `smtp://ann%40example.org@${server.address}`,
@@ -95,7 +100,7 @@ test('an e-mail arrives with its lines as they were, and the server is told who 
     from: 'muster@example.org',
     to: ['ann@example.org', 'bob@example.org'],
   });
-  assert.equal(channel.target, 'ann@example.org, bob@example.org by 127.0.0.1');
+  assert.equal(channel.target, 'ann@example.org, bob@example.org via 127.0.0.1');
   await channel.send(message, never);
   const [mail] = server.mails;
   assert.ok(mail);
@@ -107,7 +112,7 @@ test('an e-mail arrives with its lines as they were, and the server is told who 
   assert.match(mail.content, /FIRING {2}nas is offline\n\.\n/);
 });
 
-test('a mail server that refuses is a failure, and without a password nobody signs in', async (t) => {
+test('an SMTP rejection is an error, and no authentication is sent without a password', async (t) => {
   const server = await testSmtpServer(t);
   const channel = createEmailChannel({
     server: `smtp://${server.address}`,
@@ -126,28 +131,28 @@ test('a mail server that refuses is a failure, and without a password nobody sig
   assert.equal(server.mails[0]?.auth, null);
 });
 
-test('nobody waits longer than they want for a mail server that always has more to say', async (t) => {
-  const patience = new AbortController();
+test('sending to an SMTP server that never finishes its response can be aborted', async (t) => {
+  const abortController = new AbortController();
   const server = createTcpServer((socket) => {
-    const talking = setInterval(() => socket.write('250-and\r\n'), 100);
-    socket.on('error', () => {}).on('close', () => clearInterval(talking));
+    const trickleTimer = setInterval(() => socket.write('250-and\r\n'), 100);
+    socket.on('error', () => {}).on('close', () => clearInterval(trickleTimer));
     socket.write('220 tarpit\r\n');
-    socket.once('data', () => patience.abort());
+    socket.once('data', () => abortController.abort());
   });
   server.listen(0, '127.0.0.1');
   await once(server, 'listening');
   t.after(() => server.close());
-  const { port } = server.address() as AddressInfo; // It listens on a port.
+  const { port } = server.address() as AddressInfo; // A TCP server's address is an AddressInfo.
   const channel = createEmailChannel({
     server: `smtp://127.0.0.1:${port}`,
     password: null,
     from: 'muster@example.org',
     to: ['ann@example.org'],
   });
-  await assert.rejects(channel.send(message, patience.signal), { details: /abort/i });
+  await assert.rejects(channel.send(message, abortController.signal), { details: /abort/i });
 });
 
-test('a command gets the message as its stdin, each argument as it is, and little of our environment', async (t) => {
+test('a command receives the message on stdin, unmodified arguments and a minimal environment', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'alerts-command-'));
   t.after(() => rm(directory, { recursive: true }));
   const path = join(directory, 'told');
@@ -157,7 +162,7 @@ test('a command gets the message as its stdin, each argument as it is, and littl
   assert.equal(await readFile(path, 'utf8'), `${JSON.stringify(message)}\na, $(b) "c"||`);
 });
 
-test('a command that fails, is not there, or does not end is a failure', async () => {
+test('a command that fails, is missing or is aborted produces an error', async () => {
   const failing = createCommandChannel({
     command: ['/bin/sh', '-c', 'echo no paper >&2; exit 3'],
     env,
@@ -166,13 +171,13 @@ test('a command that fails, is not there, or does not end is a failure', async (
   await assert.rejects(
     createCommandChannel({ command: ['/none/here'], env }).send(message, never),
     {
-      message: 'the command for alerts cannot be started',
+      message: 'cannot start the alert command',
     },
   );
-  const patience = new AbortController();
-  // What it starts ends with it.
+  const abortController = new AbortController();
+  // The command's child process is killed too.
   const endless = createCommandChannel({ command: ['/bin/sh', '-c', 'sleep 1000 & wait'], env });
-  const sent = endless.send(message, patience.signal);
-  setImmediate(() => patience.abort());
+  const sent = endless.send(message, abortController.signal);
+  setImmediate(() => abortController.abort());
   await assert.rejects(sent, { details: 'SIGKILL' });
 });

@@ -1,3 +1,4 @@
+/** Tests the creation of notification channels from settings. */
 import assert from 'node:assert/strict';
 import { chmod, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -20,7 +21,7 @@ async function targets(...lines: readonly string[]): Promise<readonly string[]> 
   return channels.map(({ name, target }) => `${name} ${target}`);
 }
 
-test('the settings name the channels, and their targets hold no secret', async (t) => {
+test('settings create channels whose displayed targets contain no secrets', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'alert-channels-'));
   t.after(() => rm(directory, { recursive: true }));
   const secret = join(directory, 'secret');
@@ -36,7 +37,7 @@ test('the settings name the channels, and their targets hold no secret', async (
   );
   assert.deepEqual(all, [
     'webhook https://hooks.example.org',
-    'email ann@example.org, bob@example.org by mail.example.org',
+    'email ann@example.org, bob@example.org via mail.example.org',
     'command tell',
   ]);
   await chmod(secret, 0o644);
@@ -52,9 +53,9 @@ test('the settings name the channels, and their targets hold no secret', async (
   );
 });
 
-test('what cannot work is refused at the start, and no secret is shown', async () => {
+test('invalid channel settings are rejected at startup without revealing secrets', async () => {
   await assert.rejects(targets('email_to = ["ann@example.org"]'), { code: 'INVALID_CONFIG' });
-  const wrong = [
+  const invalid = [
     'webhook = "ftp://x/t0p"',
     'webhook = "t0p"',
     'smtp = "smtp://ann:t0p@mail.example.org"',
@@ -66,7 +67,7 @@ test('what cannot work is refused at the start, and no secret is shown', async (
     'command = []',
     'command = ["/bin/tell", 3]',
   ];
-  for (const line of wrong) {
+  for (const line of invalid) {
     assert.throws(
       () => configOf(line),
       (error) => {

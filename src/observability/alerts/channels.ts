@@ -1,3 +1,4 @@
+/** The notification channels for alerts: webhook, ntfy, e-mail and command. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createHmac } from 'node:crypto';
 import { readFile, stat } from 'node:fs/promises';
@@ -9,7 +10,7 @@ import type { SettingKey } from '../../platform/config/model/settings.ts';
 import type { AlertMessage } from './model/alert.ts';
 import type { AlertChannel } from './ports.ts';
 
-/** The channels that the settings name. Rejects with INVALID_CONFIG. */
+/** Creates the channels that the `alerts.*` settings configure. Rejects with INVALID_CONFIG. */
 export async function alertChannels(
   config: Config,
   clock: Clock,
@@ -27,7 +28,7 @@ export async function alertChannels(
   const [first] = to;
   if (first !== undefined) {
     const { text: server } = config['alerts.smtp'];
-    if (server === null) throw withoutServer();
+    if (server === null) throw missingSmtpError();
     const password = await secretOf(config, 'alerts.smtp_password_file');
     const from = config['alerts.email_from'].text ?? first;
     channels.push(createEmailChannel({ server, password, from, to }));
@@ -37,7 +38,7 @@ export async function alertChannels(
   return channels;
 }
 
-/** The first line of the file; null: none is set. */
+/** Returns the first line of the file that the setting names, or null if the setting is unset. */
 async function secretOf(config: Config, key: SettingKey): Promise<string | null> {
   const { text: path, origin } = config[key];
   if (path === null) return null;
@@ -51,38 +52,44 @@ async function secretOf(config: Config, key: SettingKey): Promise<string | null>
 async function readSecret(path: string, origin: string): Promise<string> {
   try {
     const { mode } = await stat(path);
-    if ((mode & 0o077) !== 0) throw new Error(`others may read it: chmod 600 ${path}`);
+    if ((mode & 0o077) !== 0)
+      throw new Error(`the file is accessible to other users; run: chmod 600 ${path}`);
     return (await readFile(path, 'utf8')).split('\n', 1)[0]?.trim() ?? '';
   } catch (error) {
     const details = error instanceof Error ? error.message : toMusterError(error).message;
-    throw new MusterError('INVALID_CONFIG', `the secret in ${path} cannot be used`, {
+    throw new MusterError('INVALID_CONFIG', `cannot use the secret file ${path}`, {
       details: `${origin}: ${details}`,
-      suggestion: 'it must be a file that only the user of muster may read',
+      suggestion: 'the file must be readable only by the user that runs muster',
       cause: error,
     });
   }
 }
 
-function withoutServer(): MusterError {
-  return new MusterError('INVALID_CONFIG', 'there is no mail server for alerts', {
-    details: 'alerts.email_to is set, alerts.smtp is not',
+function missingSmtpError(): MusterError {
+  return new MusterError('INVALID_CONFIG', 'no SMTP server is configured for e-mail alerts', {
+    details: 'alerts.email_to is set, but alerts.smtp is not',
     suggestion: 'set alerts.smtp, e.g. to smtps://USER@HOST:465',
   });
 }
 
-const runMs = 30_000;
+const commandTimeoutMs = 30_000;
 const stderrBytesMax = 2048;
-/** All that a program of ours is told of its surroundings: what the daemon was started with may be secret. */
+/**
+ * The only variables passed to the command, because the daemon's environment may contain secrets.
+ */
 const environmentNames = ['PATH', 'HOME', 'LANG', 'TZ', 'USER'];
 
 interface CommandOptions {
   /** The program and its arguments. */
   readonly command: readonly string[];
-  /** That of the daemon. */
+  /** The daemon's environment. */
   readonly env: Readonly<Record<string, string | undefined>>;
 }
 
-/** Starts a program, without a shell, for every message: the message is its stdin, as JSON. */
+/**
+ * Runs a command, without a shell, for each message. The command receives the message as JSON on
+ * stdin.
+ */
 export function createCommandChannel({ command, env }: CommandOptions): AlertChannel {
   const [program = '', ...args] = command;
   return {
@@ -93,36 +100,39 @@ export function createCommandChannel({ command, env }: CommandOptions): AlertCha
         cwd: '/',
         env: environment(env),
         stdio: ['pipe', 'ignore', 'pipe'],
-        // A group of its own, so that what it starts ends with it.
+        // Use a new process group, so that the command's children can be killed with it.
         detached: true,
       });
-      const end = () => endGroup(child.pid);
-      const patience = AbortSignal.any([signal, AbortSignal.timeout(runMs)]);
-      patience.addEventListener('abort', end, { once: true });
+      const kill = () => killGroup(child.pid);
+      const deadline = AbortSignal.any([signal, AbortSignal.timeout(commandTimeoutMs)]);
+      deadline.addEventListener('abort', kill, { once: true });
       try {
         const stderr = firstBytes(child.stderr);
-        // A program that does not read is none the worse for it.
+        // The command is not required to read its input.
         child.stdin.on('error', () => {});
         child.stdin.end(`${JSON.stringify(message)}\n`);
-        const ending = await endingOf(child);
-        if (ending !== null) throw failure(ending, stderr());
+        const exitFailure = await waitForExit(child);
+        if (exitFailure !== null) throw failure(exitFailure, stderr());
       } catch (error) {
         if (error instanceof MusterError) throw error;
         const details = error instanceof Error ? error.message : String(error);
-        throw new MusterError('UNAVAILABLE', 'the command for alerts cannot be started', {
+        throw new MusterError('UNAVAILABLE', 'cannot start the alert command', {
           details,
           cause: error,
         });
       } finally {
-        patience.removeEventListener('abort', end);
+        deadline.removeEventListener('abort', kill);
         child.stderr.destroy();
       }
     },
   };
 }
 
-/** Null: it did what it should. It counts that it exits: what it leaves behind may hold its output open. */
-async function endingOf(child: ChildProcess): Promise<string | null> {
+/**
+ * Resolves with null on success, or with the signal or exit code. Waits for `exit` instead of
+ * `close`, because a background process may keep the command's output open.
+ */
+async function waitForExit(child: ChildProcess): Promise<string | null> {
   return await new Promise((resolve, reject) => {
     child.once('error', reject);
     child.once('exit', (code, killedBy) => {
@@ -146,35 +156,37 @@ function firstBytes(stream: NodeJS.ReadableStream): () => string {
   return () => text.slice(0, stderrBytesMax).trim();
 }
 
-function endGroup(pid: number | undefined): void {
+function killGroup(pid: number | undefined): void {
   try {
     if (pid !== undefined) process.kill(-pid, 'SIGKILL');
   } catch {
-    // It has ended by itself.
+    // The process group has already exited.
   }
 }
 
 function failure(how: string, stderr: string): MusterError {
-  return new MusterError('UNAVAILABLE', 'the command for alerts failed', {
+  return new MusterError('UNAVAILABLE', 'the alert command failed', {
     details: stderr === '' ? how : `${how}: ${stderr}`,
   });
 }
 
-const answerMs = 15_000;
-const answerTextMax = 200;
+const responseTimeoutMs = 15_000;
+const excerptLengthMax = 200;
 
 interface WebhookOptions {
-  /** `http:` or `https:`. It may hold a secret, and is shown only as far as its host. */
+  /**
+   * An `http:` or `https:` URL. It may contain a secret, so only its scheme and host are displayed.
+   */
   readonly url: string;
-  /** Null: messages are not signed. */
+  /** The HMAC key, or null to send unsigned messages. */
   readonly secret: string | null;
   readonly clock: Clock;
 }
 
 /**
- * Posts messages as JSON, with their text once more as `text` and `content`, where Slack, Mattermost and
- * Discord look for it. With a secret, `X-Muster-Signature` is `sha256=` and the HMAC in hex of
- * `X-Muster-Timestamp` (seconds), a dot, and the body.
+ * Posts messages as JSON. The title and text are repeated in `text` and `content`, which Slack,
+ * Mattermost and Discord read. With a secret, `X-Muster-Signature` is `sha256=` followed by the hex
+ * HMAC of `X-Muster-Timestamp` (seconds), a dot and the body.
  */
 export function createWebhookChannel({ url, secret, clock }: WebhookOptions): AlertChannel {
   const { protocol, host } = new URL(url);
@@ -187,39 +199,39 @@ export function createWebhookChannel({ url, secret, clock }: WebhookOptions): Al
         method: 'POST',
         body,
         headers: { ...plainHeaders, ...(secret !== null && signature(secret, body, clock)) },
-        // What is told is for this address; where another one leads, nobody has agreed to.
+        // Do not follow redirects: only the configured URL may receive alerts.
         redirect: 'manual',
-        signal: AbortSignal.any([signal, AbortSignal.timeout(answerMs)]),
+        signal: AbortSignal.any([signal, AbortSignal.timeout(responseTimeoutMs)]),
       });
-      if (!response.ok) throw await refusal(response);
+      if (!response.ok) throw await responseError(response);
       await response.body?.cancel();
     },
   };
 }
 
-/** Posts the text to a topic of ntfy, with the title in a header. */
+/** Posts the text to an ntfy topic, with the title in a header. */
 export function createNtfyChannel(url: string): AlertChannel {
   const { protocol, host } = new URL(url);
   return {
     name: 'ntfy',
     target: `${protocol}//${host}`,
     async send({ title, text, console: click }, signal) {
-      // A header has room for ASCII only (RFC 2047).
+      // Header values must be ASCII, so use an RFC 2047 encoded word.
       const encoded = `=?UTF-8?B?${Buffer.from(title.slice(0, ntfyTitleMax)).toString('base64')}?=`;
       const response = await post(url, {
         method: 'POST',
         body: text.slice(0, ntfyTextMax),
         headers: { 'user-agent': 'muster-alerts', title: encoded, click },
         redirect: 'manual',
-        signal: AbortSignal.any([signal, AbortSignal.timeout(answerMs)]),
+        signal: AbortSignal.any([signal, AbortSignal.timeout(responseTimeoutMs)]),
       });
-      if (!response.ok) throw await refusal(response);
+      if (!response.ok) throw await responseError(response);
       await response.body?.cancel();
     },
   };
 }
 
-/** Longer texts become attachments there. */
+/** ntfy turns longer texts into attachments. */
 const ntfyTextMax = 1300;
 const ntfyTitleMax = 200;
 
@@ -227,7 +239,7 @@ const plainHeaders = { 'content-type': 'application/json', 'user-agent': 'muster
 
 function bodyOf(message: AlertMessage): string {
   const text = `${message.title}\n${message.text}`;
-  // Discord takes no more.
+  // Discord limits `content` to 2000 characters.
   return JSON.stringify({ ...message, text, content: text.slice(0, 2000) });
 }
 
@@ -237,19 +249,22 @@ function signature(secret: string, body: string, clock: Clock): Record<string, s
   return { 'x-muster-timestamp': timestamp, 'x-muster-signature': `sha256=${hmac}` };
 }
 
-/** `fetch` hides why it failed behind its own error. */
+/**
+ * Calls `fetch` and reports the underlying cause of a failure, which `fetch` wraps in a generic
+ * error.
+ */
 async function post(url: string, init: RequestInit): Promise<Response> {
   try {
     return await fetch(url, init);
   } catch (error) {
     if (error instanceof DOMException && error.name === 'TimeoutError') {
-      throw new MusterError('TIMEOUT', 'the webhook did not answer in time', {
-        details: `within ${answerMs / 1000} s`,
+      throw new MusterError('TIMEOUT', 'the webhook request timed out', {
+        details: `no response within ${responseTimeoutMs / 1000} s`,
         cause: error,
       });
     }
-    const behind = error instanceof Error && error.cause !== undefined ? error.cause : error;
-    const { message, details = '' } = toMusterError(behind);
+    const cause = error instanceof Error && error.cause !== undefined ? error.cause : error;
+    const { message, details = '' } = toMusterError(cause);
     throw new MusterError('UNAVAILABLE', 'the webhook cannot be reached', {
       details: `${message}: ${details}`,
       cause: error,
@@ -257,74 +272,77 @@ async function post(url: string, init: RequestInit): Promise<Response> {
   }
 }
 
-async function refusal(response: Response): Promise<MusterError> {
+async function responseError(response: Response): Promise<MusterError> {
   const { status } = response;
   if (status >= 300 && status < 400) {
     await response.body?.cancel();
-    return new MusterError('UNAVAILABLE', 'the webhook redirects elsewhere', {
-      details: `it answered ${status}`,
-      suggestion: 'set the address that it redirects to',
+    return new MusterError('UNAVAILABLE', 'the webhook responded with a redirect', {
+      details: `HTTP ${status}`,
+      suggestion: 'redirects are not followed; configure the final URL instead',
     });
   }
-  return new MusterError('UNAVAILABLE', 'the webhook refused the message', {
-    details: `it answered ${status}: ${await beginning(response)}`,
+  return new MusterError('UNAVAILABLE', 'the webhook rejected the message', {
+    details: `HTTP ${status}: ${await bodyExcerpt(response)}`,
   });
 }
 
-/** The first words of an answer, however long it is. */
-async function beginning(response: Response): Promise<string> {
+/** Returns the start of the response body without reading all of it. */
+async function bodyExcerpt(response: Response): Promise<string> {
   try {
     const body: AsyncIterable<Uint8Array> | null = response.body;
     for await (const bytes of body ?? []) {
-      return new TextDecoder().decode(bytes).slice(0, answerTextMax);
+      return new TextDecoder().decode(bytes).slice(0, excerptLengthMax);
     }
   } catch {
-    // That it was refused is what counts.
+    // The status code is enough to report the failure.
   }
   return '';
 }
 
-const connectMs = 15_000;
-const silenceMs = 30_000;
-/** All of it: a server that says a little now and then is never silent. */
-const mailMs = 120_000;
+const connectTimeoutMs = 15_000;
+const idleTimeoutMs = 30_000;
+/** Overall deadline. A server that trickles data would never trigger the idle timeout. */
+const mailTimeoutMs = 120_000;
 
 interface EmailOptions {
-  /** `smtp://user@host:587`, which begins TLS where the server can, or `smtps://user@host:465`. */
+  /** `smtp://user@host:587` (STARTTLS if the server offers it) or `smtps://user@host:465`. */
   readonly server: string;
-  /** Null: the server wants none. */
+  /** Null if the server requires no authentication. */
   readonly password: string | null;
   readonly from: string;
   readonly to: readonly string[];
 }
 
-/** Sends messages as plain e-mails. A password is never sent without TLS but to this machine. */
+/**
+ * Sends messages as plain-text e-mail. With a password, TLS is required unless the server is on
+ * loopback.
+ */
 export function createEmailChannel({ server, password, from, to }: EmailOptions): AlertChannel {
   const { protocol, hostname, port, username } = new URL(server);
   const isTls = protocol === 'smtps:';
   const host = hostname.replace(/^\[|\]$/g, '');
-  const isHere = host === 'localhost' || host.startsWith('127.') || host === '::1';
+  const isLoopback = host === 'localhost' || host.startsWith('127.') || host === '::1';
   return {
     name: 'email',
-    target: `${to.join(', ')} by ${hostname}`,
+    target: `${to.join(', ')} via ${hostname}`,
     async send(message, signal) {
-      // Loaded when there is something to send.
+      // Load nodemailer lazily, because most daemons never send e-mail.
       const { createTransport } = await import('nodemailer');
       const transport = createTransport({
         host,
         port: Number(port || (isTls ? 465 : 587)),
         secure: isTls,
-        requireTLS: password !== null && !isHere,
+        requireTLS: password !== null && !isLoopback,
         ...(password !== null && { auth: { user: decodeURIComponent(username), pass: password } }),
-        connectionTimeout: connectMs,
-        greetingTimeout: connectMs,
-        socketTimeout: silenceMs,
+        connectionTimeout: connectTimeoutMs,
+        greetingTimeout: connectTimeoutMs,
+        socketTimeout: idleTimeoutMs,
         disableFileAccess: true,
         disableUrlAccess: true,
       });
-      const patience = AbortSignal.any([signal, AbortSignal.timeout(mailMs)]);
+      const deadline = AbortSignal.any([signal, AbortSignal.timeout(mailTimeoutMs)]);
       try {
-        await transport.sendMail({ from, to: [...to], ...mailOf(message), signal: patience });
+        await transport.sendMail({ from, to: [...to], ...mailOf(message), signal: deadline });
       } catch (error) {
         throw new MusterError('UNAVAILABLE', 'the e-mail could not be sent', {
           details: error instanceof Error ? error.message : String(error),
@@ -341,7 +359,7 @@ function mailOf({ title, text }: AlertMessage) {
   return {
     subject: title,
     text: `${text}\n`,
-    // So that no machine answers it.
+    // Suppresses automatic replies (RFC 3834).
     headers: { 'Auto-Submitted': 'auto-generated' },
   };
 }

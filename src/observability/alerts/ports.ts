@@ -1,14 +1,15 @@
+/** The interface of a notification channel. */
 import type { AlertMessage } from './model/alert.ts';
 
-/** A way to tell people of alerts. */
+/** A destination for alert notifications. */
 export interface AlertChannel {
-  /** `webhook`, `email`, `command` */
+  /** `webhook`, `ntfy`, `email` or `command`. */
   readonly name: string;
-  /** Where to, for people; without secrets. */
+  /** The destination as shown to users. Contains no secrets. */
   readonly target: string;
   /**
-   * Resolves when it was taken. Rejects with MusterError when not: it is tried again then, so that what is
-   * told may come twice, but is never lost.
+   * Resolves when the destination has accepted the message, and rejects with MusterError otherwise.
+   * The caller retries failures, so a message may be delivered more than once.
    */
   send(message: AlertMessage, signal: AbortSignal): Promise<void>;
 }

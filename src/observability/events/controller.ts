@@ -1,3 +1,4 @@
+/** The controller's in-memory event history, event streaming and the event endpoints. */
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import { Notifier } from '../../lib/notifier.ts';
@@ -14,28 +15,31 @@ import {
   type NumberedEvent,
 } from './model/event-log.ts';
 
-/** Whoever follows the events. */
+/** A subscriber to the event stream. */
 export interface EventFollower {
-  /** Called once, when nothing stands in the way any more. */
+  /** Called once, when the subscription has been accepted. */
   begun(): void;
-  /** Resolves when there is room for the next. */
+  /** Resolves when the subscriber is ready for the next item (backpressure). */
   emit(followed: Followed): Promise<void>;
 }
 
-/** How often something happened. */
+/** The number of events of one type. */
 export interface EventCount extends Pick<ClusterEvent, 'kind' | 'what'> {
   count: number;
 }
 
-/** Events handed out at once; whoever follows asks again when these are taken. */
+/** Maximum number of events read from the log at once for one subscriber. */
 const batchMax = 100;
 
-/** What a follower is told: an event, or that some before the next ones are gone. */
+/** A stream item: an event, or a gap marker that indicates dropped events. */
 export type Followed =
   | { readonly type: 'event'; readonly event: NumberedEvent }
   | { readonly type: 'gap' };
 
-/** What happens in the cluster, for those who watch: soft state, kept in bounds. */
+/**
+ * Records cluster events in bounded memory and streams them to subscribers. Events are not
+ * persisted.
+ */
 export class Events {
   readonly #log = new EventLog({
     node: limits.nodeEventsMax,
@@ -45,7 +49,9 @@ export class Events {
   });
   readonly #changes = new Notifier();
   readonly #counts = new Map<string, EventCount>();
-  /** Tells the events of this start of the controller from those of others. */
+  /**
+   * Identifies this run of the controller, to distinguish its event ids from those of earlier runs.
+   */
   readonly boot: string;
   #followers = 0;
 
@@ -53,7 +59,7 @@ export class Events {
     this.boot = boot;
   }
 
-  /** Number of the newest event. */
+  /** The sequence number of the newest event. */
   get last(): number {
     return this.#log.last;
   }
@@ -67,7 +73,7 @@ export class Events {
     if (this.#followers > 0) this.#changes.notify();
   }
 
-  /** How often each thing happened since the start of the controller. */
+  /** The number of events of each type since the controller started. */
   get counts(): readonly Readonly<EventCount>[] {
     return [...this.#counts.values()];
   }
@@ -79,14 +85,15 @@ export class Events {
     else known.count += 1;
   }
 
-  /** The newest events, oldest first. */
+  /** Returns the most recent events, oldest first. */
   newest(kinds: readonly EventKind[], countMax: number): readonly NumberedEvent[] {
     return this.#log.newest(kinds, countMax);
   }
 
   /**
-   * Emits what happens after the event of that number, until the signal aborts. A slow follower loses
-   * what leaves the bounds meanwhile, and is told. Rejects with RESOURCE_EXHAUSTED, and as `emit` does.
+   * Emits the events after sequence number `after` until the signal aborts. A slow subscriber
+   * receives a gap marker for events that were evicted before it read them. Rejects with
+   * RESOURCE_EXHAUSTED or with the error from `emit`.
    */
   async follow(
     after: number,
@@ -97,8 +104,8 @@ export class Events {
     if (this.#followers >= limits.eventFollowersMax) throw tooManyFollowers();
     this.#followers += 1;
     begun();
-    // All are woken, and this one finds that it is over: a race with the signal for each event would
-    // leave something behind for as long as the stream lasts.
+    // On abort, wake all subscribers so that this one exits its loop. Racing the signal for each
+    // event would leak memory for as long as the stream lasts.
     signal.addEventListener('abort', () => this.#changes.notify(), { once: true });
     try {
       for (let position = after; !signal.aborted; ) {
@@ -119,35 +126,36 @@ export class Events {
 }
 
 function tooManyFollowers(): MusterError {
-  return new MusterError('RESOURCE_EXHAUSTED', 'too many clients follow the events', {
+  return new MusterError('RESOURCE_EXHAUSTED', 'too many open event streams', {
     details: `at most ${limits.eventFollowersMax} at once`,
-    suggestion: 'try again later, or ask for /api/v1/events',
+    suggestion: 'try again later, or poll /api/v1/events',
   });
 }
 
-/** What a follower is sent: an event, or that some before the next ones are gone. */
+/** A stream item as sent to clients: an event, or a gap marker that indicates dropped events. */
 export type FollowedView =
   | { readonly type: 'event'; readonly event: EventView }
   | { readonly type: 'gap' };
 
-/** What happens in the cluster. */
+/** The event endpoints. */
 export class EventOperations {
   readonly #events: Events;
-  readonly #places = new CallerQuota(limits.eventFollowersMax);
+  readonly #quota = new CallerQuota(limits.eventFollowersMax);
 
   constructor(events: Events) {
     this.#events = events;
   }
 
   readonly endpoints: Operations<typeof endpoints, unknown> = {
-    /** The newest, oldest first. */
+    /** Returns the most recent events, oldest first. */
     list: ({ limit = countDefault, kind }) =>
       this.#events.newest(kindsOf(kind), limit).map((event) => this.#view(event)),
   };
 
   /**
-   * Emits what happens until the signal aborts.
-   * @param lastId of the last event that the caller has; undefined: only what happens from now on
+   * Streams events until the signal aborts.
+   * @param lastId The id of the last event that the client received. If undefined, only new events
+   *   are sent.
    */
   async follow(
     caller: KnownCaller,
@@ -159,17 +167,17 @@ export class EventOperations {
     signal: AbortSignal,
   ): Promise<void> {
     const [boot, sequence] = /^([0-9a-f]+)-(\d{1,15})$/.exec(lastId ?? '')?.slice(1) ?? [];
-    const isOurs = boot === this.#events.boot;
-    const from = lastId === undefined ? this.#events.last : isOurs ? Number(sequence) : 0;
-    let isCut = lastId !== undefined && !isOurs;
+    const isCurrentBoot = boot === this.#events.boot;
+    const from = lastId === undefined ? this.#events.last : isCurrentBoot ? Number(sequence) : 0;
+    let needsGapMarker = lastId !== undefined && !isCurrentBoot;
     const send = async (followed: Followed) => {
-      // What happened before this controller started, nobody knows any more.
-      if (isCut && followed.type !== 'gap') await emit({ type: 'gap' });
-      isCut = false;
+      // Events from before the controller restarted are lost, so report a gap.
+      if (needsGapMarker && followed.type !== 'gap') await emit({ type: 'gap' });
+      needsGapMarker = false;
       if (followed.type === 'gap') await emit(followed);
       else await emit({ type: 'event', event: this.#view(followed.event) });
     };
-    await this.#places.during(caller, () =>
+    await this.#quota.during(caller, () =>
       this.#events.follow(from, kindsOf(kind), { begun, emit: send }, signal),
     );
   }

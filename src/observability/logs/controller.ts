@@ -1,3 +1,6 @@
+/**
+ * The endpoints that read daemon logs, either locally or from another node over its control link.
+ */
 import { findNode } from '../../cluster/nodes/controller.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
@@ -8,15 +11,17 @@ import type { Logs } from '../../tasks/controller/logs/logs.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
 import { type LogLinesWanted, type LogLineView, parseLogLine } from './model/log-line.ts';
 
-/** Who takes the lines of a log, until the signal aborts. */
+/** Receives log lines until the signal aborts. */
 export interface LogLineReader {
-  /** Called once, when nothing stands in the way any more. */
+  /** Called once, when the request has been accepted. */
   begun(): void;
   emit(line: LogLineView): Promise<void>;
   readonly signal: AbortSignal;
 }
 
-/** The log of the daemon that answers. It tells addresses and paths: operators read it. */
+/**
+ * Reads this daemon's log. The log contains addresses and paths, so it requires the operator role.
+ */
 export class OwnLogOperations {
   readonly #nodeLog: NodeLog;
 
@@ -24,13 +29,13 @@ export class OwnLogOperations {
     this.#nodeLog = nodeLog;
   }
 
-  async read(wanted: LogLinesWanted, { begun, emit, signal }: LogLineReader): Promise<void> {
+  async read(query: LogLinesWanted, { begun, emit, signal }: LogLineReader): Promise<void> {
     begun();
-    for await (const line of this.#nodeLog.read(wanted, signal)) await emit(line);
+    for await (const line of this.#nodeLog.read(query, signal)) await emit(line);
   }
 }
 
-/** The logs of all daemons. */
+/** Reads the log of any node's daemon. */
 export class NodeLogOperations {
   readonly #deps: {
     readonly queue: Queue;
@@ -45,52 +50,55 @@ export class NodeLogOperations {
     readonly logs: Logs;
     readonly nodeLog: NodeLog;
     node(): { readonly id: string };
-    /** For all who read logs. */
+    /** The quota shared by all log readers. */
     readonly places: CallerQuota;
   }) {
     this.#deps = { ...deps, ownId: deps.node().id };
     this.own = new OwnLogOperations(deps.nodeLog);
   }
 
-  /** Rejects with NOT_FOUND, UNAVAILABLE (it is not connected, or does not answer). */
+  /**
+   * Rejects with NOT_FOUND, or with UNAVAILABLE if the node is disconnected or does not respond.
+   */
   async read(
     caller: KnownCaller,
     nameOrId: string,
-    wanted: LogLinesWanted,
+    query: LogLinesWanted,
     reader: LogLineReader,
   ): Promise<void> {
     const { queue, logs, places, ownId } = this.#deps;
     const { id } = findNode(queue, nameOrId);
-    if (id === ownId) return await this.own.read(wanted, reader);
-    await places.during(caller, () => readNodeLog(logs, id, wanted, reader));
+    if (id === ownId) return await this.own.read(query, reader);
+    await places.during(caller, () => readNodeLog(logs, id, query, reader));
   }
 }
 
 /**
- * Hands every line of a node's log to `emit`, one after the other, as the node sends them. Resolves when
- * the node ended them; rejects as `Logs.receive` does, and with UNAVAILABLE: it is not connected.
+ * Requests a node's log and passes each line to `emit` in order. Resolves when the node ends the
+ * stream. Rejects with the errors of `Logs.receive`, or with UNAVAILABLE if the node is not
+ * connected.
  */
 async function readNodeLog(
   logs: Logs,
   nodeId: string,
-  { sinceMs, ...wanted }: LogLinesWanted,
+  { sinceMs, ...query }: LogLinesWanted,
   { begun, emit, signal }: LogLineReader,
 ): Promise<void> {
   const since = sinceMs === null ? {} : { since_ms: sinceMs };
-  const ask = (id: string) =>
-    ({ message_type: 'node_log_request', data: { stream_id: id, ...wanted, ...since } }) as const;
+  const requestFor = (id: string) =>
+    ({ message_type: 'node_log_request', data: { stream_id: id, ...query, ...since } }) as const;
   let rest = '';
   let hasBegun = false;
-  let leftBytes = wanted.follow ? Infinity : limits.logBytesShownMax;
+  let remainingBytes = query.follow ? Infinity : limits.logBytesShownMax;
   const decoder = new TextDecoder();
-  await logs.receive(nodeId, ask, signal, async (piece) => {
+  await logs.receive(nodeId, requestFor, signal, async (chunk) => {
     if (!hasBegun) begun();
     hasBegun = true;
-    leftBytes -= piece.length;
-    if (leftBytes < 0) throw tooMuch(nodeId);
-    const lines = (rest + decoder.decode(piece, { stream: true })).split('\n');
+    remainingBytes -= chunk.length;
+    if (remainingBytes < 0) throw logTooLargeError(nodeId);
+    const lines = (rest + decoder.decode(chunk, { stream: true })).split('\n');
     rest = lines.pop() ?? '';
-    // It is another machine's word: what does not fit is dropped.
+    // The node's data is untrusted: drop oversized and malformed lines.
     if (rest.length > limits.logLineBytesMax) rest = '';
     for (const text of lines) {
       const line = text.length > limits.logLineBytesMax ? null : parseLogLine(text);
@@ -99,9 +107,9 @@ async function readNodeLog(
   });
 }
 
-function tooMuch(nodeId: string): MusterError {
-  return new MusterError('UNAVAILABLE', 'the node sent more of its log than can be shown at once', {
+function logTooLargeError(nodeId: string): MusterError {
+  return new MusterError('UNAVAILABLE', 'the log output from the node exceeds the size limit', {
     details: `node ${nodeId}, more than ${limits.logBytesShownMax} bytes`,
-    suggestion: 'ask for fewer lines, or follow the log',
+    suggestion: 'request fewer lines, or follow the log',
   });
 }

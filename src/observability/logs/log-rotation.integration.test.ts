@@ -1,3 +1,4 @@
+/** Tests log rotation with real files. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -13,7 +14,7 @@ async function makeDirectory(t: TestContext): Promise<string> {
   return directory;
 }
 
-test('a log and what is kept of it stay within their bounds, and no line is lost between them', async (t) => {
+test('rotation bounds the size and number of log files without losing lines between them', async (t) => {
   const directory = await makeDirectory(t);
   const path = join(directory, 'muster.log');
   await writeFile(path, '', { mode: 0o600 });
@@ -38,7 +39,7 @@ test('a log and what is kept of it stay within their bounds, and no line is lost
   }
 });
 
-test('what an earlier daemon has written counts', async (t) => {
+test('the size of an existing log file counts towards the limit', async (t) => {
   const path = join(await makeDirectory(t), 'muster.log');
   await writeFile(path, 'x'.repeat(999));
   new LogRotation(path, { bytesMax: 1000, kept: 2 }).wrote(1);
@@ -46,16 +47,16 @@ test('what an earlier daemon has written counts', async (t) => {
   assert.equal((await stat(`${path}.1`)).size, 999);
 });
 
-test('a log that cannot be copied is emptied all the same', async (t) => {
+test('a log file is truncated even if it cannot be copied', async (t) => {
   const path = join(await makeDirectory(t), 'muster.log');
   await writeFile(path, 'x'.repeat(2000));
-  // Nothing can be copied to a folder that is not empty, nor can that be removed as a file.
+  // A non-empty directory at the target path makes the copy fail.
   await mkdir(join(`${path}.1`, 'inside'), { recursive: true });
   new LogRotation(path, { bytesMax: 1000, kept: 1 }).wrote(1);
   assert.equal((await stat(path)).size, 0);
 });
 
-test('a process knows whether a file is its standard output', async (t) => {
+test('a process can detect whether a file is its standard output', async (t) => {
   const path = join(await makeDirectory(t), 'muster.log');
   const file = await open(path, 'a');
   const script =

@@ -1,3 +1,4 @@
+/** Tests reading, following and rate-limiting the daemon's log. */
 import assert from 'node:assert/strict';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -11,7 +12,7 @@ import { createBoundedLog, createTappedLog, OwnLog } from './node-log.ts';
 import { createPinoLog, LogRotation } from './pino-log.ts';
 
 const clock = createSystemClock();
-const wanted: LogLinesWanted = { level: 'debug', sinceMs: null, lines: 1000, follow: false };
+const query: LogLinesWanted = { level: 'debug', sinceMs: null, lines: 1000, follow: false };
 const never = new AbortController().signal;
 
 async function logIn(t: TestContext, bytesMax: number | null) {
@@ -28,31 +29,33 @@ async function all(lines: AsyncIterable<LogLineView>): Promise<readonly LogLineV
   return await Array.fromAsync(lines);
 }
 
-test('the past is read from the files, across pieces and rotations, the newest lines of it', async (t) => {
-  const { path, log, own } = await logIn(t, 200_000);
+test('the newest lines are read across chunks and rotated files', async (t) => {
+  const { path, log, own: localLog } = await logIn(t, 200_000);
   const filler = 'x'.repeat(300);
   for (let number = 0; number < 1200; number++) log.info('a line', { number, filler });
-  const lines = await all(own(path).read(wanted, never));
+  const lines = await all(localLog(path).read(query, never));
   assert.equal(lines.length, 1000);
   assert.deepEqual(
     lines.map(({ fields }) => fields['number']),
     Array.from({ length: 1000 }, (_, at) => 200 + at),
   );
-  const few = await all(own(path).read({ ...wanted, lines: 3 }, never));
+  const few = await all(localLog(path).read({ ...query, lines: 3 }, never));
   assert.deepEqual(
     few.map(({ fields }) => fields['number']),
     [1197, 1198, 1199],
   );
 });
 
-test('levels and age choose, secrets are not shown, and what is no log line is not lost', async (t) => {
-  const { path, log, own } = await logIn(t, null);
+test('lines are filtered by level and age, secrets are redacted, and unstructured lines are kept', async (t) => {
+  const { path, log, own: localLog } = await logIn(t, null);
   const old = { level: 'warn', time: '2020-01-01T00:00:00.000Z', msg: 'long ago' };
   await writeFile(path, `${JSON.stringify(old)}\nTypeError: it broke\n    at somewhere\n`);
   log.info('to be read', { password: 't0p', name: 'x' });
   log.warn('to be seen');
-  const texts = async (more: Partial<LogLinesWanted>) =>
-    (await all(own(path).read({ ...wanted, ...more }, never))).map(({ message }) => message);
+  const texts = async (overrides: Partial<LogLinesWanted>) =>
+    (await all(localLog(path).read({ ...query, ...overrides }, never))).map(
+      ({ message }) => message,
+    );
   assert.deepEqual(await texts({}), [
     'long ago',
     'TypeError: it broke',
@@ -61,30 +64,30 @@ test('levels and age choose, secrets are not shown, and what is no log line is n
     'to be seen',
   ]);
   assert.deepEqual(await texts({ level: 'warn', sinceMs: 60_000 }), ['to be seen']);
-  const [line] = await all(own(path).read({ ...wanted, sinceMs: 60_000 }, never));
+  const [line] = await all(localLog(path).read({ ...query, sinceMs: 60_000 }, never));
   assert.deepEqual(line?.fields, { password: '[Redacted]', name: 'x' });
 });
 
-test('a line longer than a piece of the file is one line', async (t) => {
-  const { path, log, own } = await logIn(t, null);
+test('a line longer than one read chunk is returned whole', async (t) => {
+  const { path, log, own: localLog } = await logIn(t, null);
   log.info('short');
   log.info('long', { filler: 'y'.repeat(200_000) });
   log.info('last');
-  const lines = await all(own(path).read(wanted, never));
+  const lines = await all(localLog(path).read(query, never));
   assert.deepEqual(
     lines.map(({ message }) => message),
     ['short', 'long', 'last'],
   );
 });
 
-test('without a file what is remembered is the past, and following brings each line once', async (t) => {
-  const { path, log, own } = await logIn(t, null);
+test('following returns each line once, with history from a file or from memory', async (t) => {
+  const { path, log, own: localLog } = await logIn(t, null);
   for (const file of [path, null]) {
     for (const name of ['one', 'two']) log.info(name, { file });
     const stop = new AbortController();
     const seen: string[] = [];
     let isFirst = true;
-    const following = own(file).read({ ...wanted, lines: 2, follow: true }, stop.signal);
+    const following = localLog(file).read({ ...query, lines: 2, follow: true }, stop.signal);
     for await (const { message } of following) {
       seen.push(message);
       if (isFirst) log.warn('three');
@@ -96,7 +99,7 @@ test('without a file what is remembered is the past, and following brings each l
   }
 });
 
-test('one message without end pushes no others out, and says how much it did not say', () => {
+test('a repeated message is rate-limited on its own and reports the number suppressed', () => {
   const manual = new ManualClock();
   const lines: unknown[] = [];
   const add = (message: string, fields: unknown) => void lines.push([message, fields]);
@@ -111,7 +114,7 @@ test('one message without end pushes no others out, and says how much it did not
   flood();
   assert.deepEqual(lines.slice(limits.logRepeatsMax), [
     ['the node is up', { node: 'a' }],
-    ['a link was refused', { port: 0, unsaid: 10_000 - limits.logRepeatsMax }],
+    ['a link was refused', { port: 0, suppressed: 10_000 - limits.logRepeatsMax }],
   ]);
   manual.advance(24 * 3600 * 1000);
   lines.length = 0;

@@ -1,3 +1,4 @@
+/** Reading and following this daemon's log, and log wrappers that add a tap and rate limiting. */
 import { statSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { limits } from '../../lib/limits.ts';
@@ -11,48 +12,55 @@ import {
   parseLogLine,
 } from './model/log-line.ts';
 
-interface OwnLogDeps {
+interface LocalLogDeps {
   readonly tap: LogTap;
-  /** The log file; null: somebody else keeps the log, and only the newest lines are known. */
+  /**
+   * The log file. Null if a service manager keeps the log, in which case only recent lines are
+   * available.
+   */
   readonly path: string | null;
   readonly clock: Clock;
 }
 
-/** The log of this daemon: its file and the ones before it, or else what it remembers, and what comes. */
+/**
+ * Reads past lines from the log files, or from memory if there are none, and can follow new lines.
+ */
 export class OwnLog implements NodeLog {
-  readonly #deps: OwnLogDeps;
+  readonly #deps: LocalLogDeps;
 
-  constructor(deps: OwnLogDeps) {
+  constructor(deps: LocalLogDeps) {
     this.#deps = deps;
   }
 
-  async *read(wanted: LogLinesWanted, signal: AbortSignal): AsyncGenerator<LogLineView> {
+  async *read(query: LogLinesWanted, signal: AbortSignal): AsyncGenerator<LogLineView> {
     const { tap, clock } = this.#deps;
-    const isWanted = (line: LogLineView) => isLineWanted(line, wanted, clock.wallNow());
-    const coming = new Coming(signal);
-    const stop = wanted.follow ? tap.follow((line) => coming.add(viewOf(line))) : () => {};
+    const matches = (line: LogLineView) => isLineWanted(line, query, clock.wallNow());
+    const queue = new LineQueue(signal);
+    const stop = query.follow ? tap.follow((line) => queue.add(viewOf(line))) : () => {};
     try {
-      // In the same turn as the tap is opened, so that no line is missed, and none comes twice.
+      // Take the snapshot in the same tick as subscribing, so that no line is missed or duplicated.
       const past = this.#past();
-      yield* await newest(past, wanted.lines, isWanted);
-      if (!wanted.follow) return;
-      for await (const line of coming.lines()) if (isWanted(line)) yield line;
+      yield* await newest(past, query.lines, matches);
+      if (!query.follow) return;
+      for await (const line of queue.lines()) if (matches(line)) yield line;
     } finally {
       stop();
     }
   }
 
-  /** Pieces of the past, the newest first, each with its lines in order. */
+  /**
+   * Returns past lines in chunks, newest chunk first. The lines within a chunk are oldest first.
+   */
   #past(): AsyncIterable<readonly LogLineView[]> {
     const { path, tap } = this.#deps;
     const size = path === null ? undefined : statSync(path, { throwIfNoEntry: false })?.size;
     if (path === null || size === undefined) return inOrder([tap.recent().map(viewOf)]);
-    return filePieces(path, size);
+    return fileChunks(path, size);
   }
 }
 
-/** Lines that were logged and not read yet. */
-class Coming {
+/** A bounded queue of new lines that the reader has not consumed yet. */
+class LineQueue {
   readonly #signal: AbortSignal;
   #lines: LogLineView[] = [];
   #wake: () => void = () => {};
@@ -80,25 +88,25 @@ class Coming {
   }
 }
 
-/** The last so many lines that are wanted, oldest first. */
+/** Returns the last `count` matching lines, oldest first. */
 async function newest(
-  pieces: AsyncIterable<readonly LogLineView[]>,
+  chunks: AsyncIterable<readonly LogLineView[]>,
   count: number,
-  isWanted: (line: LogLineView) => boolean,
+  matches: (line: LogLineView) => boolean,
 ): Promise<readonly LogLineView[]> {
   const found: LogLineView[] = [];
   if (count === 0) return found;
-  for await (const lines of pieces) {
+  for await (const lines of chunks) {
     for (const line of lines.toReversed()) {
-      if (isWanted(line)) found.push(line);
+      if (matches(line)) found.push(line);
       if (found.length === count) return found.toReversed();
     }
   }
   return found.toReversed();
 }
 
-/** The end of the file up to `size`, then what is before it, then the older files. */
-async function* filePieces(path: string, size: number): AsyncGenerator<readonly LogLineView[]> {
+/** Reads the current file backwards from offset `size`, and then the rotated files. */
+async function* fileChunks(path: string, size: number): AsyncGenerator<readonly LogLineView[]> {
   yield* backwards(path, size);
   for (let age = 1; age <= limits.oldLogFilesMax; age++) {
     const older = `${path}.${age}`;
@@ -108,28 +116,34 @@ async function* filePieces(path: string, size: number): AsyncGenerator<readonly 
   }
 }
 
-const pieceBytes = 64 << 10;
+const chunkBytes = 64 << 10;
 const newline = 10;
-const foreignLengthMax = 1000;
+const unstructuredLengthMax = 1000;
 
 async function* backwards(path: string, size: number): AsyncGenerator<readonly LogLineView[]> {
   await using file = await open(path, 'r');
-  /** The beginning of a line whose end stands in the piece read before. */
-  let cut = Buffer.alloc(0);
+  /**
+   * The partial line at the start of the previously read chunk. It begins in the next chunk to be
+   * read.
+   */
+  let partial = Buffer.alloc(0);
   for (let end = size; end > 0; ) {
-    const start = Math.max(0, end - pieceBytes);
-    const piece = Buffer.alloc(end - start);
-    const { bytesRead } = await file.read(piece, 0, piece.length, start);
-    const bytes = Buffer.concat([piece.subarray(0, bytesRead), cut]);
+    const start = Math.max(0, end - chunkBytes);
+    const chunk = Buffer.alloc(end - start);
+    const { bytesRead } = await file.read(chunk, 0, chunk.length, start);
+    const bytes = Buffer.concat([chunk.subarray(0, bytesRead), partial]);
     const whole = start === 0 ? 0 : bytes.indexOf(newline) + 1;
-    cut = bytes.subarray(0, whole);
-    if (start > 0 && whole === 0) cut = bytes;
+    partial = bytes.subarray(0, whole);
+    if (start > 0 && whole === 0) partial = bytes;
     else yield linesIn(bytes.subarray(whole));
     end = start;
   }
 }
 
-/** What is no line of ours, a stack trace or so, came with the line before it, and matters. */
+/**
+ * Parses lines. Unstructured output, such as a stack trace, becomes an error with the preceding
+ * time.
+ */
 function linesIn(bytes: Buffer): readonly LogLineView[] {
   const texts = bytes.toString('utf8').split('\n').filter(Boolean);
   const parsed = texts.map(parseLogLine);
@@ -137,7 +151,9 @@ function linesIn(bytes: Buffer): readonly LogLineView[] {
   return texts.map((text, at) => {
     const line = parsed[at];
     if (line) time = line.time;
-    return line ?? { time, level: 'error', message: text.slice(0, foreignLengthMax), fields: {} };
+    return (
+      line ?? { time, level: 'error', message: text.slice(0, unstructuredLengthMax), fields: {} }
+    );
   });
 }
 
@@ -149,7 +165,7 @@ function viewOf({ at, level, message, fields }: LogLine): LogLineView {
   return logLineView(at, level, message, fields);
 }
 
-/** Hands everything on to `log`, and lets others watch. The last `linesMax` lines are remembered. */
+/** Forwards lines to `log` and to subscribers, and retains the last `linesMax` lines. */
 export function createTappedLog(log: Log, clock: Clock, linesMax: number): Log & LogTap {
   const lines: LogLine[] = [];
   const listeners = new Set<(line: LogLine) => void>();
@@ -175,42 +191,49 @@ export function createTappedLog(log: Log, clock: Clock, linesMax: number): Log &
   };
 }
 
-/** One message that was said often may be said again after this. */
-const restMs = 6000;
+/** Each message regains one token of its rate limit per interval. */
+const refillIntervalMs = 6000;
 
-interface Said {
-  /** How many lines may still follow at once. */
+interface Bucket {
+  /** The number of lines that can still be logged without waiting. */
   left: number;
-  /** Monotonic ms. */
+  /** The time of the last refill, in monotonic milliseconds. */
   atMs: number;
-  unsaid: number;
+  suppressed: number;
 }
 
 /**
- * Hands on what it is told, but not the same message without end: whoever can cause a line, at a door or
- * on a link, could push all others out of the log. What varies in a line is in its fields, so that there
- * are only as many messages as the code has.
+ * Rate-limits each distinct message, so that a client or peer that can trigger a log line cannot
+ * push all other lines out of the log. Variable data belongs in fields, so the set of messages is
+ * bounded.
  */
 export function createBoundedLog(log: Log, clock: Clock): Log {
-  const said = new Map<string, Said>();
+  const buckets = new Map<string, Bucket>();
   const write =
     (level: LogLevel) =>
     (message: string, fields: LogFields = {}) => {
       const nowMs = clock.now();
-      const known = said.get(message) ?? { left: limits.logRepeatsMax, atMs: nowMs, unsaid: 0 };
-      said.set(message, known);
-      const rested = Math.floor((nowMs - known.atMs) / restMs);
-      known.left = Math.min(limits.logRepeatsMax, known.left + rested);
-      known.atMs += rested * restMs;
-      if (known.left === 0) {
-        known.unsaid += 1;
+      const bucket = buckets.get(message) ?? {
+        left: limits.logRepeatsMax,
+        atMs: nowMs,
+        suppressed: 0,
+      };
+      buckets.set(message, bucket);
+      const refills = Math.floor((nowMs - bucket.atMs) / refillIntervalMs);
+      bucket.left = Math.min(limits.logRepeatsMax, bucket.left + refills);
+      bucket.atMs += refills * refillIntervalMs;
+      if (bucket.left === 0) {
+        bucket.suppressed += 1;
         return;
       }
-      known.left -= 1;
-      log[level](message, known.unsaid === 0 ? fields : { ...fields, unsaid: known.unsaid });
-      known.unsaid = 0;
+      bucket.left -= 1;
+      log[level](
+        message,
+        bucket.suppressed === 0 ? fields : { ...fields, suppressed: bucket.suppressed },
+      );
+      bucket.suppressed = 0;
     };
-  // Who wants to see these wants all of them.
+  // Debug logging is opt-in and is never rate-limited.
   const debug = (message: string, fields?: LogFields) => log.debug(message, fields);
   return { debug, info: write('info'), warn: write('warn'), error: write('error') };
 }

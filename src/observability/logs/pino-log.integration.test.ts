@@ -1,9 +1,10 @@
+/** Tests that the logger tolerates write errors. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { limits } from '../../lib/limits.ts';
 import { createPinoLog } from './pino-log.ts';
 
-test('a disk that takes no line ends nobody who logs', () => {
+test('logging to a full disk does not throw', () => {
   const log = createPinoLog('info', '/dev/full', null);
   for (let count = 0; count < 3; count++) log.info('x'.repeat(limits.logUnwrittenBytesMax));
   log.flush();

@@ -1,27 +1,31 @@
+/** The daemon's JSON log, written with pino, and rotation of its log file. */
 import { copyFileSync, existsSync, fstatSync, renameSync, statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { destination, pino, stdTimeFunctions } from 'pino';
 import { limits } from '../../lib/limits.ts';
 import type { Log } from '../../lib/ports/log.ts';
 
-/** The log of the daemon. `path`: the file that it goes to; null: somebody else keeps it. */
+/**
+ * Opens the daemon's log. The returned `path` is the log file, or null if a service manager keeps
+ * the log.
+ */
 export function openLog(
   home: string,
   level: string,
 ): { readonly log: ReturnType<typeof createPinoLog>; readonly path: string | null } {
   const path = join(home, 'logs', 'muster.log');
-  // On a terminal the log would drown what people want to see.
+  // On a terminal, log to a file so that log lines do not bury the command's output.
   const isOnTerminal = process.stdout.isTTY;
-  const isOurs = isOnTerminal || isStandardOutput(path);
-  const rotation = isOurs ? new LogRotation(path) : null;
+  const ownsFile = isOnTerminal || isStandardOutput(path);
+  const rotation = ownsFile ? new LogRotation(path) : null;
   const log = createPinoLog(level, isOnTerminal ? path : null, rotation);
-  return { log, path: isOurs ? path : null };
+  return { log, path: ownsFile ? path : null };
 }
 
 /**
- * JSON lines, on standard output (which a service manager keeps) or in a file.
- * @param path null: standard output
- * @param rotation of the file behind either; null: somebody else bounds it
+ * Creates a logger that writes JSON lines to a file or to standard output.
+ * @param path The file, or null for standard output.
+ * @param rotation Rotates the underlying file. Null if a service manager limits the log's size.
  */
 export function createPinoLog(
   level: string,
@@ -33,7 +37,7 @@ export function createPinoLog(
     sync: true,
     maxLength: limits.logUnwrittenBytesMax,
   });
-  // A full or read-only disk: what could not be written is tried again with the next line.
+  // If the disk is full or read-only, unwritten data is retried with the next line.
   target.on('error', () => {});
   const logger = pino(
     {
@@ -41,7 +45,7 @@ export function createPinoLog(
       base: null,
       timestamp: stdTimeFunctions.isoTime,
       formatters: { level: (label) => ({ level: label }) },
-      // A second net: nothing with these names is ever logged on purpose.
+      // Defence in depth: fields with these names are never logged deliberately.
       redact: { paths: ['key', 'secret', 'token', 'password', 'authorization', 'cookie'] },
     },
     {
@@ -62,14 +66,14 @@ export function createPinoLog(
 
 export interface LogBounds {
   readonly bytesMax: number;
-  /** Older files: `PATH.1` is the youngest. */
+  /** The number of rotated files to retain. `PATH.1` is the newest. */
   readonly kept: number;
 }
 
 /**
- * Keeps a log that is appended to within a size: at the bound its content is copied to `PATH.1`, and the
- * file emptied. It is not renamed, since a daemon in the background has it open as its stdout and stderr.
- * A log is never worth failing for: what a full disk cannot take is dropped.
+ * Rotates a log file by copying it to `PATH.1` and truncating it. The file is not renamed, because
+ * a detached daemon has it open as stdout and stderr. Errors such as a full disk are ignored, since
+ * logging must never make the daemon fail.
  */
 export class LogRotation {
   readonly #path: string;
@@ -85,16 +89,16 @@ export class LogRotation {
     this.#bytes = statSync(path, { throwIfNoEntry: false })?.size ?? 0;
   }
 
-  /** To be called after each line. */
+  /** Must be called after each line is written. */
   wrote(bytes: number): void {
     this.#bytes += bytes;
     if (this.#bytes < this.#bounds.bytesMax) return;
     this.#bytes = 0;
-    quietly(() => this.#keep());
-    quietly(() => truncateSync(this.#path));
+    ignoreErrors(() => this.#copyToRotated());
+    ignoreErrors(() => truncateSync(this.#path));
   }
 
-  #keep(): void {
+  #copyToRotated(): void {
     const nameOf = (age: number) => `${this.#path}.${age}`;
     for (let age = this.#bounds.kept - 1; age > 0; age--) {
       if (existsSync(nameOf(age))) renameSync(nameOf(age), nameOf(age + 1));
@@ -103,15 +107,15 @@ export class LogRotation {
   }
 }
 
-function quietly(work: () => void): void {
+function ignoreErrors(work: () => void): void {
   try {
     work();
   } catch {
-    // The next time it may work.
+    // The next rotation may succeed.
   }
 }
 
-/** Is this the file that standard output goes to? */
+/** Whether standard output is redirected to this file. */
 export function isStandardOutput(path: string): boolean {
   try {
     const output = fstatSync(1);

@@ -1,3 +1,4 @@
+/** Collects the samples that the controller exports to Prometheus. */
 import type { StatusView } from '../../cluster/api.ts';
 import type { Gpu } from '../../cluster/inventory/model/schemas.ts';
 import type { GatewayFigures, Gateways } from '../../gateway/controller/reports.ts';
@@ -13,7 +14,7 @@ import { alertRuleNames } from '../alerts/model/rules.ts';
 import type { Events } from '../events/controller.ts';
 import type { ExportedMetric, Labels, Sample } from './model/exposition.ts';
 
-/** Counts that services keep by name, as they are now. */
+/** The current values of named counters. */
 export type Counts = Readonly<Record<string, number>>;
 
 export interface PrometheusOperationsDeps {
@@ -23,17 +24,17 @@ export interface PrometheusOperationsDeps {
   readonly clock: Clock;
   readonly events: Events;
   readonly alerts: Alerts;
-  /** By the name of the list. */
+  /** Statistics of each live list, by list name. */
   readonly live: Readonly<Record<string, LiveCounts>>;
-  /** Of the gossip that this node takes part in; empty while it does not. */
+  /** This node's gossip statistics. Empty while gossip is not running. */
   gossipCounts(): Counts;
   readonly gateways: Gateways;
-  /** Messages refused on links, by kind. */
+  /** The number of rejected control link messages, by reason. */
   linkCounts(): Counts;
   readonly ownProcess: OwnProcess;
 }
 
-/** The cluster in figures, for Prometheus. */
+/** Builds the samples for the metrics endpoint. */
 export class PrometheusOperations {
   readonly #deps: PrometheusOperationsDeps;
 
@@ -84,7 +85,7 @@ function clusterSamples({ node, nodes, tasks, store, ...status }: StatusView): r
   ];
 }
 
-/** What a node measured is worth nothing once it is not there. */
+/** Omits the measurements of a node that is not online, because they are stale. */
 function nodeSamples(status: NodeStatus): readonly Sample[] {
   const { name, state, draining, lending, attemptCount, capacity, reserved } = status;
   const node = { node: name };
@@ -115,7 +116,7 @@ function measuredSamples({ name: node, metrics, gpus }: NodeStatus): readonly Sa
     muster_node_daemon_cpu_ratio: ratio(metrics.muster?.cpu_percent),
     muster_node_daemon_memory_bytes: metrics.muster?.memory_bytes,
   };
-  return [...known(measured, { node }), ...gpus.flatMap((gpu) => gpuSamples(node, gpu))];
+  return [...definedSamples(measured, { node }), ...gpus.flatMap((gpu) => gpuSamples(node, gpu))];
 }
 
 function gpuSamples(node: string, gpu: Gpu): readonly Sample[] {
@@ -127,7 +128,7 @@ function gpuSamples(node: string, gpu: Gpu): readonly Sample[] {
     muster_gpu_temperature_celsius: gpu.temperature,
     muster_gpu_power_watts: gpu.power_watts,
   };
-  return known(measured, { node, gpu: String(gpu.id), model: gpu.model });
+  return definedSamples(measured, { node, gpu: String(gpu.id), model: gpu.model });
 }
 
 function alertSamples({ pending, firing, channels }: Alerts): readonly Sample[] {
@@ -152,25 +153,27 @@ function alertSamples({ pending, firing, channels }: Alerts): readonly Sample[] 
 }
 
 function gatewaySamples({ connections, services }: GatewayFigures): readonly Sample[] {
-  const ofServices = [...services].flatMap(([service, { answers, bytes, durations, seconds }]) => [
-    ...answerClasses.map((status, at) =>
-      sample('muster_service_requests_total', answers[at] ?? 0, { service, status }),
-    ),
-    sample('muster_service_sent_bytes_total', bytes, { service }),
-    sample(
-      'muster_service_request_duration_seconds',
-      {
-        buckets: durationBounds.map((bound, at) => ({ bound, count: durations[at] ?? 0 })),
-        count: answers.reduce((sum, count) => sum + count, 0),
-        sum: seconds,
-      },
-      { service },
-    ),
-  ]);
-  const ofNodes = [...connections].map(([node, count]) =>
+  const serviceSamples = [...services].flatMap(
+    ([service, { answers, bytes, durations, seconds }]) => [
+      ...answerClasses.map((status, at) =>
+        sample('muster_service_requests_total', answers[at] ?? 0, { service, status }),
+      ),
+      sample('muster_service_sent_bytes_total', bytes, { service }),
+      sample(
+        'muster_service_request_duration_seconds',
+        {
+          buckets: durationBounds.map((bound, at) => ({ bound, count: durations[at] ?? 0 })),
+          count: answers.reduce((sum, count) => sum + count, 0),
+          sum: seconds,
+        },
+        { service },
+      ),
+    ],
+  );
+  const connectionSamples = [...connections].map(([node, count]) =>
     sample('muster_gateway_connections', count, { node }),
   );
-  return [...ofNodes, ...ofServices];
+  return [...connectionSamples, ...serviceSamples];
 }
 
 function gossipSamples(counts: Counts): readonly Sample[] {
@@ -186,7 +189,7 @@ function gossipSamples(counts: Counts): readonly Sample[] {
     muster_serf_unsent_packets_total: counts['unsent_packets'],
     muster_serf_unreadable_total: counts['unreadable'],
   };
-  return known(measured, {});
+  return definedSamples(measured, {});
 }
 
 function processSamples(usage: ProcessUsage): readonly Sample[] {
@@ -195,15 +198,15 @@ function processSamples(usage: ProcessUsage): readonly Sample[] {
     muster_process_resident_memory_bytes: usage.residentBytes,
     muster_process_cpu_seconds_total: usage.cpuSeconds,
   };
-  return known(measured, {});
+  return definedSamples(measured, {});
 }
 
-/** Undefined: nobody measured it. */
+/** Metric values by name. Undefined means that the value was not measured. */
 type Measured = Readonly<Partial<Record<ExportedMetric, number | undefined>>>;
 
-function known(measured: Measured, labels: Labels): readonly Sample[] {
+function definedSamples(measured: Measured, labels: Labels): readonly Sample[] {
   return Object.entries(measured).flatMap(([name, value]) =>
-    // The keys are those of `Measured`.
+    // `Object.entries` widens the keys of `Measured` to string.
     value === undefined ? [] : [sample(name as ExportedMetric, value, labels)],
   );
 }

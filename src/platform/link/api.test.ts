@@ -1,3 +1,4 @@
+/** Tests requests and responses over the control link. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
@@ -7,7 +8,7 @@ import { message } from '../../tasks/testing/cluster.ts';
 import { handle, type LinkHandlers, Questions } from './api.ts';
 import type { OutgoingMessage } from './model/messages.ts';
 
-const asked = { change: { is_on: false }, actor: 'key:ci', source: '10.0.0.1' };
+const lendingRequest = { change: { is_on: false }, actor: 'key:ci', source: '10.0.0.1' };
 const state = {
   is_open: false,
   reasons: ['not now'],
@@ -17,80 +18,80 @@ const state = {
   rules: freelyLent,
 };
 
-/** One end, and the drafts that it has sent. */
-function asking() {
+/** Returns the requesting end of a link and the messages that it has sent. */
+function requester() {
   const clock = new ManualClock();
   const sent: OutgoingMessage[] = [];
   const questions = new Questions((ms, run) => clock.after(ms, run), 'b');
   const ask = () =>
-    questions.ask('a', 'lending_request', asked, (draft) => {
-      sent.push(draft);
+    questions.ask('a', 'lending_request', lendingRequest, (outgoing) => {
+      sent.push(outgoing);
     });
   return { clock, sent, questions, ask };
 }
 
-/** What the other end says to the draft. */
-async function answerOf(
+/** Returns the peer's response to a request. */
+async function responseTo(
   handlers: LinkHandlers<string>,
-  draft: OutgoingMessage | undefined,
+  outgoing: OutgoingMessage | undefined,
 ): Promise<OutgoingMessage> {
-  assert.ok(draft);
+  assert.ok(outgoing);
   const { promise, resolve } = Promise.withResolvers<OutgoingMessage>();
-  assert.ok(handle(handlers, message(draft), 'c', resolve));
+  assert.ok(handle(handlers, message(outgoing), 'c', resolve));
   return await promise;
 }
 
-test('what the handler of the other end gives is the answer, and another peer cannot give it', async () => {
-  const { sent, questions, ask } = asking();
-  const wanted = ask();
-  const answer = message(await answerOf({ lending_request: async () => state }, sent[0]));
-  assert.equal(questions.take('b', answer), false);
-  assert.equal(questions.take('a', answer), true);
-  assert.deepEqual(await wanted, state);
-  assert.equal(questions.take('a', answer), false);
+test('a request resolves with the result of the handler, and responses from other peers are ignored', async () => {
+  const { sent, questions, ask } = requester();
+  const pending = ask();
+  const response = message(await responseTo({ lending_request: async () => state }, sent[0]));
+  assert.equal(questions.take('b', response), false);
+  assert.equal(questions.take('a', response), true);
+  assert.deepEqual(await pending, state);
+  assert.equal(questions.take('a', response), false);
 });
 
-test('what the handler throws is the refusal, with its code and its words', async () => {
-  const { sent, questions, ask } = asking();
-  const wanted = ask();
+test('an error thrown by the handler rejects the request with the same code and suggestion', async () => {
+  const { sent, questions, ask } = requester();
+  const pending = ask();
   const handlers: LinkHandlers<string> = {
     lending_request: async () => {
       throw new MusterError('PERMISSION_DENIED', 'no', { suggestion: 'ask its owner' });
     },
   };
-  questions.take('a', message(await answerOf(handlers, sent[0])));
-  await assert.rejects(wanted, { code: 'PERMISSION_DENIED', suggestion: 'ask its owner' });
+  questions.take('a', message(await responseTo(handlers, sent[0])));
+  await assert.rejects(pending, { code: 'PERMISSION_DENIED', suggestion: 'ask its owner' });
 });
 
-test('who is away, silent, too old to know the question, or says something else is unavailable', async () => {
-  const away = asking();
-  const closed = away.ask();
-  away.questions.closed('a');
+test('a disconnect, timeout, unknown request type or invalid response rejects with UNAVAILABLE', async () => {
+  const disconnected = requester();
+  const closed = disconnected.ask();
+  disconnected.questions.closed('a');
   await assert.rejects(closed, { code: 'UNAVAILABLE' });
 
   for (const data of [{ code: 'UNKNOWN_TYPE', message: 'the line was refused' }, { result: 7 }]) {
-    const { sent, questions, ask } = asking();
-    const wanted = ask();
+    const { sent, questions, ask } = requester();
+    const pending = ask();
     const about = { original_message_id: sent[0]?.message_id };
     const kind = 'code' in data ? 'error' : 'ack';
-    // Only what is looked at.
+    // The message has only the fields that are read.
     questions.take(
       'a',
       message({ message_type: kind, data: { ...about, ...data } } as OutgoingMessage),
     );
-    await assert.rejects(wanted, { code: 'UNAVAILABLE' });
+    await assert.rejects(pending, { code: 'UNAVAILABLE' });
   }
 
-  const silent = asking();
-  const wanted = silent.ask();
+  const silent = requester();
+  const pending = silent.ask();
   silent.clock.advance(10_000);
-  await assert.rejects(wanted, { code: 'UNAVAILABLE' });
+  await assert.rejects(pending, { code: 'UNAVAILABLE' });
 });
 
-test('a message without a handler is for somebody else', () => {
-  const draft = { message_type: 'lending', data: state } as const;
+test('a message without a handler is reported as unhandled', () => {
+  const outgoing = { message_type: 'lending', data: state } as const;
   assert.equal(
-    handle({}, message(draft), 'c', () => assert.fail()),
+    handle({}, message(outgoing), 'c', () => assert.fail()),
     false,
   );
 });

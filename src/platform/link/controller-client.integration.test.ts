@@ -1,3 +1,4 @@
+/** Tests the timeouts of bulk transfers to a controller. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
@@ -8,7 +9,7 @@ import { createSystemClock } from '../../lib/system/clock.ts';
 import { FileBlobs } from '../../tasks/files/blob-store.ts';
 import { HttpsControllerFiles } from './controller-client.ts';
 
-test('a controller that takes the connection and then stands still is given up', async (t) => {
+test('requests time out when the controller accepts the connection and then stalls', async (t) => {
   const { credentials } = await (await createThrowawayAuthority()).certify('worker');
   const open = new Set<Socket>();
   const frozen = createServer((socket) => open.add(socket)).listen(0, '127.0.0.1');
@@ -17,7 +18,7 @@ test('a controller that takes the connection and then stands still is given up',
     frozen.close();
   });
   await once(frozen, 'listening');
-  // A listening TCP server has such an address.
+  // The address of a listening TCP server is an AddressInfo.
   const { port } = frozen.address() as AddressInfo;
   const clock = createSystemClock();
   const files = new HttpsControllerFiles({

@@ -1,3 +1,7 @@
+/**
+ * HTTPS clients for a controller: bulk transfers for member nodes, and the join protocol for new
+ * nodes.
+ */
 import { createHash } from 'node:crypto';
 import { open } from 'node:fs/promises';
 import type { ClientRequest, IncomingMessage } from 'node:http';
@@ -23,33 +27,35 @@ import type {
 interface ControllerFilesOptions {
   readonly clock: Clock;
   readonly credentials: () => TlsCredentials;
-  /** The controller whose link is open; null: none. */
+  /** Returns the controller that this node has an open control link to, or null. */
   readonly target: () => ControllerTarget | null;
-  /** Inputs fetched before; shared by the tasks of this node. */
+  /** The cache of input files, shared by all tasks on this node. */
   readonly cache: Blobs & { pathOf(sha256: string): string };
-  /** How long a controller may stand still; default: 30 s. */
+  /** How long to wait for a stalled controller. Default: 30 s. */
   readonly answerMs?: number;
 }
 
-/** How long a controller may stand still. */
-const answerMsDefault = 30_000;
+const defaultResponseTimeoutMs = 30_000;
 
-/** Bulk data by HTTPS, with this node's certificate. */
+/**
+ * Transfers bulk data to and from the controller over HTTPS, authenticated by this node's
+ * certificate.
+ */
 export class HttpsControllerFiles implements ControllerClient {
   readonly #options: ControllerFilesOptions;
-  #known: { readonly key: string; readonly agent: Agent } | null = null;
+  #cachedAgent: { readonly key: string; readonly agent: Agent } | null = null;
 
   constructor(options: ControllerFilesOptions) {
     this.#options = options;
   }
 
-  get #answerMs(): number {
-    return this.#options.answerMs ?? answerMsDefault;
+  get #responseTimeoutMs(): number {
+    return this.#options.answerMs ?? defaultResponseTimeoutMs;
   }
 
   async stop(): Promise<void> {
-    this.#known?.agent.destroy();
-    this.#known = null;
+    this.#cachedAgent?.agent.destroy();
+    this.#cachedAgent = null;
   }
 
   async fetchBlob(sha256: string, sizeBytes: number): Promise<string> {
@@ -70,8 +76,8 @@ export class HttpsControllerFiles implements ControllerClient {
       'content-length': String(sizeBytes),
       'content-type': 'application/octet-stream',
     };
-    const isThere = await this.#has(sha256);
-    if (isThere) return sha256;
+    const exists = await this.#has(sha256);
+    if (exists) return sha256;
     await this.#drain('PUT', `/api/v1/blobs/${sha256}?task=${taskId}`, await read(), headers);
     return sha256;
   }
@@ -82,10 +88,10 @@ export class HttpsControllerFiles implements ControllerClient {
 
   async openImage(taskId: string, attempt: number): Promise<SentImage> {
     const body = await this.#call('GET', `/internal/tasks/${taskId}/image?attempt=${attempt}`);
-    const told = (name: keyof typeof imageHeaders) =>
+    const header = (name: keyof typeof imageHeaders) =>
       String(body.headers[imageHeaders[name]] ?? '');
-    const sizeBytes = Number(told('size')) || 0;
-    return { digest: told('digest'), node: told('node'), sizeBytes, body };
+    const sizeBytes = Number(header('size')) || 0;
+    return { digest: header('digest'), node: header('node'), sizeBytes, body };
   }
 
   async sendOutput(streamId: string, body: Readable, offsetBytes: number): Promise<void> {
@@ -94,7 +100,7 @@ export class HttpsControllerFiles implements ControllerClient {
     await this.#drain('POST', path, body, headers);
   }
 
-  /** Answers a `terminal_request`, or a `connection_request`. */
+  /** Opens the WebSocket that a `terminal_request` or `connection_request` requested. */
   async openChannel(kind: 'terminals' | 'connections', id: string): Promise<Channel> {
     const target = this.#options.target();
     if (!target) throw new MusterError('UNAVAILABLE', 'there is no link to a controller');
@@ -104,7 +110,7 @@ export class HttpsControllerFiles implements ControllerClient {
     return await dialWebSocket(url, target.nodeId, credentials(), clock);
   }
 
-  /** Ends the membership of this node for good. */
+  /** Removes this node from the cluster permanently. */
   async leave(): Promise<void> {
     await this.#drain('POST', '/internal/leave');
   }
@@ -125,9 +131,9 @@ export class HttpsControllerFiles implements ControllerClient {
     body?: Readable,
     headers: Record<string, string> = {},
   ): Promise<void> {
-    const answer = await this.#call(method, path, body, headers);
-    await answer.resume().toArray();
-    // After an early answer nobody wants the rest.
+    const response = await this.#call(method, path, body, headers);
+    await response.resume().toArray();
+    // If the response came early, the rest of the request body is not needed.
     body?.destroy();
   }
 
@@ -142,57 +148,62 @@ export class HttpsControllerFiles implements ControllerClient {
     const { host, port } = target;
     try {
       const call = request({ method, host, port, path, headers, agent: this.#agent(target) });
-      const answered = answerOf(call, this.#answerMs);
-      // The controller waits for the call, not for the first byte of a body that may be long in coming.
+      const responded = awaitResponse(call, this.#responseTimeoutMs);
+      // Send the headers now: the controller is waiting for them, and the body may be slow to
+      // start.
       call.flushHeaders();
       if (body === undefined) call.end();
-      // Its end is seen in the answer, or in that there is none.
+      // A failed upload surfaces as an error response or as a request error.
       else pipeline(body, call).catch(() => undefined);
-      const answer = await answered;
-      const { statusCode = 0 } = answer;
-      if (statusCode < 300) return answer;
-      dataOf(statusCode, await textOf(answer));
-      throw new MusterError('INTERNAL', 'the controller gave an answer that was not asked for');
+      const response = await responded;
+      const { statusCode = 0 } = response;
+      if (statusCode < 300) return response;
+      dataOf(statusCode, await textOf(response));
+      throw new MusterError('INTERNAL', 'unexpected response from the controller');
     } catch (error) {
       body?.destroy();
       throw networkError(error);
     }
   }
 
-  /** New connections when the controller or the certificate is another than before; old ones end idle. */
+  /**
+   * Creates a new agent when the controller or certificate changes. Old connections close when
+   * idle.
+   */
   #agent(target: ControllerTarget): Agent {
     const { keyPem, certificatePem, caPem } = this.#options.credentials();
     const key = `${target.nodeId} ${certificatePem}${caPem}`;
-    if (this.#known?.key === key) return this.#known.agent;
+    if (this.#cachedAgent?.key === key) return this.#cachedAgent.agent;
     const agent = new Agent({
       keepAlive: true,
-      timeout: this.#answerMs,
+      timeout: this.#responseTimeoutMs,
       key: keyPem,
       cert: certificatePem,
       ca: caPem,
       rejectUnauthorized: true,
       checkServerIdentity: checkNodeIdentity(target.nodeId),
     });
-    this.#known = { key, agent };
+    this.#cachedAgent = { key, agent };
     return agent;
   }
 }
 
 /**
- * Followed output and a slow standard input may be silent for hours, in both directions; but a controller
- * that does not take what was written, or has all of it and does not answer, is given up.
+ * Waits for the response. Followed output and slow standard input can be idle for hours, so the
+ * timeout applies only if the controller does not accept the connection, stops reading pending
+ * data, or does not respond to a complete request.
  */
-function answerOf(call: ClientRequest, answerMs: number): Promise<IncomingMessage> {
+function awaitResponse(call: ClientRequest, responseTimeoutMs: number): Promise<IncomingMessage> {
   const { promise, resolve, reject } = Promise.withResolvers<IncomingMessage>();
   call.on('error', reject);
-  call.setTimeout(answerMs);
+  call.setTimeout(responseTimeoutMs);
   call.on('timeout', () => {
     if (!call.writableEnded && call.writableLength === 0 && !call.socket?.connecting) return;
-    call.destroy(new MusterError('TIMEOUT', 'the controller did not answer in time'));
+    call.destroy(new MusterError('TIMEOUT', 'the controller did not respond in time'));
   });
-  call.once('response', (answer) => {
+  call.once('response', (response) => {
     call.setTimeout(0);
-    resolve(answer);
+    resolve(response);
   });
   return promise;
 }
@@ -201,26 +212,38 @@ function bracketed(host: string): string {
   return host.includes(':') ? `[${host}]` : host;
 }
 
-/** A poll is answered within 60 s; a small machine needs some for a certificate, and gives it once. */
-const answerMs = 75_000;
+/**
+ * Allows for a 60 s long poll, plus time for a slow controller to issue the certificate, which is
+ * sent once.
+ */
+const responseTimeoutMs = 75_000;
 const bodyLengthMax = 256 << 10;
 
-/** The HTTPS door of one controller, as a machine sees it that is no member yet. */
+/** A client for one controller's join endpoints, used by a node that is not a member yet. */
 export class HttpsJoinClient implements JoinClient {
   readonly address: string;
-  readonly #reachMs: number;
+  readonly #firstRequestTimeoutMs: number;
 
-  /** @param address `host:port`; @param reachMs what its first word may take */
+  /**
+   * @param address `host:port`.
+   * @param reachMs Timeout for the first request, which fetches the CA certificate.
+   */
   constructor(address: string, reachMs = 10_000) {
     this.address = address;
-    this.#reachMs = reachMs;
+    this.#firstRequestTimeoutMs = reachMs;
   }
 
   async fetchCa(): Promise<string> {
-    const answer = await this.#call('GET', '/ca.pem', undefined, null, this.#reachMs);
-    if (answer.statusCode === 200) return answer.text;
-    throw new MusterError('UNAVAILABLE', 'something else than Muster answers at this address', {
-      details: `${this.address} answered ${answer.statusCode} for /ca.pem`,
+    const response = await this.#call(
+      'GET',
+      '/ca.pem',
+      undefined,
+      null,
+      this.#firstRequestTimeoutMs,
+    );
+    if (response.statusCode === 200) return response.text;
+    throw new MusterError('UNAVAILABLE', 'the server at this address is not Muster', {
+      details: `${this.address} returned HTTP ${response.statusCode} for /ca.pem`,
       suggestion: 'check the address and the port',
     });
   }
@@ -230,8 +253,8 @@ export class HttpsJoinClient implements JoinClient {
     body: JoinSteps[Step],
     caPem: string | null,
   ): Promise<unknown> {
-    const answer = await this.#call('POST', paths[step](body), body, caPem, answerMs);
-    return dataOf(answer.statusCode, answer.text);
+    const response = await this.#call('POST', paths[step](body), body, caPem, responseTimeoutMs);
+    return dataOf(response.statusCode, response.text);
   }
 
   async #call(
@@ -250,37 +273,41 @@ export class HttpsJoinClient implements JoinClient {
         ...(body === undefined ? {} : { headers: { 'content-type': 'application/json' } }),
         ...trustOf(caPem),
       });
-      const answer = await new Promise<IncomingMessage>((resolve, reject) => {
+      const response = await new Promise<IncomingMessage>((resolve, reject) => {
         call.on('response', resolve).on('error', reject);
         call.end(body === undefined ? undefined : JSON.stringify(body));
       });
-      return { statusCode: answer.statusCode ?? 0, text: await textOf(answer) };
+      return { statusCode: response.statusCode ?? 0, text: await textOf(response) };
     } catch (error) {
       if (signal.aborted)
-        throw new MusterError('TIMEOUT', `it did not answer within ${timeoutMs / 1000} s`, {
-          details: this.address,
-          suggestion: 'try again; is that machine very busy?',
-        });
+        throw new MusterError(
+          'TIMEOUT',
+          `the controller did not respond within ${timeoutMs / 1000} s`,
+          {
+            details: this.address,
+            suggestion: 'try again, and check whether the controller is overloaded',
+          },
+        );
       throw networkError(error);
     }
   }
 }
 
-async function textOf(answer: IncomingMessage): Promise<string> {
+async function textOf(response: IncomingMessage): Promise<string> {
   let text = '';
-  // The encoding makes the pieces text.
-  for await (const piece of answer.setEncoding('utf8') as AsyncIterable<string>) {
-    text += piece;
+  // With an encoding set, the stream yields strings.
+  for await (const chunk of response.setEncoding('utf8') as AsyncIterable<string>) {
+    text += chunk;
     if (text.length <= bodyLengthMax) continue;
-    throw new MusterError('UNAVAILABLE', 'something else than Muster answers at this address', {
-      details: 'its answer does not end',
+    throw new MusterError('UNAVAILABLE', 'the server at this address is not Muster', {
+      details: 'the response is too large',
       suggestion: 'check the address and the port',
     });
   }
   return text;
 }
 
-/** A node's certificate is good at any address; without a CA anyone may answer. */
+/** A node certificate is valid at any address. Without a CA, the server is not verified at all. */
 function trustOf(caPem: string | null) {
   if (caPem === null) return { rejectUnauthorized: false };
   return {
@@ -302,31 +329,31 @@ const paths: { readonly [Step in keyof JoinSteps]: (body: JoinSteps[Step]) => st
   renew: () => '/api/v1/join/renew',
 };
 
-/** The data of a controller's answer. Throws the error that it holds. */
+/** Returns the data from a controller's response envelope, or throws the error that it contains. */
 function dataOf(statusCode: number, text: string): unknown {
-  const answer = parse(text);
-  if (statusCode < 300 && 'data' in answer) return answer['data'];
-  const { error_code: code, message, details, suggestion } = answer;
+  const response = parse(text);
+  if (statusCode < 300 && 'data' in response) return response['data'];
+  const { error_code: code, message, details, suggestion } = response;
   if (typeof code === 'string' && Object.hasOwn(errorMeanings, code)) {
-    // An own key of the table is a code.
+    // Every own key of `errorMeanings` is an error code.
     throw new MusterError(code as ErrorCode, String(message), {
       ...(typeof details === 'string' ? { details } : {}),
       ...(typeof suggestion === 'string' ? { suggestion } : {}),
     });
   }
   const fallback = statusCode === 404 ? 'NOT_FOUND' : 'UNAVAILABLE';
-  throw new MusterError(fallback, `the controller answered ${statusCode}`, {
-    suggestion: 'is it a Muster node that listens there?',
+  throw new MusterError(fallback, `the controller returned HTTP ${statusCode}`, {
+    suggestion: 'check that the address belongs to a Muster node',
   });
 }
 
-/** What went wrong on the way to a controller, as our error: UNAVAILABLE when nothing better is known. */
+/** Converts a network error to a MusterError, with UNAVAILABLE as the fallback code. */
 function networkError(error: unknown): MusterError {
   if (error instanceof MusterError) return error;
-  const known = tlsError(error) ?? toMusterError(error);
-  if (known.code !== 'INTERNAL') return known;
+  const converted = tlsError(error) ?? toMusterError(error);
+  if (converted.code !== 'INTERNAL') return converted;
   return new MusterError('UNAVAILABLE', 'the controller could not be reached', {
-    details: known.details,
+    details: converted.details,
     cause: error,
   });
 }
@@ -334,10 +361,10 @@ function networkError(error: unknown): MusterError {
 function parse(text: string): Record<string, unknown> {
   try {
     const value: unknown = JSON.parse(text);
-    // Checked to be an object; its fields are looked at one by one.
+    // The value is an object, and the caller validates each field.
     if (typeof value === 'object' && value !== null) return value as Record<string, unknown>;
   } catch {
-    // Not an envelope: the status code has to do.
+    // The body is not an envelope, so the caller falls back to the status code.
   }
   return {};
 }

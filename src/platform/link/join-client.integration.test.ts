@@ -1,3 +1,4 @@
+/** Tests how the join client handles servers that misbehave or are unreachable. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:https';
@@ -6,7 +7,7 @@ import { test } from 'node:test';
 import { testAuthority, testNode } from '../../cluster/pki/testing/certificates.ts';
 import { HttpsJoinClient } from './controller-client.ts';
 
-test('an answer that does not end is given up', async (t) => {
+test('an endless response is rejected', async (t) => {
   const { authority } = await testAuthority();
   const { keyPem, certificate } = await testNode(authority);
   const server = createServer({ key: keyPem, cert: certificate.pem }, (_request, response) => {
@@ -22,26 +23,26 @@ test('an answer that does not end is given up', async (t) => {
     server.closeAllConnections();
     server.close();
   });
-  // It listens on a port.
+  // The address of a listening TCP server is an AddressInfo.
   const { port } = server.address() as AddressInfo;
   await assert.rejects(new HttpsJoinClient(`127.0.0.1:${port}`).fetchCa(), {
     code: 'UNAVAILABLE',
-    details: 'its answer does not end',
+    details: 'the response is too large',
   });
 });
 
-test('who says nothing is given up, and named', async (t) => {
+test('a server that never responds causes a timeout error', async (t) => {
   const server = createTcpServer(() => {}).listen(0, '127.0.0.1');
   await once(server, 'listening');
   t.after(() => server.close());
-  // It listens on a port.
+  // The address of a listening TCP server is an AddressInfo.
   const { port } = server.address() as AddressInfo;
   await assert.rejects(new HttpsJoinClient(`127.0.0.1:${port}`, 50).fetchCa(), {
     code: 'TIMEOUT',
-    message: 'it did not answer within 0.05 s',
+    message: 'the controller did not respond within 0.05 s',
   });
 });
 
-test('where nobody listens is an address that cannot be reached', async () => {
+test('a closed port causes UNAVAILABLE', async () => {
   await assert.rejects(new HttpsJoinClient('127.0.0.1:1').fetchCa(), { code: 'UNAVAILABLE' });
 });

@@ -1,3 +1,4 @@
+/** Tests the reconnection, heartbeat and renewal logic of the link client. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -8,8 +9,8 @@ import { encodeLine, LinkEnvelope } from './model/line-codec.ts';
 import { type LinkMessage, linkVersion } from './model/messages.ts';
 import { LinkClient } from './node.ts';
 
-/** Time that passes when the test says so. */
-class HandClock implements Clock {
+/** A manual clock that lets promises settle after each timer. */
+class AsyncManualClock implements Clock {
   #nowMs = 0;
   #timers: { readonly atMs: number; readonly callback: () => void }[] = [];
 
@@ -43,9 +44,9 @@ class HandClock implements Clock {
   }
 }
 
-/** A worker's link to a controller that the test plays. */
-function played() {
-  const clock = new HandClock();
+/** Returns a link client connected to a fake controller. */
+function setup() {
+  const clock = new AsyncManualClock();
   const controller = {
     answers: true,
     ackResult: { registered: true, link_version: linkVersion } as object,
@@ -54,10 +55,10 @@ function played() {
     closings: 0,
     registrations: 0,
   };
-  /** What goes wrong once, and then no more. */
-  const slips = new Set<'targets' | 'register'>();
-  const slip = (what: 'targets' | 'register') => {
-    if (slips.delete(what)) throw new Error(`${what} failed`);
+  /** Callbacks that throw on their next call only. */
+  const failOnce = new Set<'targets' | 'register'>();
+  const maybeFail = (what: 'targets' | 'register') => {
+    if (failOnce.delete(what)) throw new Error(`${what} failed`);
   };
   const lost: (string | undefined)[] = [];
   const ack = (line: string, handlers: LineHandlers) => {
@@ -84,7 +85,7 @@ function played() {
       };
     },
     targets: () => {
-      slip('targets');
+      maybeFail('targets');
       return controller.hosts.map((host) => ({ nodeId: 'c', host, port: 7947 }));
     },
     envelope: new LinkEnvelope({ senderId: 'n', boot: 'b' }),
@@ -94,7 +95,7 @@ function played() {
     heartbeatMs: 5000,
     handlers: {
       register: () => {
-        slip('register');
+        maybeFail('register');
         return registration();
       },
       heartbeat: () => ({
@@ -111,26 +112,26 @@ function played() {
       disconnected: (problem) => lost.push(problem?.message),
     },
   });
-  return { clock, controller, client, lost, slips };
+  return { clock, controller, client, lost, slips: failOnce };
 }
 
-test('a link is kept while heartbeats are answered', async () => {
-  const { clock, controller, client, lost } = played();
+test('the link stays open while heartbeats are acknowledged', async () => {
+  const { clock, controller, client, lost } = setup();
   client.start();
   await clock.advance(600_000);
   assert.deepEqual([controller.dials.length, lost, client.isConnected], [1, [], true]);
   client.stop();
 });
 
-test('a link whose heartbeats stay unanswered is given up, and dialled where the controller is now', async () => {
-  const { clock, controller, client, lost } = played();
+test('the client drops a link with unacknowledged heartbeats and dials the current address', async () => {
+  const { clock, controller, client, lost } = setup();
   client.start();
   await clock.advance(6000);
   controller.answers = false;
   await clock.advance(14_000);
   assert.equal(client.isConnected, true);
   await clock.advance(20_000);
-  assert.deepEqual(lost, ['the controller does not answer on the link']);
+  assert.deepEqual(lost, ['the controller stopped acknowledging heartbeats']);
   assert.equal(controller.closings, 1);
   controller.answers = true;
   controller.hosts = ['10.0.0.9', '10.0.0.1'];
@@ -143,9 +144,9 @@ test('a link whose heartbeats stay unanswered is given up, and dialled where the
 });
 
 for (const what of ['targets', 'register'] as const) {
-  test(`a link is opened also after a try whose ${what} failed`, async () => {
-    const { clock, controller, client, slips } = played();
-    slips.add(what);
+  test(`the link opens on a retry after the ${what} callback throws`, async () => {
+    const { clock, controller, client, slips: failOnce } = setup();
+    failOnce.add(what);
     client.start();
     await clock.advance(1000);
     await clock.advance(1000);
@@ -154,8 +155,8 @@ for (const what of ['targets', 'register'] as const) {
   });
 }
 
-test('hearing of the controller does not disturb a link that is open', async () => {
-  const { clock, controller, client } = played();
+test('retryNow does nothing while the link is open or the client is stopped', async () => {
+  const { clock, controller, client } = setup();
   client.start();
   await clock.advance(1000);
   client.retryNow();
@@ -167,8 +168,8 @@ test('hearing of the controller does not disturb a link that is open', async () 
   assert.equal(controller.dials.length, 1);
 });
 
-test('a link that is stopped while it is dialled dials no more', async () => {
-  const { clock, controller, client } = played();
+test('a client that is stopped while dialling does not dial again', async () => {
+  const { clock, controller, client } = setup();
   controller.answers = false;
   client.start();
   client.stop();
@@ -177,8 +178,8 @@ test('a link that is stopped while it is dialled dials no more', async () => {
   assert.equal(controller.dials.length, 1);
 });
 
-test('a link is renewed without a moment without one, and kept when that fails', async () => {
-  const { clock, controller, client, lost } = played();
+test('renewal never leaves the node without a link, and keeps the old link if it fails', async () => {
+  const { clock, controller, client, lost } = setup();
   client.start();
   await clock.advance(1000);
   client.renew();
@@ -194,8 +195,8 @@ test('a link is renewed without a moment without one, and kept when that fails',
   client.stop();
 });
 
-test('a link that is opened while the certificate changes is opened once more, with the new one', async () => {
-  const { clock, controller, client } = played();
+test('a certificate change during a dial causes a second dial', async () => {
+  const { clock, controller, client } = setup();
   client.start();
   client.renew();
   await new Promise((resolve) => setImmediate(resolve));
@@ -205,7 +206,7 @@ test('a link that is opened while the certificate changes is opened once more, w
 });
 
 test('a node closes the link to a controller with another link version', async () => {
-  const { clock, controller, client, lost } = played();
+  const { clock, controller, client, lost } = setup();
   controller.ackResult = { registered: true };
   client.start();
   await new Promise((resolve) => setImmediate(resolve));

@@ -1,3 +1,12 @@
+/**
+ * The node's end of the control link.
+ *
+ * States: stopped, waiting to reconnect, dialling, connected but not registered, and registered.
+ * During a renewal, the client dials while the current connection stays in use.
+ *
+ * Invariants: messages are sent only on the newest connection, and a started client that has no
+ * connection is always dialling or has a retry scheduled.
+ */
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -15,34 +24,40 @@ import {
   versionMismatch,
 } from './model/messages.ts';
 
-/** First and longest wait between attempts to connect; doubled each time, with jitter. */
+/** Bounds of the reconnect delay, which doubles after each failure and has jitter. */
 const backOffMinMs = 500;
 const backOffMaxMs = 30_000;
 
-/** So many heartbeats without an answer, for so long at least, and the link is given up. */
-const unansweredMax = 3;
-const unansweredMs = 15_000;
+/**
+ * The link is dropped when this many heartbeats are unacknowledged and the oldest is at least this
+ * old.
+ */
+const unackedMax = 3;
+const unackedTimeoutMs = 15_000;
 
-/** Who is no member (any more) is told so at the doors of people only. */
-const whenRefused =
-  'was this node removed from the cluster? `muster doctor` says so; then: muster join --new-identity';
+/** The link listener drops non-members without a reason. Only the HTTPS API reports the removal. */
+const rejectionHint =
+  'run `muster doctor` to check whether this node was removed from the cluster; if so, run: muster join --new-identity';
 
 /**
- * What a controller says anew, as far as it is still true, when a node registers. By a former link it may
- * come after that, and is out of date then.
+ * Message types that the controller sends again, if still relevant, when a node registers. A copy
+ * that arrives late on a replaced connection may be stale and is ignored.
  */
-const restated: ReadonlySet<MessageType> = new Set([
+const resentOnRegister: ReadonlySet<MessageType> = new Set([
   ...(['ack', 'error', 'task_assign'] as const),
   ...(['cluster_info', 'custom_certificates', 'service_routes'] as const),
 ]);
 
 export interface LinkClientHandlers {
-  /** What to say of this node when the link opens. */
+  /** Returns the node's registration data. Called when the link opens. */
   register(): DataOf<'register'>;
-  /** Called every heartbeat. */
+  /** Returns the data for each heartbeat. */
   heartbeat(): DataOf<'heartbeat'>;
   message(message: LinkMessage): void;
-  /** The controller confirmed a register or heartbeat that left at this monotonic time. */
+  /**
+   * Called when the controller acknowledges a registration or heartbeat sent at this monotonic
+   * time.
+   */
   lease(sentMs: number): void;
   connected(controllerId: string): void;
   disconnected(problem: MusterError | null): void;
@@ -59,43 +74,46 @@ interface LinkClientDeps {
   readonly handlers: LinkClientHandlers;
 }
 
-/** The worker's end of its link: keeps one open to a controller, whatever happens. */
+/** Keeps a control link to a controller open, and reconnects after any failure. */
 export class LinkClient {
   readonly #deps: LinkClientDeps;
-  /** Registers and heartbeats under way: message id → when it left. */
-  readonly #unanswered = new Map<string, number>();
-  /** Was the last heartbeat sent again without what was measured? */
-  #isPlain = false;
+  /** Unacknowledged registrations and heartbeats: message id → monotonic send time. */
+  readonly #unacked = new Map<string, number>();
+  /** Whether the last heartbeat has already been resent without metrics. */
+  #isResentWithoutMetrics = false;
   #connection: LineConnection | null = null;
-  /** Those that it replaces: the controller uses them until it knows the new one, and so misses nobody. */
-  readonly #formers: LineConnection[] = [];
+  /**
+   * Replaced connections. They stay open until the controller has registered the new one, to avoid
+   * a gap.
+   */
+  readonly #replaced: LineConnection[] = [];
   #cancelTimer: () => void = () => {};
   #failures = 0;
   #isStopped = true;
   #isDialing = false;
-  /** What is dialling may show the certificate of before. */
+  /** Whether the dial in progress may be using the previous certificate. */
   #isOutdated = false;
-  /** Has the controller let this node in on the open link? */
+  /** Whether the controller has accepted the registration on the current connection. */
   #isRegistered = false;
-  /** Why the controller does not let this node in, in its own words; null: it has not said. */
-  #refusal: DataOf<'error'> | null = null;
+  /** The controller's reason for rejecting the registration, or null if it gave none. */
+  #rejection: DataOf<'error'> | null = null;
   #otherDaemonAt: string | null = null;
-  readonly #questions: Questions;
-  /** Counts dials, so that events of an abandoned connection are told apart. */
+  readonly #requests: Questions;
+  /** Counts dials, so that events from an abandoned connection can be recognised. */
   #dials = 0;
-  /** The dial that the connection is of; 0: there is none. */
+  /** The number of the dial that opened the current connection, or 0 if there is no connection. */
   #generation = 0;
 
   constructor(deps: LinkClientDeps) {
     this.#deps = deps;
     const { clock, random } = deps;
-    this.#questions = new Questions(
-      (ms, run) => clock.after(ms, run),
-      random.uint32().toString(16),
-    );
+    this.#requests = new Questions((ms, run) => clock.after(ms, run), random.uint32().toString(16));
   }
 
-  /** Where another daemon is that has the identity of this node, for which this one was refused. */
+  /**
+   * The address of another daemon with this node's identity, if that caused this daemon's
+   * rejection.
+   */
   get otherDaemonAt(): string | null {
     return this.#otherDaemonAt;
   }
@@ -109,13 +127,16 @@ export class LinkClient {
     void this.#dial();
   }
 
-  /** This node stops on purpose: it is given no more work, and the controller waits for it. */
+  /**
+   * Reports a deliberate shutdown, so that the controller assigns no new work and waits for the
+   * node.
+   */
   sayGoodbye(): void {
     const data = { ...this.#deps.handlers.heartbeat(), status: 'stopping' as const };
     this.send({ message_type: 'heartbeat', data });
   }
 
-  /** Says goodbye and closes the link. Idempotent; legal before start. */
+  /** Announces the shutdown and closes the link. Idempotent, and safe to call before `start`. */
   stop(): void {
     if (this.#isStopped) return;
     this.#isStopped = true;
@@ -123,45 +144,57 @@ export class LinkClient {
     if (!this.#connection) return;
     this.sayGoodbye();
     this.#connection.close();
-    this.#endFormers();
+    this.#closeReplaced();
   }
 
-  /** Dials now instead of after the pause: where a controller is was just heard. */
+  /**
+   * Dials immediately, skipping the backoff. Used when a controller's address has just been
+   * discovered.
+   */
   retryNow(): void {
     if (this.#isStopped || this.#connection || this.#isDialing) return;
     this.#failures = 0;
     void this.#dial();
   }
 
-  /** Opens the link anew, with the certificate of now; the open one serves until then. */
+  /**
+   * Reconnects with the current certificate. The existing connection is used until the new one is
+   * open.
+   */
   renew(): void {
     if (this.#isStopped) return;
     if (this.#isDialing) this.#isOutdated = true;
     else if (this.#connection) void this.#dial();
   }
 
-  /** False when there is no link: whoever sends must send again once there is one. */
-  send(draft: OutgoingMessage): boolean {
+  /**
+   * Returns false if there is no link or its backlog is full. The caller must resend after
+   * reconnecting.
+   */
+  send(outgoing: OutgoingMessage): boolean {
     const connection = this.#connection;
     if (!connection || connection.backlogBytes > limits.linkBacklogBytesMax) return false;
     const { envelope, clock } = this.#deps;
-    const { line, messageId } = envelope.seal(draft, connection.peerNodeId, clock.wallNow());
-    if (draft.message_type === 'heartbeat' || draft.message_type === 'register') {
-      this.#unanswered.set(messageId, clock.now());
+    const { line, messageId } = envelope.seal(outgoing, connection.peerNodeId, clock.wallNow());
+    if (outgoing.message_type === 'heartbeat' || outgoing.message_type === 'register') {
+      this.#unacked.set(messageId, clock.now());
     }
     connection.write(line);
     return true;
   }
 
-  /** Rejects as the controller says, and with UNAVAILABLE when there is no link (any more). */
+  /** Rejects with the controller's error, or with UNAVAILABLE if the link is down or closes. */
   request<Kind extends Question>(kind: Kind, data: DataOf<Kind>): Promise<AnswerTo<Kind>> {
     const controllerId = this.#connection?.peerNodeId ?? '';
-    return this.#questions.ask(controllerId, kind, data, (draft) => {
-      if (!this.send(draft)) throw new MusterError('UNAVAILABLE', 'there is no link now');
+    return this.#requests.ask(controllerId, kind, data, (outgoing) => {
+      if (!this.send(outgoing))
+        throw new MusterError('UNAVAILABLE', 'there is no link to a controller');
     });
   }
 
-  /** Never rejects: what goes wrong in between is tried again, or this node would never come back. */
+  /**
+   * Never rejects. Every failure schedules a retry, because the node would otherwise stay offline.
+   */
   async #dial(): Promise<void> {
     const { dial, targets, log } = this.#deps;
     if (!this.#connection) this.#cancelTimer();
@@ -179,21 +212,21 @@ export class LinkClient {
         closed: (problem) => this.#closed(generation, problem),
       });
       if (this.#isStopped) return connection.close();
-      if (this.#connection) this.#formers.push(this.#connection);
+      if (this.#connection) this.#replaced.push(this.#connection);
       this.#generation = generation;
       this.#opened(connection);
     } catch (error) {
       const problem = toMusterError(error);
       const where = target && `${target.host}:${target.port}`;
-      log.warn('no link to the controller', {
+      log.warn('failed to connect to the controller', {
         where,
         problem: problem.message,
         details: problem.details,
       });
-      // One that is open, and on which nothing could be said, would stay silent.
-      const silent = this.#generation === generation ? this.#connection : null;
+      // If the connection opened but registration threw, close it. Otherwise it would stay unused.
+      const unused = this.#generation === generation ? this.#connection : null;
       this.#closed(generation, problem);
-      silent?.close();
+      unused?.close();
       this.#retry();
     } finally {
       this.#isDialing = false;
@@ -207,9 +240,9 @@ export class LinkClient {
     const { handlers, log } = this.#deps;
     this.#connection = connection;
     this.#isRegistered = false;
-    this.#refusal = null;
-    this.#unanswered.clear();
-    log.info('the link is open', {
+    this.#rejection = null;
+    this.#unacked.clear();
+    log.info('control link opened', {
       controller: connection.peerNodeId,
       address: connection.address,
     });
@@ -224,27 +257,30 @@ export class LinkClient {
     const { clock, heartbeatMs, handlers } = this.#deps;
     this.#cancelTimer();
     this.#cancelTimer = clock.after(heartbeatMs, () => {
-      if (this.#isUnanswered()) return this.#abandon();
-      // First, so that one that cannot be made does not end the others.
+      if (this.#hasTimedOut()) return this.#abandon();
+      // Schedule the next heartbeat first, so that an exception below does not stop the timer.
       this.#scheduleHeartbeat();
-      if (this.#isRegistered) this.#endFormers();
-      this.#isPlain = false;
+      if (this.#isRegistered) this.#closeReplaced();
+      this.#isResentWithoutMetrics = false;
       this.send({ message_type: 'heartbeat', data: handlers.heartbeat() });
     });
   }
 
-  /** A controller that lost its address or its power closes nothing, and TCP alone waits for minutes. */
-  #isUnanswered(): boolean {
-    const [oldestMs = Number.POSITIVE_INFINITY] = this.#unanswered.values();
+  /**
+   * A controller that loses power or its address does not close the socket, and TCP takes minutes
+   * to notice.
+   */
+  #hasTimedOut(): boolean {
+    const [oldestMs = Number.POSITIVE_INFINITY] = this.#unacked.values();
     const silentMs = this.#deps.clock.now() - oldestMs;
-    return this.#unanswered.size >= unansweredMax && silentMs >= unansweredMs;
+    return this.#unacked.size >= unackedMax && silentMs >= unackedTimeoutMs;
   }
 
   #abandon(): void {
     const connection = this.#connection;
     this.#closed(
       this.#generation,
-      new MusterError('TIMEOUT', 'the controller does not answer on the link'),
+      new MusterError('TIMEOUT', 'the controller stopped acknowledging heartbeats'),
     );
     connection?.close();
   }
@@ -252,71 +288,73 @@ export class LinkClient {
   /** A version 1 controller accepts every node, so the node has to close the link. */
   #rejectVersion(controllerVersion: number): void {
     const connection = this.#connection;
-    this.#refusal = versionMismatch(linkVersion, controllerVersion);
-    this.#closed(this.#generation, new MusterError('UNAVAILABLE', this.#refusal.message));
+    this.#rejection = versionMismatch(linkVersion, controllerVersion);
+    this.#closed(this.#generation, new MusterError('UNAVAILABLE', this.#rejection.message));
     connection?.close();
   }
 
-  #endFormers(): void {
-    for (const former of this.#formers.splice(0)) former.close();
+  #closeReplaced(): void {
+    for (const replaced of this.#replaced.splice(0)) replaced.close();
   }
 
   #closed(generation: number, problem: MusterError | null): void {
     if (generation !== this.#generation) return;
     this.#generation = 0;
-    this.#questions.closed(this.#connection?.peerNodeId ?? '');
+    this.#requests.closed(this.#connection?.peerNodeId ?? '');
     this.#connection = null;
-    this.#endFormers();
-    if (this.#isRegistered) this.#deps.log.info('the link closed', { problem: problem?.message });
+    this.#closeReplaced();
+    if (this.#isRegistered)
+      this.#deps.log.info('control link closed', { problem: problem?.message });
     else {
-      const { message, detail: details, hint: suggestion = whenRefused } = this.#refusal ?? {};
-      const why = { problem: message, details, suggestion };
-      this.#deps.log.warn('the controller closed the link at once', why);
+      const { message, detail: details, hint: suggestion = rejectionHint } = this.#rejection ?? {};
+      const fields = { problem: message, details, suggestion };
+      this.#deps.log.warn('the controller closed the link before registration', fields);
     }
     this.#deps.handlers.disconnected(problem);
     if (!this.#isDialing) this.#retry();
   }
 
   #retry(): void {
-    // It may have been stopped while it was dialling, or an open link was to be renewed.
+    // The client may have been stopped while dialling, or a renewal failed and the old link is
+    // still open.
     if (this.#isStopped || this.#connection) return;
     const { clock, random } = this.#deps;
     const ceilingMs = Math.min(backOffMaxMs, backOffMinMs * 2 ** Math.min(this.#failures, 10));
     this.#failures += 1;
-    // Half of it is certain, half is chance, so that many nodes do not come back at once.
+    // Randomise half of the delay, so that nodes do not all reconnect at the same time.
     const delayMs = ceilingMs / 2 + (random.uint32() / 2 ** 32) * (ceilingMs / 2);
     this.#cancelTimer();
     this.#cancelTimer = clock.after(delayMs, () => void this.#dial());
   }
 
   #lines(generation: number, lines: readonly string[]): void {
-    const isFormer = generation !== this.#generation;
+    const isReplaced = generation !== this.#generation;
     for (const line of lines) {
       // An earlier line of the same batch may have closed the link.
       if (this.#connection === null) return;
       const decoded = decodeLine(line);
       if (!decoded.ok) {
         const { problem, detail } = decoded;
-        this.#deps.log.warn('the controller sent an unreadable line', { problem, detail });
-      } else if (isFormer) this.#takeLate(decoded.message);
-      else this.#take(decoded.message);
+        this.#deps.log.warn('received an invalid message from the controller', { problem, detail });
+      } else if (isReplaced) this.#handleLate(decoded.message);
+      else this.#handle(decoded.message);
     }
   }
 
-  /** What the controller said before it knew of the new link. */
-  #takeLate(message: LinkMessage): void {
-    if (this.#questions.take(this.#connection?.peerNodeId ?? '', message)) return;
-    if (!restated.has(message.message_type)) this.#deps.handlers.message(message);
+  /** Handles a message that the controller sent on a replaced connection. */
+  #handleLate(message: LinkMessage): void {
+    if (this.#requests.take(this.#connection?.peerNodeId ?? '', message)) return;
+    if (!resentOnRegister.has(message.message_type)) this.#deps.handlers.message(message);
   }
 
-  #take(message: LinkMessage): void {
+  #handle(message: LinkMessage): void {
     const { handlers } = this.#deps;
     if (message.message_type === 'ack') {
       const version = registeredVersion(message);
       if (version !== null && version !== linkVersion) return this.#rejectVersion(version);
-      const sentMs = this.#unanswered.get(message.data.original_message_id);
+      const sentMs = this.#unacked.get(message.data.original_message_id);
       if (sentMs !== undefined) {
-        this.#unanswered.delete(message.data.original_message_id);
+        this.#unacked.delete(message.data.original_message_id);
         this.#failures = 0;
         handlers.lease(sentMs);
         if (version !== null && this.#connection) {
@@ -327,21 +365,25 @@ export class LinkClient {
         return;
       }
     }
-    if (this.#questions.take(this.#connection?.peerNodeId ?? '', message)) return;
+    if (this.#requests.take(this.#connection?.peerNodeId ?? '', message)) return;
     if (message.message_type === 'error') {
       if (!this.#isRegistered) {
-        this.#refusal = message.data;
+        this.#rejection = message.data;
         this.#otherDaemonAt = message.data.other_address ?? null;
       }
-      this.#refused(message.data.original_message_id);
+      this.#resendWithoutMetrics(message.data.original_message_id);
     }
     handlers.message(message);
   }
 
-  /** What this node measured may be beyond what a controller reads: its leases must not depend on that. */
-  #refused(messageId: string | undefined): void {
-    if (messageId === undefined || this.#isPlain || !this.#unanswered.delete(messageId)) return;
-    this.#isPlain = true;
+  /**
+   * Resends a rejected heartbeat without metrics, so that leases do not depend on the metrics being
+   * valid.
+   */
+  #resendWithoutMetrics(messageId: string | undefined): void {
+    if (messageId === undefined || this.#isResentWithoutMetrics || !this.#unacked.delete(messageId))
+      return;
+    this.#isResentWithoutMetrics = true;
     const { status, active_tasks, last_activity } = this.#deps.handlers.heartbeat();
     const data = { system_metrics: {}, status, active_tasks, last_activity };
     this.send({ message_type: 'heartbeat', data });

@@ -1,3 +1,4 @@
+/** Tests disk cleanup at startup and the PATH given to tasks. */
 import assert from 'node:assert/strict';
 import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -6,7 +7,7 @@ import { test } from 'node:test';
 import { createSmallDisk, whyNoSmallDisks } from '../../../tests/support/small-disk.ts';
 import { makeRoomToStart, pathOfTasks, startReserve } from './data-directory.ts';
 
-test('a full disk has room for a start: what is of least use goes first, and no more than it takes', {
+test('startup on a full disk deletes the least useful data first, and no more than necessary', {
   skip: whyNoSmallDisks,
 }, async (t) => {
   const disk = createSmallDisk(64);
@@ -20,7 +21,7 @@ test('a full disk has room for a start: what is of least use goes first, and no 
   writeFileSync(cached, Buffer.alloc(3 << 20));
 
   await makeRoomToStart(home, store);
-  assert.ok(existsSync(cached), 'there is enough');
+  assert.ok(existsSync(cached), 'nothing is deleted while there is enough space');
   disk.fill();
   await makeRoomToStart(home, store);
   assert.deepEqual([existsSync(cached), existsSync(reserve)], [false, true]);
@@ -29,7 +30,7 @@ test('a full disk has room for a start: what is of least use goes first, and no 
   assert.equal(existsSync(reserve), false);
 });
 
-test('ended attempts make room wherever they are, when it is their disk that is full', {
+test('finished attempts are deleted only from the disk that is full', {
   skip: whyNoSmallDisks,
 }, async (t) => {
   const full = createSmallDisk(64);
@@ -50,8 +51,8 @@ test('ended attempts make room wherever they are, when it is their disk that is 
   assert.deepEqual(outputs.map(existsSync), [false, true]);
 });
 
-test('tasks are told of no folder of programs that is closed to them', {
-  skip: process.getuid?.() === 0 ? false : 'own uids need root',
+test('the task PATH omits directories that tasks cannot access', {
+  skip: process.getuid?.() === 0 ? false : 'separate task uids require root',
 }, async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'muster-path-'));
   t.after(() => rmSync(directory, { recursive: true }));

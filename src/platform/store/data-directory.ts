@@ -1,3 +1,7 @@
+/**
+ * The data directory (MUSTER_HOME): locations of the store, the configuration file and attempts,
+ * and disk cleanup at startup.
+ */
 import { createHash } from 'node:crypto';
 import {
   chmod,
@@ -18,22 +22,24 @@ import type { Store } from './ports.ts';
 import { Reserve, reservePath } from './sqlite/ballast.ts';
 import type { SqliteStoreOptions } from './sqlite/store.ts';
 
-/** Name of the store's file, in MUSTER_HOME and in a backup. */
+/** The store's file name, in the data directory and in a backup. */
 export const storeFileName = 'store.sqlite';
 
-/** Where the store is that the setting `store` names. Throws INVALID_CONFIG. */
+/** Resolves the `store` setting to a file path. Throws INVALID_CONFIG. */
 export function storePath(setting: string, home: string): string {
   if (setting === 'sqlite') return join(home, storeFileName);
   const path = /^sqlite:(?:\/\/)?(.+)$/.exec(setting)?.[1];
   if (path !== undefined) return isAbsolute(path) ? path : join(home, path);
-  throw new MusterError('INVALID_CONFIG', 'this store is not known', {
-    // A URL may hold a password.
+  throw new MusterError('INVALID_CONFIG', 'unsupported store type', {
+    // Show only the scheme, because a URL may contain a password.
     details: `the setting store begins with ${JSON.stringify(setting.split(':')[0])}`,
     suggestion: 'use `sqlite`, or `sqlite:PATH`',
   });
 }
 
-/** Code that only some nodes need is loaded only there: memory is what old machines lack. */
+/**
+ * Opens the store. The SQLite code is loaded lazily, to save memory on nodes that have no store.
+ */
 export async function openStore(options: SqliteStoreOptions): Promise<Store> {
   const { createSqliteStore } = await import('./sqlite/store.ts');
   const store = createSqliteStore(options);
@@ -41,19 +47,19 @@ export async function openStore(options: SqliteStoreOptions): Promise<Store> {
   return store;
 }
 
-/** With less than this a node cannot start. */
+/** The free space that a node needs in order to start. */
 const startBytesMin = 1 << 20;
-/** The same of the files that it makes, where a disk has room for a fixed number. */
+/** The free inodes that a node needs, on file systems with a fixed number of them. */
 const startFilesMin = 100;
 
-/** What a node without a store keeps for its next start; a store has a reserve of its own. */
+/** The ballast file that lets a node without a store start on a full disk. A store has its own. */
 export function startReserve(home: string): Reserve {
   return new Reserve(join(home, 'start'), 2 * startBytesMin);
 }
 
 /**
- * A node that cannot start frees no space either: on a full disk what it can do without goes, one after the
- * other, until there is room.
+ * On a full disk, deletes expendable data one item at a time until there is enough space to start.
+ * A node that cannot start could not free any space.
  */
 export async function makeRoomToStart(
   home: string,
@@ -73,7 +79,7 @@ export async function makeRoomToStart(
   }
 }
 
-/** False also where there is no such folder, and of file systems that do not tell. */
+/** Also false if the directory does not exist or the file system does not report its usage. */
 async function isFull(directory: string): Promise<boolean> {
   const disk = await statfs(directory).catch(() => undefined);
   if (disk === undefined || disk.blocks === 0) return false;
@@ -82,18 +88,20 @@ async function isFull(directory: string): Promise<boolean> {
   );
 }
 
-/** Deletes all that a node has kept, also outside its folder. */
+/** Deletes all of a node's data, including attempts stored outside the data directory. */
 export async function removeState(home: string): Promise<void> {
   const names = await readdir(home);
   const inHome = names.map((name) => join(home, name));
   for (const path of [attemptsElsewhere(home), ...inHome]) {
     await removeTree(path);
   }
-  // A disk of its own stays where it is.
+  // This fails if the directory is a mount point, which then stays.
   await rmdir(home).catch(() => {});
 }
 
-/** The default file need not be there; one that was named must. */
+/**
+ * Reads the configuration file. The default file is optional; an explicitly named file must exist.
+ */
 export async function readConfigFile(
   home: string,
   named: string | null,
@@ -112,16 +120,16 @@ export async function readConfigFile(
   }
 }
 
-/** Where attempts are whose users cannot reach the home. */
+/** The attempts directory to use when task users cannot reach the data directory. */
 export function attemptsElsewhere(home: string): string {
   const name = createHash('sha256').update(home).digest('hex').slice(0, 16);
   return join('/var/lib/muster-attempts', name);
 }
 
 /**
- * Where the folders of the attempts are. As root they run under uids of their own, which must be able
- * to reach them: MUSTER_HOME may be passed through (its contents are private all the same), but a home
- * below a closed folder, such as /root, cannot hold them.
+ * Returns the parent of the attempt directories. Under a root daemon, attempts run as separate
+ * uids, which must be able to reach their directories. The data directory is made traversable (its
+ * contents stay private), but it cannot be used if it is below a private directory such as /root.
  */
 export async function attemptsRoot(home: string): Promise<string> {
   const isRoot = process.getuid?.() === 0;
@@ -129,26 +137,26 @@ export async function attemptsRoot(home: string): Promise<string> {
   await mkdir(home, { recursive: true, mode: 0o711 });
   await chmod(home, 0o711);
   if (await isReachable(home)) return join(home, 'attempts');
-  const elsewhere = attemptsElsewhere(home);
-  await mkdir(elsewhere, { recursive: true, mode: 0o711 });
-  return elsewhere;
+  const external = attemptsElsewhere(home);
+  await mkdir(external, { recursive: true, mode: 0o711 });
+  return external;
 }
 
 /**
- * Of the daemon's PATH, what its tasks can use: as root they run under uids of their own. The names of
- * folders that are closed to them are nobody's business.
+ * Returns the PATH for tasks. Under a root daemon, tasks run as separate uids, so directories that
+ * they cannot access are removed, which also keeps those names private.
  */
 export async function pathOfTasks(path: string | undefined): Promise<string> {
-  const usual = '/usr/local/bin:/usr/bin:/bin';
-  if (path === undefined || process.getuid?.() !== 0) return path ?? usual;
+  const defaultPath = '/usr/local/bin:/usr/bin:/bin';
+  if (path === undefined || process.getuid?.() !== 0) return path ?? defaultPath;
   const directories = [...new Set(path.split(':'))];
-  const areOpen = await Promise.all(
+  const areReachable = await Promise.all(
     directories.map((directory) => realpath(directory).then(isReachable, () => false)),
   );
-  return directories.filter((_, at) => areOpen[at]).join(':') || usual;
+  return directories.filter((_, at) => areReachable[at]).join(':') || defaultPath;
 }
 
-/** May everybody pass through it and all folders above? */
+/** Whether all users can traverse the directory and all of its ancestors. */
 async function isReachable(path: string): Promise<boolean> {
   for (let directory = path; ; directory = dirname(directory)) {
     if (((await stat(directory)).mode & 0o001) === 0) return false;

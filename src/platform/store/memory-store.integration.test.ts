@@ -1,3 +1,4 @@
+/** Tests the simulated latency, faults and crashes of the in-memory store. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MusterError } from '../../lib/errors.ts';
@@ -5,7 +6,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import { createMemoryStore } from './testing/memory-store.ts';
 import { insert, newTask, taskId } from './testing/records.ts';
 
-/** A clock that a test moves by hand. */
+/** Returns a clock that the test advances manually. */
 function manualClock() {
   let nowMs = 0;
   let timers: { dueMs: number; callback: () => void }[] = [];
@@ -20,7 +21,7 @@ function manualClock() {
       };
     },
   };
-  /** Runs every timer that falls due, and lets promises settle. */
+  /** Runs all timers that become due, and lets promises settle. */
   const advance = async (ms: number) => {
     const endMs = nowMs + ms;
     for (;;) {
@@ -37,7 +38,7 @@ function manualClock() {
   return { clock, advance };
 }
 
-/** Notes the numbers of the commits that were acknowledged. */
+/** Commits one task per number. The returned list fills up as commits are acknowledged. */
 function commitEach(store: ReturnType<typeof createMemoryStore>, numbers: readonly number[]) {
   const acknowledged: number[] = [];
   for (const n of numbers) {
@@ -46,7 +47,7 @@ function commitEach(store: ReturnType<typeof createMemoryStore>, numbers: readon
   return acknowledged;
 }
 
-test('commits take as long as they are told to and keep their order', async () => {
+test('commits take their configured time and complete in order', async () => {
   const { clock, advance } = manualClock();
   const durations = [30, 10, 10];
   const latency = { clock, commitMs: () => durations.shift() ?? 0 };
@@ -56,10 +57,10 @@ test('commits take as long as they are told to and keep their order', async () =
   await advance(29);
   assert.deepEqual([acknowledged, await store.activeTasks()], [[], []]);
   await advance(1);
-  assert.deepEqual(acknowledged, [1, 2, 3], 'the short ones waited for the long one before them');
+  assert.deepEqual(acknowledged, [1, 2, 3], 'short commits wait for the earlier long one');
 });
 
-test('the commit that is told to fail fails, and the others do not', async () => {
+test('an injected fault fails only its own commit', async () => {
   const full = new MusterError('STORAGE_FULL', 'the disk is full');
   const store = createMemoryStore({ commitFault: (n) => (n === 2 ? full : undefined) });
   await store.open();
@@ -73,7 +74,7 @@ test('the commit that is told to fail fails, and the others do not', async () =>
   assert.equal(await store.task(taskId(2)), undefined);
 });
 
-test('a crash keeps what was acknowledged and never answers the rest', async () => {
+test('a crash keeps acknowledged commits and never settles the others', async () => {
   const { clock, advance } = manualClock();
   const store = createMemoryStore({ latency: { clock, commitMs: () => 10 } });
   await store.open();
@@ -90,7 +91,7 @@ test('a crash keeps what was acknowledged and never answers the rest', async () 
   assert.deepEqual(ids, [taskId(1), taskId(4)]);
 });
 
-test('a crash may leave the first of the waiting commits written', async () => {
+test('a crash can persist a prefix of the unacknowledged commits', async () => {
   const { clock, advance } = manualClock();
   const store = createMemoryStore({ latency: { clock, commitMs: () => 10 } });
   await store.open();
@@ -103,7 +104,7 @@ test('a crash may leave the first of the waiting commits written', async () => {
   assert.deepEqual(ids, [taskId(1), taskId(2)]);
 });
 
-test('a store in memory has no backup and says so', async () => {
+test('the in-memory store rejects backups', async () => {
   const store = createMemoryStore();
   await store.open();
   await assert.rejects(store.backup('/tmp/x'), { code: 'METHOD_NOT_ALLOWED' });

@@ -1,3 +1,4 @@
+/** Tests the list of schema migrations and the detection of pending ones. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
@@ -5,7 +6,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { ownMigrations, pendingMigrations } from './sqlite/migrate.ts';
 
-test('the steps of the schema are the numbered files of its folder, in order, with their SHA-256', () => {
+test('the migrations match the numbered files in the directory, in order and by SHA-256', () => {
   const directory = join(import.meta.dirname, 'sqlite', 'migrations');
   const files = readdirSync(directory).toSorted();
   assert.deepEqual(
@@ -20,7 +21,7 @@ test('the steps of the schema are the numbered files of its folder, in order, wi
   );
 });
 
-test('what is not applied yet is pending; a newer or a changed step is refused', () => {
+test('unapplied migrations are pending, and unknown or modified ones are rejected', () => {
   const step = (number: number) => ({
     number,
     name: `000${number}-x`,

@@ -1,17 +1,23 @@
+/** The interface of the controller's durable store. */
 import type { AttemptRecord, AuditRecord, TaskRecord } from '../../tasks/model/records.ts';
 import type { TaskState } from '../../tasks/model/states.ts';
 
-/** One change. A commit is a list of them, applied in order, all or nothing. */
+/** One change. A commit applies a list of writes in order and atomically. */
 export type Write =
-  /** Inserts the task; CONFLICT if the id exists. Tasks are inserted in the order of creation. */
+  /** Inserts a task. CONFLICT if the id exists. Tasks must be inserted in creation order. */
   | { readonly kind: 'task.insert'; readonly task: TaskRecord }
-  /** Replaces all of the task but id, owner, spec, priority, createdAt; NOT_FOUND without the task. */
+  /**
+   * Replaces all fields except id, owner, spec, priority and createdAt. NOT_FOUND if the task is
+   * missing.
+   */
   | { readonly kind: 'task.update'; readonly task: TaskRecord }
-  /** Deletes an ended task with its attempts; NOT_FOUND without one. */
+  /** Deletes a finished task and its attempts. NOT_FOUND if there is no such finished task. */
   | { readonly kind: 'task.delete'; readonly id: string }
-  /** Inserts or replaces the attempt (key: taskId, attempt); NOT_FOUND without the task. */
+  /**
+   * Inserts or replaces an attempt, keyed by taskId and attempt. NOT_FOUND if the task is missing.
+   */
   | { readonly kind: 'attempt.put'; readonly attempt: AttemptRecord }
-  /** Inserts or replaces a small document: nodes, keys, join codes, revocations, sessions, settings. */
+  /** Inserts or replaces a small document, such as a node, key, join code, session or setting. */
   | {
       readonly kind: 'document.put';
       readonly collection: string;
@@ -22,72 +28,94 @@ export type Write =
   | { readonly kind: 'audit.append'; readonly audit: AuditRecord };
 
 export interface TaskFilter {
-  /** Any of these; empty or absent means all. */
+  /** Matches any of these states. Empty or absent matches all. */
   readonly states?: readonly TaskState[];
   readonly nodeId?: string;
   readonly owner?: string;
   /** Exact name. */
   readonly name?: string;
-  /** Elements of this array; null: only tasks that are no element of any. */
+  /**
+   * Matches the elements of this job array. Null matches only tasks that are not in a job array.
+   */
   readonly group?: string | null;
-  /** Created at or after, wall-clock ms. */
+  /** Matches tasks created at or after this time, in wall-clock milliseconds. */
   readonly createdSince?: number;
 }
 
 export interface Page {
   /** 0-based. */
   readonly offset: number;
-  /** At most `limits.pageSizeMax` at the doors; the store itself takes any. */
+  /** The API limits this to `limits.pageSizeMax`. The store accepts any value. */
   readonly limit: number;
-  /** By creation time; default newest first. */
+  /** Order by creation time. Default: newest first. */
   readonly order?: 'newest' | 'oldest';
 }
 
-/** A page that may begin behind a task, so that nothing is missed or seen twice while tasks come and go. */
+/**
+ * A page with an optional cursor, so that concurrent inserts and deletes cause no gaps or
+ * duplicates.
+ */
 export interface TaskPage extends Page {
-  /** Id of the last task that was seen; `offset` counts from there. Unknown: nothing follows. */
+  /**
+   * The id of the last task seen; `offset` counts from there. An unknown id gives an empty page.
+   */
   readonly after?: string;
 }
 
-/** Elements of an array, in one of two orders. */
+/** Selects a range of a job array's elements. */
 export interface ElementsWanted {
-  /** As they have ended, or by their index, of which each is there once, as it was tried last. */
+  /**
+   * `rank` is the order of completion. `index` returns only the latest task for each array index.
+   */
   readonly by: 'rank' | 'index';
-  /** Only those behind this rank or index. */
+  /** Returns only elements after this rank or index. */
   readonly after: number;
   readonly limit: number;
 }
 
 export interface Paged<Item> {
   readonly items: readonly Item[];
-  /** Matches in all, wherever the page begins. */
+  /** The total number of matches, regardless of where the page starts. */
   readonly total: number;
 }
 
 export interface Retention {
-  /** Finished tasks that stay; the ones that ended first go first, with their attempts. */
+  /**
+   * The number of finished tasks to retain. The earliest to finish are deleted first, with their
+   * attempts.
+   */
   readonly finishedTasksMax: number;
-  /** Audit lines that stay. */
+  /** The number of audit entries to retain. */
   readonly auditMax: number;
-  /** The newest tasks and lines of each owner that those of others do not push out; absent: none. */
+  /**
+   * How many of each owner's newest tasks and audit entries other owners cannot displace. Default:
+   * 0.
+   */
   readonly ownMin?: number;
-  /** Of finished tasks. Past it, who has most of these loses their oldest; absent: none. */
+  /**
+   * Size limit for finished tasks. Above it, the largest owner's oldest are deleted. Absent: no
+   * limit.
+   */
   readonly bytesMax?: number;
 }
 
 /**
- * Durable shared state. Every method may reject with MusterError: STORAGE_FULL (disk full, quota,
- * read-only disk: nothing of that commit is applied, earlier ones stay), INTERNAL (corrupt file),
- * UNAVAILABLE (not open). A commit also with INVALID_ARGUMENT (an id with NUL or half a surrogate
- * pair; other text keeps U+FFFD in their place) and RESOURCE_EXHAUSTED (`limits.waitingWritesMax`).
+ * The controller's durable state. Every method may reject with a MusterError:
+ * - STORAGE_FULL: the disk is full, over quota or read-only. The failed commit is not applied.
+ * - INTERNAL: the file is corrupt.
+ * - UNAVAILABLE: the store is not open.
+ *
+ * `commit` may also reject with RESOURCE_EXHAUSTED (`limits.waitingWritesMax`), or with
+ * INVALID_ARGUMENT if an id contains NUL or a lone surrogate. In other text, these characters are
+ * replaced by U+FFFD.
  */
 export interface Store {
   /**
-   * Opens, checks and migrates. Rejects with INVALID_CONFIG when the file is from a newer Muster,
-   * CONFLICT when another process has it open.
+   * Opens, checks and migrates the store. Rejects with INVALID_CONFIG if a newer Muster wrote the
+   * file, and with CONFLICT if another process has it open.
    */
   open(): Promise<void>;
-  /** Waits for running commits, then closes. Idempotent; legal before open. */
+  /** Waits for commits in progress, then closes. Idempotent, and safe to call before `open`. */
   close(): Promise<void>;
   /**
    * Resolves once all writes are on stable storage. Calls that wait at the same time share one
@@ -96,17 +124,17 @@ export interface Store {
    */
   commit(writes: readonly Write[]): Promise<void>;
   task(id: string): Promise<TaskRecord | undefined>;
-  /** Those that are there, in any order. */
+  /** Returns the tasks that exist, in any order. */
   tasksOf(ids: readonly string[]): Promise<readonly TaskRecord[]>;
   /** Tasks whose id starts with the prefix, at most `limit`, newest first. */
   tasksByPrefix(prefix: string, limit: number): Promise<readonly TaskRecord[]>;
   tasks(filter: TaskFilter, page: TaskPage): Promise<Paged<TaskRecord>>;
-  elements(groupId: string, wanted: ElementsWanted): Promise<readonly TaskRecord[]>;
-  /** Every task that is not terminal, oldest first: what a controller loads when it starts. */
+  elements(groupId: string, query: ElementsWanted): Promise<readonly TaskRecord[]>;
+  /** Returns all unfinished tasks, oldest first. A controller loads them at startup. */
   activeTasks(): Promise<readonly TaskRecord[]>;
-  /** How many tasks are in each state (absent: 0). */
+  /** Returns the number of tasks in each state. States without tasks may be absent. */
   taskCounts(): Promise<Readonly<Partial<Record<TaskState, number>>>>;
-  /** Ended attempts of a task, oldest first. */
+  /** Returns a task's finished attempts, oldest first. */
   attempts(taskId: string): Promise<readonly AttemptRecord[]>;
   document(collection: string, id: string): Promise<unknown>;
   documents(
@@ -114,8 +142,11 @@ export interface Store {
   ): Promise<readonly { readonly id: string; readonly body: unknown }[]>;
   /** Newest first. */
   audit(page: Page): Promise<Paged<AuditRecord>>;
-  /** Deletes history past the bounds, a bounded number of rows per call; resolves with how many. */
+  /**
+   * Deletes a bounded number of rows that exceed the retention limits. Resolves with the number
+   * deleted.
+   */
   prune(retention: Retention): Promise<number>;
-  /** Writes a consistent copy while running; the file must not exist. */
+  /** Writes a consistent online backup. The target file must not exist. */
   backup(path: string): Promise<void>;
 }

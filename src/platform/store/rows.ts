@@ -1,3 +1,4 @@
+/** Converts records to and from rows, for all store implementations. */
 import { MusterError } from '../../lib/errors.ts';
 import type { AttemptOutcome } from '../../tasks/model/outcome.ts';
 import type {
@@ -11,17 +12,17 @@ import { isTerminal } from '../../tasks/model/states.ts';
 import type { Write } from './ports.ts';
 
 /**
- * How records become rows, for every engine: a row is a flat list of cells in a fixed order, so it
- * is a copy by nature, cheap to send to a thread, and means the same in each engine.
+ * A row is a flat list of cells in a fixed order. It shares nothing with the record, is cheap to
+ * send to a thread, and has the same meaning in every store implementation.
  */
 
 export type Cell = string | number | null;
 export type Row = readonly Cell[];
 
-/** A write as engines apply it: its kind, then the cells in the order documented at `encodeWrite`. */
+/** An encoded write: its kind, followed by the cells in the order documented at `encodeWrite`. */
 export type EncodedWrite = readonly [Write['kind'], ...Cell[]];
 
-/** Columns of a task as engines select them, and as `decodeTask` reads them. */
+/** The task columns, in the order that queries select them and `decodeTask` reads them. */
 export const taskColumns = [
   'id',
   'owner',
@@ -72,13 +73,17 @@ export const auditColumns = [
 ] as const;
 
 /**
- * The cells of each kind:
- * `task.insert` as `taskColumns`; `task.update` id, then `taskColumns` from state to rank;
- * `task.delete` id; `attempt.put` as `attemptColumns`; `document.put` collection, id, body; `document.delete`
- * collection, id; `audit.append` as `auditColumns`.
+ * Encodes a write. The cells for each kind are:
+ * - `task.insert`: `taskColumns`
+ * - `task.update`: id, then `taskColumns` from state to rank
+ * - `task.delete`: id
+ * - `attempt.put`: `attemptColumns`
+ * - `document.put`: collection, id, body
+ * - `document.delete`: collection, id
+ * - `audit.append`: `auditColumns`
  *
- * Throws INVALID_ARGUMENT for what no engine could keep: a key that is not text, a time or count
- * that is not an integer, a body without a JSON form.
+ * Throws INVALID_ARGUMENT for a key that is not valid text, a time or count that is not an integer,
+ * or a body that cannot be serialised as JSON.
  */
 export function encodeWrite(write: Write): EncodedWrite {
   switch (write.kind) {
@@ -114,7 +119,7 @@ function encodeTask(task: TaskRecord): Cell[] {
   ];
 }
 
-/** What an update replaces. */
+/** Encodes the columns that an update replaces. */
 function encodeProgress(task: TaskRecord): Cell[] {
   const finishedAt = isTerminal(task.state) ? (task.endedAt ?? task.createdAt) : null;
   return [
@@ -161,7 +166,7 @@ function encodeAudit(audit: AuditRecord): Cell[] {
   ];
 }
 
-// Rows come back as the encoders above have written them: that is the reason of the casts below.
+// The casts below are safe because the encoders above wrote these rows.
 
 type TaskRow = readonly [
   id: string,
@@ -190,14 +195,14 @@ type TaskRow = readonly [
 ];
 
 export function decodeTask(row: Row): TaskRecord {
-  const [id, owner, , priority, createdAt, ...more] = row as TaskRow; // see above
+  const [id, owner, , priority, createdAt, ...more] = row as TaskRow; // Written by `encodeTask`.
   const [groupId, generation, element, ...progress] = more;
   const [state, reason, cancelReason, attempt, nodeId, retries, losses, ...ends] = progress;
   const [notBefore, assignedAt, startedAt, endedAt, outcome, , rank, spec] = ends;
   return {
     id,
     owner,
-    spec: JSON.parse(spec) as TaskSpec, // see above
+    spec: JSON.parse(spec) as TaskSpec, // Written by `encodeTask`.
     priority,
     createdAt,
     group: groupId === null ? null : groupOf(groupId, generation ?? 0, element),
@@ -234,7 +239,7 @@ type AttemptRow = readonly [
 ];
 
 export function decodeAttempt(row: Row): AttemptRecord {
-  const [taskId, attempt, nodeId, state, reason, ...times] = row as AttemptRow; // see above
+  const [taskId, attempt, nodeId, state, reason, ...times] = row as AttemptRow; // From `encodeAttempt`.
   const [assignedAt, startedAt, endedAt, outcome] = times;
   return {
     taskId,
@@ -250,7 +255,7 @@ export function decodeAttempt(row: Row): AttemptRecord {
 }
 
 function decodeOutcome(outcome: string | null): AttemptOutcome | null {
-  return outcome === null ? null : (JSON.parse(outcome) as AttemptOutcome); // see above
+  return outcome === null ? null : (JSON.parse(outcome) as AttemptOutcome); // Written by an encoder.
 }
 
 type AuditRow = readonly [
@@ -264,7 +269,7 @@ type AuditRow = readonly [
 ];
 
 export function decodeAudit(row: Row): AuditRecord {
-  const [at, actor, action, subject, source, result, details] = row as AuditRow; // see above
+  const [at, actor, action, subject, source, result, details] = row as AuditRow; // From `encodeAudit`.
   return { at, actor, action, subject, source, result, details };
 }
 
@@ -273,26 +278,26 @@ export interface StoredDocument {
   readonly body: unknown;
 }
 
-/** From id and body. */
+/** Decodes a row of id and body. */
 export function decodeDocument([id, body]: Row): StoredDocument {
   return { id: String(id), body: JSON.parse(String(body)) };
 }
 
-/** NUL and lone surrogates: text that not every engine can keep. */
+/** Not every database can store NUL or lone surrogates. */
 function isStorable(value: string): boolean {
   return value.isWellFormed() && !value.includes('\0');
 }
 
-/** A key must come back as it went in, so what cannot be kept exactly is refused. */
+/** A key must round-trip exactly, so unstorable characters are rejected. */
 function key(value: string): string {
   if (isStorable(value)) return value;
   throw new MusterError('INVALID_ARGUMENT', 'this name cannot be stored', {
-    details: `${JSON.stringify(value)} contains a NUL character or half a surrogate pair`,
+    details: `${JSON.stringify(value)} contains a NUL character or a lone surrogate`,
     suggestion: 'use another name',
   });
 }
 
-/** Text for people: a character that cannot be kept becomes U+FFFD, the sign for just that. */
+/** In display text, unstorable characters are replaced by U+FFFD. */
 function text(value: string): string {
   return isStorable(value) ? value : value.toWellFormed().replaceAll('\0', '\uFFFD');
 }
@@ -315,12 +320,14 @@ function optionalInteger(value: number | null): number | null {
 function json(value: unknown): string {
   const encoded = tryStringify(value);
   if (typeof encoded === 'string') return encoded;
-  throw new MusterError('INVALID_ARGUMENT', 'this value has no JSON form', {
+  throw new MusterError('INVALID_ARGUMENT', 'the value cannot be serialised as JSON', {
     details: encoded === undefined ? `it is of type ${typeof value}` : encoded.message,
   });
 }
 
-/** What `JSON.stringify` really does: undefined for functions and symbols, an error for cycles. */
+/**
+ * Calls `JSON.stringify`, which returns undefined for functions and symbols and throws on cycles.
+ */
 function tryStringify(value: unknown): string | undefined | Error {
   try {
     return JSON.stringify(value);
@@ -334,24 +341,27 @@ function optionalJson(value: unknown): string | null {
 }
 
 /**
- * How many rows each owner can lose of a table that is too long: nobody pushes out the newest `ownMin` of
- * another one by doing much. With very many owners that is less, so that there is always enough to lose.
- * @param held rows by owner
+ * Returns how many of each owner's rows may be pruned from an oversized table. Each owner's newest
+ * `ownMin` rows are protected from the activity of other owners. With many owners, the protected
+ * number is reduced so that the table can always shrink to `max`.
+ * @param held The number of rows of each owner.
  */
 export function spareRows(
   held: ReadonlyMap<string, number>,
   { max, ownMin }: { readonly max: number; readonly ownMin: number },
 ): Map<string, number> {
-  const own = Math.min(ownMin, Math.floor(max / Math.max(1, held.size)));
+  const protectedRows = Math.min(ownMin, Math.floor(max / Math.max(1, held.size)));
   return new Map(
-    [...held].map(([owner, rows]) => [owner, rows - own] as const).filter(([, rows]) => rows > 0),
+    [...held]
+      .map(([owner, rows]) => [owner, rows - protectedRows] as const)
+      .filter(([, rows]) => rows > 0),
   );
 }
 
-/** Takes a row of this owner away; false: the owner has none to lose. */
-export function takeSpare(spare: Map<string, number>, owner: string): boolean {
-  const left = spare.get(owner) ?? 0;
-  if (left > 1) spare.set(owner, left - 1);
-  else spare.delete(owner);
+/** Decrements the owner's count of prunable rows. Returns false if the owner has none left. */
+export function takeSpare(evictable: Map<string, number>, owner: string): boolean {
+  const left = evictable.get(owner) ?? 0;
+  if (left > 1) evictable.set(owner, left - 1);
+  else evictable.delete(owner);
   return left > 0;
 }

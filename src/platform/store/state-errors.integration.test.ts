@@ -1,3 +1,4 @@
+/** Tests the diagnosis of missing or damaged controller state at startup. */
 import assert from 'node:assert/strict';
 import { mkdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -8,7 +9,7 @@ import { writeAuthorityFiles } from '../../lib/system/private-files.ts';
 import type { Write } from './ports.ts';
 import { storeAt, temporaryDirectory } from './testing/sqlite-store.ts';
 
-test('a controller that could not start with what it has is told what it has lost', async (context) => {
+test('a controller that cannot start reports which part of its state is missing', async (context) => {
   const home = temporaryDirectory(context);
   await openIdentity(home, {});
   const path = join(home, 'store.sqlite');
@@ -23,7 +24,7 @@ test('a controller that could not start with what it has is told what it has los
     const store = storeAt(context, path);
     await store.open();
     await store.commit(writes);
-    assert.equal(await problem(), undefined, 'it is in use');
+    assert.equal(await problem(), undefined, 'the store is in use');
     await store.close();
   };
   await withStore();
@@ -33,7 +34,7 @@ test('a controller that could not start with what it has is told what it has los
   await writeFile(path, 'damaged');
   assert.match((await problem()) ?? '', /lost its store/);
 
-  assert.equal(await problem(null), undefined, 'a first start that was cut short');
+  assert.equal(await problem(null), undefined, 'an interrupted first start is not an error');
   await rm(join(home, 'identity'), { recursive: true });
   assert.match((await problem(null)) ?? '', /lost its identity/);
   await mkdir(join(home, 'restore.partial'));

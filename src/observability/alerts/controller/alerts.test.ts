@@ -1,3 +1,4 @@
+/** Tests the alerting service with a manual clock, an in-memory store and a fake channel. */
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { until } from '../../../../tests/support/until.ts';
@@ -18,7 +19,7 @@ import { ChannelFeeder } from './delivery.ts';
 
 const minuteMs = 60_000;
 
-/** A machine that is well. */
+/** Returns the status of a healthy node. */
 function machine(name: string): NodeStatus {
   return {
     id: `id-${name}`,
@@ -48,8 +49,8 @@ function machine(name: string): NodeStatus {
   };
 }
 
-/** A channel that keeps what it is told, or fails. */
-class Listener implements AlertChannel {
+/** A channel that records its messages, or fails on demand. */
+class RecordingChannel implements AlertChannel {
   readonly name = 'webhook';
   readonly target = 'here';
   readonly told: AlertMessage[] = [];
@@ -71,10 +72,10 @@ interface World {
   readonly certificates: { name: string; until: string; isSoon: boolean }[];
   readonly clock: ManualClock;
   readonly store: Store;
-  readonly listener: Listener;
+  readonly listener: RecordingChannel;
   readonly events: ClusterEvent[];
   nodes: NodeStatus[];
-  /** Starts the service as a controller that starts anew does. */
+  /** Starts a new service instance on the same store, as a controller restart does. */
   start(): Promise<Alerts>;
 }
 
@@ -87,7 +88,7 @@ async function world(t: TestContext): Promise<World> {
   const it: World = {
     clock,
     store,
-    listener: new Listener(),
+    listener: new RecordingChannel(),
     events,
     nodes: [machine('nas')],
     certificates: [],
@@ -107,7 +108,7 @@ async function world(t: TestContext): Promise<World> {
       });
       t.after(() => alerts.stop());
       await alerts.start();
-      // Just after its start it accuses no node.
+      // Skip the startup grace period, during which nodes are not reported offline.
       clock.advance(minuteMs);
       return alerts;
     },
@@ -115,14 +116,14 @@ async function world(t: TestContext): Promise<World> {
   return it;
 }
 
-/** Lets the time pass, looks, and waits until what is to be told was tried. */
-async function pass(it: World, alerts: Alerts, ms: number): Promise<void> {
+/** Advances the clock, evaluates the rules and waits for the delivery attempts. */
+async function advance(it: World, alerts: Alerts, ms: number): Promise<void> {
   it.clock.advance(ms);
   await alerts.look();
   await settled(alerts);
 }
 
-/** Messages and commits of this test take a few turns of the event loop, and no time. */
+/** Deliveries and commits in these tests take a few event loop iterations but no clock time. */
 async function settled(alerts: Alerts): Promise<void> {
   for (let turn = 0; turn < 20; turn++) await new Promise((resolve) => setImmediate(resolve));
   await alerts.look();
@@ -134,29 +135,29 @@ const hot = (): NodeStatus => ({
 });
 const offline = (): NodeStatus => ({ ...machine('nas'), state: 'offline', cause: 'silence' });
 
-test('a certificate that nobody has renewed is told of', async (t) => {
+test('an expiring certificate sends a notification', async (t) => {
   const it = await world(t);
   it.certificates.push({ name: 'home', until: '2027-01-01', isSoon: false });
   const alerts = await it.start();
-  await pass(it, alerts, 0);
+  await advance(it, alerts, 0);
   assert.equal(it.listener.told.length, 0);
   it.certificates.splice(0, 1, { name: 'home', until: '2027-01-01', isSoon: true });
-  await pass(it, alerts, 0);
-  assert.match(it.listener.told[0]?.title ?? '', /home ends on 2027-01-01/);
+  await advance(it, alerts, 0);
+  assert.match(it.listener.told[0]?.title ?? '', /home expires on 2027-01-01/);
 });
 
-test('people are told once that it begins and once that it is over', async (t) => {
+test('an alert sends one notification when it fires and one when it resolves', async (t) => {
   const it = await world(t);
   const alerts = await it.start();
   it.nodes = [hot()];
-  await pass(it, alerts, 1000);
+  await advance(it, alerts, 1000);
   assert.equal(alerts.pending.length, 1);
   assert.deepEqual(it.listener.lines, []);
-  for (let minute = 0; minute < 8; minute++) await pass(it, alerts, minuteMs);
+  for (let minute = 0; minute < 8; minute++) await advance(it, alerts, minuteMs);
   assert.deepEqual(it.listener.lines, ['gpu_hot firing']);
-  assert.match(it.listener.told[0]?.title ?? '', /^\[home\] GPU 0 of nas \(RTX\) has 91 °C$/);
+  assert.match(it.listener.told[0]?.title ?? '', /^\[home\] GPU 0 on nas \(RTX\) is at 91 °C$/);
   it.nodes = [machine('nas')];
-  for (let minute = 0; minute < 3; minute++) await pass(it, alerts, minuteMs);
+  for (let minute = 0; minute < 3; minute++) await advance(it, alerts, minuteMs);
   assert.deepEqual(it.listener.lines, ['gpu_hot firing', 'gpu_hot resolved']);
   assert.deepEqual(
     it.events.map(({ kind, what, node }) => [kind, what, node]),
@@ -167,27 +168,27 @@ test('people are told once that it begins and once that it is over', async (t) =
   );
 });
 
-test('a restart between firing and resolved repeats nothing and forgets nothing', async (t) => {
+test('a restart while an alert is firing neither repeats nor loses notifications', async (t) => {
   const it = await world(t);
   const first = await it.start();
   it.nodes = [offline()];
-  await pass(it, first, 1000);
-  await pass(it, first, 6 * minuteMs);
+  await advance(it, first, 1000);
+  await advance(it, first, 6 * minuteMs);
   assert.deepEqual(it.listener.lines, ['node_offline firing']);
   await first.stop();
   const second = await it.start();
-  await pass(it, second, 1000);
+  await advance(it, second, 1000);
   assert.equal(second.firing.length, 1);
   it.nodes = [machine('nas')];
-  await pass(it, second, 1000);
+  await advance(it, second, 1000);
   assert.deepEqual(it.listener.lines, ['node_offline firing', 'node_offline resolved']);
   const third = await it.start();
-  await pass(it, third, 1000);
+  await advance(it, third, 1000);
   assert.equal(third.resolved.length, 1);
   assert.equal(it.listener.told.length, 2);
 });
 
-test('a restart forgets no task that failed shortly before', async (t) => {
+test('recent task failures still count after a restart', async (t) => {
   const it = await world(t);
   it.clock.advance(60 * minuteMs);
   const ended = (minutesAgo: number, state: 'failed' | 'completed') => {
@@ -203,55 +204,55 @@ test('a restart forgets no task that failed shortly before', async (t) => {
   await it.store.commit(tasks.map((task, n) => ({ kind: 'task.insert', task: newTask(n, task) })));
   const alerts = await it.start();
   await alerts.setRule('tasks_failed', { threshold: 1 }, audit);
-  await pass(it, alerts, 1000);
+  await advance(it, alerts, 1000);
   assert.match(alerts.firing[0]?.text ?? '', /^2 tasks failed/);
-  await pass(it, alerts, 12 * minuteMs);
+  await advance(it, alerts, 12 * minuteMs);
   assert.equal(alerts.firing.length, 0);
 });
 
-test('what could not be told is told later, also after a restart, and how it does is shown', async (t) => {
+test('failed deliveries show in the channel status and are retried, also after a restart', async (t) => {
   const it = await world(t);
   const first = await it.start();
   it.listener.isFailing = true;
   it.nodes = [offline()];
-  await pass(it, first, 1000);
-  await pass(it, first, 5 * minuteMs);
+  await advance(it, first, 1000);
+  await advance(it, first, 5 * minuteMs);
   const view = first.channels[0]?.view();
   assert.equal(view?.state, 'failing');
   assert.equal(view.error, 'nobody there: ');
   assert.equal(view.waiting, 1);
   await first.stop();
   const second = await it.start();
-  await pass(it, second, 1000);
+  await advance(it, second, 1000);
   it.nodes = [machine('nas')];
-  await pass(it, second, 1000);
+  await advance(it, second, 1000);
   it.listener.isFailing = false;
-  await pass(it, second, 10_000);
+  await advance(it, second, 10_000);
   assert.deepEqual(it.listener.lines, ['node_offline resolved']);
   assert.equal(second.channels[0]?.view().state, 'ok');
 });
 
-test('a channel that fails is tried less and less often, and at last given up', async (t) => {
+test('delivery is retried with exponential backoff until retries are exhausted', async (t) => {
   const it = await world(t);
   const alerts = await it.start();
   it.listener.isFailing = true;
   it.nodes = [offline()];
-  await pass(it, alerts, 1000);
-  await pass(it, alerts, 5 * minuteMs);
+  await advance(it, alerts, 1000);
+  await advance(it, alerts, 5 * minuteMs);
   const triedAt = [it.clock.now()];
   while (it.listener.tries < limits.alertTriesMax) {
-    await pass(it, alerts, 5000);
+    await advance(it, alerts, 5000);
     if (it.listener.tries > triedAt.length) triedAt.push(it.clock.now());
   }
   const pauses = triedAt.slice(1).map((at, index) => (at - (triedAt[index] ?? 0)) / 1000);
   assert.deepEqual(pauses.slice(0, 5), [5, 10, 20, 40, 80]);
   assert.equal(Math.max(...pauses), 15 * 60);
-  await pass(it, alerts, 60 * minuteMs);
+  await advance(it, alerts, 60 * minuteMs);
   assert.equal(it.listener.tries, limits.alertTriesMax);
   assert.equal(alerts.channels[0]?.counts.given_up, 1);
 });
 
-test('a controller that has just started does not miss nodes that are on their way', async (t) => {
+test('nodes are not reported offline during the grace period after a controller start', async (t) => {
   const it = await world(t);
   it.nodes = [offline()];
   const alerts = await it.start();
@@ -262,14 +263,14 @@ test('a controller that has just started does not miss nodes that are on their w
   assert.equal(alerts.pending.length, 0);
 });
 
-test('of what is silenced nobody is told, until the silence ends', async (t) => {
+test('silenced alerts send no notification until the silence ends', async (t) => {
   const it = await world(t);
   const alerts = await it.start();
   const about = { rule: null, nodeId: 'id-nas', node: 'nas', by: 'local', note: null };
   const silence = await alerts.silences.add({ ...about, forMs: 60 * minuteMs }, audit);
   it.nodes = [offline()];
-  await pass(it, alerts, 1000);
-  await pass(it, alerts, 5 * minuteMs);
+  await advance(it, alerts, 1000);
+  await advance(it, alerts, 5 * minuteMs);
   assert.equal(alerts.firing.length, 1);
   assert.equal(alerts.openCount, 0);
   assert.deepEqual(it.listener.lines, []);
@@ -280,12 +281,12 @@ test('of what is silenced nobody is told, until the silence ends', async (t) => 
   assert.deepEqual(it.listener.lines, ['node_offline firing']);
 });
 
-test('an alert that somebody looks after is open for nobody else', async (t) => {
+test('an acknowledged alert no longer counts as open', async (t) => {
   const it = await world(t);
   const alerts = await it.start();
   it.nodes = [offline()];
-  await pass(it, alerts, 1000);
-  await pass(it, alerts, 5 * minuteMs);
+  await advance(it, alerts, 1000);
+  await advance(it, alerts, 5 * minuteMs);
   const [alert] = alerts.firing;
   assert.ok(alert);
   assert.equal(alerts.openCount, 1);
@@ -296,19 +297,19 @@ test('an alert that somebody looks after is open for nobody else', async (t) => 
   assert.equal(again.firing[0]?.acknowledged?.note, 'on my way');
 });
 
-test('tasks that fail are counted, and a rule is changed for good', async (t) => {
+test('failed tasks are counted, and rule changes survive a restart', async (t) => {
   const it = await world(t);
   const alerts = await it.start();
   await alerts.setRule('tasks_failed', { threshold: 1 }, audit);
   const failure = { kind: 'task', what: 'failed', node: null, nodeId: null } as const;
   const event = { ...failure, taskId: 'x', cause: null, at: 0 };
   alerts.heard([event, { ...event, what: 'completed' }]);
-  await pass(it, alerts, 1000);
+  await advance(it, alerts, 1000);
   assert.deepEqual(it.listener.lines, []);
   alerts.heard([{ ...event, what: 'timeout' }]);
-  await pass(it, alerts, 1000);
+  await advance(it, alerts, 1000);
   assert.deepEqual(it.listener.lines, ['tasks_failed firing']);
-  await pass(it, alerts, 16 * minuteMs);
+  await advance(it, alerts, 16 * minuteMs);
   assert.deepEqual(it.listener.lines, ['tasks_failed firing', 'tasks_failed resolved']);
   const again = await it.start();
   assert.equal(again.rules.tasks_failed.threshold, 1);
@@ -316,14 +317,14 @@ test('tasks that fail are counted, and a rule is changed for good', async (t) =>
   assert.equal(again.rules.tasks_failed.threshold, 10);
 });
 
-test('many alerts at once are few messages', async (t) => {
+test('simultaneous alerts are batched into few messages', async (t) => {
   const it = await world(t);
   const alerts = await it.start();
   const count = limits.alertsPerMessageMax + 10;
   const names = Array.from({ length: count }, (_, at) => `n${at}`);
   it.nodes = names.map((name) => ({ ...machine(name), state: 'offline', gpus: [] }));
-  await pass(it, alerts, 1000);
-  await pass(it, alerts, 5 * minuteMs);
+  await advance(it, alerts, 1000);
+  await advance(it, alerts, 5 * minuteMs);
   assert.deepEqual(
     it.listener.told.map((message) => message.alerts.length),
     [limits.alertsPerMessageMax, 10],
@@ -331,41 +332,41 @@ test('many alerts at once are few messages', async (t) => {
   assert.equal(it.listener.told[0]?.title, '[home] 50 alerts, 0 resolved');
 });
 
-const nothing = { title: '', text: '', console: '', is_test: true, alerts: [] };
+const emptyMessage = { title: '', text: '', console: '', is_test: true, alerts: [] };
 
-test('whoever has much to tell sends a message a minute after the first ones', async () => {
+test('after an initial burst, a channel receives one message per minute', async () => {
   const clock = new ManualClock();
   let sent = 0;
-  const feeder = new ChannelFeeder({
+  const sender = new ChannelFeeder({
     channel: { name: 'email', target: 'ann', send: async () => void (sent += 1) },
     clock,
     log: { debug() {}, info() {}, warn() {}, error() {} },
-    // There is always something new.
+    // The queue is never empty.
     owed: () => (sent < 1000 ? [sent] : []),
     told: async () => {},
-    messageOf: () => ({ ...nothing, cluster: { id: 'c', name: 'home' } }),
+    messageOf: () => ({ ...emptyMessage, cluster: { id: 'c', name: 'home' } }),
   });
-  feeder.wake();
-  await until('it has a rest', () => clock.timerCount === 1);
+  sender.wake();
+  await until('the sender is rate-limited', () => clock.timerCount === 1);
   const first = sent;
   assert.ok(first < 50, `${first} messages at once`);
-  feeder.wake();
+  sender.wake();
   clock.advance(60_000);
-  await until('it has another rest', () => clock.timerCount === 1 && sent > first);
+  await until('the sender is rate-limited again', () => clock.timerCount === 1 && sent > first);
   assert.equal(sent, first + 1);
-  await feeder.stop();
+  await sender.stop();
 });
 
-test('one look that goes wrong ends neither the next ones nor the stop', async (t) => {
+test('a failed evaluation breaks neither later evaluations nor shutdown', async (t) => {
   const it = await world(t);
   const alerts = await it.start();
-  const odd: NodeStatus = {
+  const broken: NodeStatus = {
     ...machine('odd'),
     get metrics(): never {
       throw new TypeError('a defect');
     },
   };
-  it.nodes = [odd];
+  it.nodes = [broken];
   await assert.rejects(alerts.look(), /a defect/);
   it.nodes = [machine('nas')];
   await alerts.look();

@@ -1,3 +1,7 @@
+/**
+ * The controller's alerting service: periodic rule evaluation, stored alert state, silences and the
+ * alert endpoints.
+ */
 import type { Call } from '../../../accounts/controller/audit.ts';
 import { findNode } from '../../../cluster/nodes/controller.ts';
 import { toHex } from '../../../lib/bytes.ts';
@@ -45,13 +49,13 @@ import {
 import type { AlertChannel } from '../ports.ts';
 import { ChannelFeeder } from './delivery.ts';
 
-/** How often everything is looked at: as often as nodes tell how they are. */
-const lookMs = 5000;
+/** The evaluation interval, which matches the interval at which nodes report their status. */
+const evaluationIntervalMs = 5000;
 
-/** Steps in which failures become old. */
-const failureSteps = 15;
-/** Failed tasks that are looked at after a start, the newest: more than any threshold that makes sense. */
-const recalledMax = 1000;
+/** Number of buckets in the sliding window of task failures. */
+const failureBuckets = 15;
+/** Number of recent failed tasks loaded at startup. Exceeds any sensible threshold. */
+const recentFailuresMax = 1000;
 
 const alertsCollection = 'alerts';
 const rulesDocument = { collection: 'settings', id: 'alert_rules' } as const;
@@ -66,60 +70,62 @@ interface AlertsDeps {
   nodes(): readonly NodeStatus[];
   services(): readonly ServiceCount[];
   certificates(): ReadingFacts['certificates'];
-  /** Told when an alert begins to fire or is over. */
+  /** Called when alerts fire or resolve. */
   happened(events: readonly ClusterEvent[]): void;
-  /** Where people reach the console. */
+  /** The console's origin, for links in notifications. */
   consoleOrigin(): string;
 }
 
-/** Watches the cluster by rules, and tells people through channels. What it told survives a restart. */
+/**
+ * Evaluates alert rules and sends notifications. Alerts and their delivery state survive a restart.
+ */
 export class Alerts {
   readonly #deps: AlertsDeps;
-  readonly #book = new AlertTracker();
+  readonly #tracker = new AlertTracker();
   readonly #failures: RecentCount;
   readonly silences: Silences;
-  readonly #feeders: readonly ChannelFeeder<AlertRecord>[];
-  #copy: { readonly at: string; readonly heardMs: number } | null = null;
+  readonly #senders: readonly ChannelFeeder<AlertRecord>[];
+  #duplicate: { readonly at: string; readonly heardMs: number } | null = null;
   #changes: AlertRuleChanges = {};
-  /** Numbers of alerts whose newest state is not stored. */
+  /** The numbers of alerts whose latest state has not been stored yet. */
   readonly #unstored = new Set<number>();
-  #cancelLook: () => void = () => {};
+  #cancelEvaluation: () => void = () => {};
   #isStopped = true;
   #startedMs = 0;
-  #looking: Promise<void> = Promise.resolve();
+  #evaluation: Promise<void> = Promise.resolve();
 
   constructor(deps: AlertsDeps) {
     this.#deps = deps;
     this.silences = new Silences(deps, () => this.#wakeChannels());
     const beforeMs = deps.clock.now() - failuresWindowMs;
-    this.#failures = new RecentCount(failuresWindowMs, failureSteps, beforeMs);
-    this.#feeders = deps.channels.map((channel) => this.#feederOf(channel));
+    this.#failures = new RecentCount(failuresWindowMs, failureBuckets, beforeMs);
+    this.#senders = deps.channels.map((channel) => this.#createSender(channel));
   }
 
-  /** Takes up what the store holds, and begins to look. */
+  /** Loads the stored state and starts periodic evaluation. */
   async start(): Promise<void> {
     const { store } = this.#deps;
     const { collection, id } = rulesDocument;
     // Only this service writes these documents.
     this.#changes = ((await store.document(collection, id)) as AlertRuleChanges | undefined) ?? {};
     const records = await store.documents(alertsCollection);
-    this.#book.restore(
-      // Nor does anybody else write these.
+    this.#tracker.restore(
+      // Only this service writes alert records.
       records.map(({ body }) => body as AlertRecord),
       this.#moment(),
     );
     await this.silences.start();
-    await this.#recallFailures();
+    await this.#loadRecentFailures();
     this.#startedMs = this.#deps.clock.now();
     this.#isStopped = false;
-    this.#lookLater(0);
+    this.#scheduleEvaluation(0);
   }
 
-  /** Counts those that failed shortly before this start. */
-  async #recallFailures(): Promise<void> {
+  /** Restores the count of tasks that failed shortly before this start. */
+  async #loadRecentFailures(): Promise<void> {
     const { store, clock } = this.#deps;
-    const wanted = { states: ['failed', 'timeout'] } as const;
-    const { items } = await store.tasks(wanted, { offset: 0, limit: recalledMax });
+    const query = { states: ['failed', 'timeout'] } as const;
+    const { items } = await store.tasks(query, { offset: 0, limit: recentFailuresMax });
     const nowMs = clock.now();
     const wallMs = clock.wallNow();
     const agesMs = items.map(({ endedAt }) => Math.max(0, wallMs - (endedAt ?? 0)));
@@ -128,15 +134,15 @@ export class Alerts {
     }
   }
 
-  /** Waits for what is under way. Idempotent; legal before start. */
+  /** Waits for work in progress. Idempotent, and safe to call before `start`. */
   async stop(): Promise<void> {
     this.#isStopped = true;
-    this.#cancelLook();
-    await Promise.all(this.#feeders.map((feeder) => feeder.stop()));
-    await this.#looking;
+    this.#cancelEvaluation();
+    await Promise.all(this.#senders.map((sender) => sender.stop()));
+    await this.#evaluation;
   }
 
-  /** Counts tasks that failed. */
+  /** Counts failed and timed-out tasks. */
   heard(events: readonly ClusterEvent[]): void {
     for (const { kind, what } of events) {
       if (kind !== 'task' || (what !== 'failed' && what !== 'timeout')) continue;
@@ -144,26 +150,29 @@ export class Alerts {
     }
   }
 
-  /** Somebody has started a copy of this controller. @param at its door */
+  /**
+   * Records that a duplicate of this controller is running.
+   * @param at The duplicate's address.
+   */
   copyFound(at: string): void {
-    this.#copy = { at, heardMs: this.#deps.clock.now() };
-    this.#lookLater(0);
+    this.#duplicate = { at, heardMs: this.#deps.clock.now() };
+    this.#scheduleEvaluation(0);
   }
 
   get pending(): readonly PendingAlert[] {
-    return this.#book.pending;
+    return this.#tracker.pending;
   }
 
   get firing(): readonly AlertRecord[] {
-    return this.#book.firing;
+    return this.#tracker.firing;
   }
 
-  /** The oldest first. */
+  /** Oldest first. */
   get resolved(): readonly AlertRecord[] {
-    return this.#book.resolved;
+    return this.#tracker.resolved;
   }
 
-  /** Alerts that somebody should look at: neither acknowledged nor silenced. */
+  /** The number of firing alerts that are neither acknowledged nor silenced. */
   get openCount(): number {
     return this.firing.filter((alert) => alert.acknowledged === null && !this.isSilenced(alert))
       .length;
@@ -178,14 +187,14 @@ export class Alerts {
   }
 
   get channels(): readonly ChannelFeeder<AlertRecord>[] {
-    return this.#feeders;
+    return this.#senders;
   }
 
   isSilenced(alert: Pick<AlertRecord, 'rule' | 'nodeId'>): boolean {
     return this.silences.cover(alert);
   }
 
-  /** @param change null: as it is built in */
+  /** @param change Null resets the rule to its defaults. */
   async setRule(
     name: AlertRuleName,
     change: AlertRuleChange | null,
@@ -195,27 +204,27 @@ export class Alerts {
     const next = change === null ? others : { ...others, [name]: { ...old, ...change } };
     await audit.commit(this.#deps.store, [{ kind: 'document.put', ...rulesDocument, body: next }]);
     this.#changes = next;
-    this.#lookLater(0);
+    this.#scheduleEvaluation(0);
   }
 
-  /** Rejects with NOT_FOUND: no alert of that number fires. */
+  /** Acknowledges a firing alert. Rejects with NOT_FOUND if no firing alert has this number. */
   async acknowledge(number: number, by: string, note: string | null, audit: AuditedCommit) {
     const at = this.#deps.clock.wallNow();
-    const alert = this.#book.acknowledge(number, { by, at, note });
+    const alert = this.#tracker.acknowledge(number, { by, at, note });
     if (alert === undefined) {
-      throw new MusterError('NOT_FOUND', 'no alert of that number fires', {
+      throw new MusterError('NOT_FOUND', 'no firing alert has this number', {
         details: String(number),
-        suggestion: 'see: muster alerts',
+        suggestion: 'list alerts with: muster alerts',
       });
     }
     await audit.commit(this.#deps.store, [putAlert(alert)]);
     return alert;
   }
 
-  /** For trying a channel. */
+  /** Returns a message for testing channels. */
   testMessage(): AlertMessage {
     const now = this.#deps.clock.wallNow();
-    const text = 'this is a test: nothing is wrong';
+    const text = 'this is a test notification; no action is needed';
     const alert: AlertRecord = {
       number: 0,
       rule: 'node_offline',
@@ -235,19 +244,19 @@ export class Alerts {
     return this.#message([alert], true);
   }
 
-  /** Looks at the cluster now; resolves when what came of it is stored. */
+  /** Evaluates the rules now. Resolves when the resulting changes are stored. */
   look(): Promise<void> {
-    const looked = this.#looking.then(() => this.#look());
-    this.#looking = looked.catch(() => {});
-    return looked;
+    const evaluation = this.#evaluation.then(() => this.#evaluate());
+    this.#evaluation = evaluation.catch(() => {});
+    return evaluation;
   }
 
-  async #look(): Promise<void> {
+  async #evaluate(): Promise<void> {
     const { nodes, happened } = this.#deps;
     const all = nodes();
-    const copy = this.#copy;
+    const copy = this.#duplicate;
     const moment = this.#moment();
-    const changed = this.#book.look(moment, {
+    const changed = this.#tracker.look(moment, {
       readings: readingsOf(all, {
         services: this.#deps.services(),
         certificates: this.#deps.certificates(),
@@ -259,67 +268,70 @@ export class Alerts {
       members: new Set(all.filter(({ state }) => state !== 'removed').map(({ id }) => id)),
     });
     happened(changed.map(alertEvent));
-    for (const alert of changed) this.#begin(alert);
-    const forgotten = this.#book.forget().map(({ number }) => deleteAlert(number));
-    await this.#keep(changed, forgotten);
+    for (const alert of changed) this.#queueDelivery(alert);
+    const forgotten = this.#tracker.forget().map(({ number }) => deleteAlert(number));
+    await this.#persist(changed, forgotten);
     this.#wakeChannels();
   }
 
-  /** Whom it has to be told is settled when it begins: who is added later hears of what fires then. */
-  #begin(alert: AlertRecord): void {
+  /**
+   * Marks a newly firing alert as undelivered on each channel. A channel that is added later
+   * receives only the alerts that are firing at that time.
+   */
+  #queueDelivery(alert: AlertRecord): void {
     if (alert.state !== 'firing' || this.isSilenced(alert)) return;
-    const told = Object.fromEntries(this.#feeders.map(({ name }) => [name, 'trying' as const]));
-    this.#book.replace({ ...alert, told });
+    const told = Object.fromEntries(this.#senders.map(({ name }) => [name, 'trying' as const]));
+    this.#tracker.replace({ ...alert, told });
   }
 
-  /** Stores these alerts, and those that could not be stored before. Never rejects. */
-  async #keep(changed: readonly AlertRecord[], others: readonly Write[] = []): Promise<void> {
+  /** Stores these alerts and retries earlier failed writes. Never rejects. */
+  async #persist(changed: readonly AlertRecord[], others: readonly Write[] = []): Promise<void> {
     for (const { number } of changed) this.#unstored.add(number);
     if (this.#unstored.size + others.length === 0) return;
     const numbers = [...this.#unstored];
-    const records = numbers.map((number) => this.#book.find(number));
+    const records = numbers.map((number) => this.#tracker.find(number));
     const puts = records.filter((record) => record !== undefined).map(putAlert);
     try {
       await this.#deps.store.commit([...puts, ...others]);
       for (const number of numbers) this.#unstored.delete(number);
     } catch (error) {
-      // People are told all the same; after a restart they may be told again.
+      // Notifications are still sent, but may be repeated after a restart.
       const problem = toMusterError(error).message;
-      this.#deps.log.warn('alerts could not be stored', { problem });
+      this.#deps.log.warn('failed to store alerts', { problem });
     }
   }
 
-  #feederOf(channel: AlertChannel): ChannelFeeder<AlertRecord> {
+  #createSender(channel: AlertChannel): ChannelFeeder<AlertRecord> {
     const { clock, log } = this.#deps;
     return new ChannelFeeder({
       channel,
       clock,
       log,
-      owed: () => this.#owed(channel.name),
+      owed: () => this.#undelivered(channel.name),
       told: (alerts, isGivenUp) =>
-        this.#told(channel.name, alerts, ({ state }) => (isGivenUp ? 'given_up' : state)),
+        this.#recordDelivery(channel.name, alerts, ({ state }) => (isGivenUp ? 'given_up' : state)),
       messageOf: (alerts) => this.#message(alerts, false),
     });
   }
 
-  #owed(channel: string): readonly AlertRecord[] {
-    return [...this.#book.resolved, ...this.#book.firing].filter((alert) =>
+  #undelivered(channel: string): readonly AlertRecord[] {
+    return [...this.#tracker.resolved, ...this.#tracker.firing].filter((alert) =>
       isOwed(alert, channel, this.isSilenced(alert)),
     );
   }
 
-  async #told(
+  async #recordDelivery(
     channel: string,
     alerts: readonly AlertRecord[],
-    how: (alert: AlertRecord) => Told,
+    statusOf: (alert: AlertRecord) => Told,
   ): Promise<void> {
-    // Meanwhile they may have changed otherwise.
+    // Read the alerts again, because they may have changed during delivery.
     const current = alerts.flatMap((alert) => {
-      const found = this.#book.find(alert.number);
-      return found === undefined ? [] : [withTold(found, channel, how(alert))];
+      const found = this.#tracker.find(alert.number);
+      return found === undefined ? [] : [withTold(found, channel, statusOf(alert))];
     });
-    for (const record of current) this.#book.replace(record);
-    await this.#keep(current);
+    for (const record of current) this.#tracker.replace(record);
+    await this.#persist(current);
   }
 
   #message(alerts: readonly AlertRecord[], isTest: boolean): AlertMessage {
@@ -329,19 +341,19 @@ export class Alerts {
   }
 
   #wakeChannels(): void {
-    for (const feeder of this.#feeders) feeder.wake();
+    for (const sender of this.#senders) sender.wake();
   }
 
-  #lookLater(delayMs: number): void {
+  #scheduleEvaluation(delayMs: number): void {
     if (this.#isStopped) return;
-    this.#cancelLook();
-    this.#cancelLook = this.#deps.clock.after(delayMs, () => {
+    this.#cancelEvaluation();
+    this.#cancelEvaluation = this.#deps.clock.after(delayMs, () => {
       const failed = (error: unknown) => {
-        this.#deps.log.error('alerts could not be looked for', { problem: String(error) });
+        this.#deps.log.error('alert evaluation failed', { problem: String(error) });
       };
       void this.look()
         .catch(failed)
-        .finally(() => this.#lookLater(lookMs));
+        .finally(() => this.#scheduleEvaluation(evaluationIntervalMs));
     });
   }
 
@@ -371,7 +383,7 @@ interface AlertOperationsDeps {
   readonly queue: Queue;
 }
 
-/** What is wrong in the cluster, and who is told of it. */
+/** The endpoints for alerts, rules, silences and notification channels. */
 export function alertOperations({
   alerts,
   queue,
@@ -400,8 +412,8 @@ export function alertOperations({
       return ruleView(name);
     },
     silences: () => alerts.silences.list().map(silenceView),
-    async silence({ rule = null, node: wanted, for_ms: forMs, note = null }, { caller, commit }) {
-      const node = wanted === undefined ? null : findNode(queue, wanted);
+    async silence({ rule = null, node: query, for_ms: forMs, note = null }, { caller, commit }) {
+      const node = query === undefined ? null : findNode(queue, query);
       const about = { rule, nodeId: node?.id ?? null, node: node?.name ?? null };
       const by = caller.principal.actor;
       return silenceView(await alerts.silences.add({ ...about, forMs, note, by }, commit));
@@ -416,7 +428,7 @@ export function alertOperations({
           last_failed_at: isoTimeOrNull(lastFailedAt),
         };
       }),
-    /** Resolves with how each channel did. */
+    /** Sends a test notification and returns the result for each channel. */
     async test() {
       const message = alerts.testMessage();
       return await Promise.all(
@@ -449,8 +461,8 @@ function checkThreshold(name: AlertRuleName, threshold: number | undefined): voi
   const { unit, thresholdMax } = alertRules[name];
   if (unit === null) {
     throw new MusterError('INVALID_ARGUMENT', `${name} has no threshold`, {
-      details: 'it is so, or it is not',
-      suggestion: 'set how long it has to last, or whether it is on',
+      details: 'the rule checks a condition that is either true or false',
+      suggestion: 'you can only change its hold time, or enable or disable it',
     });
   }
   if (threshold <= thresholdMax) return;
@@ -459,13 +471,13 @@ function checkThreshold(name: AlertRuleName, threshold: number | undefined): voi
   });
 }
 
-/** Of which alerts nobody is told for a while. */
+/** Stores silences, which suppress notifications for matching alerts until they expire. */
 class Silences {
   readonly #deps: { readonly store: Store; readonly clock: Clock; readonly random: RandomSource };
   readonly #records = new Collection<Silence>('alert_silences');
   readonly #ended: () => void;
 
-  /** @param ended called when somebody has ended one early */
+  /** @param ended Called when a silence is ended early. */
   constructor(
     deps: { readonly store: Store; readonly clock: Clock; readonly random: RandomSource },
     ended: () => void,
@@ -474,12 +486,12 @@ class Silences {
     this.#ended = ended;
   }
 
-  /** Takes up what the store holds. */
+  /** Loads the silences from the store. */
   async start(): Promise<void> {
     await this.#records.load(this.#deps.store);
   }
 
-  /** Those that are not over. */
+  /** Returns the silences that have not expired. */
   list(): readonly Silence[] {
     const now = this.#deps.clock.wallNow();
     return this.#records.all().flatMap(([, silence]) => (now < silence.until ? [silence] : []));
@@ -491,33 +503,33 @@ class Silences {
 
   /** Rejects with RESOURCE_EXHAUSTED. */
   async add(
-    { forMs, ...wanted }: Omit<Silence, 'id' | 'until' | 'createdAt'> & { readonly forMs: number },
+    { forMs, ...query }: Omit<Silence, 'id' | 'until' | 'createdAt'> & { readonly forMs: number },
     audit: AuditedCommit,
   ): Promise<Silence> {
     const { store, clock, random } = this.#deps;
     const current = this.list();
     if (current.length >= limits.alertSilencesMax) {
-      throw new MusterError('RESOURCE_EXHAUSTED', 'there are too many silences', {
+      throw new MusterError('RESOURCE_EXHAUSTED', 'too many silences', {
         details: `at most ${limits.alertSilencesMax}`,
-        suggestion: 'end some: muster alerts silences',
+        suggestion: 'end unused silences; list them with: muster alerts silences',
       });
     }
     const id = toHex(random.bytes(4));
     const createdAt = clock.wallNow();
-    const silence: Silence = { ...wanted, id, createdAt, until: createdAt + forMs };
-    const over = this.#records.all().filter(([, old]) => !current.includes(old));
-    const deletions = over.map(([old]) => this.#records.delete(old));
+    const silence: Silence = { ...query, id, createdAt, until: createdAt + forMs };
+    const expired = this.#records.all().filter(([, old]) => !current.includes(old));
+    const deletions = expired.map(([old]) => this.#records.delete(old));
     await audit.commit(store, [], [this.#records.put(id, silence), ...deletions]);
     return silence;
   }
 
-  /** Rejects with NOT_FOUND. */
+  /** Ends a silence early. Rejects with NOT_FOUND. */
   async end(id: string, audit: AuditedCommit): Promise<Silence> {
     const silence = this.#records.get(id);
     if (silence === undefined) {
-      throw new MusterError('NOT_FOUND', 'there is no such silence', {
+      throw new MusterError('NOT_FOUND', 'silence not found', {
         details: id,
-        suggestion: 'see: muster alerts silences',
+        suggestion: 'list silences with: muster alerts silences',
       });
     }
     await audit.commit(this.#deps.store, [], [this.#records.delete(id)]);

@@ -1,3 +1,4 @@
+/** Delivers notifications to one channel, with batching, rate limiting and retries. */
 import { toMusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -8,21 +9,24 @@ import type { AlertChannelView } from '../api.ts';
 import type { AlertMessage } from '../model/alert.ts';
 import type { AlertChannel } from '../ports.ts';
 
-/** Before the first try again; twice as long before each next one, up to the longest. */
+/** The first retry delay. It doubles with each failure, up to `longestRetryMs`. */
 const firstRetryMs = 5000;
 const longestRetryMs = 15 * 60_000;
 const problemLengthMax = 300;
-/** So many messages at once, then one a minute with all that there is: who is sent more blocks the sender. */
-const messagesAtOnce = 20;
+/**
+ * A burst of 20 messages, then one batched message per minute. Receivers block senders that flood
+ * them.
+ */
+const burstSize = 20;
 const messagesPerSecond = 1 / 60;
 
-/** How a channel does, for all that is told through it. */
+/** A channel's health and counters, shared by all senders that use the channel. */
 interface ChannelRecord {
   lastSentAt: number | null;
   lastFailedAt: number | null;
   problem: string | null;
   readonly counts: { sent: number; failed: number; given_up: number };
-  /** How much each feeder owes it. */
+  /** One function per sender, which returns the sender's number of undelivered items. */
   readonly waiting: Set<() => number>;
 }
 
@@ -44,27 +48,30 @@ export interface ChannelFeederDeps<Item> {
   readonly channel: AlertChannel;
   readonly clock: Clock;
   readonly log: Log;
-  /** What has to be told through this channel, the oldest first. */
+  /** Returns the items that still need delivery through this channel, oldest first. */
   owed(): readonly Item[];
-  /** The channel has taken these, or they are given up; resolves when that is stored. */
+  /** Records that the items were delivered, or that retries are exhausted. Resolves when stored. */
   told(items: readonly Item[], isGivenUp: boolean): Promise<void>;
   messageOf(items: readonly Item[]): AlertMessage;
 }
 
-/** Tells one channel what it is owed, message by message, and tries again when it fails. */
+/**
+ * Sends undelivered items to one channel, one message at a time, and retries with exponential
+ * backoff.
+ */
 export class ChannelFeeder<Item> {
   readonly #deps: ChannelFeederDeps<Item>;
-  readonly #life = new AbortController();
+  readonly #abortController = new AbortController();
   #running: Promise<void> | null = null;
   #cancelRetry: (() => void) | null = null;
   #failures = 0;
-  readonly #pace: TokenBucket;
+  readonly #rateLimit: TokenBucket;
   readonly #record: ChannelRecord;
   readonly #waiting = () => this.#deps.owed().length;
 
   constructor(deps: ChannelFeederDeps<Item>) {
     this.#deps = deps;
-    this.#pace = new TokenBucket(messagesPerSecond, messagesAtOnce, deps.clock.now());
+    this.#rateLimit = new TokenBucket(messagesPerSecond, burstSize, deps.clock.now());
     this.#record = recordOf(deps.channel);
     this.#record.waiting.add(this.#waiting);
   }
@@ -77,26 +84,28 @@ export class ChannelFeeder<Item> {
     return this.#deps.channel.name;
   }
 
-  /** Tells what is owed, unless it waits before it tries again. */
+  /**
+   * Starts sending undelivered items, unless the sender is waiting for a retry or the rate limit.
+   */
   wake(): void {
-    if (this.#cancelRetry !== null || this.#life.signal.aborted) return;
+    if (this.#cancelRetry !== null || this.#abortController.signal.aborted) return;
     this.#running ??= this.#run().finally(() => {
       this.#running = null;
     });
   }
 
-  /** Waits for the message under way. Idempotent. */
+  /** Aborts the message in flight and waits for it to settle. Idempotent. */
   async stop(): Promise<void> {
-    this.#life.abort();
+    this.#abortController.abort();
     this.#cancelRetry?.();
     this.#record.waiting.delete(this.#waiting);
     await this.#running;
   }
 
-  /** Sends this now, whatever is owed. Rejects as the channel does. */
+  /** Sends a message immediately, bypassing the queue. Rejects with the channel's error. */
   async sendNow(message: AlertMessage): Promise<void> {
     try {
-      await this.#deps.channel.send(message, this.#life.signal);
+      await this.#deps.channel.send(message, this.#abortController.signal);
     } catch (error) {
       this.#failed(error);
       throw error;
@@ -125,7 +134,7 @@ export class ChannelFeeder<Item> {
 
   async #run(): Promise<void> {
     const { clock, owed, told, messageOf } = this.#deps;
-    while (!this.#life.signal.aborted) {
+    while (!this.#abortController.signal.aborted) {
       const alerts = owed().slice(0, limits.alertsPerMessageMax);
       if (alerts.length === 0) return;
       try {
@@ -134,8 +143,8 @@ export class ChannelFeeder<Item> {
       } catch {
         return await this.#afterFailure(alerts);
       }
-      const restMs = this.#pace.spend(clock.now(), 1);
-      if (restMs > 0) return this.#wakeAfter(restMs);
+      const waitMs = this.#rateLimit.spend(clock.now(), 1);
+      if (waitMs > 0) return this.#wakeAfter(waitMs);
     }
   }
 
@@ -147,24 +156,24 @@ export class ChannelFeeder<Item> {
   }
 
   #failed(error: unknown): void {
-    if (this.#life.signal.aborted) return;
+    if (this.#abortController.signal.aborted) return;
     const { channel, clock, log } = this.#deps;
     const { message, details = '' } = toMusterError(error);
     const problem = printable(`${message}: ${details}`).slice(0, problemLengthMax);
     this.#record.problem = problem;
     this.#record.lastFailedAt = clock.wallNow();
     this.#record.counts.failed += 1;
-    log.warn('people could not be told', { channel: channel.name, problem });
+    log.warn('alert delivery failed', { channel: channel.name, problem });
   }
 
   async #afterFailure(alerts: readonly Item[]): Promise<void> {
-    if (this.#life.signal.aborted) return;
+    if (this.#abortController.signal.aborted) return;
     const { channel, log, told } = this.#deps;
     this.#failures += 1;
     if (this.#failures >= limits.alertTriesMax) {
       this.#failures = 0;
       this.#record.counts.given_up += alerts.length;
-      log.error('people were not told, and that is given up', { channel: channel.name });
+      log.error('alert delivery failed; retries exhausted', { channel: channel.name });
       await told(alerts, true);
     }
     const delayMs = Math.min(longestRetryMs, firstRetryMs * 2 ** (this.#failures - 1));
@@ -172,7 +181,7 @@ export class ChannelFeeder<Item> {
   }
 
   #wakeAfter(delayMs: number): void {
-    if (this.#life.signal.aborted) return;
+    if (this.#abortController.signal.aborted) return;
     this.#cancelRetry = this.#deps.clock.after(delayMs, () => {
       this.#cancelRetry = null;
       this.wake();

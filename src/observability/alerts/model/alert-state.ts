@@ -1,17 +1,28 @@
+/**
+ * The alert state machine.
+ *
+ * An alert is `pending` while its reading has been above the threshold for less than the rule's
+ * hold time, then `firing`, and finally `resolved`. A pending alert that recovers is dropped.
+ * `alertTransitions` in `alert.ts` lists all transitions.
+ *
+ * Invariants: there is at most one pending or firing alert per rule and subject; an alert fires at
+ * most once and resolves at most once; at most `limits.alertsActiveMax` alerts are pending or
+ * firing.
+ */
 import { limits } from '../../../lib/limits.ts';
 import type { Moment } from '../../../tasks/model/timing.ts';
 import type { Acknowledgement, AlertRecord, PendingAlert } from './alert.ts';
 import type { Reading } from './readings.ts';
 import { type AlertRule, type AlertRuleName, alertRules } from './rules.ts';
 
-/** A firing alert of which nothing was measured for this long is over: a restart is shorter. */
-const unknownMs = 10 * 60_000;
+/** A firing alert resolves after this long without data. A restart takes less time. */
+const noDataTimeoutMs = 10 * 60_000;
 
-/** What is known of the cluster at one moment. */
+/** The input of one evaluation. */
 export interface AlertLook {
   readonly readings: readonly Reading[];
   readonly rules: Readonly<Record<AlertRuleName, AlertRule>>;
-  /** Ids of the nodes that are members. */
+  /** The ids of the cluster's current members. */
   readonly members: ReadonlySet<string>;
 }
 
@@ -22,23 +33,26 @@ interface Pending {
 
 interface Firing {
   record: AlertRecord;
-  /** Since when it is good; null: it is not. */
+  /** When the reading recovered (monotonic ms), or null if it has not. */
   calmSinceMs: number | null;
-  /** Since when nobody knows; null: it is known. */
+  /** When the data stopped (monotonic ms), or null if there is data. */
   unknownSinceMs: number | null;
 }
 
 type Verdict = 'bad' | 'between' | 'good' | 'unknown';
 
-/** All alerts of the cluster: which are bad but not for long, which fire, which did. */
+/** Tracks all pending, firing and resolved alerts of the cluster. */
 export class AlertTracker {
   readonly #pending = new Map<string, Pending>();
   readonly #firing = new Map<string, Firing>();
-  /** The oldest first. */
+  /** Oldest first. */
   #resolved: AlertRecord[] = [];
   #lastNumber = 0;
 
-  /** Takes up what was stored. Those that fire go on firing until they are measured anew. */
+  /**
+   * Restores stored alerts. Firing alerts keep firing until new readings arrive or the data times
+   * out.
+   */
   restore(records: readonly AlertRecord[], { nowMs }: Moment): void {
     for (const record of records.toSorted((a, b) => a.number - b.number)) {
       this.#lastNumber = record.number;
@@ -58,17 +72,17 @@ export class AlertTracker {
     return [...this.#firing.values()].map(({ record }) => record);
   }
 
-  /** The oldest first. */
+  /** Oldest first. */
   get resolved(): readonly AlertRecord[] {
     return this.#resolved;
   }
 
   find(number: number): AlertRecord | undefined {
-    const isIt = (record: AlertRecord) => record.number === number;
-    return this.firing.find(isIt) ?? this.#resolved.find(isIt);
+    const matches = (record: AlertRecord) => record.number === number;
+    return this.firing.find(matches) ?? this.#resolved.find(matches);
   }
 
-  /** Looks at everything; returns the alerts that began to fire or are over. */
+  /** Evaluates all readings, and returns the alerts that fired or resolved. */
   look(moment: Moment, { readings, rules, members }: AlertLook): readonly AlertRecord[] {
     const changed: AlertRecord[] = [];
     const seen = new Set<string>();
@@ -77,25 +91,25 @@ export class AlertTracker {
       const key = keyOf(reading);
       seen.add(key);
       if (!rule.enabled) continue;
-      const verdict = judge(reading, rule);
+      const verdict = classify(reading, rule);
       const firing = this.#firing.get(key);
       const change =
         firing === undefined
-          ? this.#await(moment, key, { reading, rule, verdict })
-          : this.#watch(moment, key, firing, { reading, verdict });
+          ? this.#evaluatePending(moment, key, { reading, rule, verdict })
+          : this.#evaluateFiring(moment, key, firing, { reading, verdict });
       if (change !== null) changed.push(change);
     }
     return [...changed, ...this.#sweep(moment, seen, rules, members)];
   }
 
-  /** Keeps what changed of an alert for reasons of its own. */
+  /** Stores a record that changed outside evaluation, such as by delivery or acknowledgement. */
   replace(record: AlertRecord): void {
     const firing = this.#firing.get(keyOf(record));
     if (firing?.record.number === record.number) firing.record = record;
     this.#resolved = this.#resolved.map((old) => (old.number === record.number ? record : old));
   }
 
-  /** Undefined: there is no alert of that number that fires. */
+  /** Returns the updated alert, or undefined if no firing alert has this number. */
   acknowledge(number: number, acknowledged: Acknowledgement): AlertRecord | undefined {
     const found = this.firing.find((record) => record.number === number);
     if (found === undefined) return undefined;
@@ -104,14 +118,14 @@ export class AlertTracker {
     return record;
   }
 
-  /** Takes out the oldest of those that are over, past the bound. */
+  /** Removes and returns the oldest resolved alerts above the retention limit. */
   forget(): readonly AlertRecord[] {
     const count = Math.max(0, this.#resolved.length - limits.alertsKeptMax);
     return this.#resolved.splice(0, count);
   }
 
-  /** Something that does not fire yet. */
-  #await(
+  /** Evaluates a reading that has no firing alert. Returns the alert if it fires now. */
+  #evaluatePending(
     { nowMs, wallMs }: Moment,
     key: string,
     { reading, rule, verdict }: { reading: Reading; rule: AlertRule; verdict: Verdict },
@@ -143,14 +157,14 @@ export class AlertTracker {
     return record;
   }
 
-  #watch(
+  #evaluateFiring(
     moment: Moment,
     key: string,
     firing: Firing,
     { reading, verdict }: { reading: Reading; verdict: Verdict },
   ): AlertRecord | null {
     const { nowMs } = moment;
-    if (verdict === 'unknown') return this.#lose(moment, key, firing);
+    if (verdict === 'unknown') return this.#handleNoData(moment, key, firing);
     firing.unknownSinceMs = null;
     if (verdict !== 'good') {
       firing.calmSinceMs = null;
@@ -163,14 +177,14 @@ export class AlertTracker {
     return this.#resolve(moment, key, firing, reading.text);
   }
 
-  #lose(moment: Moment, key: string, firing: Firing): AlertRecord | null {
+  #handleNoData(moment: Moment, key: string, firing: Firing): AlertRecord | null {
     firing.calmSinceMs = null;
     firing.unknownSinceMs ??= moment.nowMs;
-    if (moment.nowMs - firing.unknownSinceMs < unknownMs) return null;
-    return this.#resolve(moment, key, firing, 'nothing was measured for ten minutes');
+    if (moment.nowMs - firing.unknownSinceMs < noDataTimeoutMs) return null;
+    return this.#resolve(moment, key, firing, 'no data for ten minutes');
   }
 
-  /** What has no reading, no member or no rule any more. */
+  /** Handles alerts whose reading is missing, whose node was removed or whose rule was disabled. */
   #sweep(
     moment: Moment,
     seen: ReadonlySet<string>,
@@ -182,13 +196,14 @@ export class AlertTracker {
     }
     return [...this.#firing].flatMap(([key, firing]) => {
       const { rule, nodeId, node } = firing.record;
-      const end = (why: string) => [this.#resolve(moment, key, firing, why)];
-      if (!rules[rule].enabled) return end('its rule was switched off');
-      if (nodeId !== null && !members.has(nodeId)) return end(`${node} is no member any more`);
+      const end = (reason: string) => [this.#resolve(moment, key, firing, reason)];
+      if (!rules[rule].enabled) return end('the rule was disabled');
+      if (nodeId !== null && !members.has(nodeId))
+        return end(`${node} was removed from the cluster`);
       if (seen.has(key)) return [];
-      // What is of no node, such as a service, is known for as long as it is there.
+      // A subject without a node, such as a service, has a reading for as long as it exists.
       if (nodeId === null) return end('it was removed');
-      return this.#lose(moment, key, firing) ?? [];
+      return this.#handleNoData(moment, key, firing) ?? [];
     });
   }
 
@@ -204,7 +219,7 @@ export class AlertTracker {
   }
 }
 
-function judge({ rule, value }: Reading, { threshold }: AlertRule): Verdict {
+function classify({ rule, value }: Reading, { threshold }: AlertRule): Verdict {
   if (value === null) return 'unknown';
   if (value > threshold) return 'bad';
   return value <= threshold - alertRules[rule].margin ? 'good' : 'between';

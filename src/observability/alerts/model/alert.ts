@@ -1,63 +1,71 @@
+/**
+ * Alert records, delivery status, silences, the alert API schema and the formatting of
+ * notifications.
+ */
 import { nullable, Time, Type, type Wire } from '../../../lib/schema.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { Reading } from './readings.ts';
 import { type AlertRuleName, alertRuleNames } from './rules.ts';
 
-/** Every step of an alert, as data: `docs/reference/states.md` is generated from here. */
+/** The alert state transitions. `docs/reference/states.md` is generated from this table. */
 export const alertTransitions = {
   pending: {
-    firing: 'it was bad for as long as its rule holds',
-    ended: 'it was good again, or not measured, before that',
+    firing: 'the condition held for the hold time of the rule',
+    ended: 'the condition cleared, or the data stopped, before the hold time passed',
   },
   firing: {
     resolved:
-      'it was good for as long as its rule wants, was not measured for ten minutes, its node is no member any more, or its rule was switched off',
+      'the condition stayed clear for the recovery time of the rule, there was no data for ten minutes, the node was removed, or the rule was disabled',
   },
   resolved: {},
   ended: {},
 } as const;
 
 /**
- * How far a channel is with an alert: the state it was told of; `trying`: it was not told yet; `given_up`:
- * it could not be told. Absent: it was silenced when it began, or the channel is newer.
+ * An alert's delivery status on one channel. `firing` and `resolved` are the last state delivered,
+ * `trying` means that nothing has been delivered yet, and `given_up` that retries were exhausted.
+ * The status is absent if the alert was silenced when it fired or the channel was added later.
  */
 export type Told = 'trying' | 'firing' | 'resolved' | 'given_up';
 
 export interface Acknowledgement {
   readonly by: string;
-  /** Wall-clock ms. */
+  /** Wall-clock milliseconds. */
   readonly at: number;
   readonly note: string | null;
 }
 
-/** Bad, but not yet for long enough; as it was measured last. Times are wall-clock ms. */
+/**
+ * An alert with its latest reading, before its hold time has passed. Times are wall-clock
+ * milliseconds.
+ */
 export interface PendingAlert extends Reading {
-  /** Grows by one with every alert of the cluster. */
+  /** A cluster-wide sequence number. */
   readonly number: number;
-  /** Since when it was bad. */
+  /** When the reading first exceeded the threshold. */
   readonly since: number;
 }
 
-/** An alert that fires or did, as it is stored. */
+/** A stored alert that is firing or resolved. */
 export interface AlertRecord extends PendingAlert {
   readonly state: 'firing' | 'resolved';
   readonly firedAt: number;
   readonly resolvedAt: number | null;
-  /** Why it is over, for people; null while it fires. */
+  /** Why the alert resolved, as shown to users. Null while it is firing. */
   readonly ending: string | null;
   readonly acknowledged: Acknowledgement | null;
-  /** By channel. */
+  /** Delivery status by channel name. */
   readonly told: Readonly<Record<string, Told>>;
 }
 
-/** What has to be told to a channel now: nothing, that it fires, or that it is over. */
-export function isOwed(alert: AlertRecord, channel: string, isQuiet: boolean): boolean {
+/** Whether the alert's current state still has to be sent to the channel. */
+export function isOwed(alert: AlertRecord, channel: string, silenced: boolean): boolean {
   const told = alert.told[channel];
   if (alert.state === 'firing') {
     const isOpen = told === undefined || told === 'trying';
-    return isOpen && !isQuiet && alert.acknowledged === null;
+    return isOpen && !silenced && alert.acknowledged === null;
   }
-  // Of what was not to be told, the end is no news.
+  // Report a resolution only if the firing notification was sent or was due.
   return told === 'firing' || told === 'trying';
 }
 
@@ -65,14 +73,16 @@ export function withTold(alert: AlertRecord, channel: string, told: Told): Alert
   return { ...alert, told: { ...alert.told, [channel]: told } };
 }
 
-/** For a while nobody is told of what fits. Times are wall-clock ms. */
+/**
+ * Suppresses notifications for matching alerts until it expires. Times are wall-clock milliseconds.
+ */
 export interface Silence {
   readonly id: string;
-  /** Null: any. */
+  /** Null matches any rule. */
   readonly rule: AlertRuleName | null;
-  /** Id of the node; null: any. */
+  /** Null matches any node. */
   readonly nodeId: string | null;
-  /** Its name, for people. */
+  /** The node's name, for display. */
   readonly node: string | null;
   readonly until: number;
   readonly createdAt: number;
@@ -95,29 +105,34 @@ export function isSilenced(
 
 const nullableText = nullable(Type.String());
 
-/** An alert as people and programs are shown it, and as messages about it carry it. */
+/** An alert as it appears in the API and in notifications. */
 export const AlertSchema = Type.Object({
   id: Type.String(),
   rule: Type.Enum([...alertRuleNames]),
   state: Type.Enum(['pending', 'firing', 'resolved'], {
-    description: 'pending: bad, but not yet for long enough',
+    description: 'pending: the condition is met, but the hold time has not passed yet',
   }),
   node: nullableText,
   node_id: nullableText,
-  text: Type.String({ description: 'how it is; while it fires, as measured last' }),
+  text: Type.String({
+    description:
+      'description of the condition; updated with the latest reading while the alert fires',
+  }),
   value: nullable(Type.Number()),
   since: Time,
   fired_at: nullable(Time),
   resolved_at: nullable(Time),
-  resolution: nullable(Type.String({ description: 'why it is over' })),
+  resolution: nullable(Type.String({ description: 'why the alert resolved' })),
   acknowledged_by: nullableText,
   acknowledged_at: nullable(Time),
   note: nullableText,
-  is_silenced: Type.Boolean({ description: 'nobody is told of it now' }),
+  is_silenced: Type.Boolean({
+    description: 'whether a silence suppresses notifications for this alert',
+  }),
 });
 export type AlertView = Wire<typeof AlertSchema>;
 
-const nothingYet = {
+const pendingFields = {
   fired_at: null,
   resolved_at: null,
   resolution: null,
@@ -126,14 +141,14 @@ const nothingYet = {
   note: null,
 } as const;
 
-export function pendingView(alert: PendingAlert, isQuiet: boolean): AlertView {
-  return { ...facts(alert), ...nothingYet, state: 'pending', is_silenced: isQuiet };
+export function pendingView(alert: PendingAlert, silenced: boolean): AlertView {
+  return { ...commonFields(alert), ...pendingFields, state: 'pending', is_silenced: silenced };
 }
 
-export function alertView(alert: AlertRecord, isQuiet: boolean): AlertView {
+export function alertView(alert: AlertRecord, silenced: boolean): AlertView {
   const { state, firedAt, resolvedAt, ending, acknowledged } = alert;
   return {
-    ...facts(alert),
+    ...commonFields(alert),
     state,
     fired_at: isoTime(firedAt),
     resolved_at: resolvedAt === null ? null : isoTime(resolvedAt),
@@ -141,29 +156,29 @@ export function alertView(alert: AlertRecord, isQuiet: boolean): AlertView {
     acknowledged_by: acknowledged?.by ?? null,
     acknowledged_at: acknowledged ? isoTime(acknowledged.at) : null,
     note: acknowledged?.note ?? null,
-    is_silenced: isQuiet,
+    is_silenced: silenced,
   };
 }
 
-function facts({ number, rule, node, nodeId, text, value, since }: PendingAlert) {
+function commonFields({ number, rule, node, nodeId, text, value, since }: PendingAlert) {
   return { id: String(number), rule, node, node_id: nodeId, text, value, since: isoTime(since) };
 }
 
-/** What a channel tells people: one or more alerts that began or are over. */
+/** A notification about one or more alerts that fired or resolved. */
 export interface AlertMessage {
   /** One line. */
   readonly title: string;
-  /** All of it as plain text, a line for each alert. */
+  /** The plain-text body, with one line per alert. */
   readonly text: string;
   readonly cluster: { readonly id: string; readonly name: string };
-  /** Where the console is. */
+  /** A link to the console. */
   readonly console: string;
-  /** It was only sent to try the channel. */
+  /** Whether this is a test notification. */
   readonly is_test: boolean;
   readonly alerts: readonly AlertView[];
 }
 
-interface MessageParts {
+interface MessageOptions {
   readonly cluster: AlertMessage['cluster'];
   /** `https://host:port` */
   readonly consoleOrigin: string;
@@ -172,7 +187,7 @@ interface MessageParts {
 
 export function messageOf(
   alerts: readonly AlertView[],
-  { cluster, consoleOrigin, isTest }: MessageParts,
+  { cluster, consoleOrigin, isTest }: MessageOptions,
 ): AlertMessage {
   const address = `${consoleOrigin}/alerts`;
   const lines = alerts.map(alertLine);
@@ -186,7 +201,7 @@ export function messageOf(
   };
 }
 
-/** `FIRING  GPU 0 of rig has 91 °C` */
+/** Formats a line such as `FIRING  GPU 0 on rig (RTX) is at 91 °C`. */
 function alertLine({ state, text, resolution }: AlertView): string {
   if (state !== 'resolved') return `${state.toUpperCase()}  ${text}`;
   return `RESOLVED  ${text}; now: ${resolution ?? 'unknown'}`;

@@ -1,8 +1,9 @@
+/** Tests the sliding window counter. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { RecentCount } from './readings.ts';
 
-test('what happened within the window counts, exact to one step, and what is older does not', () => {
+test('events count only within the window, to the precision of one bucket', () => {
   const recent = new RecentCount(900, 15);
   for (const atMs of [1000, 1000, 1300, 1800]) recent.add(atMs);
   assert.equal(recent.count(1800), 4);

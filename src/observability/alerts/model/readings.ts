@@ -1,56 +1,59 @@
+/** Converts the cluster's state into the readings that alert rules evaluate. */
 import type { Gpu } from '../../../cluster/inventory/model/schemas.ts';
 import { printable } from '../../../lib/printable.ts';
 import type { ServiceCount } from '../../../services/model/service.ts';
 import type { NodeStatus } from '../../../tasks/model/scheduler/fleet-node.ts';
 import type { AlertRuleName } from './rules.ts';
 
-/** How it stands now with one thing that a rule watches. */
+/** The current value of one subject that a rule monitors. */
 export interface Reading {
   readonly rule: AlertRuleName;
-  /** What it is about, unique within its rule. */
+  /** Identifies the monitored object. Unique within the rule. */
   readonly subject: string;
   readonly node: string | null;
   readonly nodeId: string | null;
-  /** Compared with the threshold; 0 or 1 where there is none. Null: nobody knows now. */
+  /**
+   * Compared with the threshold. 0 or 1 for rules without a threshold; null if there is no data.
+   */
   readonly value: number | null;
-  /** The same for people. */
+  /** A description of the value, shown to users. */
   readonly text: string;
 }
 
-/** What is known beside the nodes. */
+/** The inputs other than node status. */
 export interface ReadingFacts {
-  /** Tasks that failed lately. */
+  /** The number of recently failed tasks. */
   readonly failures: number;
   readonly services: readonly ServiceCount[];
-  /** Those that people renew themselves. */
+  /** Uploaded certificates, which users must renew themselves. */
   readonly certificates: readonly {
     readonly name: string;
     readonly until: string;
     readonly isSoon: boolean;
   }[];
-  /** A copy of the controller that was heard; null: none since the start. */
+  /** The last duplicate controller detected, or null if there has been none since startup. */
   readonly copy: { readonly at: string; readonly isRecent: boolean } | null;
-  /** The controller has just started: nodes that it has not heard yet may be on their way. */
+  /** Whether the controller has just started, so that nodes may still be reconnecting. */
   readonly isStarting: boolean;
 }
 
-/** Every reading of the cluster. */
-export function readingsOf(nodes: readonly NodeStatus[], facts: ReadingFacts): readonly Reading[] {
+/** Returns the readings for all rules and subjects. */
+export function readingsOf(nodes: readonly NodeStatus[], inputs: ReadingFacts): readonly Reading[] {
   const members = nodes.filter(({ state }) => state !== 'removed');
   return [
-    ...members.flatMap((node) => nodeReadings(node, facts.isStarting)),
-    failureReading(facts.failures),
-    copyReading(facts.copy),
-    ...facts.services.map((service) => serviceReading(service, facts.isStarting)),
-    ...facts.certificates.map(certificateReading),
+    ...members.flatMap((node) => nodeReadings(node, inputs.isStarting)),
+    failureReading(inputs.failures),
+    copyReading(inputs.copy),
+    ...inputs.services.map((service) => serviceReading(service, inputs.isStarting)),
+    ...inputs.certificates.map(certificateReading),
   ];
 }
 
 function nodeReadings(node: NodeStatus, isStarting: boolean): readonly Reading[] {
   const { name, metrics, cause } = node;
   const isOnline = node.state === 'online';
-  // A machine that was stopped, or is about to be, is missed by nobody.
-  const isMissed = !isOnline && node.state !== 'left' && !node.draining;
+  // A node that was stopped deliberately, or is draining, is not reported offline.
+  const isUnexpectedlyOffline = !isOnline && node.state !== 'left' && !node.draining;
   const about = { subject: node.id, node: name, nodeId: node.id };
   const measured = (value: number | undefined) => (isOnline ? (value ?? null) : null);
   const percent = (value: number | null) => `${Math.round(value ?? 0)} %`;
@@ -61,26 +64,26 @@ function nodeReadings(node: NodeStatus, isStarting: boolean): readonly Reading[]
     {
       ...about,
       rule: 'node_offline',
-      value: isStarting && node.lastSeenAt === null ? null : Number(isMissed),
+      value: isStarting && node.lastSeenAt === null ? null : Number(isUnexpectedlyOffline),
       text: printable(`${name} is ${node.state}: ${cause}`),
     },
     {
       ...about,
       rule: 'disk_full',
       value: disk,
-      text: printable(`the disk for tasks of ${name} is ${percent(disk)} full`),
+      text: printable(`the task disk on ${name} is ${percent(disk)} full`),
     },
     {
       ...about,
       rule: 'memory_full',
       value: memory,
-      text: printable(`the memory of ${name} is ${percent(memory)} full`),
+      text: printable(`memory on ${name} is ${percent(memory)} full`),
     },
     {
       ...about,
       rule: 'clock_drift',
       value: drift === null ? null : Math.abs(drift),
-      text: printable(`the clock of ${name} is ${(drift ?? 0).toFixed(1)} s off`),
+      text: printable(`the clock on ${name} is off by ${(drift ?? 0).toFixed(1)} s`),
     },
     ...node.gpus.flatMap((gpu) => gpuReadings(node, gpu)),
   ];
@@ -89,24 +92,24 @@ function nodeReadings(node: NodeStatus, isStarting: boolean): readonly Reading[]
 function gpuReadings({ id, name, state }: NodeStatus, gpu: Gpu): readonly Reading[] {
   const isOnline = state === 'online';
   const gpuState = gpu.state ?? 'ok';
-  // By its place where it has no UUID: what stands there is what somebody goes to look at.
+  // Without a UUID, the index identifies the GPU, since that is the slot an operator will inspect.
   const about = { subject: `${id}/${gpu.uuid ?? gpu.id}`, node: name, nodeId: id };
-  const label = `GPU ${gpu.id} of ${name} (${gpu.model})`;
+  const label = `GPU ${gpu.id} on ${name} (${gpu.model})`;
   const temperature = gpuState === 'ok' ? gpu.temperature : undefined;
   const problem = gpuState === 'lost' ? 'is lost' : 'has no driver';
-  const why = gpu.problem === undefined ? '' : `: ${gpu.problem}`;
+  const detail = gpu.problem === undefined ? '' : `: ${gpu.problem}`;
   return [
     {
       ...about,
       rule: 'gpu_hot',
       value: isOnline ? (temperature ?? null) : null,
-      text: printable(`${label} has ${temperature ?? '?'} °C`),
+      text: printable(`${label} is at ${temperature ?? '?'} °C`),
     },
     {
       ...about,
       rule: 'gpu_lost',
       value: isOnline ? Number(gpuState !== 'ok') : null,
-      text: printable(gpuState === 'ok' ? `${label} works` : `${label} ${problem}${why}`),
+      text: printable(gpuState === 'ok' ? `${label} works` : `${label} ${problem}${detail}`),
     },
   ];
 }
@@ -133,19 +136,19 @@ function certificateReading({
     node: null,
     nodeId: null,
     value: Number(isSoon),
-    text: `the certificate ${name} ends on ${until}; bring the next one: muster certificates set ${name}`,
+    text: `the certificate ${name} expires on ${until}; upload a new one with: muster certificates set ${name}`,
   };
 }
 
 function copyReading(copy: ReadingFacts['copy']): Reading {
-  const what = `a copy of the controller was started at ${copy?.at ?? '?'}, and had to stop`;
+  const what = `a copy of the controller was started at ${copy?.at ?? '?'} and was forced to stop`;
   return {
     rule: 'controller_copied',
     subject: 'cluster',
     node: null,
     nodeId: null,
     value: copy === null ? null : Number(copy.isRecent),
-    text: `${what}; if nobody of you did that, the key of the cluster is stolen: muster ca regen --compromised`,
+    text: `${what}; if this is unexpected, the cluster CA key is compromised; run: muster ca regen --compromised`,
   };
 }
 
@@ -156,30 +159,30 @@ function failureReading(failures: number): Reading {
     node: null,
     nodeId: null,
     value: failures,
-    text: `${failures === 1 ? '1 task' : `${failures} tasks`} failed or ran out of time in 15 minutes`,
+    text: `${failures === 1 ? '1 task' : `${failures} tasks`} failed or timed out in the last 15 minutes`,
   };
 }
 
-/** How often something happened in the last while, in as many steps as it is exact to. */
+/** Counts events in a sliding window, which is divided into `stepCount` buckets. */
 export class RecentCount {
   readonly #stepMs: number;
   readonly #counts: number[];
   readonly #startMs: number;
-  /** Number of the step that is being counted. */
+  /** The number of the current bucket. */
   #step = 0;
 
-  /** @param startMs monotonic: nothing is counted that was before */
+  /** @param startMs Monotonic time at which the first bucket starts. */
   constructor(windowMs: number, stepCount: number, startMs = 0) {
     this.#startMs = startMs;
     this.#stepMs = windowMs / stepCount;
     this.#counts = Array.from({ length: stepCount }, () => 0);
   }
 
-  /** @param nowMs monotonic, never less than before */
+  /** @param nowMs Monotonic time. Must not decrease between calls. */
   add(nowMs: number): void {
     this.#moveTo(nowMs);
-    const place = this.#step % this.#counts.length;
-    this.#counts[place] = (this.#counts[place] ?? 0) + 1;
+    const index = this.#step % this.#counts.length;
+    this.#counts[index] = (this.#counts[index] ?? 0) + 1;
   }
 
   count(nowMs: number): number {

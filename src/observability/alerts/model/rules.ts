@@ -1,6 +1,7 @@
+/** The built-in alert rules and the overrides that users can apply to them. */
 import { limits } from '../../../lib/limits.ts';
 
-/** What is watched. */
+/** The names of all alert rules. */
 export const alertRuleNames = [
   'node_offline',
   'gpu_hot',
@@ -15,34 +16,39 @@ export const alertRuleNames = [
 ] as const;
 export type AlertRuleName = (typeof alertRuleNames)[number];
 
-/** How one rule is built; what of it an owner sets is in `AlertRule`. */
+/** The built-in definition of a rule. `AlertRule` holds the parts that users can change. */
 export interface AlertRuleKind {
-  /** For people, with the threshold left open. */
+  /** A description for users, which does not mention the threshold's value. */
   readonly about: string;
-  /** Of the threshold; null: it is so or not, and there is none to set. */
+  /** The threshold's unit, or null for a true-or-false rule without a threshold. */
   readonly unit: '%' | '°C' | 's' | 'tasks' | null;
-  /** Above it is bad. */
+  /** The condition is met when the value is above this. */
   readonly threshold: number;
   readonly thresholdMax: number;
-  /** Good again at this much below the threshold: a value that trembles around it is one alert. */
+  /**
+   * Hysteresis: the value must fall this far below the threshold to recover, which prevents
+   * flapping.
+   */
   readonly margin: number;
-  /** Bad for this long before it is an alert. */
+  /** Hold time: how long the condition must last before the alert fires. */
   readonly holdMs: number;
-  /** Good for this long before the alert is over. */
+  /** Recovery time: how long the condition must stay clear before the alert resolves. */
   readonly calmMs: number;
 }
 
 const minuteMs = 60_000;
-/** Tasks that failed longer ago do not count. */
+/** The window in which failed tasks are counted. */
 export const failuresWindowMs = 15 * minuteMs;
 
-/** That a copy of the controller was started is said for so long. */
+/** How long the alert stays active after a duplicate controller was detected. */
 export const copyShownMs = 60 * minuteMs;
 
-/** Thresholds and times are those of `deploy/alerts.yml`, which a test keeps the same. */
+/**
+ * The built-in rules. A test checks that their thresholds and hold times match `deploy/alerts.yml`.
+ */
 export const alertRules: Readonly<Record<AlertRuleName, AlertRuleKind>> = {
   node_offline: {
-    about: 'a node is not online, though nobody drained it or stopped it on purpose',
+    about: 'a node is offline and was not drained or stopped deliberately',
     unit: null,
     threshold: 0,
     thresholdMax: 0,
@@ -51,7 +57,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleKind>> = {
     calmMs: 0,
   },
   gpu_hot: {
-    about: 'temperature of a GPU',
+    about: 'GPU temperature',
     unit: '°C',
     threshold: 85,
     thresholdMax: 150,
@@ -60,7 +66,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleKind>> = {
     calmMs: minuteMs,
   },
   gpu_lost: {
-    about: 'a GPU is lost, or has no driver',
+    about: 'a GPU is lost or has no driver',
     unit: null,
     threshold: 0,
     thresholdMax: 0,
@@ -69,7 +75,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleKind>> = {
     calmMs: minuteMs,
   },
   disk_full: {
-    about: 'share of the disk for tasks that is in use',
+    about: 'usage of the disk that holds task data',
     unit: '%',
     threshold: 90,
     thresholdMax: 100,
@@ -78,7 +84,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleKind>> = {
     calmMs: minuteMs,
   },
   memory_full: {
-    about: 'share of the memory that is in use',
+    about: 'memory usage',
     unit: '%',
     threshold: 95,
     thresholdMax: 100,
@@ -87,7 +93,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleKind>> = {
     calmMs: minuteMs,
   },
   clock_drift: {
-    about: 'how far a clock is off, either way',
+    about: 'clock offset of a node, in either direction',
     unit: 's',
     threshold: 5,
     thresholdMax: 86_400,
@@ -96,7 +102,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleKind>> = {
     calmMs: 0,
   },
   tasks_failed: {
-    about: 'tasks of the last 15 minutes that failed or ran out of time',
+    about: 'tasks that failed or timed out in the last 15 minutes',
     unit: 'tasks',
     threshold: 10,
     thresholdMax: limits.activeTasksMax,
@@ -105,7 +111,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleKind>> = {
     calmMs: 0,
   },
   service_short: {
-    about: 'a service has fewer replicas ready than it should',
+    about: 'a service has fewer ready replicas than desired',
     unit: null,
     threshold: 0,
     thresholdMax: 0,
@@ -114,7 +120,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleKind>> = {
     calmMs: minuteMs,
   },
   certificate_ends: {
-    about: 'a certificate that was brought for services ends within 14 days',
+    about: 'an uploaded service certificate expires within 14 days',
     unit: null,
     threshold: 0,
     thresholdMax: 0,
@@ -133,18 +139,18 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleKind>> = {
   },
 };
 
-/** What the owner of the cluster sets of a rule. */
+/** The configurable parts of a rule. */
 export interface AlertRule {
   readonly enabled: boolean;
   readonly threshold: number;
   readonly holdMs: number;
 }
 
-/** What of it was changed from what is built in. */
+/** A user's overrides of a rule's defaults. */
 export type AlertRuleChange = Partial<AlertRule>;
 export type AlertRuleChanges = Readonly<Partial<Record<AlertRuleName, AlertRuleChange>>>;
 
-/** Every rule as it is in force. */
+/** Returns the effective rules: the defaults with the overrides applied. */
 export function rulesInForce(
   changes: AlertRuleChanges,
 ): Readonly<Record<AlertRuleName, AlertRule>> {
@@ -152,6 +158,6 @@ export function rulesInForce(
     const { threshold, holdMs } = alertRules[name];
     return [name, { enabled: true, threshold, holdMs, ...changes[name] }] as const;
   });
-  // One entry was made for every name.
+  // `entries` has one entry for every rule name.
   return Object.fromEntries(entries) as Record<AlertRuleName, AlertRule>;
 }

@@ -1,39 +1,40 @@
+/** A minimal SMTP server for tests. */
 import { once } from 'node:events';
 import { createServer, type Socket } from 'node:net';
 import type { TestContext } from 'node:test';
 
-/** A mail as the server took it. */
+/** An e-mail as the server received it. */
 export interface TakenMail {
   readonly from: string;
   readonly to: readonly string[];
-  /** Header and body, without the dots of SMTP. */
+  /** The header and body, with SMTP dot-stuffing removed. */
   readonly content: string;
-  /** What the client said to sign in; null: it did not. */
+  /** The decoded AUTH PLAIN credentials, or null if the client did not authenticate. */
   readonly auth: string | null;
 }
 
 export interface TestSmtpServer {
-  /** `smtp://127.0.0.1:PORT` */
+  /** `127.0.0.1:PORT` */
   readonly address: string;
   readonly mails: readonly TakenMail[];
-  /** Refuses mails from now on, with this answer; null: takes them again. */
-  refuse(answer: string | null): void;
+  /** Rejects subsequent e-mails with this reply. Null accepts them again. */
+  refuse(reply: string | null): void;
 }
 
-/** A small SMTP server (RFC 5321) that takes every mail. */
+/** Starts an SMTP server (RFC 5321) on loopback that records the e-mails it receives. */
 export async function testSmtpServer(t: TestContext): Promise<TestSmtpServer> {
   const mails: TakenMail[] = [];
   const sockets = new Set<Socket>();
-  let refusal: string | null = null;
+  let rejection: string | null = null;
   const server = createServer((socket) => {
     sockets.add(socket);
     socket.on('error', () => {});
     const session = new Session(socket, (mail) => {
-      if (refusal !== null) return refusal;
+      if (rejection !== null) return rejection;
       mails.push(mail);
       return '250 taken';
     });
-    socket.setEncoding('utf8').on('data', (text: string) => session.heard(text));
+    socket.setEncoding('utf8').on('data', (text: string) => session.receive(text));
   });
   server.listen(0, '127.0.0.1');
   await once(server, 'listening');
@@ -46,28 +47,28 @@ export async function testSmtpServer(t: TestContext): Promise<TestSmtpServer> {
   return {
     address: `127.0.0.1:${port}`,
     mails,
-    refuse: (answer) => {
-      refusal = answer;
+    refuse: (reply) => {
+      rejection = reply;
     },
   };
 }
 
 class Session {
   readonly #socket: Socket;
-  readonly #take: (mail: TakenMail) => string;
+  readonly #onMail: (mail: TakenMail) => string;
   #rest = '';
   #data: string[] | null = null;
   #from = '';
   #to: string[] = [];
   #auth: string | null = null;
 
-  constructor(socket: Socket, take: (mail: TakenMail) => string) {
+  constructor(socket: Socket, onMail: (mail: TakenMail) => string) {
     this.#socket = socket;
-    this.#take = take;
-    this.#answer('220 test ESMTP');
+    this.#onMail = onMail;
+    this.#reply('220 test ESMTP');
   }
 
-  heard(text: string): void {
+  receive(text: string): void {
     const lines = (this.#rest + text).split('\r\n');
     this.#rest = lines.pop() ?? '';
     for (const line of lines) this.#line(line);
@@ -78,36 +79,36 @@ class Session {
     if (line !== '.') return void this.#data.push(line.replace(/^\./, ''));
     const content = this.#data.join('\n');
     this.#data = null;
-    this.#answer(this.#take({ from: this.#from, to: this.#to, content, auth: this.#auth }));
+    this.#reply(this.#onMail({ from: this.#from, to: this.#to, content, auth: this.#auth }));
   }
 
   #command(line: string): void {
-    const [endpoint = '', rest = ''] = line.split(/[ :](.*)/s);
-    switch (endpoint.toUpperCase()) {
+    const [command = '', rest = ''] = line.split(/[ :](.*)/s);
+    switch (command.toUpperCase()) {
       case 'EHLO':
-        return this.#answer('250-test\r\n250 AUTH PLAIN');
+        return this.#reply('250-test\r\n250 AUTH PLAIN');
       case 'AUTH':
         this.#auth = Buffer.from(rest.replace(/^PLAIN /, ''), 'base64').toString();
-        return this.#answer('235 welcome');
+        return this.#reply('235 welcome');
       case 'MAIL':
         this.#from = addressIn(rest);
         this.#to = [];
-        return this.#answer('250 ok');
+        return this.#reply('250 ok');
       case 'RCPT':
         this.#to.push(addressIn(rest));
-        return this.#answer('250 ok');
+        return this.#reply('250 ok');
       case 'DATA':
         this.#data = [];
-        return this.#answer('354 go on');
+        return this.#reply('354 go on');
       case 'QUIT':
-        this.#answer('221 bye');
+        this.#reply('221 bye');
         return void this.#socket.end();
       default:
-        return this.#answer('502 not here');
+        return this.#reply('502 not here');
     }
   }
 
-  #answer(line: string): void {
+  #reply(line: string): void {
     this.#socket.write(`${line}\r\n`);
   }
 }

@@ -1,3 +1,4 @@
+/** A webhook receiver for tests. */
 import { once } from 'node:events';
 import { createServer, type IncomingHttpHeaders } from 'node:http';
 import type { TestContext } from 'node:test';
@@ -12,13 +13,13 @@ export interface TakenPost {
 export interface TestWebhook {
   readonly url: string;
   readonly posts: readonly TakenPost[];
-  /** Resolves when so many posts came. */
+  /** Resolves when at least `count` requests have arrived. */
   came(count: number): Promise<void>;
-  /** How it answers from now on. */
+  /** Sets the status and headers of subsequent responses. */
   answer(status: number, headers?: Record<string, string>): void;
 }
 
-/** A webhook as others have it: it keeps what is posted. */
+/** Starts an HTTP server on loopback that records the messages posted to it. */
 export async function testWebhook(t: TestContext): Promise<TestWebhook> {
   const posts: TakenPost[] = [];
   const waiting: { count: number; resolve(): void }[] = [];
@@ -28,7 +29,7 @@ export async function testWebhook(t: TestContext): Promise<TestWebhook> {
     let body = '';
     request.setEncoding('utf8').on('data', (text: string) => (body += text));
     request.on('end', () => {
-      // What is posted is ours.
+      // Only the webhook channel posts to this server.
       posts.push({ headers: request.headers, body, message: JSON.parse(body) as AlertMessage });
       response.writeHead(status, extra).end(status >= 400 ? 'not now' : undefined);
       for (const { count, resolve } of waiting) if (posts.length >= count) resolve();

@@ -1,3 +1,4 @@
+/** Tests the bounded event log and task events. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
@@ -11,7 +12,7 @@ function event(kind: EventKind): ClusterEvent {
 
 const both = ['node', 'task'] as const;
 
-test('whoever comes back gets what it missed, or is told that some of it is gone', () => {
+test('a resuming reader receives the events that it missed, or a gap marker', () => {
   const steps = fc.array(fc.constantFrom<EventKind>('node', 'task'), { maxLength: 60 });
   fc.assert(
     fc.property(steps, fc.nat(60), fc.integer({ min: 1, max: 9 }), (kinds, since, countMax) => {
@@ -19,19 +20,19 @@ test('whoever comes back gets what it missed, or is told that some of it is gone
       for (const kind of kinds) log.add(event(kind));
       const { events, isGap } = log.after(since, both, countMax);
       const numbers = events.map(({ sequence }) => sequence);
-      const kept = both.flatMap((kind) => {
+      const retained = both.flatMap((kind) => {
         const all = kinds.flatMap((other, at) => (other === kind ? [at + 1] : []));
         return all.slice(kind === 'node' ? -5 : -7);
       });
-      const expected = kept.filter((number) => number > since).toSorted((a, b) => a - b);
+      const expected = retained.filter((number) => number > since).toSorted((a, b) => a - b);
       assert.deepEqual(numbers, expected.slice(0, countMax));
-      const missed = kinds.map((_, at) => at + 1).filter((n) => n > since && !kept.includes(n));
+      const missed = kinds.map((_, at) => at + 1).filter((n) => n > since && !retained.includes(n));
       assert.equal(isGap, missed.length > 0);
     }),
   );
 });
 
-test('a burst of tasks does not push out what happened to nodes', () => {
+test('a burst of task events does not evict node events', () => {
   const log = new EventLog({ node: 3, task: 3, alert: 3, cluster: 3 });
   log.add(event('node'));
   for (let count = 0; count < 100; count++) log.add(event('task'));
@@ -42,7 +43,7 @@ test('a burst of tasks does not push out what happened to nodes', () => {
   assert.deepEqual(log.after(0, ['node'], 10), { events: log.newest(['node'], 10), isGap: false });
 });
 
-test('the event of a task that failed says how its command ended', () => {
+test('the event of a failed task includes its exit code, signal or reason', () => {
   const causeOf = (differences: object) =>
     taskEvent({ ...newRecord('a'), ...differences }, 'nas', 0).cause;
   assert.equal(causeOf({ state: 'failed', outcome: failure }), 'exit code 1');

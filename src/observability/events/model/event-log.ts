@@ -1,18 +1,20 @@
+/** Cluster event types, their constructors, and a bounded in-memory event log. */
 import type { NodeRecord } from '../../../cluster/identity/model/node-record.ts';
 import type { NodeChange } from '../../../cluster/nodes/model/liveness.ts';
 import { causeOf, type TaskRecord, taskTitle } from '../../../tasks/model/records.ts';
 import type { TaskState } from '../../../tasks/model/states.ts';
 
-/** What events are about. */
+/** The kinds of object that an event can be about. */
 export const eventKinds = ['node', 'task', 'alert', 'cluster'] as const;
 export type EventKind = (typeof eventKinds)[number];
 
-/** Something that happened in the cluster, with its cause. */
+/** An event in the cluster, with its cause. */
 export interface ClusterEvent {
   readonly kind: EventKind;
   /**
-   * What it became. `joined`: a machine was let in; `ca_settled`: one CA alone is trusted again;
-   * `copy_found`: a copy of the controller was started; `notice`: somebody wanted to be told of this.
+   * The new state, or what happened. `joined`: a node was admitted. `ca_settled`: a CA rotation
+   * finished and only one CA is trusted. `copy_found`: a duplicate controller was started.
+   * `notice`: a notification that a user requested.
    */
   readonly what:
     | Exclude<NodeChange['to'], 'joining'>
@@ -26,29 +28,29 @@ export interface ClusterEvent {
     | 'ca_settled'
     | 'copy_found'
     | 'notice';
-  /** Name of the node; of a task the one it is on. Null: none yet. */
+  /** The node's name; for a task, the node that it is assigned to. Null if there is none. */
   readonly node: string | null;
   readonly nodeId: string | null;
   readonly taskId: string | null;
-  /** What people call the task. */
+  /** The task's display name. */
   readonly taskName?: string;
-  /** Why, for people; null: nobody said. */
+  /** The cause as shown to users, or null if it is unknown. */
   readonly cause: string | null;
-  /** Wall-clock ms. */
+  /** Wall-clock milliseconds. */
   readonly at: number;
 }
 
 export interface NumberedEvent extends ClusterEvent {
-  /** Grows by one with every event of the controller's life, from 1. */
+  /** Starts at 1 when the controller starts, and increases by one with each event. */
   readonly sequence: number;
 }
 
-/** The last events of each kind, so that a burst of tasks does not push out what happened to nodes. */
+/** Keeps one ring buffer per kind, so that a burst of task events does not evict node events. */
 export class EventLog {
   readonly #rings: Readonly<Record<EventKind, Ring>>;
   #last = 0;
 
-  /** @param bounds how many events of each kind are kept */
+  /** @param bounds The number of events to retain for each kind. */
   constructor(bounds: Readonly<Record<EventKind, number>>) {
     this.#rings = {
       node: new Ring(bounds.node),
@@ -58,7 +60,7 @@ export class EventLog {
     };
   }
 
-  /** Number of the newest event; 0: there was none. */
+  /** The sequence number of the newest event, or 0 if there is none. */
   get last(): number {
     return this.#last;
   }
@@ -68,7 +70,10 @@ export class EventLog {
     this.#rings[event.kind].add({ ...event, sequence: this.#last });
   }
 
-  /** The oldest events after that number, at most so many; `isGap`: some before them are gone. */
+  /**
+   * Returns up to `countMax` events after `sequence`, oldest first. `isGap` is true if some were
+   * evicted.
+   */
   after(
     sequence: number,
     kinds: readonly EventKind[],
@@ -83,20 +88,20 @@ export class EventLog {
     };
   }
 
-  /** The newest events, oldest first. */
+  /** Returns the most recent events, oldest first. */
   newest(kinds: readonly EventKind[], countMax: number): readonly NumberedEvent[] {
     const events = kinds.flatMap((kind) => this.#rings[kind].after(0).slice(-countMax));
     return events.toSorted((a, b) => a.sequence - b.sequence).slice(-countMax);
   }
 }
 
-/** The last so many events, in order. */
+/** A fixed-size ring buffer of events in sequence order. */
 class Ring {
   readonly #countMax: number;
   #events: NumberedEvent[] = [];
-  /** Where the oldest stands, once the ring is full. */
+  /** The index of the oldest event, once the ring is full. */
   #start = 0;
-  /** Number of the newest event that is not kept any more. */
+  /** The sequence number of the most recently evicted event. */
   lastDropped = 0;
 
   constructor(countMax: number) {
@@ -114,7 +119,7 @@ class Ring {
     this.#start = (this.#start + 1) % this.#countMax;
   }
 
-  /** Those after that number, oldest first. */
+  /** Returns the events after `sequence`, oldest first. */
   after(sequence: number): readonly NumberedEvent[] {
     let low = 0;
     let high = this.#events.length;
@@ -135,23 +140,25 @@ class Ring {
   }
 }
 
-/** A machine was let in. */
+/** Returns the event for a node's admission to the cluster. */
 export function joinedEvent({ id, name, joinedAt: at }: NodeRecord): ClusterEvent {
-  const cause = 'it was let in';
+  const cause = 'admitted to the cluster';
   return { kind: 'node', what: 'joined', node: name, nodeId: id, taskId: null, cause, at };
 }
 
-/** A machine is called something else. */
+/** Returns the event for a node's change of name. */
 export function renamedEvent(
   { id, name }: NodeRecord,
   formerName: string,
   at: number,
 ): ClusterEvent {
-  const cause = `it was ${formerName}`;
+  const cause = `renamed from ${formerName}`;
   return { kind: 'node', what: 'renamed', node: name, nodeId: id, taskId: null, cause, at };
 }
 
-/** Empty for a step that `joinedEvent` has told already. */
+/**
+ * Returns the events for a node's state change. Empty for `joining`, which `joinedEvent` covers.
+ */
 export function nodeEvents(change: NodeChange): readonly ClusterEvent[] {
   const { nodeId, name: node, to, cause, at } = change;
   if (to === 'joining') return [];
@@ -159,10 +166,9 @@ export function nodeEvents(change: NodeChange): readonly ClusterEvent[] {
 }
 
 /**
- * A task came into its state.
- *
- * @param node name of the node it is on
- * @param at wall-clock ms
+ * Returns the event for a task that entered its current state.
+ * @param node The name of the task's node.
+ * @param at Wall-clock milliseconds.
  */
 export function taskEvent(task: TaskRecord, node: string | null, at: number): ClusterEvent {
   const { id: taskId, spec, state: what, nodeId } = task;

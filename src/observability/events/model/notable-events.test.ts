@@ -1,34 +1,35 @@
+/** Tests the filtering and grouping of events for display. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { foldedEvents, tellingEvents } from './notable-events.ts';
 
-function telling(text: string): string {
+function notable(text: string): string {
   const events = text.split(' ').map((word) => {
     const [type = '', id = null] = word.split(':');
     return { type: id === null ? type : `task.${type}`, task_id: id };
   });
-  const told = tellingEvents(events).map(({ type, task_id: id }) =>
+  const shown = tellingEvents(events).map(({ type, task_id: id }) =>
     id === null ? type : `${type.slice('task.'.length)}:${id}`,
   );
-  return told.join(' ');
+  return shown.join(' ');
 }
 
-test('of a task its end is told, or how far it is', () => {
+test('only the final or latest state of a task is shown', () => {
   const all = 'queued:a assigned:a node.online running:a queued:b completed:a assigned:b running:b';
-  assert.equal(telling(all), 'node.online completed:a running:b');
+  assert.equal(notable(all), 'node.online completed:a running:b');
 });
 
-test('that a task has to begin anew is told', () => {
+test('a requeue of a task is shown', () => {
   const all =
     'queued:a assigned:a queued:a assigned:a running:a pending:a queued:a running:a failed:a';
-  assert.equal(telling(all), 'queued:a pending:a failed:a');
+  assert.equal(notable(all), 'queued:a pending:a failed:a');
 });
 
 function event(id: string, type: string, taskName: string | null) {
   return { id, type, task_id: id, task_name: taskName, cause: null };
 }
 
-test('what happens to tasks of one name in a row is one line; machines keep a line each', () => {
+test('consecutive events of same-named tasks are merged, but node events are not', () => {
   const events = [
     event('6', 'task.completed', 'a'),
     event('5', 'task.completed', 'a'),

@@ -1,45 +1,54 @@
-interface ToldEvent {
+/** Filters and groups events for display. */
+
+interface TypedEvent {
   readonly type: string;
   readonly task_id: string | null;
 }
 
-const steps = new Set(['task.pending', 'task.queued', 'task.assigned', 'task.running']);
+const routineTypes = new Set(['task.pending', 'task.queued', 'task.assigned', 'task.running']);
 
 /**
- * Events without the steps that every task takes: of these only the last is news, as long as nothing came
- * of it. That one waits again after it had begun is no such step.
- * @param events the oldest first
+ * Removes routine task transitions (pending, queued, assigned, running), unless one is the task's
+ * latest event or returns a started task to the queue.
+ * @param events Oldest first.
  */
-export function tellingEvents<Event extends ToldEvent>(events: readonly Event[]): readonly Event[] {
-  const begun = new Set<string>();
+export function tellingEvents<Event extends TypedEvent>(
+  events: readonly Event[],
+): readonly Event[] {
+  const started = new Set<string>();
   const last = new Map<string, Event>();
-  const again = new Set<Event>();
+  const requeues = new Set<Event>();
   for (const event of events) {
     const { type, task_id: id } = event;
     if (id === null) continue;
     const isWaiting = type === 'task.queued' || type === 'task.pending';
-    if (!isWaiting) begun.add(id);
-    else if (begun.delete(id)) again.add(event);
+    if (!isWaiting) started.add(id);
+    else if (started.delete(id)) requeues.add(event);
     last.set(id, event);
   }
   return events.filter(
     (event) =>
-      !steps.has(event.type) || again.has(event) || last.get(event.task_id ?? '') === event,
+      !routineTypes.has(event.type) ||
+      requeues.has(event) ||
+      last.get(event.task_id ?? '') === event,
   );
 }
 
-/** The same thing that happened several times in a row, by its newest event. */
+/** A run of consecutive identical events, represented by the newest. */
 export interface FoldedEvent<Event> {
   readonly event: Event;
   readonly times: number;
 }
 
-interface NamedEvent extends ToldEvent {
+interface NamedEvent extends TypedEvent {
   readonly task_name: string | null;
   readonly cause: string | null;
 }
 
-/** Events, the newest first: what is worth telling. What the tasks of a group do together is one line. */
+/**
+ * Returns the notable events, with consecutive identical events of same-named tasks (such as a job
+ * array) merged into one. Input and output are newest first.
+ */
 export function foldedEvents<Event extends NamedEvent>(
   events: readonly Event[],
 ): readonly FoldedEvent<Event>[] {

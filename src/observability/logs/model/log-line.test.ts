@@ -1,9 +1,10 @@
+/** Tests the parsing, filtering and formatting of log lines. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
 import { isLineWanted, logFieldsText, logLineJson, logLineView, parseLogLine } from './log-line.ts';
 
-test('a line comes back as it was sent, without secrets, and nothing else is a line', () => {
+test('a line round-trips with secrets redacted, and other text is rejected', () => {
   const line = logLineView(5000, 'warn', 'a word', { node: 'nas', Token: 't0p', size: 3 });
   assert.deepEqual(line.fields, { node: 'nas', Token: '[Redacted]', size: 3 });
   assert.deepEqual(parseLogLine(logLineJson(line)), line);
@@ -16,15 +17,15 @@ test('a line comes back as it was sent, without secrets, and nothing else is a l
   assert.equal(parseLogLine('{"level":"info","time":"soon","msg":"x"}'), null);
 });
 
-test('what a line says of itself can do nothing to a terminal', () => {
+test('terminal escape sequences in fields are escaped', () => {
   const line = logLineView(0, 'info', 'x', { name: '\u001b[31m', path: '/a b', n: undefined });
   assert.equal(logFieldsText(line), 'name=\\x1b[31m path="/a b"');
 });
 
-test('level and age choose lines', () => {
+test('lines are filtered by level and age', () => {
   const line = logLineView(1000, 'info', 'x', {});
-  const wanted = (level: 'debug' | 'info' | 'warn', sinceMs: number | null) =>
+  const matches = (level: 'debug' | 'info' | 'warn', sinceMs: number | null) =>
     isLineWanted(line, { level, sinceMs }, 3000);
-  assert.ok(wanted('debug', null) && wanted('info', 2000));
-  assert.ok(!wanted('warn', null) && !wanted('info', 1999));
+  assert.ok(matches('debug', null) && matches('info', 2000));
+  assert.ok(!matches('warn', null) && !matches('info', 1999));
 });

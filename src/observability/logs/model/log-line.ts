@@ -1,12 +1,13 @@
+/** Daemon log lines: their schema, parsing, filtering and formatting. */
 import { printable } from '../../../lib/printable.ts';
 import { Time, Type, type Wire } from '../../../lib/schema.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 
-/** How much a line of a daemon's log matters, the least first. */
+/** Log levels in ascending order of severity. */
 export const logLevels = ['debug', 'info', 'warn', 'error'] as const;
 export type LogLevel = (typeof logLevels)[number];
 
-/** A line of a daemon's log, as it is shown. */
+/** A daemon log line as the API returns it. */
 export const LogLine = Type.Object({
   time: Time,
   level: Type.Enum([...logLevels]),
@@ -15,23 +16,26 @@ export const LogLine = Type.Object({
 });
 export type LogLineView = Wire<typeof LogLine>;
 
-/** Which lines of a daemon's log somebody wants. */
+/** Selects lines from a daemon's log. */
 export interface LogLinesWanted {
-  /** These and those that matter more. */
+  /** The minimum level. */
   readonly level: LogLevel;
-  /** Only those of the last while; null: however old. */
+  /** The maximum age of a line, or null for no limit. */
   readonly sinceMs: number | null;
-  /** So many of the past, the newest. */
+  /** The number of most recent lines to return. */
   readonly lines: number;
-  /** And those that come. */
+  /** Whether to stream new lines afterwards. */
   readonly follow: boolean;
 }
 
-/** Fields whose names say that they are secret are not shown; nothing of that name is logged on purpose. */
+/** Fields with these names are redacted as a precaution. They are never logged deliberately. */
 const secretNames = /^(key|secret|token|password|authorization|cookie)$/i;
 const redacted = '[Redacted]';
 
-/** @param at wall-clock ms */
+/**
+ * Builds a log line with secret fields redacted.
+ * @param at Wall-clock milliseconds.
+ */
 export function logLineView(
   at: number,
   level: LogLevel,
@@ -45,7 +49,7 @@ export function logLineView(
   return { time: isoTime(at), level, message, fields: shown };
 }
 
-/** A line as the daemon writes it to its file, or as `logLineJson` made it; null: it is neither. */
+/** Parses a line from the log file or from `logLineJson`. Returns null for any other text. */
 export function parseLogLine(text: string): LogLineView | null {
   const { time, level, msg, ...fields } = parsedObject(text);
   const known = logLevels.find((name) => name === level);
@@ -54,21 +58,21 @@ export function parseLogLine(text: string): LogLineView | null {
   return Number.isNaN(at) ? null : logLineView(at, known, msg, fields);
 }
 
-/** As the daemon writes it to its file, without the end of line. */
+/** Serialises a line in the log file's format, without the trailing newline. */
 export function logLineJson({ time, level, message, fields }: LogLineView): string {
   return JSON.stringify({ level, time, ...fields, msg: message });
 }
 
 export function isLineWanted(
   { time, level }: LogLineView,
-  { level: least, sinceMs }: Pick<LogLinesWanted, 'level' | 'sinceMs'>,
+  { level: minLevel, sinceMs }: Pick<LogLinesWanted, 'level' | 'sinceMs'>,
   wallMs: number,
 ): boolean {
-  if (logLevels.indexOf(level) < logLevels.indexOf(least)) return false;
+  if (logLevels.indexOf(level) < logLevels.indexOf(minLevel)) return false;
   return sinceMs === null || Date.parse(time) >= wallMs - sinceMs;
 }
 
-/** For people: `name=value name="with blanks"`, nothing unprintable in it. */
+/** Formats the fields as `name=value name="with spaces"`, escaping unprintable characters. */
 export function logFieldsText({ fields }: LogLineView): string {
   return Object.entries(fields)
     .filter(([, value]) => value !== undefined)
@@ -84,7 +88,7 @@ function valueText(value: unknown): string {
 function parsedObject(text: string): Record<string, unknown> {
   try {
     const value: unknown = JSON.parse(text);
-    // A JSON object has no other keys than texts.
+    // The keys of a JSON object are always strings.
     return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : {};
   } catch {
     return {};

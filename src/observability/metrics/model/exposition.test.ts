@@ -1,9 +1,10 @@
+/** Tests the Prometheus text format and the naming of metrics. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
 import { exportedMetrics, exposition, Histogram } from './exposition.ts';
 
-test('each metric has its help, its type and its samples, in the order of the table', () => {
+test('each metric is written with its help, type and samples, in definition order', () => {
   const text = exposition([
     { name: 'muster_nodes', value: 1, labels: { state: 'offline' } },
     { name: 'muster_uptime_seconds', value: 1.5, labels: {} },
@@ -24,7 +25,7 @@ test('each metric has its help, its type and its samples, in the order of the ta
   );
 });
 
-test('a histogram has buckets that include the smaller ones, a sum and a count', () => {
+test('a histogram has cumulative buckets, a sum and a count', () => {
   const histogram = new Histogram([0.1, 1]);
   for (const seconds of [0.05, 0.1, 0.5, 7]) histogram.observe(seconds);
   const name = 'muster_http_request_duration_seconds';
@@ -39,7 +40,7 @@ test('a histogram has buckets that include the smaller ones, a sum and a count',
   ]);
 });
 
-test('numbers that are none are written as Prometheus reads them', () => {
+test('NaN, infinities and large numbers use Prometheus notation', () => {
   const written = [NaN, Infinity, -Infinity, 1e21].map((value) =>
     exposition([{ name: 'muster_queue_depth', value, labels: {} }])
       .split(' ')
@@ -48,7 +49,7 @@ test('numbers that are none are written as Prometheus reads them', () => {
   assert.deepEqual(written, ['NaN\n', '+Inf\n', '-Inf\n', '1e+21\n']);
 });
 
-test('a hostile label stays in its quotes', () => {
+test('a hostile label value is escaped', () => {
   const model = 'a"} 1\nevil{x="\\\u202e\u001b[31m';
   const text = exposition([{ name: 'muster_gpu_ok', value: 1, labels: { model } }]);
   assert.equal(
@@ -63,7 +64,7 @@ test('a hostile label stays in its quotes', () => {
   );
 });
 
-test('names and units are those of Prometheus: counters end in _total, nothing else does', () => {
+test('metric names follow Prometheus conventions for units and the _total suffix', () => {
   for (const [name, { type, help }] of Object.entries(exportedMetrics)) {
     assert.match(name, /^muster_[a-z][a-z0-9_]*[a-z0-9]$/);
     assert.equal(name.endsWith('_total'), type === 'counter', name);

@@ -1,21 +1,22 @@
+/** The definitions of all exported metrics, and the Prometheus text exposition format. */
 import { printable } from '../../../lib/printable.ts';
 
 /** One value of a metric. */
 export interface Sample {
   readonly name: ExportedMetric;
-  /** Of histograms a `HistogramValue`, of all others a number. */
+  /** A `HistogramValue` for histograms, and a number for all other metrics. */
   readonly value: number | HistogramValue;
   readonly labels: Labels;
 }
 
 export type Labels = Readonly<Record<string, string>>;
 
-/** Media type of the text. */
+/** The media type of the exposition format. */
 export const expositionType = 'text/plain; version=0.0.4; charset=utf-8';
 
 /**
- * The samples as Prometheus reads them: text format 0.0.4. A metric without a sample is left out;
- * unprintable characters in labels are written as escapes.
+ * Renders samples in the Prometheus text format 0.0.4. Metrics without samples are omitted, and
+ * unprintable characters in labels are escaped.
  */
 export function exposition(samples: readonly Sample[]): string {
   const byName = Map.groupBy<string, Sample>(samples, ({ name }) => name);
@@ -48,7 +49,7 @@ function line(name: string, labels: Labels, value: number): string {
   return `${name}${suffix} ${numberText(value)}`;
 }
 
-/** No line break is left after `printable`. */
+/** Escapes a label value. `printable` has already escaped line breaks. */
 function labelText(text: string): string {
   return printable(text).replaceAll('\\', '\\\\').replaceAll('"', '\\"');
 }
@@ -58,21 +59,21 @@ function numberText(value: number): string {
   return value === -Infinity ? '-Inf' : String(value);
 }
 
-/** What a histogram has seen: how often a value was at most each bound, and of all values. */
+/** Cumulative bucket counts, with the count and sum of all observations. */
 interface HistogramValue {
   readonly buckets: readonly { readonly bound: number; readonly count: number }[];
   readonly count: number;
   readonly sum: number;
 }
 
-/** Counts values by size. */
+/** Counts observations in buckets. */
 export class Histogram {
   readonly #bounds: readonly number[];
   readonly #counts: number[];
   #count = 0;
   #sum = 0;
 
-  /** @param bounds ascending */
+  /** @param bounds The buckets' inclusive upper bounds, in ascending order. */
   constructor(bounds: readonly number[]) {
     this.#bounds = bounds;
     this.#counts = bounds.map(() => 0);
@@ -95,7 +96,9 @@ export class Histogram {
   }
 }
 
-/** What a metric is. Its unit is in its name: seconds, bytes, celsius, watts, ratio (0–1). */
+/**
+ * Describes a metric. The unit is part of its name: seconds, bytes, celsius, watts or ratio (0–1).
+ */
 export interface MetricDefinition {
   readonly type: 'gauge' | 'counter' | 'histogram';
   /** One sentence. */
@@ -122,113 +125,127 @@ const histogram = (help: string, ...labels: readonly string[]): MetricDefinition
 const gpu = ['node', 'gpu', 'model'] as const;
 
 /**
- * Every metric that a controller shows to Prometheus, in the order in which it does. `docs/reference/metrics.md` is
- * generated from here. Counters start from 0 with the daemon. What a node measured is shown while it is
- * online, and what it does not measure is absent.
+ * All metrics that a controller exports, in output order. `docs/reference/metrics.md` is generated
+ * from this table. Counters reset when the daemon starts. A node's measurements are exported only
+ * while it is online, and values that it does not measure are omitted.
  */
 export const exportedMetrics = {
-  muster_build_info: gauge('Always 1; the version of the controller.', 'version'),
+  muster_build_info: gauge('Always 1. The label holds the controller version.', 'version'),
   muster_uptime_seconds: gauge('Time since the controller started.'),
-  muster_store_healthy: gauge('1: the store can be written; 0: it cannot, and no task is taken.'),
+  muster_store_healthy: gauge(
+    '1 if the store is writable; 0 if it is not, in which case new tasks are rejected.',
+  ),
   muster_nodes: gauge('Nodes in each state.', 'state'),
-  muster_tasks: gauge('Tasks on record in each state.', 'state'),
-  muster_queue_depth: gauge('Tasks that wait for a node, or for their back-off to end.'),
+  muster_tasks: gauge('Stored tasks in each state.', 'state'),
+  muster_queue_depth: gauge('Tasks waiting for a node or for their retry backoff to end.'),
   muster_state_changes_total: counter(
-    'Tasks, nodes and alerts (kind) that came into each state.',
+    'State transitions of tasks, nodes and alerts, by kind and new state.',
     'kind',
     'state',
   ),
 
-  muster_service_replicas: gauge('Replicas that a service should have.', 'service'),
-  muster_service_replicas_ready: gauge('Replicas of it that can be used.', 'service'),
+  muster_service_replicas: gauge('Desired number of replicas of the service.', 'service'),
+  muster_service_replicas_ready: gauge('Number of ready replicas of the service.', 'service'),
 
-  muster_alerts: gauge('Alerts that fire, or may soon (pending), of each rule.', 'rule', 'state'),
+  muster_alerts: gauge('Pending and firing alerts, by rule.', 'rule', 'state'),
   muster_alert_messages_total: counter(
-    'Messages about alerts that a channel took (sent) or not (failed); alerts that were given_up.',
+    'Notifications delivered (sent) or failed (failed), and alerts whose retries ran out (given_up).',
     'channel',
     'result',
   ),
 
   muster_node_online: gauge(
-    '1: the node is online; 0: it is not; absent: it said goodbye.',
+    '1 if the node is online, otherwise 0. Absent if the node was shut down cleanly.',
     'node',
   ),
-  muster_node_draining: gauge('1: the node takes no new work.', 'node'),
-  muster_node_lent: gauge('1: its owner lends the node; 0: not now.', 'node'),
-  muster_workload_count: gauge('Attempts that the node holds.', 'node'),
-  muster_node_cpus: gauge('Processors that the node lends.', 'node'),
-  muster_node_cpus_reserved: gauge('Processors of it that tasks have reserved.', 'node'),
-  muster_node_memory_bytes: gauge('Memory that the node lends.', 'node'),
-  muster_node_memory_reserved_bytes: gauge('Memory of it that tasks have reserved.', 'node'),
-  muster_node_cpu_usage_ratio: gauge('Share of all processors that is in use.', 'node'),
-  muster_node_memory_usage_ratio: gauge('Share of the memory that is in use.', 'node'),
-  muster_node_memory_available_bytes: gauge('Memory that new programs can have.', 'node'),
-  muster_node_disk_usage_ratio: gauge('Share of the disk for tasks that is in use.', 'node'),
-  muster_node_disk_free_bytes: gauge('Room on the disk for tasks.', 'node'),
-  muster_node_load1: gauge('Load average of the last minute.', 'node'),
-  muster_node_temperature_celsius: gauge("The processor's hottest place.", 'node'),
-  muster_node_clock_drift_seconds: gauge("The node's clock less that of the time servers.", 'node'),
-  muster_node_daemon_cpu_ratio: gauge('What Muster itself uses there, of one core.', 'node'),
-  muster_node_daemon_memory_bytes: gauge('Memory that Muster itself uses there.', 'node'),
+  muster_node_draining: gauge(
+    '1 if the node is draining and accepts no new work, otherwise 0.',
+    'node',
+  ),
+  muster_node_lent: gauge(
+    '1 if the lending rules of the node currently allow work, otherwise 0.',
+    'node',
+  ),
+  muster_workload_count: gauge('Task attempts currently on the node.', 'node'),
+  muster_node_cpus: gauge('CPUs that the node offers to tasks.', 'node'),
+  muster_node_cpus_reserved: gauge('CPUs reserved by tasks on the node.', 'node'),
+  muster_node_memory_bytes: gauge('Memory that the node offers to tasks.', 'node'),
+  muster_node_memory_reserved_bytes: gauge('Memory reserved by tasks on the node.', 'node'),
+  muster_node_cpu_usage_ratio: gauge('CPU utilisation across all cores.', 'node'),
+  muster_node_memory_usage_ratio: gauge('Fraction of memory in use.', 'node'),
+  muster_node_memory_available_bytes: gauge('Memory available to new processes.', 'node'),
+  muster_node_disk_usage_ratio: gauge('Fraction of the task disk in use.', 'node'),
+  muster_node_disk_free_bytes: gauge('Free space on the task disk.', 'node'),
+  muster_node_load1: gauge('One-minute load average.', 'node'),
+  muster_node_temperature_celsius: gauge('Highest CPU sensor temperature.', 'node'),
+  muster_node_clock_drift_seconds: gauge(
+    'Offset of the node clock from NTP time; positive if it is ahead.',
+    'node',
+  ),
+  muster_node_daemon_cpu_ratio: gauge(
+    'CPU usage of Muster on the node, as a fraction of one core.',
+    'node',
+  ),
+  muster_node_daemon_memory_bytes: gauge('Memory usage of Muster on the node.', 'node'),
 
-  muster_gpu_ok: gauge('1: the GPU works; 0: it is lost, or has no driver.', ...gpu),
-  muster_gpu_memory_total_bytes: gauge('Memory of the GPU.', ...gpu),
-  muster_gpu_memory_used_bytes: gauge('Memory of the GPU that is in use, by whomever.', ...gpu),
-  muster_gpu_utilization_ratio: gauge('Share of the time in which the GPU was busy.', ...gpu),
-  muster_gpu_temperature_celsius: gauge('Temperature of the GPU.', ...gpu),
-  muster_gpu_power_watts: gauge('Power that the GPU draws.', ...gpu),
+  muster_gpu_ok: gauge('1 if the GPU works; 0 if it is lost or has no driver.', ...gpu),
+  muster_gpu_memory_total_bytes: gauge('Total GPU memory.', ...gpu),
+  muster_gpu_memory_used_bytes: gauge('GPU memory in use by all processes.', ...gpu),
+  muster_gpu_utilization_ratio: gauge('Fraction of time that the GPU was busy.', ...gpu),
+  muster_gpu_temperature_celsius: gauge('GPU temperature.', ...gpu),
+  muster_gpu_power_watts: gauge('GPU power draw.', ...gpu),
 
   muster_link_refused_total: counter(
-    'Messages on links, and links, that the controller refused.',
+    'Control link connections and messages that the controller rejected.',
     'reason',
   ),
-  muster_serf_members: gauge('Members of gossip that the controller knows, in every status.'),
-  muster_serf_members_failed: gauge('Members of gossip that do not answer.'),
+  muster_serf_members: gauge('Gossip members known to the controller, in any status.'),
+  muster_serf_members_failed: gauge('Gossip members that are marked as failed.'),
   muster_serf_health_score: gauge(
-    '0: gossip hears in time; more: this machine or its network lags.',
+    'Gossip health score: 0 is healthy; higher values mean that this node or its network is slow.',
   ),
-  muster_serf_queue_depth: gauge('Intents, events and queries that wait to be gossiped.'),
+  muster_serf_queue_depth: gauge('Intents, events and queries queued for gossip.'),
   muster_broadcast_skipped_total: counter(
-    'Intents, events and queries not gossiped on, because too many waited.',
+    'Intents, events and queries dropped because the gossip queue was full.',
   ),
-  muster_serf_packets_total: counter('Packets of gossip that were received.'),
-  muster_serf_unsent_packets_total: counter('Packets of gossip that the system did not send.'),
-  muster_serf_unreadable_total: counter('Messages of Serf that could not be read.'),
+  muster_serf_packets_total: counter('Gossip packets received.'),
+  muster_serf_unsent_packets_total: counter('Gossip packets that could not be sent.'),
+  muster_serf_unreadable_total: counter('Serf messages that could not be decoded.'),
 
-  muster_live_readers: gauge('Clients that follow a live list.', 'list'),
+  muster_live_readers: gauge('Clients subscribed to a live list.', 'list'),
   muster_live_gaps_total: counter(
-    'Times that a client of a live list was too far behind, and got a new snapshot.',
+    'Times that a live list client fell too far behind and was sent a new snapshot.',
     'list',
   ),
 
-  muster_gateway_connections: gauge('Open connections to the gateway of a node.', 'node'),
+  muster_gateway_connections: gauge('Open connections to the gateway on the node.', 'node'),
   muster_service_requests_total: counter(
-    'Requests to a service, through whichever gateway, by the class of their answer; cut: it had none, or no end.',
+    'Requests to the service through all gateways, by status class; cut means a missing or incomplete response.',
     'service',
     'status',
   ),
-  muster_service_sent_bytes_total: counter('Bytes of the answers to them.', 'service'),
+  muster_service_sent_bytes_total: counter('Response bytes sent for the service.', 'service'),
   muster_service_request_duration_seconds: histogram(
-    'Time until the answers were complete.',
+    'Time until the response was complete.',
     'service',
   ),
 
   muster_http_requests_total: counter(
-    'Requests that were answered, by the template of their route and the class of their status.',
+    'HTTP requests handled by the API server, by route template and status class.',
     'method',
     'route',
     'status',
   ),
   muster_http_request_duration_seconds: histogram(
-    'Time until the answer began; live streams are left out.',
+    'Time until the response started, excluding live streams.',
     'method',
     'route',
   ),
   muster_event_loop_delay_p99_seconds: gauge(
-    'How late the controller got to what was due, at worst but for 1 %, since the scrape before.',
+    '99th percentile of event loop delay on the controller since the previous scrape.',
   ),
-  muster_process_resident_memory_bytes: gauge('Memory of the controller.'),
-  muster_process_cpu_seconds_total: counter('Processor time of the controller.'),
+  muster_process_resident_memory_bytes: gauge('Resident memory of the controller process.'),
+  muster_process_cpu_seconds_total: counter('CPU time used by the controller process.'),
 } as const satisfies Readonly<Record<`muster_${string}`, MetricDefinition>>;
 
 export type ExportedMetric = keyof typeof exportedMetrics;

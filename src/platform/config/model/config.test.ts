@@ -1,3 +1,4 @@
+/** Tests the merging and validation of settings. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { beaconTimings } from '../../../cluster/discovery/model/timing.ts';
@@ -11,17 +12,17 @@ function load(sources: Partial<ConfigSources> & { toml?: string }) {
   return loadConfig({ flags: {}, env: {}, file, ...rest });
 }
 
-function refusal(sources: Parameters<typeof load>[0]): MusterError {
+function loadError(sources: Parameters<typeof load>[0]): MusterError {
   try {
     load(sources);
   } catch (error) {
     assert.ok(error instanceof MusterError);
     return error;
   }
-  throw new Error('it was accepted');
+  throw new Error('expected the configuration to be rejected');
 }
 
-test('a flag wins over the environment, that over the file, that over the default', () => {
+test('precedence is flag, environment variable, file, default', () => {
   const toml = '[ports]\nhttps = 1001\nlink = 1002\n';
   const env = { MUSTER_HTTP_PORT: '2001', MUSTER_LINK_PORT: '2002' };
   const config = load({ toml, env, flags: { '--http-port': '3001' } });
@@ -31,26 +32,26 @@ test('a flag wins over the environment, that over the file, that over the defaul
   assert.deepEqual(load({})['ports.link'], { text: '7947', origin: 'default' });
 });
 
-test('a wrong value names its line, what it is and what it may be', () => {
-  const error = refusal({ toml: '# ports\nname = "nas"\n[ports]\n  https = 99999\n' });
+test('an invalid value is reported with its line, its value and the allowed values', () => {
+  const error = loadError({ toml: '# ports\nname = "nas"\n[ports]\n  https = 99999\n' });
   assert.equal(error.code, 'INVALID_CONFIG');
   assert.match(error.message, /ports\.https is not valid: it must be a port/);
   assert.match(error.details ?? '', /muster\.toml line 4: "99999"/);
 });
 
-test('a wrong flag is a usage error', () => {
-  assert.equal(refusal({ flags: { '--bind': 'nowhere' } }).code, 'INVALID_ARGUMENT');
+test('an invalid flag is a usage error', () => {
+  assert.equal(loadError({ flags: { '--bind': 'nowhere' } }).code, 'INVALID_ARGUMENT');
 });
 
-test('an unknown key is refused with its line and the key that was probably meant', () => {
-  const error = refusal({ toml: '[ports]\nhtps = 1\n' });
-  assert.match(error.message, /no setting ports\.htps/);
+test('an unknown key is rejected with its line and the closest known key', () => {
+  const error = loadError({ toml: '[ports]\nhtps = 1\n' });
+  assert.match(error.message, /unknown setting ports\.htps/);
   assert.match(error.details ?? '', /line 2/);
   assert.match(error.suggestion ?? '', /ports\.https/);
 });
 
-test('broken TOML names the line', () => {
-  const error = refusal({ toml: 'name = "nas"\nbind = \n' });
+test('a TOML syntax error is reported with its line', () => {
+  const error = loadError({ toml: 'name = "nas"\nbind = \n' });
   assert.match(error.details ?? '', /muster\.toml line 2/);
 });
 
@@ -61,17 +62,17 @@ test('lists come from arrays in the file and from commas elsewhere', () => {
   assert.deepEqual(listOf(fromEnv, 'worker.tags'), ['a', 'b']);
 });
 
-test('who may sign in is named as accounts and as groups', () => {
+test('PAM roles accept account names and groups', () => {
   const config = load({ toml: '[pam]\nadmins = ["@sudo", "alice"]\n' });
   assert.deepEqual(listOf(config, 'pam.admins'), ['@sudo', 'alice']);
-  for (const wrong of ['Alice', '@', 'a b', '-x', 'a,,b', '*']) {
-    assert.match(refusal({ env: { MUSTER_PAM_ADMINS: wrong } }).message, /names of accounts/);
+  for (const invalid of ['Alice', '@', 'a b', '-x', 'a,,b', '*']) {
+    assert.match(loadError({ env: { MUSTER_PAM_ADMINS: invalid } }).message, /names of accounts/);
   }
 });
 
-test('what is lent is as much as a machine can lend, in units that were meant', () => {
-  for (const wrong of ['cpus = 0.001', 'cpus = 1e6', 'memory = 8', 'memory = "8k"']) {
-    const { code, message, details } = refusal({ toml: `[worker]\n${wrong}\n` });
+test('CPU and memory amounts outside the allowed range are rejected', () => {
+  for (const invalid of ['cpus = 0.001', 'cpus = 1e6', 'memory = 8', 'memory = "8k"']) {
+    const { code, message, details } = loadError({ toml: `[worker]\n${invalid}\n` });
     assert.equal(code, 'INVALID_CONFIG');
     assert.match(message, /it must be (a number, 0\.1 to 65536|at least 1 MiB, such as 8g)/);
     assert.match(details ?? '', /muster\.toml line 2/);
@@ -79,42 +80,42 @@ test('what is lent is as much as a machine can lend, in units that were meant', 
   load({ toml: '[worker]\ncpus = 0.1\nmemory = "1m"\n[memory]\nlend = "0"\n' });
 });
 
-test('hostile values are refused and nothing is thrown but our error', () => {
+test('hostile values are rejected with a MusterError', () => {
   const hostile = ['', '\0', '../../etc', '-1', 'é', 'x'.repeat(5000), '$(id)', 'a b', '\u202e'];
   for (const value of hostile) {
-    for (const flag of ['--bind', '--name', '--http-port']) refusal({ flags: { [flag]: value } });
+    for (const flag of ['--bind', '--name', '--http-port']) loadError({ flags: { [flag]: value } });
     for (const variable of ['MUSTER_WORKER_MEMORY', 'MUSTER_LOG_LEVEL']) {
-      refusal({ env: { [variable]: value } });
+      loadError({ env: { [variable]: value } });
     }
   }
 });
 
-test('a value that has a default is always there', () => {
+test('an unset setting has its default value', () => {
   assert.equal(textOf(load({}), 'bind'), '0.0.0.0');
 });
 
-test('a key of gossip is checked, and neither an error nor the list of settings shows it', () => {
+test('the gossip key is validated, marked as secret and omitted from errors', () => {
   const key = Buffer.alloc(16, 7).toString('base64');
   assert.equal(load({ env: { MUSTER_GOSSIP_KEY: key } })['gossip.key'].isSecret, true);
-  const { message, details } = refusal({ env: { MUSTER_GOSSIP_KEY: `${key}x` } });
+  const { message, details } = loadError({ env: { MUSTER_GOSSIP_KEY: `${key}x` } });
   assert.match(message, /16, 24 or 32 bytes/);
   assert.equal(details, 'MUSTER_GOSSIP_KEY');
 });
 
-const pace = (env: Record<string, string>) => paceOf(loadConfig({ flags: {}, env, file: null }));
+const timing = (env: Record<string, string>) => paceOf(loadConfig({ flags: {}, env, file: null }));
 
-test('a metered node is slow on all three planes', () => {
-  const { heartbeatMs, gossip, beacons } = pace({ MUSTER_PROFILE: 'metered' });
+test('the metered profile slows heartbeats, gossip and beacons', () => {
+  const { heartbeatMs, gossip, beacons } = timing({ MUSTER_PROFILE: 'metered' });
   assert.equal(heartbeatMs, 60_000);
   assert.equal(gossip.gossipIntervalMs, profiles.calm.gossipIntervalMs);
   assert.equal(beacons, beaconTimings.metered);
 });
 
-test('one plane can have its own pace, on a metered node as on a normal one', () => {
-  const metered = pace({ MUSTER_PROFILE: 'metered', MUSTER_BEACON_PROFILE: 'lan' });
+test('the gossip and beacon profiles override the node profile', () => {
+  const metered = timing({ MUSTER_PROFILE: 'metered', MUSTER_BEACON_PROFILE: 'lan' });
   assert.equal(metered.beacons, beaconTimings.lan);
   assert.equal(metered.gossip.gossipIntervalMs, profiles.calm.gossipIntervalMs);
-  const normal = pace({ MUSTER_BEACON_PROFILE: 'metered', MUSTER_GOSSIP_PROFILE: 'wan' });
+  const normal = timing({ MUSTER_BEACON_PROFILE: 'metered', MUSTER_GOSSIP_PROFILE: 'wan' });
   assert.equal(normal.beacons, beaconTimings.metered);
   assert.equal(normal.gossip.gossipIntervalMs, profiles.wan.gossipIntervalMs);
   assert.equal(normal.heartbeatMs, 5000);

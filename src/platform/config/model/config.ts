@@ -1,3 +1,4 @@
+/** Merges and validates a node's settings from flags, environment variables and `muster.toml`. */
 import { parse, TomlError } from 'smol-toml';
 import { type BeaconTiming, beaconTimings } from '../../../cluster/discovery/model/timing.ts';
 import type { JoinAnswer } from '../../../cluster/enrolment/model/join-messages.ts';
@@ -13,25 +14,28 @@ import { formatSize, parseSize } from '../../../lib/size.ts';
 import { defaultTiming } from '../../../tasks/model/timing.ts';
 import { type Setting, type SettingKey, settings } from './settings.ts';
 
-/** Where a value came from, for people: `--bind`, `MUSTER_BIND`, `muster.toml line 3`, `default`. */
+/** A setting's value and its origin: `--bind`, `MUSTER_BIND`, `muster.toml line 3` or `default`. */
 interface ConfigValue {
   readonly text: string | null;
   readonly origin: string;
-  /** Never shown. */
+  /** Set if the value must never be displayed. */
   readonly isSecret?: true;
 }
 
 export type Config = Readonly<Record<SettingKey, ConfigValue>>;
 
 export interface ConfigSources {
-  /** Values of flags, by flag name with dashes: `--bind`. */
+  /** Flag values, keyed by flag name including the dashes, such as `--bind`. */
   readonly flags: Readonly<Record<string, string | undefined>>;
   readonly env: Readonly<Record<string, string | undefined>>;
-  /** The file, when there is one. */
+  /** The configuration file, or null if there is none. */
   readonly file: { readonly path: string; readonly text: string } | null;
 }
 
-/** Puts the sources together. Throws INVALID_CONFIG (INVALID_ARGUMENT for a flag) naming the place. */
+/**
+ * Merges the sources. Throws INVALID_CONFIG (INVALID_ARGUMENT for a flag) with the invalid value's
+ * origin.
+ */
 export function loadConfig({ flags, env, file }: ConfigSources): Config {
   const fromFile = file ? readFile(file.path, file.text) : new Map<string, ConfigValue>();
   const entries = settings.map((setting): [SettingKey, ConfigValue] => {
@@ -40,11 +44,11 @@ export function loadConfig({ flags, env, file }: ConfigSources): Config {
     if (problem !== null) throw invalid(setting, value, problem);
     return [setting.key, isSecret(setting) ? { ...value, isSecret: true } : value];
   });
-  // One entry was made for every key.
+  // `entries` has one entry for every setting key.
   return Object.fromEntries(entries) as Config;
 }
 
-/** A value that has a default, or was checked to be given. */
+/** Returns a value that has a default or is known to be set. Throws otherwise. */
 export function textOf(config: Config, key: SettingKey): string {
   const { text } = config[key];
   if (text === null) throw new Error(`${key} has neither value nor default`);
@@ -55,7 +59,7 @@ export function listOf(config: Config, key: SettingKey): readonly string[] {
   return (config[key].text ?? '').split(',').filter((item) => item !== '');
 }
 
-/** The program and its arguments; empty: none is set. */
+/** Returns the program and its arguments, or an empty list if the setting is unset. */
 export function commandOf(config: Config, key: SettingKey): readonly string[] {
   const { text } = config[key];
   return (text !== null && parseCommand(text)) || [];
@@ -65,7 +69,7 @@ function isSecret({ kind }: Setting): boolean {
   return kind === 'gossip-key' || kind === 'secret-url';
 }
 
-/** Also where it should not. */
+/** Includes SMTP URLs, which may contain a password by mistake. */
 function mayHoldSecret(setting: Setting): boolean {
   return isSecret(setting) || setting.kind === 'mail-server';
 }
@@ -89,7 +93,7 @@ function readFile(path: string, text: string): Map<string, ConfigValue> {
     const origin = `${path} line ${lineOf(text, key)}`;
     if (!settings.some((setting) => setting.key === key)) {
       const keys = settings.map((setting) => setting.key);
-      throw new MusterError('INVALID_CONFIG', `there is no setting ${key}`, {
+      throw new MusterError('INVALID_CONFIG', `unknown setting ${key}`, {
         details: origin,
         suggestion: suggestionFor(key, keys, 'see docs/reference/config.md for all settings'),
       });
@@ -103,10 +107,10 @@ function parseToml(path: string, text: string): Record<string, unknown> {
   try {
     return parse(text);
   } catch (error) {
-    const where = error instanceof TomlError ? `${path} line ${error.line}` : path;
-    const what = error instanceof Error ? (error.message.split('\n')[0] ?? '') : String(error);
+    const location = error instanceof TomlError ? `${path} line ${error.line}` : path;
+    const reason = error instanceof Error ? (error.message.split('\n')[0] ?? '') : String(error);
     throw new MusterError('INVALID_CONFIG', 'the configuration file is not valid TOML', {
-      details: `${where}: ${what}`,
+      details: `${location}: ${reason}`,
       suggestion: 'correct that line',
       cause: error,
     });
@@ -124,13 +128,16 @@ function* flatten(table: Record<string, unknown>, prefix: string): Generator<[st
   }
 }
 
-/** Arguments may hold commas. */
+/** Encodes commands as JSON, because their arguments may contain commas. */
 function listText(key: string, items: readonly unknown[]): string {
   const isCommand = settings.some((setting) => setting.key === key && setting.kind === 'command');
   return isCommand ? JSON.stringify(items) : items.map(String).join(',');
 }
 
-/** The line on which a dotted key is set; tables are followed by their headers. 1-based, 0 unknown. */
+/**
+ * Returns the 1-based line that sets a dotted key, taking table headers into account, or 0 if not
+ * found.
+ */
 function lineOf(text: string, key: string): number {
   let table = '';
   for (const [index, line] of text.split('\n').entries()) {
@@ -144,7 +151,7 @@ function lineOf(text: string, key: string): number {
   return 0;
 }
 
-/** What is wrong with the value; null: nothing. */
+/** Returns a validation error for the value, or null if it is valid. */
 function problemOf({ kind }: Setting, text: string): string | null {
   if (typeof kind === 'object') {
     return kind.oneOf.includes(text) ? null : `it must be one of ${kind.oneOf.join(', ')}`;
@@ -161,11 +168,11 @@ function problemOf({ kind }: Setting, text: string): string | null {
     case 'name':
       return /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/i.test(text)
         ? null
-        : 'it must be letters, digits and dashes, at most 63';
+        : 'it must be at most 63 letters, digits and dashes';
     case 'domain':
       return isPrivateDomain(text)
         ? null
-        : 'it must be a domain in lan, home.arpa, internal or local, such as corp.internal';
+        : 'it must be a domain under lan, home.arpa, internal or local, such as corp.internal';
     case 'cpus':
       return Number(text) >= lendable.cpusMin && Number(text) <= lendable.cpusMax
         ? null
@@ -177,32 +184,34 @@ function problemOf({ kind }: Setting, text: string): string | null {
     case 'duration':
       return durationProblem(text);
     case 'gossip-key':
-      return isGossipKey(text) ? null : 'it must be 16, 24 or 32 bytes in base64: serf keygen';
+      return isGossipKey(text)
+        ? null
+        : 'it must be 16, 24 or 32 bytes in base64; generate one with: serf keygen';
     case 'list':
       return text === '' || /^[A-Za-z0-9._,-]{1,2048}$/.test(text)
         ? null
         : 'its items must be letters, digits, dots, dashes and underscores';
     case 'secret-url':
-      return isUrl(text, ['http:', 'https:']) ? null : 'it must be an http:// or https:// address';
+      return isUrl(text, ['http:', 'https:']) ? null : 'it must be an http:// or https:// URL';
     case 'mail-server':
       return mailServerProblem(text);
     case 'emails':
       return text === '' || text.split(',').every((address) => emailPattern.test(address))
         ? null
-        : 'it must be addresses such as me@example.org';
+        : 'it must be a list of e-mail addresses, such as me@example.org';
     case 'command':
       return parseCommand(text) === null
-        ? 'it must be a list of a program (its whole path) and its arguments'
+        ? 'it must be a list that starts with the absolute path of a program, followed by its arguments'
         : null;
     case 'accounts':
       return text === '' ||
         /^@?[a-z_][a-z0-9._-]{0,31}(,@?[a-z_][a-z0-9._-]{0,31}){0,63}$/.test(text)
         ? null
-        : 'its items must be names of accounts, or @ and the name of a group; at most 64';
+        : 'it must list at most 64 names of accounts or groups (as @GROUP)';
     case 'text':
       return text.length > 0 && text.length <= 1024 && !text.includes('\0')
         ? null
-        : 'it must be a text of at most 1024 characters';
+        : 'it must be a string of 1 to 1024 characters';
   }
 }
 
@@ -213,7 +222,7 @@ function mailServerProblem(text: string): string | null {
   if (!isUrl(text, ['smtp:', 'smtps:'])) return 'it must be smtp://HOST or smtps://HOST';
   return new URL(text).password === ''
     ? null
-    : 'its password belongs into a file: alerts.smtp_password_file';
+    : 'it must not contain a password; use alerts.smtp_password_file instead';
 }
 
 function isUrl(text: string, protocols: readonly string[]): boolean {
@@ -221,14 +230,16 @@ function isUrl(text: string, protocols: readonly string[]): boolean {
   return url !== null && protocols.includes(url.protocol) && url.hostname !== '';
 }
 
-/** Null: it is no command. */
+/**
+ * Parses a JSON array of an absolute program path and its arguments. Returns null if it is invalid.
+ */
 function parseCommand(text: string): readonly string[] | null {
   try {
     const parsed: unknown = JSON.parse(text);
     if (!Array.isArray(parsed) || parsed.length === 0) return null;
     const isPlain = (item: unknown) => typeof item === 'string' && !item.includes('\0');
     if (parsed.length > argumentsMax || !parsed.every(isPlain)) return null;
-    // All of them are texts.
+    // Every item was checked to be a string.
     const command = parsed as readonly string[];
     return command[0]?.startsWith('/') ? command : null;
   } catch {
@@ -265,39 +276,40 @@ function invalid(setting: Setting, value: ConfigValue, problem: string): MusterE
   });
 }
 
-/** How often a node speaks on each of the three planes. */
-interface Pace {
-  /** Of its link. */
+/** The timing of a node's three liveness mechanisms: the control link, gossip and beacons. */
+interface NodeTiming {
+  /** The heartbeat interval of the control link. */
   readonly heartbeatMs: number;
   readonly gossip: Profile;
   readonly beacons: BeaconTiming;
 }
 
-/** A phone, or a connection that costs money, says seldom that it is alive. */
+/** Nodes on battery or on a metered connection send heartbeats less often. */
 const meteredHeartbeatMs = 60_000;
 
-/** `profile` sets all of it; `gossip.profile` and `beacon.profile` their own part. */
-export function paceOf(config: Config): Pace {
+/** `profile` sets all timings. `gossip.profile` and `beacon.profile` override their own part. */
+export function paceOf(config: Config): NodeTiming {
   const isMetered = textOf(config, 'profile') === 'metered';
   const gossip = config['gossip.profile'].text ?? (isMetered ? 'calm' : 'lan');
   const beacons = config['beacon.profile'].text ?? (isMetered ? 'metered' : 'lan');
   const named = gossip === 'wan' || gossip === 'local' || gossip === 'calm' ? gossip : 'lan';
   return {
     heartbeatMs: isMetered ? meteredHeartbeatMs : defaultTiming.heartbeatMs,
-    // The name of a machine that died is taken by none but the same machine, at its next address.
+    // Only the same node can reclaim a dead node's name, at its new address, so allow that
+    // immediately.
     gossip: { ...profiles[named], deadNodeReclaimMs: 1 },
     beacons: beaconTimings[beacons === 'metered' ? 'metered' : 'lan'],
   };
 }
 
-/** Port 0 would be another one on every node, where nobody hears anybody. */
+/** Port 0 disables beacons: every node would pick a different port and receive nothing. */
 export function beaconsAreOn(config: Config): boolean {
   return textOf(config, 'beacon.enabled') === 'on' && textOf(config, 'ports.beacon') !== '0';
 }
 
 /**
- * The keys that gossip is encrypted with (base64), the one for sending first; none: it is not. What the
- * settings of this node say wins over what the cluster says.
+ * Returns the gossip encryption keys in base64, primary key first, or none if encryption is off.
+ * This node's settings override the cluster's keys.
  */
 export function gossipKeys(
   config: Config,
@@ -309,7 +321,7 @@ export function gossipKeys(
   return key === '' ? [] : [key, ...others];
 }
 
-/** Does a setting of this node decide on the key, so that it is not the cluster's to change? */
+/** Whether this node's settings fix the gossip key, so that the cluster cannot rotate it. */
 export function isKeyPinned(config: Config): boolean {
   return textOf(config, 'gossip.encryption') === 'off' || config['gossip.key'].text !== null;
 }

@@ -1,46 +1,47 @@
 /**
- * Every setting of a node: its key in `muster.toml`, its flag, its variable, its default. Flags win over
- * the environment, that over the file, that over the default. `docs/reference/config.md` is generated from here.
+ * All node settings, each with its `muster.toml` key, flag, environment variable and default.
+ * Precedence, highest first: flag, environment variable, file, default. `docs/reference/config.md`
+ * is generated from this table.
  */
 
 export type SettingKind =
   /** IP address to listen on. */
   | 'address'
-  /** 0 to 65535; 0 takes any free port. */
+  /** 0 to 65535; 0 selects any free port. */
   | 'port'
   /** A node name: a DNS label. */
   | 'name'
-  /** A domain that is not on the internet. */
+  /** A private domain, which is not part of the public DNS. */
   | 'domain'
   | 'text'
-  /** A key of Serf in base64: 16, 24 or 32 bytes. Never shown. */
+  /** A Serf encryption key in base64: 16, 24 or 32 bytes. Never displayed. */
   | 'gossip-key'
   /** A size such as 512m or 8g. */
   | 'size'
-  /** Or 0. */
+  /** A size, or 0. */
   | 'size-or-none'
   /** A duration such as 90s or 5m. */
   | 'duration'
-  /** A number of CPUs, may be a fraction. */
+  /** A number of CPUs, which may be fractional. */
   | 'cpus'
-  /** Texts, separated by commas in a variable or flag. */
+  /** Strings; comma-separated in an environment variable or flag. */
   | 'list'
-  /** Accounts of the machine, and its groups as `@group`; separated by commas in a variable. */
+  /** Host accounts, and groups as `@group`; comma-separated in an environment variable. */
   | 'accounts'
-  /** `http:` or `https:`. Never shown: it may hold a secret. */
+  /** An `http:` or `https:` URL. Never displayed, because it may contain a secret. */
   | 'secret-url'
-  /** `smtp:` or `smtps:`, without a password. */
+  /** An `smtp:` or `smtps:` URL without a password. */
   | 'mail-server'
-  /** Addresses of e-mail, separated by commas in a variable. */
+  /** E-mail addresses; comma-separated in an environment variable. */
   | 'emails'
-  /** A program and its arguments: a list in the file, JSON in a variable. */
+  /** A program and its arguments: an array in the file, or JSON in an environment variable. */
   | 'command'
   | { readonly oneOf: readonly string[] };
 
 export interface Setting {
-  /** Dotted: `ports.https` is `https` in the table `[ports]`. */
+  /** A dotted key: `ports.https` is `https` in the table `[ports]`. */
   readonly key: string;
-  /** Null: only in the file and the environment. */
+  /** Null if the setting has no command-line flag. */
   readonly flag: string | null;
   readonly variable: string;
   readonly kind: SettingKind;
@@ -48,16 +49,19 @@ export interface Setting {
   readonly description: string;
 }
 
-/** The variable of a setting is called like it, unless it says something else: `MUSTER_LOG_LEVEL`. */
-type Written = Pick<Setting, 'key' | 'kind' | 'description'> & Partial<Setting>;
+/**
+ * A table entry. The environment variable is derived from the key (`MUSTER_LOG_LEVEL`) unless it is
+ * given.
+ */
+type SettingEntry = Pick<Setting, 'key' | 'kind' | 'description'> & Partial<Setting>;
 
-const all = [
+const table = [
   {
     key: 'name',
     flag: '--name',
     kind: 'name',
     description:
-      'name of this node, also of one that has another already; default: the host name, or what `muster nodes rename` says',
+      'node name, which overrides any existing name; default: the host name, or the name set by `muster nodes rename`',
   },
   {
     key: 'cluster',
@@ -69,20 +73,20 @@ const all = [
     key: 'domain',
     kind: 'domain',
     description:
-      'domain of the network around, in which certificates name the nodes, too: below lan, home.arpa, internal or local; default: what the network says',
+      'local DNS domain that node certificates also cover; must be under lan, home.arpa, internal or local; default: detected from the network',
   },
   {
     key: 'bind',
     flag: '--bind',
     kind: 'address',
     default: '0.0.0.0',
-    description: 'address that every door of this node listens on',
+    description: 'IP address that the servers of this node listen on',
   },
   {
     key: 'socket_group',
     kind: 'name',
     description:
-      'group of the system whose members use the node without sudo, as submitters; for a node of root',
+      'Unix group whose members can use a daemon that runs as root without sudo, with the submitter role',
   },
   {
     key: 'ports.https',
@@ -90,7 +94,7 @@ const all = [
     variable: 'MUSTER_HTTP_PORT',
     kind: 'port',
     default: '7443',
-    description: 'console, REST, SSE and text, by HTTPS',
+    description: 'HTTPS port for the console and the API (REST, SSE and text)',
   },
   {
     key: 'ports.link',
@@ -98,7 +102,7 @@ const all = [
     variable: 'MUSTER_LINK_PORT',
     kind: 'port',
     default: '7947',
-    description: 'links of the workers; used on a controller',
+    description: 'port on which a controller accepts control links from workers',
   },
   {
     key: 'ports.gossip',
@@ -106,7 +110,7 @@ const all = [
     variable: 'MUSTER_GOSSIP_PORT',
     kind: 'port',
     default: '7946',
-    description: 'membership (Serf), by UDP and TCP',
+    description: 'UDP and TCP port for gossip membership (Serf)',
   },
   {
     key: 'ports.gateway',
@@ -114,14 +118,14 @@ const all = [
     variable: 'MUSTER_GATEWAY_PORT',
     kind: 'port',
     description:
-      'services, by HTTPS, once the cluster has one; default: 443, or 8443 where it is taken',
+      'HTTPS port of the gateway, opened once the cluster has a service; default: 443, or 8443 if 443 is in use',
   },
   {
     key: 'ports.memory',
     flag: '--memory-port',
     variable: 'MUSTER_MEMORY_PORT',
     kind: 'port',
-    description: 'memory lent to programs; default: 9999, or where that is taken any free port',
+    description: 'port for remote memory; default: 9999, or any free port if 9999 is in use',
   },
   {
     key: 'ports.beacon',
@@ -129,240 +133,252 @@ const all = [
     variable: 'MUSTER_BEACON_PORT',
     kind: 'port',
     default: '47100',
-    description: 'beacons on the LAN, by UDP multicast; unicast uses the next port; 0: no beacons',
+    description:
+      'UDP multicast port for LAN beacons; unicast uses the next port; 0 disables beacons',
   },
   {
     key: 'beacon.enabled',
     kind: { oneOf: ['on', 'off'] },
     default: 'on',
-    description: 'whether this node announces itself on the LAN and listens for others',
+    description: 'whether this node announces itself on the LAN and discovers other nodes',
   },
   {
     key: 'beacon.interfaces',
     kind: 'list',
     default: '',
-    description: 'network interfaces for beacons; default: all that reach a real network',
+    description:
+      'network interfaces for beacons; default: all interfaces connected to a physical network',
   },
   {
     key: 'beacon.peers',
     kind: 'list',
     default: '',
-    description: 'host names or IPv4 addresses of members that multicast does not reach',
+    description: 'host names or IPv4 addresses of nodes that multicast cannot reach',
   },
   {
     key: 'beacon.profile',
     kind: { oneOf: ['lan', 'metered'] },
     description:
-      'pace of beacons, every 5 s or (`metered`) 30 s; default: `lan`, or `metered` on a metered node',
+      'beacon interval: 5 s (`lan`) or 30 s (`metered`); default: `lan`, or `metered` on a metered node',
   },
   {
     key: 'ports.agent_rpc',
     flag: '--agent-rpc',
     variable: 'MUSTER_AGENT_RPC',
     kind: 'port',
-    description: "Serf's agent RPC on 127.0.0.1; `serf` expects it at 7373; default: off",
+    description:
+      'port for the Serf agent RPC on 127.0.0.1; the `serf` CLI expects 7373; default: off',
   },
   {
     key: 'profile',
     kind: { oneOf: ['normal', 'metered'] },
     default: 'normal',
     description:
-      '`metered` where traffic or battery count: a heartbeat a minute, all times that follow from it twelve times as long, slow gossip and beacons',
+      '`metered` saves traffic and battery: one heartbeat per minute, heartbeat timeouts twelve times as long, and slower gossip and beacons',
   },
   {
     key: 'gossip.key',
     kind: 'gossip-key',
     description:
-      'a key of Serf, to be one cluster with agents of Serf; default: a key of the cluster’s own',
+      'Serf encryption key, for sharing a cluster with Serf agents; default: a key that the cluster generates',
   },
   {
     key: 'gossip.encryption',
     flag: '--gossip-encryption',
     kind: { oneOf: ['on', 'off'] },
     default: 'on',
-    description: 'whether membership is encrypted; the same on all nodes',
+    description: 'whether gossip is encrypted; must be the same on all nodes',
   },
   {
     key: 'gossip.profile',
     kind: { oneOf: ['lan', 'wan', 'local', 'calm'] },
-    description: 'pace of membership; default: `lan`, or `calm` on a metered node',
+    description: 'gossip timing profile; default: `lan`, or `calm` on a metered node',
   },
   {
     key: 'store',
     kind: 'text',
     default: 'sqlite',
-    description: 'where a controller keeps its state: `sqlite` (in MUSTER_HOME) or `sqlite:PATH`',
+    description:
+      'where a controller stores its state: `sqlite` (in the data directory, MUSTER_HOME) or `sqlite:PATH`',
   },
   {
     key: 'files.keep_max',
     kind: 'size',
     description:
-      'what inputs and outputs of tasks may take of a controller’s disk: past it the oldest go that no waiting or running task needs; default: a quarter of the disk',
+      'disk space for task input and output files on a controller; above the limit, the oldest files that no waiting or running task needs are deleted; default: a quarter of the disk',
   },
   {
     key: 'files.keep_for',
     kind: 'duration',
     default: '30d',
-    description: 'how long they stay after they were used last',
+    description: 'how long task input and output files are retained after their last use',
   },
   {
     key: 'files.account_max',
     kind: 'size',
     description:
-      'what one account may have on a controller’s disk of files that cannot be deleted yet, unless it is an admin; default: as much as it leaves free for others',
+      'per-account quota on a controller for files that cannot be deleted yet; admins are exempt; default: as much space as remains free for other accounts',
   },
   {
     key: 'worker.cpus',
     kind: 'cpus',
-    description: 'CPUs lent to tasks, until `muster lend set --cpus` says otherwise; default: all',
+    description:
+      'CPUs offered to tasks, unless overridden by `muster lend set --cpus`; default: all',
   },
   {
     key: 'worker.memory',
     kind: 'size',
     description:
-      'memory lent to tasks, until `muster lend set --memory` says otherwise; default: all, never more',
+      'memory offered to tasks, unless overridden by `muster lend set --memory`; default and maximum: all memory',
   },
   {
     key: 'memory.lend',
     kind: 'size-or-none',
     description:
-      'memory that programs of the cluster may allocate here (`muster mem`); 0: none; default: a quarter of what the machine has',
+      'memory that clients can allocate on this node as remote memory (`muster mem`); 0 disables it; default: a quarter of total memory',
   },
   {
     key: 'memory.lend_gpu',
     kind: 'size-or-none',
     description:
-      'the same of a GPU (`muster mem alloc --gpu`); default: a quarter of what the card has',
+      'GPU memory that clients can allocate on this node (`muster mem alloc --gpu`); default: a quarter of the memory of the GPU',
   },
   {
     key: 'worker.tags',
     kind: 'list',
     default: '',
-    description: 'tags of this node beside those that follow from its hardware',
+    description: 'tags for this node, in addition to those detected from its hardware',
   },
   {
     key: 'worker.isolation_max',
     kind: { oneOf: ['none', 'limits', 'sandbox', 'container'] },
     default: 'container',
-    description: 'highest isolation level that is tried',
+    description: 'highest isolation level that this node tries to use',
   },
   {
     key: 'worker.isolation_min',
     kind: { oneOf: ['none', 'limits', 'sandbox'] },
     description:
-      'lowest isolation level that this node lets a task run at; default: `none` as root, else `sandbox` where it can make one',
+      'lowest isolation level at which this node runs a task; default: `none` as root, otherwise `sandbox` if it is available',
   },
   {
     key: 'worker.grace_max',
     kind: 'duration',
     default: '1m',
-    description: 'the most that a task can have to save its work when it is ended (`--grace`)',
+    description:
+      'maximum grace period that a task can request (`--grace`) to save its work before it is killed',
   },
   {
     key: 'pam.enabled',
     kind: { oneOf: ['on', 'off'] },
     default: 'off',
-    description: 'whether accounts of the controller’s machine may sign in at the console, by PAM',
+    description:
+      'whether operating system accounts on the controller can sign in to the console through PAM',
   },
   {
     key: 'pam.service',
     kind: 'name',
     default: 'login',
-    description: 'PAM service that checks them: a file in /etc/pam.d',
+    description: 'PAM service that authenticates these accounts: the name of a file in /etc/pam.d',
   },
   {
     key: 'pam.admins',
     kind: 'accounts',
     default: '',
-    description: 'accounts, and groups as `@sudo`, that sign in with the role admin',
+    description: 'accounts and groups (such as `@sudo`) that sign in with the admin role',
   },
   {
     key: 'pam.operators',
     kind: 'accounts',
     default: '',
-    description: 'the same for the role operator',
+    description: 'accounts and groups that sign in with the operator role',
   },
   {
     key: 'pam.submitters',
     kind: 'accounts',
     default: '',
-    description: 'the same for the role submitter',
+    description: 'accounts and groups that sign in with the submitter role',
   },
   {
     key: 'pam.viewers',
     kind: 'accounts',
     default: '',
-    description: 'the same for the role viewer; who is named twice has the higher role',
+    description:
+      'accounts and groups that sign in with the viewer role; an account that matches several roles gets the highest',
   },
   {
     key: 'worker.shell',
     kind: { oneOf: ['on', 'off'] },
     default: 'off',
     description:
-      'whether admins of the cluster may open a shell on this node, as the user that runs muster here',
+      'whether cluster admins can open a shell on this node, as the user that runs the daemon',
   },
   {
     key: 'ntp.servers',
     kind: 'list',
     default: 'pool.ntp.org,time.cloudflare.com',
     description:
-      'time servers that the clock is compared with, every 15 minutes and by `muster doctor`; empty: none',
+      'NTP servers used to measure clock drift, every 15 minutes and in `muster doctor`; an empty list disables the check',
   },
   {
     key: 'alerts.webhook',
     kind: 'secret-url',
-    description: 'address that a controller posts alerts to, as JSON',
+    description: 'URL to which the controller posts alerts as JSON',
   },
   {
     key: 'alerts.webhook_secret_file',
     kind: 'text',
-    description: 'file whose first line signs them (mode 0600); default: they are not signed',
+    description:
+      'file (mode 0600) whose first line is the secret for signing webhook requests; default: requests are not signed',
   },
   {
     key: 'alerts.email_to',
     kind: 'emails',
     default: '',
-    description: 'who gets alerts by e-mail; needs `alerts.smtp`',
+    description: 'recipients of alert e-mails; requires `alerts.smtp`',
   },
   {
     key: 'alerts.email_from',
     kind: 'emails',
-    description: 'sender of these e-mails; default: the first who gets them',
+    description: 'sender address of alert e-mails; default: the first recipient',
   },
   {
     key: 'alerts.ntfy',
     kind: 'secret-url',
-    description: 'topic of ntfy, for telephones: https://ntfy.sh/TOPIC, or on a server of your own',
+    description:
+      'ntfy topic URL for push notifications: https://ntfy.sh/TOPIC, or a topic on your own server',
   },
   {
     key: 'alerts.smtp',
     kind: 'mail-server',
-    description: 'mail server: `smtps://USER@HOST:465`, or `smtp://USER@HOST:587` (STARTTLS)',
+    description: 'SMTP server: `smtps://USER@HOST:465`, or `smtp://USER@HOST:587` (STARTTLS)',
   },
   {
     key: 'alerts.smtp_password_file',
     kind: 'text',
-    description: 'file whose first line is the password for it (mode 0600)',
+    description: 'file (mode 0600) whose first line is the SMTP password',
   },
   {
     key: 'alerts.command',
     kind: 'command',
     description:
-      'program that a controller starts for alerts, without a shell; they are its stdin, as JSON',
+      'command that the controller runs, without a shell, for each notification; it receives the alerts as JSON on stdin',
   },
   {
     key: 'log.level',
     kind: { oneOf: ['debug', 'info', 'warn', 'error'] },
     default: 'info',
-    description: 'how much is logged',
+    description: 'minimum level of messages to log',
   },
-] as const satisfies readonly Written[];
+] as const satisfies readonly SettingEntry[];
 
-export type SettingKey = (typeof all)[number]['key'];
+export type SettingKey = (typeof table)[number]['key'];
 
-export const settings: readonly (Setting & { readonly key: SettingKey })[] = all.map((setting) => ({
-  flag: null,
-  variable: `MUSTER_${setting.key.toUpperCase().replaceAll('.', '_')}`,
-  default: null,
-  ...setting,
-}));
+export const settings: readonly (Setting & { readonly key: SettingKey })[] = table.map(
+  (setting) => ({
+    flag: null,
+    variable: `MUSTER_${setting.key.toUpperCase().replaceAll('.', '_')}`,
+    default: null,
+    ...setting,
+  }),
+);

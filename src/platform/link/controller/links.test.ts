@@ -1,3 +1,4 @@
+/** Tests how replaced control links are closed. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ManualClock } from '../../../cluster/enrolment/testing/cluster.ts';
@@ -12,14 +13,14 @@ function linksOf(...nodeIds: readonly string[]) {
   return { clock, links, closed };
 }
 
-test('a link whose place another has taken is closed a moment later', () => {
+test('a replaced link is closed after a grace period', () => {
   const { clock, closed } = linksOf('nas', 'nas');
   assert.deepEqual(closed, []);
   clock.advance(60_000);
   assert.deepEqual(closed, [0]);
 });
 
-test('a node that is removed loses its former links at once, and no other does', () => {
+test('closing a node closes all of its links immediately, and no others', () => {
   const { links, closed } = linksOf('nas', 'nas', 'nas', 'pi', 'pi');
   links.close('nas');
   assert.deepEqual(closed, [0, 1, 2]);

@@ -1,3 +1,7 @@
+/**
+ * The controller's registry of open control links, and the HTTPS callbacks that it requests from
+ * nodes.
+ */
 import { randomUUID } from 'node:crypto';
 import { MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
@@ -5,39 +9,39 @@ import type { Clock } from '../../../lib/ports/clock.ts';
 import { type AnswerTo, type DroppedEntries, type Question, Questions } from '../api.ts';
 import type { DataOf, LinkMessage, MessageType, OutgoingMessage } from '../model/messages.ts';
 
-/** How long a node may take from the request to its call. */
-const callMsMax = 10_000;
+/** How long a node may take to call back after a request. */
+const callbackTimeoutMs = 10_000;
 
-/** So long a link is still read after another has taken its place: what was said on it may come later. */
-const formerLinkMs = 2000;
+/** How long a replaced link is still read, because messages sent on it may still be in flight. */
+const replacedLinkGraceMs = 2000;
 
-/** What else people can do while a node is not connected. */
-const otherwise: Readonly<Partial<Record<MessageType, string>>> = {
-  lending_request: 'change how it is lent on that machine: muster lend set',
-  node_log_request: 'read its log on that machine: muster logs',
+/** Suggestions for when a request fails because the node is not connected. */
+const offlineSuggestions: Readonly<Partial<Record<MessageType, string>>> = {
+  lending_request: 'change the lending settings locally on that node: muster lend set',
+  node_log_request: 'read the log locally on that node: muster logs',
 };
 
-/** An open link to a node. */
+/** An open control link to a node. */
 export interface LinkSession {
   readonly id: number;
   readonly address: string;
-  /** Puts the message in the peer's line; lines of one turn leave in one write. */
+  /** Queues a message. Messages queued in the same tick are sent in one write. */
   send(draft: OutgoingMessage): void;
   close(): void;
 }
 
-/** The links of this controller, at most one for each node: what it tells its nodes, and what it asks. */
+/** Sends messages and requests to nodes. Each node has at most one current link. */
 export class Links {
   readonly #sessions = new Map<string, LinkSession>();
-  /** Those whose place another has taken, and of which node they are. */
-  readonly #formers = new Map<LinkSession, { readonly nodeId: string; cancelTimer(): void }>();
-  /** What nodes that are away are to hear, oldest first. */
-  #waiting: { readonly nodeId: string; readonly draft: OutgoingMessage }[] = [];
+  /** Replaced links that are still open, with their node ids and close timers. */
+  readonly #replaced = new Map<LinkSession, { readonly nodeId: string; cancelTimer(): void }>();
+  /** Messages queued for disconnected nodes, oldest first. */
+  #queued: { readonly nodeId: string; readonly draft: OutgoingMessage }[] = [];
   readonly #clock: Clock;
   readonly #nameOf: (nodeId: string) => string | undefined;
-  readonly #questions: Questions;
+  readonly #requests: Questions;
 
-  /** @param boot tells the questions of this start from those of earlier ones */
+  /** @param boot Distinguishes the request ids of this run of the controller from earlier ones. */
   constructor(deps: {
     readonly clock: Clock;
     readonly boot: string;
@@ -46,7 +50,7 @@ export class Links {
   }) {
     this.#clock = deps.clock;
     this.#nameOf = (nodeId) => deps.nameOf(nodeId);
-    this.#questions = new Questions(
+    this.#requests = new Questions(
       (ms, run) => deps.clock.after(ms, run),
       deps.boot,
       deps.onDropped,
@@ -57,110 +61,119 @@ export class Links {
     return this.#sessions.get(nodeId);
   }
 
-  /** Those that are connected, by id. */
+  /** The ids of the connected nodes. */
   get nodeIds(): readonly string[] {
     return [...this.#sessions.keys()];
   }
 
-  /** Takes the place of an older one, which is closed soon. */
+  /**
+   * Makes this the node's current link and sends its queued messages. A previous link is closed
+   * shortly.
+   */
   add(nodeId: string, session: LinkSession): void {
     const older = this.#sessions.get(nodeId);
     this.#sessions.set(nodeId, session);
     if (older && older.id !== session.id) {
-      const cancelTimer = this.#clock.after(formerLinkMs, () => this.#endFormer(older));
-      this.#formers.set(older, { nodeId, cancelTimer });
+      const cancelTimer = this.#clock.after(replacedLinkGraceMs, () =>
+        this.#closeReplacedLink(older),
+      );
+      this.#replaced.set(older, { nodeId, cancelTimer });
     }
-    for (const { draft } of this.#waiting.filter((one) => one.nodeId === nodeId))
+    for (const { draft } of this.#queued.filter((one) => one.nodeId === nodeId))
       session.send(draft);
-    this.#waiting = this.#waiting.filter((one) => one.nodeId !== nodeId);
+    this.#queued = this.#queued.filter((one) => one.nodeId !== nodeId);
   }
 
-  #endFormer(session: LinkSession): void {
-    this.#formers.get(session)?.cancelTimer();
-    if (this.#formers.delete(session)) session.close();
+  #closeReplacedLink(session: LinkSession): void {
+    this.#replaced.get(session)?.cancelTimer();
+    if (this.#replaced.delete(session)) session.close();
   }
 
   /** Closes all replaced links now and cancels their timers. */
   closeReplaced(): void {
-    for (const session of this.#formers.keys()) this.#endFormer(session);
+    for (const session of this.#replaced.keys()) this.#closeReplacedLink(session);
   }
 
-  /** It is closed already, unless a newer one has taken its place. */
+  /** Unregisters a closed link. Does nothing if a newer link has replaced it. */
   forget(nodeId: string, sessionId: number): void {
     if (this.#sessions.get(nodeId)?.id !== sessionId) return;
     this.#sessions.delete(nodeId);
-    this.#questions.closed(nodeId);
+    this.#requests.closed(nodeId);
   }
 
-  /** Nothing more is heard of this node, by any of its links. */
+  /** Closes all of the node's links, including replaced ones. */
   close(nodeId: string): void {
-    for (const [former, of] of this.#formers) if (of.nodeId === nodeId) this.#endFormer(former);
+    for (const [link, owner] of this.#replaced)
+      if (owner.nodeId === nodeId) this.#closeReplacedLink(link);
     const session = this.#sessions.get(nodeId);
     if (session === undefined) return;
     session.close();
     this.forget(nodeId, session.id);
   }
 
-  /** Throws UNAVAILABLE when the node is not connected. */
+  /** Sends a message. Throws UNAVAILABLE if the node is not connected. */
   tell(nodeId: string, draft: OutgoingMessage): void {
     const session = this.#sessions.get(nodeId);
     if (session === undefined) throw this.#notConnected(nodeId, draft.message_type);
     session.send(draft);
   }
 
-  /** Says it now, or when the node is back: as long as this controller runs, and there are not too many. */
+  /**
+   * Sends a message now, or when the node reconnects. The queue is bounded and lost on a restart.
+   */
   tellInTime(nodeId: string, draft: OutgoingMessage): void {
     const session = this.#sessions.get(nodeId);
     if (session !== undefined) return session.send(draft);
-    this.#waiting.push({ nodeId, draft });
-    if (this.#waiting.length > limits.messagesForAwayNodesMax) this.#waiting.shift();
+    this.#queued.push({ nodeId, draft });
+    if (this.#queued.length > limits.messagesForAwayNodesMax) this.#queued.shift();
   }
 
-  /** Says this to every node that is connected, once. */
+  /** Sends a message to every connected node, without retries. */
   broadcast(draft: OutgoingMessage): void {
     for (const session of this.#sessions.values()) session.send(draft);
   }
 
-  /** Rejects with what the node says, or with UNAVAILABLE when it says nothing. */
+  /** Rejects with the node's error, or with UNAVAILABLE if the node does not respond. */
   request<Kind extends Question>(
     nodeId: string,
     kind: Kind,
     data: DataOf<Kind>,
   ): Promise<AnswerTo<Kind>> {
-    return this.#questions.ask(nodeId, kind, data, (draft) => this.tell(nodeId, draft));
+    return this.#requests.ask(nodeId, kind, data, (draft) => this.tell(nodeId, draft));
   }
 
-  /** A node has said something: true when it is the answer to a question from here. */
+  /** Handles a message if it is the response to a pending request, and returns whether it was. */
   answered(nodeId: string, message: LinkMessage): boolean {
-    return this.#questions.take(nodeId, message);
+    return this.#requests.take(nodeId, message);
   }
 
-  /** For what nodes bring when they are asked for it. */
-  calls<What>(): Calls<What> {
+  /** Creates a registry of pending callbacks from nodes. */
+  calls<Payload>(): Calls<Payload> {
     return new Calls(this, this.#clock);
   }
 
   #notConnected(nodeId: string, kind: MessageType): MusterError {
     const name = this.#nameOf(nodeId) ?? 'the node';
     return new MusterError('UNAVAILABLE', `${name} is not connected`, {
-      suggestion: otherwise[kind] ?? 'start Muster on that machine and try again',
+      suggestion: offlineSuggestions[kind] ?? 'start Muster on that node and try again',
     });
   }
 }
 
-interface Pending<What> {
+interface Pending<Payload> {
   readonly nodeId: string;
-  arrived(what: What): void;
+  arrived(payload: Payload): void;
 }
 
 /**
- * What nodes bring: bytes, a terminal. Nobody dials a worker: it is asked over its link, and calls back over
- * HTTPS with the id that it was told.
+ * Matches HTTPS callbacks from nodes, such as output streams and terminals, to their requests. The
+ * controller never dials a worker: it sends a request with an id over the control link, and the
+ * worker calls back with that id.
  */
-export class Calls<What> {
+export class Calls<Payload> {
   readonly #links: Links;
   readonly #clock: Clock;
-  readonly #pending = new Map<string, Pending<What>>();
+  readonly #pending = new Map<string, Pending<Payload>>();
 
   constructor(links: Links, clock: Clock) {
     this.#links = links;
@@ -168,26 +181,27 @@ export class Calls<What> {
   }
 
   /**
-   * Rejects with UNAVAILABLE when the node is not connected or does not call, and when the signal aborts.
-   * @param ask makes the request of the id of the call
+   * Requests a callback and waits for it. Rejects with UNAVAILABLE if the node is not connected or
+   * does not call back, or if the signal aborts.
+   * @param requestFor Builds the request message from the callback's id.
    */
   async from(
     nodeId: string,
-    ask: (callId: string) => OutgoingMessage,
+    requestFor: (callId: string) => OutgoingMessage,
     signal: AbortSignal,
-  ): Promise<What> {
+  ): Promise<Payload> {
     const callId = randomUUID();
-    const { promise, resolve, reject } = Promise.withResolvers<What>();
-    const cancel = this.#clock.after(callMsMax, () => reject(noCall()));
-    const abandon = () => reject(abandoned());
+    const { promise, resolve, reject } = Promise.withResolvers<Payload>();
+    const cancel = this.#clock.after(callbackTimeoutMs, () => reject(callbackTimeoutError()));
+    const abandon = () => reject(cancelledError());
     signal.addEventListener('abort', abandon, { once: true });
     this.#pending.set(callId, { nodeId, arrived: resolve });
     try {
       signal.throwIfAborted();
-      this.#links.tell(nodeId, ask(callId));
+      this.#links.tell(nodeId, requestFor(callId));
       return await promise;
     } finally {
-      // What was rejected before anybody waited is nobody's business.
+      // Avoid an unhandled rejection if the promise is never awaited.
       promise.catch(() => undefined);
       cancel();
       signal.removeEventListener('abort', abandon);
@@ -195,32 +209,33 @@ export class Calls<What> {
     }
   }
 
-  /** Does somebody wait for this call of the node? Throws NOT_FOUND. */
+  /** Throws NOT_FOUND unless this callback from this node is pending. */
   expect(callId: string, nodeId: string): void {
     if (this.#pending.get(callId)?.nodeId !== nodeId) throw nobodyWaits();
   }
 
-  /** A node's call, which was expected. False: nobody waits for it any more. */
-  deliver(callId: string, nodeId: string, what: What): boolean {
+  /** Delivers a node's callback. Returns false if it is no longer pending. */
+  deliver(callId: string, nodeId: string, payload: Payload): boolean {
     const pending = this.#pending.get(callId);
     if (pending?.nodeId !== nodeId) return false;
     this.#pending.delete(callId);
-    pending.arrived(what);
+    pending.arrived(payload);
     return true;
   }
 }
 
-function noCall(): MusterError {
-  return new MusterError('UNAVAILABLE', 'the node did not bring what it was asked for', {
-    details: `it did not call within ${callMsMax / 1000} s`,
-    suggestion: 'can that node reach this one over HTTPS? does it run this version of Muster?',
+function callbackTimeoutError(): MusterError {
+  return new MusterError('UNAVAILABLE', 'the node did not connect back to the controller', {
+    details: `no connection within ${callbackTimeoutMs / 1000} s`,
+    suggestion:
+      'check that the node can reach the controller over HTTPS and runs the same version of Muster',
   });
 }
 
-function abandoned(): MusterError {
-  return new MusterError('UNAVAILABLE', 'whoever asked is gone');
+function cancelledError(): MusterError {
+  return new MusterError('UNAVAILABLE', 'the request was cancelled');
 }
 
 export function nobodyWaits(): MusterError {
-  return new MusterError('NOT_FOUND', 'nobody waits for this call');
+  return new MusterError('NOT_FOUND', 'no pending request matches this callback');
 }

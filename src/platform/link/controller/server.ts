@@ -1,3 +1,7 @@
+/**
+ * The controller's end of the control links: registration, validation and dispatch of messages from
+ * nodes.
+ */
 import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
@@ -14,12 +18,12 @@ import {
 } from '../model/messages.ts';
 import type { LinkSession } from './links.ts';
 
-/** A peer must say who it is within this time. */
-const registerMs = 10_000;
-/** A peer that sends this many unreadable lines is cut off. */
+/** A peer must register within this time. */
+const registerTimeoutMs = 10_000;
+/** A peer is disconnected after this many rejected lines. */
 const badLinesMax = 100;
 
-/** What went wrong on links since the start, by kind. */
+/** Link errors since startup, by kind. */
 const zeroCounters = {
   bad_json: 0,
   unknown_type: 0,
@@ -30,7 +34,7 @@ const zeroCounters = {
   refused_peer: 0,
   slow_peer: 0,
   too_many_questions: 0,
-  /** Daemons that came with the identity of one that is connected. */
+  /** Daemons rejected because another daemon with the same identity is connected. */
   second_daemon: 0,
 };
 export type LinkCounters = typeof zeroCounters;
@@ -41,15 +45,17 @@ export interface LinkServerDeps {
   readonly envelope: LinkEnvelope;
   readonly clock: Clock;
   readonly log: Log;
-  /** What is answered or done besides the queue's business, by the id of the node. */
+  /**
+   * Handlers for messages that the queue does not handle. They receive the node's id as context.
+   */
   readonly handlers: LinkHandlers<string>;
-  /** Told of every measurement of a member. */
-  measured(nodeId: string, look: DataOf<'metrics'>): void;
-  /** The link of a member is open. Returns what it is told. */
+  /** Called with each heartbeat or metrics message from a registered node. */
+  measured(nodeId: string, data: DataOf<'metrics'>): void;
+  /** Called when a node has registered. Returns the initial messages to send to it. */
   registered(nodeId: string, data: DataOf<'register'>): readonly OutgoingMessage[];
 }
 
-/** The controller's end of the links: reads what nodes say and hands it to the queue. */
+/** Accepts control links, and passes the nodes' messages to the handlers or the queue. */
 export class LinkServer {
   readonly counters: LinkCounters = { ...zeroCounters };
   readonly #deps: LinkServerDeps;
@@ -74,35 +80,35 @@ export class LinkServer {
     const session: LinkSession = {
       id: this.#sessionCount,
       address,
-      send: (draft) => this.#send(connection, draft),
+      send: (outgoing) => this.#send(connection, outgoing),
       close: () => connection.close(),
     };
     let isRegistered = false;
     let badLines = 0;
-    const cancelDeadline = clock.after(registerMs, () => {
+    const cancelDeadline = clock.after(registerTimeoutMs, () => {
       this.counters.not_registered += 1;
       connection.close();
     });
-    const refuse = (kind: keyof LinkCounters, detail: string, messageId?: string) => {
+    const reject = (kind: keyof LinkCounters, detail: string, messageId?: string) => {
       this.counters[kind] += 1;
       badLines += 1;
-      log.warn('a line on the link was refused', { node: peerNodeId, address, kind, detail });
-      this.#send(connection, refusal(kind, detail, messageId));
+      log.warn('control link message rejected', { node: peerNodeId, address, kind, detail });
+      this.#send(connection, rejection(kind, detail, messageId));
       if (badLines >= badLinesMax) connection.close();
     };
     const handled = this.#handler(peerNodeId, session, ({ message_id: id }) =>
-      refuse('too_many_questions', 'the others are not answered yet', id),
+      reject('too_many_questions', 'too many requests are pending on this link', id),
     );
-    const take = (message: LinkMessage) => {
+    const onMessage = (message: LinkMessage) => {
       if (message.sender_id !== peerNodeId) {
-        const detail = 'sender_id is not the node that the certificate names';
-        return refuse('wrong_sender', detail, message.message_id);
+        const detail = 'sender_id does not match the node id in the certificate';
+        return reject('wrong_sender', detail, message.message_id);
       }
       if (message.message_type === 'register') {
         cancelDeadline();
         isRegistered =
           this.#isCompatible(connection, message.data) &&
-          !this.#isSecond(connection, message.data) &&
+          !this.#isDuplicate(connection, message.data) &&
           queue.register(peerNodeId, session, message.data);
         if (!isRegistered) return connection.close();
         const ack = {
@@ -112,7 +118,7 @@ export class LinkServer {
         session.send({ message_type: 'ack', reply_to: message.message_id, data: ack });
         return this.#deps.registered(peerNodeId, message.data).forEach(session.send);
       }
-      if (!isRegistered) return refuse('not_registered', 'register first', message.message_id);
+      if (!isRegistered) return reject('not_registered', 'register first', message.message_id);
       if (message.message_type === 'heartbeat' || message.message_type === 'metrics') {
         this.#deps.measured(peerNodeId, message.data);
       }
@@ -124,43 +130,45 @@ export class LinkServer {
       lines: (lines) => {
         for (const line of lines) {
           const decoded = decodeLine(line);
-          if (decoded.ok) take(decoded.message);
-          else refuse(decoded.problem, decoded.detail, decoded.messageId);
+          if (decoded.ok) onMessage(decoded.message);
+          else reject(decoded.problem, decoded.detail, decoded.messageId);
         }
       },
       overflow: () => {
-        refuse('line_too_long', `a line is longer than ${limits.linkLineBytesMax} bytes`);
+        reject('line_too_long', `a line is longer than ${limits.linkLineBytesMax} bytes`);
         connection.close();
       },
       closed: (problem) => {
         cancelDeadline();
         if (!isRegistered) return;
-        log.info('a link closed', { node: peerNodeId, address, problem: problem?.message });
+        log.info('control link closed', { node: peerNodeId, address, problem: problem?.message });
         queue.disconnect(peerNodeId, session.id);
       },
     };
   }
 
-  /** What does whatever is no business of the queue, and says whether it was that. */
+  /**
+   * Returns a function that dispatches a message to `handlers` and returns whether one handled it.
+   */
   #handler(
     peerNodeId: string,
     session: LinkSession,
-    refuse: (question: LinkMessage) => void,
+    reject: (request: LinkMessage) => void,
   ): (message: LinkMessage) => boolean {
     let openCount = 0;
-    const reply = (draft: OutgoingMessage) => {
+    const reply = (outgoing: OutgoingMessage) => {
       openCount -= 1;
-      // The node may have changed its link meanwhile.
-      (this.#deps.queue.links.get(peerNodeId) ?? session).send(draft);
+      // The node may have reconnected since it sent the request.
+      (this.#deps.queue.links.get(peerNodeId) ?? session).send(outgoing);
     };
     return (message) => {
-      const isAsked = isQuestion(message.message_type);
-      if (isAsked && openCount >= limits.linkQuestionsMax) {
-        refuse(message);
+      const isRequest = isQuestion(message.message_type);
+      if (isRequest && openCount >= limits.linkQuestionsMax) {
+        reject(message);
         return true;
       }
       const isHandled = handle(this.#deps.handlers, message, peerNodeId, reply);
-      if (isHandled && isAsked) openCount += 1;
+      if (isHandled && isRequest) openCount += 1;
       return isHandled;
     };
   }
@@ -183,44 +191,49 @@ export class LinkServer {
     return false;
   }
 
-  /** Does another daemon have its identity? Then it is told so. */
-  #isSecond(connection: LineConnection, { boot }: DataOf<'register'>): boolean {
+  /**
+   * Whether another daemon with this node's identity is connected. If so, sends the peer an error.
+   */
+  #isDuplicate(connection: LineConnection, { boot }: DataOf<'register'>): boolean {
     const { queue, log } = this.#deps;
     const { peerNodeId: node, address } = connection;
     const other = queue.otherDaemon(node, boot);
     if (other === null) return false;
     this.counters.second_daemon += 1;
-    const facts = { node, address, other };
-    log.warn('two daemons have the identity of one node: the second is refused', facts);
-    this.#send(connection, secondDaemon(other));
+    const fields = { node, address, other };
+    log.warn('rejected a second daemon with the same node identity', fields);
+    this.#send(connection, duplicateDaemonError(other));
     return true;
   }
 
-  /** A peer that does not read is cut off: what it missed comes again when it registers anew. */
-  #send(connection: LineConnection, draft: OutgoingMessage): void {
+  /**
+   * Disconnects a peer that does not read. The messages that it missed are resent when it registers
+   * again.
+   */
+  #send(connection: LineConnection, outgoing: OutgoingMessage): void {
     if (connection.backlogBytes > limits.linkBacklogBytesMax) {
       this.counters.slow_peer += 1;
       return connection.close();
     }
     const { envelope, clock } = this.#deps;
-    connection.write(envelope.seal(draft, connection.peerNodeId, clock.wallNow()).line);
+    connection.write(envelope.seal(outgoing, connection.peerNodeId, clock.wallNow()).line);
   }
 }
 
-function secondDaemon(other: string): OutgoingMessage {
+function duplicateDaemonError(other: string): OutgoingMessage {
   return {
     message_type: 'error',
     data: {
       code: 'CONFLICT',
       other_address: other,
       message: 'another daemon with the identity of this node is connected',
-      detail: `it runs at ${other}; this one works on a copy of its data`,
-      hint: 'stop one of them, or give this one an identity of its own: muster join --new-identity',
+      detail: `the other daemon runs at ${other}; this daemon uses a copy of its data directory`,
+      hint: 'stop one of them, or give this daemon a new identity: muster join --new-identity',
     },
   };
 }
 
-function refusal(
+function rejection(
   kind: keyof LinkCounters | (Decoded & { ok: false })['problem'],
   detail: string,
   messageId?: string,
@@ -230,7 +243,7 @@ function refusal(
     data: {
       ...(messageId === undefined ? {} : { original_message_id: messageId }),
       code: kind.toUpperCase(),
-      message: 'the line was refused',
+      message: 'the message was rejected',
       detail,
       hint: 'see the JSON Schema of the link at /api/v1/link-schema.json',
     },

@@ -1,3 +1,4 @@
+/** Tests the encoding, validation and splitting of control link lines. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
@@ -16,17 +17,17 @@ const accepted: LinkMessage = {
   data: { task_id: '01ab', attempt: 1 },
 };
 
-function refusal(line: string): string {
+function rejection(line: string): string {
   const decoded = decodeLine(line);
   return decoded.ok ? 'accepted' : `${decoded.problem}: ${decoded.detail}`;
 }
 
-/** The message with something else in one of its fields. */
+/** Returns the sample message as JSON, with some fields replaced. */
 function changed(change: object): string {
   return JSON.stringify({ ...accepted, ...change });
 }
 
-test('a message is one line and is read back as it was', () => {
+test('a message round-trips as one line', () => {
   const line = encodeLine(accepted);
   assert.ok(line.endsWith('\n'));
   assert.equal(line.indexOf('\n'), line.length - 1);
@@ -34,7 +35,7 @@ test('a message is one line and is read back as it was', () => {
   assert.deepEqual(decodeLine(`${line.slice(0, -1)}\r`), { ok: true, message: accepted });
 });
 
-test('text with line ends, NUL and every kind of character stays on its line', () => {
+test('text with newlines, NUL or any other character stays on one line', () => {
   fc.assert(
     fc.property(fc.string({ unit: 'binary', maxLength: 200 }), (reason) => {
       const data = { task_id: 'a', attempt: 1, reason };
@@ -46,48 +47,51 @@ test('text with line ends, NUL and every kind of character stays on its line', (
   );
 });
 
-test('what is no JSON object is refused', () => {
+test('a line that is not a JSON object is rejected', () => {
   for (const line of ['', '{', 'nul', '{"a":1}}', '\u0000', '{"a":}', 'undefined', 'NaN']) {
-    assert.equal(refusal(line), 'bad_json: the line is not JSON', line);
+    assert.equal(rejection(line), 'bad_json: the line is not JSON', line);
   }
   for (const line of ['null', '1', '"x"', 'true']) {
-    assert.equal(refusal(line), 'bad_json: the line is not a JSON object', line);
+    assert.equal(rejection(line), 'bad_json: the line is not a JSON object', line);
   }
 });
 
-test('an unknown type is refused by name, also names that every object has', () => {
+test('an unknown type is rejected, including names from Object.prototype', () => {
   for (const type of ['nonsense', 'constructor', '__proto__', 'toString', 'hasOwnProperty', '']) {
     assert.equal(
-      refusal(JSON.stringify({ message_type: type })),
-      `unknown_type: there is no message type ${JSON.stringify(type)}`,
+      rejection(JSON.stringify({ message_type: type })),
+      `unknown_type: unknown message type ${JSON.stringify(type)}`,
     );
   }
   for (const line of ['{}', '[]', '{"message_type":7}', '{"message_type":{"a":[]}}']) {
-    assert.equal(refusal(line), 'unknown_type: its message_type is missing or not text', line);
+    assert.equal(rejection(line), 'unknown_type: message_type is missing or not a string', line);
   }
-  const long = refusal(JSON.stringify({ message_type: 'x'.repeat(100_000) }));
+  const long = rejection(JSON.stringify({ message_type: 'x'.repeat(100_000) }));
   assert.ok(long.length < 200);
 });
 
-test('a wrong field is refused with its place', () => {
-  assert.match(refusal(changed({ data: {} })), /^bad_message: \/data must have required/);
-  assert.match(refusal(changed({ sender_id: 'a b' })), /^bad_message: \/sender_id must match/);
-  assert.match(refusal(changed({ target_id: undefined })), /^bad_message: the message must have/);
+test('an invalid field is rejected with its path', () => {
+  assert.match(rejection(changed({ data: {} })), /^bad_message: \/data must have required/);
+  assert.match(rejection(changed({ sender_id: 'a b' })), /^bad_message: \/sender_id must match/);
+  assert.match(rejection(changed({ target_id: undefined })), /^bad_message: the message must have/);
   const attempts = [0, -1, 1.5, '1', null, 1e18, Number.MAX_SAFE_INTEGER];
   for (const attempt of attempts) {
     assert.match(
-      refusal(changed({ data: { task_id: 'a', attempt } })),
+      rejection(changed({ data: { task_id: 'a', attempt } })),
       /^bad_message: \/data\/attempt must be/,
       String(attempt),
     );
   }
   const ids = ['', '../x', 'a/b', 'a\u0000', 'a\n', 'ä', 'a'.repeat(65), { toString: 'a' }, ['a']];
   for (const task_id of ids) {
-    assert.match(refusal(changed({ data: { task_id, attempt: 1 } })), /\/data\/task_id (must|may)/);
+    assert.match(
+      rejection(changed({ data: { task_id, attempt: 1 } })),
+      /\/data\/task_id (must|may)/,
+    );
   }
 });
 
-test('a number that JSON cannot say again is refused', () => {
+test('a number that overflows to infinity is rejected', () => {
   const line = JSON.stringify({
     sender_id: 'a',
     target_id: 'b',
@@ -100,7 +104,7 @@ test('a number that JSON cannot say again is refused', () => {
   assert.equal(decodeLine(line.replace('7e+99', '1e999')).ok, false);
 });
 
-test('a refused line names its message when it can, and never repeats much of it', () => {
+test('a rejection includes the message id if possible, and quotes little of the line', () => {
   const decoded = decodeLine(changed({ data: 1, message_id: 'x'.repeat(120) }));
   assert.equal(decoded.ok ? '' : decoded.messageId, 'x'.repeat(120));
   const long = decodeLine(changed({ message_type: 'no', message_id: 'x'.repeat(5000) }));
@@ -110,31 +114,31 @@ test('a refused line names its message when it can, and never repeats much of it
   const task = { task_id: 'a', attempt: 1, task_type: 'exec', priority: 1, timeout: null };
   const environment = { ['A'.repeat(100_000)]: 5 };
   const whole = { ...task, payload: {}, requirements: {}, environment, lease_ms: 1 };
-  const deep = refusal(changed({ message_type: 'task_assign', data: { task: whole } }));
+  const deep = rejection(changed({ message_type: 'task_assign', data: { task: whole } }));
   assert.match(deep, /^bad_message: \/data\/task\/environment\/A+ must be a string$/);
   assert.ok(deep.length < 400);
 });
 
-test('deep nesting is refused or accepted, and never ends the process', () => {
+test('deep nesting never crashes the process', () => {
   const nested = (depth: number) => '['.repeat(depth) + ']'.repeat(depth);
-  // To read that much of it takes seconds.
-  assert.match(refusal(nested(400_000)), /^bad_json: the line is nested too deeply/);
+  // Parsing this depth would take seconds.
+  assert.match(rejection(nested(400_000)), /^bad_json: the line is nested too deeply/);
   for (const depth of [10, 10_000]) {
-    assert.match(refusal(nested(depth)), /^unknown_type/);
-    assert.match(refusal(`{"message_type":${nested(depth)}}`), /^unknown_type/);
-    assert.match(refusal(`{"message_type":"ack","data":${nested(depth)}}`), /^bad_message/);
+    assert.match(rejection(nested(depth)), /^unknown_type/);
+    assert.match(rejection(`{"message_type":${nested(depth)}}`), /^unknown_type/);
+    assert.match(rejection(`{"message_type":"ack","data":${nested(depth)}}`), /^bad_message/);
     const data = `{"original_message_id":"x","result":${nested(depth)}}`;
     const line = `{"message_type":"ack","sender_id":"a","target_id":"b","message_id":"c","timestamp":"","data":${data}}`;
     assert.equal(decodeLine(line).ok, true);
   }
 });
 
-test('fields that a newer node adds are allowed', () => {
+test('unknown fields from a newer node are allowed', () => {
   assert.equal(decodeLine(changed({ trace: '00-ab', mood: 'good' })).ok, true);
   assert.equal(decodeLine(changed({ data: { task_id: 'a', attempt: 1, colour: 'red' } })).ok, true);
 });
 
-test('a __proto__ in a message is data, and changes no object', () => {
+test('__proto__ in a message does not pollute prototypes', () => {
   const line = changed({}).replace(
     '"data":{',
     '"__proto__":{"polluted":1},"data":{"__proto__":{"polluted":1},',
@@ -143,15 +147,15 @@ test('a __proto__ in a message is data, and changes no object', () => {
   assert.equal('polluted' in {}, false);
 });
 
-test('every type has a schema, and none that asks for something accepts empty data', () => {
-  const asksNothing = ['region_list_request', 'auth_request'];
+test('every message type with required fields rejects empty data', () => {
+  const withoutRequiredFields = ['region_list_request', 'auth_request'];
   for (const type of Object.keys(linkMessages)) {
-    if (asksNothing.includes(type)) continue;
-    assert.match(refusal(changed({ message_type: type, data: {} })), /^bad_message/, type);
+    if (withoutRequiredFields.includes(type)) continue;
+    assert.match(rejection(changed({ message_type: type, data: {} })), /^bad_message/, type);
   }
 });
 
-test('a stream gives the same lines however it is cut', () => {
+test('a stream yields the same lines wherever it is split', () => {
   const text = '\uFEFF{"a":"ä€😀"}\r\n\n{"b":2}\nx\n\uFEFF\nrest';
   const whole = new LineSplitter().push(encode(text));
   assert.deepEqual(whole, ['\uFEFF{"a":"ä€😀"}\r', '{"b":2}', 'x', '\uFEFF']);
@@ -163,23 +167,23 @@ test('a stream gives the same lines however it is cut', () => {
   }
 });
 
-test('any bytes in any pieces give the same lines as in one piece', () => {
+test('arbitrary bytes yield the same lines in chunks as in one buffer', () => {
   const byte = fc.oneof(
     fc.constantFrom(0x0a, 0x0a, 0x0d, 0xe2, 0x82, 0xac, 0xef, 0xbb, 0xbf),
     fc.nat(255),
   );
-  const piece = fc.array(byte, { maxLength: 12 }).map((bytes) => Uint8Array.from(bytes));
+  const chunk = fc.array(byte, { maxLength: 12 }).map((bytes) => Uint8Array.from(bytes));
   fc.assert(
-    fc.property(fc.array(piece, { maxLength: 12 }), (pieces) => {
-      const whole = new LineSplitter().push(Uint8Array.from(pieces.flatMap((part) => [...part])));
+    fc.property(fc.array(chunk, { maxLength: 12 }), (chunks) => {
+      const whole = new LineSplitter().push(Uint8Array.from(chunks.flatMap((part) => [...part])));
       const splitter = new LineSplitter();
-      const lines = pieces.flatMap((part) => splitter.push(part) ?? assert.fail('too long'));
+      const lines = chunks.flatMap((part) => splitter.push(part) ?? assert.fail('too long'));
       assert.deepEqual(lines, whole);
     }),
   );
 });
 
-test('the buffer that was pushed may be used again', () => {
+test('the caller can reuse a buffer after pushing it', () => {
   const splitter = new LineSplitter();
   const buffer = encode('abc');
   splitter.push(buffer);
@@ -187,7 +191,7 @@ test('the buffer that was pushed may be used again', () => {
   assert.deepEqual(splitter.push(encode('d\n')), ['abcd']);
 });
 
-test('a line of exactly the bound is read, one byte more is not, however they come', () => {
+test('a line at the size limit is accepted and a longer one is rejected, for any chunking', () => {
   for (const maxBytes of [10, limits.linkLineBytesMax]) {
     const fits = encode(`${'a'.repeat(maxBytes)}\n`);
     const tooLong = encode(`${'a'.repeat(maxBytes + 1)}\n`);
@@ -211,7 +215,7 @@ test('a line of exactly the bound is read, one byte more is not, however they co
   }
 });
 
-test('a long line is refused also behind and before short ones', () => {
+test('an oversized line is rejected also between short lines', () => {
   const long = 'a'.repeat(11);
   for (const text of [`b\n${long}\nc\n`, `b\n${long}`, `${long}\nb\n`, `b\nc\n${long}\n`]) {
     assert.equal(new LineSplitter(10).push(encode(text)), null, text);
@@ -223,19 +227,19 @@ test('a long line is refused also behind and before short ones', () => {
   ]);
 });
 
-test('the bound counts bytes, not characters', () => {
+test('the size limit counts bytes, not characters', () => {
   assert.deepEqual(new LineSplitter(9).push(encode('€€€\n')), ['€€€']);
   assert.equal(new LineSplitter(8).push(encode('€€€\n')), null);
 });
 
-test('a line that comes byte by byte is copied a few times, not once for every byte', () => {
+test('a line that arrives byte by byte is not copied for every byte', () => {
   const splitter = new LineSplitter();
   const byte = encode('a');
   for (let i = 0; i < limits.linkLineBytesMax; i++) assert.equal(splitter.push(byte)?.length, 0);
   assert.equal(splitter.push(encode('\n'))?.[0]?.length, limits.linkLineBytesMax);
 });
 
-test('after a long line a short one needs no long buffer', () => {
+test('a short line after a long line is read correctly', () => {
   const splitter = new LineSplitter();
   splitter.push(encode('a'.repeat(1_000_000)));
   assert.equal(splitter.push(encode('\nb'))?.length, 1);

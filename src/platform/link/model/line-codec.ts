@@ -1,3 +1,4 @@
+/** The control link's wire format: one JSON message per line. */
 import { isTooDeep } from '../../../lib/json-depth.ts';
 import { limits } from '../../../lib/limits.ts';
 import { findViolation } from '../../../lib/validate.ts';
@@ -10,14 +11,17 @@ import {
   type OutgoingMessage,
 } from './messages.ts';
 
-/** What became of one line. A refused line is counted and answered; the stream goes on. */
+/**
+ * The result of decoding one line. An invalid line is counted and reported, but does not end the
+ * stream.
+ */
 export type Decoded =
   | { readonly ok: true; readonly message: LinkMessage }
   | {
       readonly ok: false;
       readonly problem: 'bad_json' | 'unknown_type' | 'bad_message';
       readonly detail: string;
-      /** Of the line that was refused, when it could be read. */
+      /** The id of the rejected message, if it could be read. */
       readonly messageId?: string;
     };
 
@@ -25,7 +29,7 @@ function isMessageType(type: unknown): type is MessageType {
   return typeof type === 'string' && Object.hasOwn(linkMessages, type);
 }
 
-/** Reads one line (without its newline). Never throws. */
+/** Decodes one line, given without its newline. Never throws. */
 export function decodeLine(line: string): Decoded {
   if (isTooDeep(line)) {
     return { ok: false, problem: 'bad_json', detail: 'the line is nested too deeply' };
@@ -47,35 +51,35 @@ export function decodeLine(line: string): Decoded {
   if (!isMessageType(type)) {
     const detail =
       typeof type === 'string'
-        ? `there is no message type ${JSON.stringify(type.slice(0, 64))}`
-        : 'its message_type is missing or not text';
+        ? `unknown message type ${JSON.stringify(type.slice(0, 64))}`
+        : 'message_type is missing or not a string';
     return { ok: false, problem: 'unknown_type', detail, ...messageId };
   }
-  const fault = findViolation(linkMessages[type], value);
-  if (fault) {
-    // A path in the message can be as long as the message.
-    const detail = `${fault.path.slice(0, 256) || 'the message'} ${describeViolation(fault)}`;
+  const violation = findViolation(linkMessages[type], value);
+  if (violation) {
+    // Truncate the path, which can be as long as the message itself.
+    const detail = `${violation.path.slice(0, 256) || 'the message'} ${describeViolation(violation)}`;
     return { ok: false, problem: 'bad_message', detail, ...messageId };
   }
-  // The schema of this message type has just accepted it.
+  // The value has just passed the schema of its message type.
   return { ok: true, message: value as LinkMessage };
 }
 
-/** The bytes of one message on the wire, as text. */
+/** Encodes a message as one line, including the newline. */
 export function encodeLine(message: LinkMessage): string {
   return `${JSON.stringify(message)}\n`;
 }
 
 /**
- * Cuts a byte stream into lines. Holds at most one incomplete line of `maxBytes`; a longer one makes
- * `push` return null, after which the stream cannot be read any further.
+ * Splits a byte stream into lines, buffering at most one incomplete line of `maxBytes`. A longer
+ * line makes `push` return null, after which the stream is unusable.
  */
 export class LineSplitter {
-  /** Holds the incomplete line in its first `restBytes` bytes, and room to grow. */
+  /** The first `restBytes` bytes hold the incomplete line. The remainder is spare capacity. */
   #rest = noBytes;
   #restBytes = 0;
   readonly #maxBytes: number;
-  // A byte order mark is dropped nowhere: what a line says must not depend on how it was cut.
+  // Never strip a byte order mark, so that a line's content does not depend on chunk boundaries.
   readonly #decoder = new TextDecoder('utf-8', { ignoreBOM: true });
 
   constructor(maxBytes: number = limits.linkLineBytesMax) {
@@ -84,15 +88,16 @@ export class LineSplitter {
 
   push(chunk: Uint8Array): string[] | null {
     const lastNewline = chunk.lastIndexOf(0x0a);
-    if (lastNewline < 0) return this.#keep(chunk) ? [] : null;
+    if (lastNewline < 0) return this.#append(chunk) ? [] : null;
     const complete = this.#take(chunk.subarray(0, lastNewline));
-    if (lastNewline + 1 < chunk.length && !this.#keep(chunk.subarray(lastNewline + 1))) return null;
+    if (lastNewline + 1 < chunk.length && !this.#append(chunk.subarray(lastNewline + 1)))
+      return null;
     if (complete.length > this.#maxBytes && longestLine(complete) > this.#maxBytes) return null;
     const lines = this.#decoder.decode(complete).split('\n');
     return lines.filter((line) => line !== '' && line !== '\r');
   }
 
-  /** What was kept, and `head` behind it. */
+  /** Returns the buffered bytes followed by `head`, and clears the buffer. */
   #take(head: Uint8Array): Uint8Array {
     if (this.#restBytes === 0) return head;
     const joined = new Uint8Array(this.#restBytes + head.length);
@@ -103,15 +108,17 @@ export class LineSplitter {
     return joined;
   }
 
-  /** Keeps a copy, since the caller's buffer may be reused. False when the line is too long. */
-  #keep(tail: Uint8Array): boolean {
+  /**
+   * Buffers a copy, since the caller may reuse its buffer. Returns false if the line is too long.
+   */
+  #append(tail: Uint8Array): boolean {
     const totalBytes = this.#restBytes + tail.length;
     if (totalBytes > this.#maxBytes) return false;
     if (totalBytes > this.#rest.length) {
-      // Twice the room, so that a line that comes byte by byte is not copied for every byte.
-      const roomier = new Uint8Array(Math.min(this.#maxBytes, 2 * totalBytes));
-      roomier.set(this.#rest.subarray(0, this.#restBytes));
-      this.#rest = roomier;
+      // Double the capacity, so that a line that arrives byte by byte is not copied for every byte.
+      const grown = new Uint8Array(Math.min(this.#maxBytes, 2 * totalBytes));
+      grown.set(this.#rest.subarray(0, this.#restBytes));
+      this.#rest = grown;
     }
     this.#rest.set(tail, this.#restBytes);
     this.#restBytes = totalBytes;
@@ -121,7 +128,7 @@ export class LineSplitter {
 
 const noBytes = new Uint8Array(0);
 
-/** Bytes of the longest line. */
+/** Returns the length of the longest line in bytes. */
 function longestLine(bytes: Uint8Array): number {
   let longest = 0;
   let start = 0;
@@ -134,7 +141,7 @@ function longestLine(bytes: Uint8Array): number {
   return longest;
 }
 
-/** Turns drafts into lines: fills in who, to whom, a number and the time. */
+/** Encodes outgoing messages, adding the sender, target, message id and timestamp. */
 export class LinkEnvelope {
   readonly #senderId: string;
   readonly #boot: string;
@@ -142,20 +149,20 @@ export class LinkEnvelope {
   #stampMs = -1;
   #stamp = '';
 
-  /** @param boot tells message ids of this start of the daemon from those of earlier ones */
+  /** @param boot Distinguishes the message ids of this run of the daemon from earlier ones. */
   constructor(deps: { readonly senderId: string; readonly boot: string }) {
     this.#senderId = deps.senderId;
     this.#boot = deps.boot;
   }
 
-  /** The line, and the id by which its answer will name it. */
+  /** Returns the encoded line and the message id that a response will refer to. */
   seal(
-    draft: OutgoingMessage,
+    outgoing: OutgoingMessage,
     targetId: string,
     wallMs: number,
   ): { readonly line: string; readonly messageId: string } {
-    const messageId = draft.message_id ?? this.#nextId();
-    const { message_type, reply_to, data } = draft;
+    const messageId = outgoing.message_id ?? this.#nextId();
+    const { message_type, reply_to, data } = outgoing;
     const line = encodeLine({
       message_type,
       sender_id: this.#senderId,
@@ -164,7 +171,7 @@ export class LinkEnvelope {
       ...(reply_to === undefined ? {} : { reply_to }),
       timestamp: this.#timestamp(wallMs),
       data,
-      // Type and data come from one draft, so that they belong together.
+      // The type and data come from the same message, so they match.
     } as Parameters<typeof encodeLine>[0]);
     return { line, messageId };
   }
@@ -174,7 +181,10 @@ export class LinkEnvelope {
     return `${this.#boot}-${this.#count}`;
   }
 
-  /** Formatting a date costs more than the rest of the envelope: once per millisecond will do. */
+  /**
+   * Caches the timestamp per millisecond: formatting a date costs more than the rest of the
+   * envelope.
+   */
   #timestamp(wallMs: number): string {
     if (wallMs !== this.#stampMs) {
       this.#stampMs = wallMs;

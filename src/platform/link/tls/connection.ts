@@ -1,3 +1,4 @@
+/** Line-based connections over mutual TLS, and the dialler that opens them. */
 import { once } from 'node:events';
 import { connect, type TLSSocket } from 'node:tls';
 import type { TlsCredentials } from '../../../cluster/identity/ports.ts';
@@ -12,18 +13,21 @@ import type {
 import { tlsError } from '../../../lib/tls-errors.ts';
 import { LineSplitter } from '../model/line-codec.ts';
 
-/** A peer that says nothing at all for this long is gone: links carry heartbeats. */
-const silenceMs = 120_000;
+/** Links carry heartbeats, so a peer that is idle for this long is considered dead. */
+const idleTimeoutMs = 120_000;
 
-/** Written in one piece. Much longer text is slower: memory for it is asked of the system each time. */
-const pieceLength = 65_536;
+/**
+ * Flush threshold. Much larger writes are slower, because each one allocates memory from the
+ * kernel.
+ */
+const flushLength = 65_536;
 
-/** Of the peer; IPv4 as such, also on a socket for both. */
+/** Returns the peer's address, converting an IPv4-mapped IPv6 address to plain IPv4. */
 export function plainAddress(socket: TLSSocket): string {
   return (socket.remoteAddress ?? '').replace(/^::ffff:/, '');
 }
 
-/** Lines over one TLS socket, whose peer has been verified by the caller. */
+/** Sends and receives lines over a TLS socket. The caller must have verified the peer. */
 export class TlsConnection implements LineConnection {
   readonly peerNodeId: string;
   readonly address: string;
@@ -42,15 +46,15 @@ export class TlsConnection implements LineConnection {
   }
 
   /**
-   * Must be called in the same turn as the constructor, lest data be missed.
-   * @param inTurn runs what reads a piece, at once
+   * Starts reading. Must be called in the same tick as the constructor, or data may be missed.
+   * @param wrapRead Wraps the processing of each chunk, and must call `read` synchronously.
    */
-  listen(handlers: LineHandlers, inTurn = (read: () => void) => read()): void {
+  listen(handlers: LineHandlers, wrapRead = (read: () => void) => read()): void {
     const socket = this.#socket;
-    socket.on('data', (chunk: Buffer) => inTurn(() => this.#read(chunk, handlers)));
-    socket.setTimeout(silenceMs, () => {
-      this.#problem = new MusterError('TIMEOUT', 'the link fell silent', {
-        details: `nothing was heard for ${silenceMs / 1000} s`,
+    socket.on('data', (chunk: Buffer) => wrapRead(() => this.#read(chunk, handlers)));
+    socket.setTimeout(idleTimeoutMs, () => {
+      this.#problem = new MusterError('TIMEOUT', 'the control link timed out', {
+        details: `no data received for ${idleTimeoutMs / 1000} s`,
       });
       socket.destroy();
     });
@@ -77,7 +81,7 @@ export class TlsConnection implements LineConnection {
   write(line: string): void {
     if (this.#pending === '') setImmediate(() => this.#flush());
     this.#pending += line;
-    if (this.#pending.length >= pieceLength) this.#flush();
+    if (this.#pending.length >= flushLength) this.#flush();
   }
 
   close(): void {
@@ -85,7 +89,7 @@ export class TlsConnection implements LineConnection {
     this.#flush();
     this.#isClosing = true;
     this.#socket.end();
-    // A peer that does not answer the end must not keep the socket.
+    // Destroy the socket if the peer does not close its side.
     this.#socket.setTimeout(1000, () => this.#socket.destroy());
   }
 
@@ -97,10 +101,13 @@ export class TlsConnection implements LineConnection {
   }
 }
 
-/** Connecting and shaking hands must be done by then. */
-const dialMs = 10_000;
+/** Timeout for connecting and completing the TLS handshake. */
+const dialTimeoutMs = 10_000;
 
-/** Opens links by mutual TLS 1.3. `credentials` is asked at every dial, since they are renewed. */
+/**
+ * Opens links over mutual TLS 1.3. Calls `credentials` for each dial, because certificates are
+ * renewed.
+ */
 export function createTlsDialer(credentials: () => TlsCredentials): DialLine {
   return async (target, handlers) => {
     const { keyPem, certificatePem, caPem } = credentials();
@@ -112,11 +119,11 @@ export function createTlsDialer(credentials: () => TlsCredentials): DialLine {
       ca: caPem,
       minVersion: 'TLSv1.3',
       rejectUnauthorized: true,
-      // Nodes are known by their id, whatever address they have today.
+      // Verify the node id instead of the host name, because a node's address can change.
       checkServerIdentity:
         target.nodeId === null ? () => undefined : checkNodeIdentity(target.nodeId),
     });
-    await secured(socket, `${target.host}:${target.port}`);
+    await awaitHandshake(socket, `${target.host}:${target.port}`);
     const peer = readPeerCertificate(socket.getPeerCertificate());
     if (!peer.ok) {
       socket.destroy();
@@ -128,9 +135,9 @@ export function createTlsDialer(credentials: () => TlsCredentials): DialLine {
   };
 }
 
-async function secured(socket: TLSSocket, where: string): Promise<void> {
-  socket.setTimeout(dialMs, () => {
-    socket.destroy(new MusterError('TIMEOUT', 'no answer in time', { details: where }));
+async function awaitHandshake(socket: TLSSocket, address: string): Promise<void> {
+  socket.setTimeout(dialTimeoutMs, () => {
+    socket.destroy(new MusterError('TIMEOUT', 'the connection timed out', { details: address }));
   });
   try {
     await once(socket, 'secureConnect');
@@ -142,18 +149,21 @@ async function secured(socket: TLSSocket, where: string): Promise<void> {
   socket.removeAllListeners('timeout');
 }
 
-const answerMs = 2000;
+const probeTimeoutMs = 2000;
 
-/** Does a node of the cluster with this CA (PEM) show its certificate there? Never rejects. */
+/**
+ * Whether the endpoint presents this node's certificate, signed by the given CA (PEM). Never
+ * rejects.
+ */
 export async function isNodeAt(nodeId: string, to: Endpoint, caPem: string): Promise<boolean> {
   const socket = connect({
     ...to,
     ca: caPem,
-    timeout: answerMs,
+    timeout: probeTimeoutMs,
     rejectUnauthorized: true,
     checkServerIdentity: checkNodeIdentity(nodeId),
   });
-  socket.once('timeout', () => socket.destroy(new Error('no answer')));
+  socket.once('timeout', () => socket.destroy(new Error('connection timed out')));
   try {
     await once(socket, 'secureConnect');
     return socket.authorized;

@@ -1,3 +1,7 @@
+/**
+ * The TLS listener for control links, with limits on handshakes, connections and processing time
+ * per node.
+ */
 import type { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
@@ -11,8 +15,8 @@ import type { LineConnection, LineHandlers, LineListener } from '../../../lib/po
 import { SourceRates } from '../../../lib/rate-limit.ts';
 import { plainAddress, TlsConnection } from './connection.ts';
 
-/** A handshake must be done by then, unless the options say otherwise. */
-const timeoutMs = 10_000;
+/** The default handshake timeout. */
+const defaultHandshakeMs = 10_000;
 
 export interface TlsListenerOptions {
   readonly host: string;
@@ -20,23 +24,26 @@ export interface TlsListenerOptions {
   readonly handshakeMs?: number;
   readonly clock: Clock;
   credentials(): TlsCredentials;
-  /** Is it a member? Asked for every peer, after its chain was verified. */
+  /**
+   * Whether the peer is a member. Called for every peer after its certificate chain has been
+   * verified.
+   */
   isAllowed(peer: PeerIdentity): boolean;
-  /** A peer was refused: counted and logged by the caller. The address is null when the peer has gone. */
+  /** Called when a peer is rejected. The address is null if the peer has already disconnected. */
   refused(address: string | null, reason: string): void;
 }
 
-/** Accepts links by mutual TLS 1.3. */
+/** Accepts control links over mutual TLS 1.3. */
 export class TlsListener implements LineListener {
   readonly #options: TlsListenerOptions;
-  /** Every connection, whatever has become of its handshake. */
+  /** All connections, whatever the state of their handshake. */
   readonly #sockets = new Set<TLSSocket>();
-  /** Of those that have not shown who they are, by address. */
-  readonly #strangers = new FairShare<TLSSocket>(limits.linkHandshakesMax);
-  /** Of members, by node. */
+  /** Connections that have not authenticated yet, by address. */
+  readonly #unauthenticated = new FairShare<TLSSocket>(limits.linkHandshakesMax);
+  /** Authenticated connections, by node. */
   readonly #members = new FairShare<TLSSocket>(limits.linksMax, limits.linksPerNodeMax);
-  /** How long what members say has kept this process busy, by node. */
-  readonly #reading = new SourceRates(
+  /** Rate-limits the time spent on processing each node's messages. */
+  readonly #readTime = new SourceRates(
     limits.linkReadingMsPerSecond,
     limits.linkReadingBurstMs,
     limits.linksMax,
@@ -53,7 +60,7 @@ export class TlsListener implements LineListener {
   }
 
   async start(accept: (connection: LineConnection) => LineHandlers): Promise<void> {
-    const { host, port, refused, handshakeMs = timeoutMs } = this.#options;
+    const { host, port, refused, handshakeMs = defaultHandshakeMs } = this.#options;
     const server = createServer({
       ...contextOf(this.#options.credentials()),
       requestCert: true,
@@ -61,14 +68,14 @@ export class TlsListener implements LineListener {
       minVersion: 'TLSv1.3',
       handshakeTimeout: handshakeMs,
     });
-    // The type of the event says Socket: on a server for TLS they are of TLS from the start.
-    server.on('connection', (socket) => this.#arrived(socket as TLSSocket));
-    server.on('secureConnection', (socket) => this.#secured(socket, accept));
+    // The event is typed as Socket, but a TLS server's sockets are TLSSockets from the start.
+    server.on('connection', (socket) => this.#onConnection(socket as TLSSocket));
+    server.on('secureConnection', (socket) => this.#onSecureConnection(socket, accept));
     server.on('tlsClientError', (error, socket) => {
-      const isGone = 'code' in error && error.code === 'ECONNRESET';
-      if (isGone) refused(null, 'it hung up during the handshake');
+      const isDisconnected = 'code' in error && error.code === 'ECONNRESET';
+      if (isDisconnected) refused(null, 'the peer disconnected during the handshake');
       else refused(plainAddress(socket), reasonOf(error));
-      // Nobody else would: also not when its time is over.
+      // The server does not close the socket itself, even after a handshake timeout.
       socket.destroy();
     });
     server.listen(port, host);
@@ -83,8 +90,8 @@ export class TlsListener implements LineListener {
   }
 
   /**
-   * The credentials are others now: handshakes use them, and links are cut that were opened with a
-   * certificate that counts no more.
+   * Uses the current credentials for new handshakes, and closes links whose peer certificate is no
+   * longer trusted.
    */
   credentialsChanged(isTrusted: (certificate: X509Certificate) => boolean): void {
     this.#server?.setSecureContext(contextOf(this.#options.credentials()));
@@ -104,33 +111,39 @@ export class TlsListener implements LineListener {
     await closed;
   }
 
-  #arrived(socket: TLSSocket): void {
+  #onConnection(socket: TLSSocket): void {
     this.#sockets.add(socket);
-    // Told by tlsClientError, or by the connection that it becomes.
+    // Errors are reported by `tlsClientError`, or later by the TlsConnection.
     socket.on('error', () => {});
     socket.on('close', () => {
       this.#sockets.delete(socket);
-      this.#strangers.giveBack(socket);
+      this.#unauthenticated.giveBack(socket);
       this.#members.giveBack(socket);
     });
-    const excess = this.#strangers.take(addressGroup(plainAddress(socket)), socket);
-    for (const stranger of excess) stranger.destroy();
+    const excess = this.#unauthenticated.take(addressGroup(plainAddress(socket)), socket);
+    for (const evicted of excess) evicted.destroy();
   }
 
-  /** Lets a member who keeps this process busy wait, by not reading: what it says is late, not lost. */
-  #inTurn(nodeId: string, socket: TLSSocket, read: () => void): void {
+  /**
+   * Pauses the socket of a node that uses too much processing time. Its messages are delayed, not
+   * lost.
+   */
+  #readThrottled(nodeId: string, socket: TLSSocket, read: () => void): void {
     const { clock } = this.#options;
     const startMs = clock.now();
     read();
     const nowMs = clock.now();
-    const restMs = this.#reading.of(nowMs, nodeId).spend(nowMs, nowMs - startMs);
-    if (restMs === 0) return;
+    const pauseMs = this.#readTime.of(nowMs, nodeId).spend(nowMs, nowMs - startMs);
+    if (pauseMs === 0) return;
     socket.pause();
-    clock.after(restMs, () => socket.resume());
+    clock.after(pauseMs, () => socket.resume());
   }
 
-  #secured(socket: TLSSocket, accept: (connection: LineConnection) => LineHandlers): void {
-    this.#strangers.giveBack(socket);
+  #onSecureConnection(
+    socket: TLSSocket,
+    accept: (connection: LineConnection) => LineHandlers,
+  ): void {
+    this.#unauthenticated.giveBack(socket);
     const peer = readPeerCertificate(socket.getPeerCertificate());
     const isAllowed = peer.ok && this.#options.isAllowed(peer.value);
     if (!isAllowed) {
@@ -143,13 +156,13 @@ export class TlsListener implements LineListener {
     for (const excess of this.#members.take(nodeId, socket)) excess.destroy();
     if (socket.destroyed) return;
     const connection = new TlsConnection(socket, nodeId);
-    connection.listen(accept(connection), (read) => this.#inTurn(nodeId, socket, read));
+    connection.listen(accept(connection), (read) => this.#readThrottled(nodeId, socket, read));
   }
 }
 
-/** OpenSSL's own words, without the line of its source that said them. */
+/** Returns OpenSSL's reason without the source location that its error message includes. */
 function reasonOf(error: Error): string {
-  const { reason } = error as { reason?: unknown }; // What TLS itself calls it: HTTP_REQUEST.
+  const { reason } = error as { reason?: unknown }; // For example, HTTP_REQUEST.
   return typeof reason === 'string' ? reason.replaceAll('_', ' ').toLowerCase() : error.message;
 }
 

@@ -1,30 +1,34 @@
+/**
+ * In-memory collections of stored documents, audited commits, and errors shared by resource
+ * endpoints.
+ */
 import { compareNames, suggestionFor } from '../../../lib/compare-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { AuditRecord } from '../../../tasks/model/records.ts';
 import type { Store, Write } from '../ports.ts';
 
-/** Small documents of one kind, in memory and in the store. Whoever has one writes it alone. */
+/** An in-memory copy of one document collection. It must be the collection's only writer. */
 export class Collection<Row> {
   readonly #name: string;
   readonly #rows = new Map<string, Row>();
   readonly #read: (body: unknown) => Row;
-  /** Grows with each change. */
+  /** Incremented on each change. */
   #version = 0;
 
-  /** @param read takes up what an earlier version of Muster has stored */
+  /** @param read Converts a stored body, which an earlier version of Muster may have written. */
   constructor(
     name: string,
-    // Nobody else writes the collection.
+    // This class is the collection's only writer, so stored bodies have its type.
     read = (body: unknown) => body as Row,
   ) {
     this.#name = name;
     this.#read = read;
   }
 
-  /** Takes up what the store holds. */
+  /** Loads the documents from the store. */
   async load(store: Store): Promise<void> {
     const documents = await store.documents(this.#name);
-    // Numbered ones come back in the order in which they were added: `g9` before `g10`.
+    // Natural order restores the insertion order of numbered ids: `g9` before `g10`.
     for (const { id, body } of documents.toSorted((a, b) => compareNames(a.id, b.id))) {
       this.#set(id, this.#read(body));
     }
@@ -38,12 +42,15 @@ export class Collection<Row> {
     return this.#rows.get(id);
   }
 
-  /** In the order in which they were added. */
+  /** Returns the entries in insertion order. */
   all(): readonly (readonly [id: string, row: Row])[] {
     return [...this.#rows];
   }
 
-  /** Returns how to find the first row with a key, without a look at all others: for what is asked often. */
+  /**
+   * Returns a function that finds the first row with a key. Its index is rebuilt lazily after
+   * changes.
+   */
   index(keyOf: (row: Row) => string): (key: string) => Row | undefined {
     let rows = new Map<string, Row[]>();
     let version = -1;
@@ -64,7 +71,10 @@ export class Collection<Row> {
     return { write, apply: () => this.#swap(id, undefined) };
   }
 
-  /** Returns how to take it back; what a later change has put in its place stays. */
+  /**
+   * Sets the row and returns an undo function, which does nothing if a later change has replaced
+   * the row.
+   */
   #swap(id: string, row: Row | undefined): () => void {
     const before = this.#rows.get(id);
     this.#set(id, row);
@@ -80,82 +90,89 @@ export class Collection<Row> {
   }
 }
 
-/** Part of a change of what is kept in memory, too. */
+/** One write of a commit, with the corresponding in-memory change. */
 export interface Step {
   readonly write: Write;
-  /** Lets it be seen in memory. Returns how to take it back. */
+  /** Applies the change in memory, and returns a function that undoes it. */
   apply(): () => void;
 }
 
 /**
- * How an operation makes its change: in one commit with its line of the audit log, and only while who asked
- * for it still may. Services wait for locks, for hashes and for other machines before they come to it.
+ * Commits an operation's change atomically with its audit entry. The caller's authorisation is
+ * checked again at commit time, because the operation may have waited for locks, password hashes or
+ * other nodes.
  */
 export class AuditedCommit {
   readonly #lines: readonly Write[];
   readonly #check: () => void;
-  readonly #others: () => readonly Step[];
-  /** Shared by all that were made of one. */
+  readonly #cascade: () => readonly Step[];
+  /** Shared with all instances derived from this one. */
   readonly #progress: { isDone: boolean };
 
   /**
-   * @param check throws when the caller may not (any more)
-   * @param others what ends by the change, as it is then
+   * @param check Throws if the caller is no longer authorised.
+   * @param cascade Returns additional steps, such as revocations. Evaluated at commit time.
    */
   constructor(
     lines: readonly Write[],
     check: () => void = () => undefined,
-    others: () => readonly Step[] = () => [],
+    cascade: () => readonly Step[] = () => [],
     progress = { isDone: false },
   ) {
     this.#lines = lines;
     this.#check = check;
-    this.#others = others;
+    this.#cascade = cascade;
     this.#progress = progress;
   }
 
-  /** Something was committed by it, and its lines with that. */
+  /** Whether a change, and with it the audit entry, has been committed. */
   get isDone(): boolean {
     return this.#progress.isDone;
   }
 
-  /** The same, whose line says what only the operation knows. */
-  saying(more: Readonly<Partial<Pick<AuditRecord, 'subject' | 'details'>>>): AuditedCommit {
+  /** Returns a copy whose audit entry has details that only the operation knows. */
+  saying(fields: Readonly<Partial<Pick<AuditRecord, 'subject' | 'details'>>>): AuditedCommit {
     const lines = this.#lines.map((line) =>
-      line.kind === 'audit.append' ? { ...line, audit: { ...line.audit, ...more } } : line,
+      line.kind === 'audit.append' ? { ...line, audit: { ...line.audit, ...fields } } : line,
     );
-    return new AuditedCommit(lines, this.#check, this.#others, this.#progress);
+    return new AuditedCommit(lines, this.#check, this.#cascade, this.#progress);
   }
 
-  /** The same, with what ends by the change. */
-  with(others: () => readonly Step[]): AuditedCommit {
-    return new AuditedCommit(this.#lines, this.#check, others, this.#progress);
+  /** Returns a copy that also commits these steps, such as revocations that the change causes. */
+  with(cascade: () => readonly Step[]): AuditedCommit {
+    return new AuditedCommit(this.#lines, this.#check, cascade, this.#progress);
   }
 
   /**
-   * Resolves when all of it is durable; steps are seen at once, and taken back if it cannot be stored.
-   * Rejects like `store.commit`, and as the check does.
+   * Resolves when everything is durable. Steps are applied in memory immediately, and undone if the
+   * commit fails. Rejects with the error of `store.commit` or of the authorisation check.
    */
   async commit(store: Store, writes: readonly Write[], own: readonly Step[] = []): Promise<void> {
     this.#check();
-    const steps = [...own, ...this.#others()];
+    const steps = [...own, ...this.#cascade()];
     const undo = steps.map((step) => step.apply());
     try {
       await store.commit([...writes, ...steps.map(({ write }) => write), ...this.#lines]);
       this.#progress.isDone = true;
     } catch (error) {
-      for (const takeBack of undo.toReversed()) takeBack();
+      for (const rollBack of undo.toReversed()) rollBack();
       throw error;
     }
   }
 }
 
-/** For what needs nobody's rights: what the cluster does by itself, and who shows a secret. */
+/**
+ * Returns a commit without an authorisation check, for internal changes and callers that present a
+ * secret.
+ */
 export function commitWith(...lines: readonly Write[]): AuditedCommit {
   return new AuditedCommit(lines);
 }
 
-/** @param names that there are, one of which may have been meant */
+/**
+ * Returns a NOT_FOUND error.
+ * @param names The existing names, from which a close match is suggested.
+ */
 export function noSuch(
   what:
     | 'certificate'
@@ -167,18 +184,19 @@ export function noSuch(
     | 'session'
     | 'user'
     | 'volume',
-  asked: string,
+  nameOrId: string,
   names: readonly string[],
 ): MusterError {
   return new MusterError('NOT_FOUND', `there is no such ${what}`, {
-    details: `nothing has the name or id ${JSON.stringify(asked.slice(0, 64))}`,
-    suggestion: suggestionFor(asked, names, `see: muster ${what}s list`),
+    details: `nothing has the name or id ${JSON.stringify(nameOrId.slice(0, 64))}`,
+    suggestion: suggestionFor(nameOrId, names, `see: muster ${what}s list`),
   });
 }
 
 /**
- * One owner has half of them at most, or could keep all others from having any. Throws RESOURCE_EXHAUSTED.
- * @param what as people call them, and the command for them
+ * Throws RESOURCE_EXHAUSTED if the total limit is reached or the owner already has half of it. The
+ * per-owner limit prevents one owner from starving the others.
+ * @param what The plural noun, which is also the CLI command.
  */
 export function refuseTooMany(
   what: 'schedules' | 'secrets' | 'services' | 'volumes',
@@ -189,7 +207,7 @@ export function refuseTooMany(
   const own = all.filter((one) => one.owner === owner).length;
   if (all.length < countMax && own < countMax / 2) return;
   throw new MusterError('RESOURCE_EXHAUSTED', `there are too many ${what}`, {
-    details: `${all.length}, ${own} of them yours; at most ${countMax}, half of them of one owner`,
+    details: `${all.length} exist and you own ${own}; the limit is ${countMax} in total and half of that per owner`,
     suggestion: `remove one: muster ${what} remove NAME`,
   });
 }

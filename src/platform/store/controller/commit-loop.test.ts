@@ -1,3 +1,4 @@
+/** Tests the batching and error handling of the commit loop. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MusterError } from '../../../lib/errors.ts';
@@ -7,39 +8,39 @@ import { CommitLoop, type Turn } from './commit-loop.ts';
 
 const write: Write = { kind: 'document.delete', collection: 'x', id: 'x' };
 
-/** A loop whose turns and store a test plays. */
-function played(decide: (count: number) => Partial<Turn>, commit = async () => {}) {
-  const happened: string[] = [];
+/** Returns a loop with scripted turns and a fake store. */
+function scriptedLoop(decide: (count: number) => Partial<Turn>, commit = async () => {}) {
+  const calls: string[] = [];
   const failed: unknown[] = [];
   const loop: CommitLoop = new CommitLoop({
-    // Nothing else of it is used.
+    // The loop uses only `commit`.
     store: { commit } as unknown as Store,
     clock: createSystemClock(),
     turn() {
-      happened.push('turn');
-      const release = () => void happened.push('release');
-      const takeBack = () => void happened.push('take back');
-      const count = happened.filter((it) => it === 'turn').length;
+      calls.push('turn');
+      const release = () => void calls.push('release');
+      const takeBack = () => void calls.push('take back');
+      const count = calls.filter((it) => it === 'turn').length;
       return { writes: [write], isMoreToCome: false, release, takeBack, ...decide(count) };
     },
     wakeAt: () => null,
     wake: () => {},
     failed: (error) => void failed.push(error),
   });
-  return { loop, happened, failed };
+  return { loop, happened: calls, failed };
 }
 
-test('what comes in together shares a commit, and is let out after it', async () => {
-  const { loop, happened } = played(() => ({}));
+test('simultaneous input shares one commit and is released after it', async () => {
+  const { loop, happened: calls } = scriptedLoop(() => ({}));
   loop.start();
   await Promise.all([loop.durable(() => {}), loop.durable(() => {})]);
-  assert.deepEqual(happened, ['turn', 'release']);
+  assert.deepEqual(calls, ['turn', 'release']);
   await loop.stop();
 });
 
-test('what comes in while a turn is decided is decided in the next', async () => {
+test('input that arrives during a turn is processed in the next turn', async () => {
   const { promise, resolve } = Promise.withResolvers<void>();
-  const { loop } = played((count) => {
+  const { loop } = scriptedLoop((count) => {
     if (count === 1) loop.schedule();
     if (count === 2) resolve();
     return {};
@@ -49,8 +50,8 @@ test('what comes in while a turn is decided is decided in the next', async () =>
   await loop.stop();
 });
 
-test('what cannot be stored is taken back, and who waits for it is told why', async () => {
-  const { loop, happened } = played(
+test('a failed commit is rolled back and its waiters receive the error', async () => {
+  const { loop, happened: calls } = scriptedLoop(
     () => ({}),
     () => Promise.reject(new MusterError('STORAGE_FULL', 'the disk is full')),
   );
@@ -60,7 +61,7 @@ test('what cannot be stored is taken back, and who waits for it is told why', as
     { code: 'STORAGE_FULL' },
   );
   assert.equal(loop.problem?.code, 'STORAGE_FULL');
-  assert.deepEqual(happened, ['turn', 'take back']);
+  assert.deepEqual(calls, ['turn', 'take back']);
   await loop.stop();
   await assert.rejects(
     loop.durable(() => {}),
@@ -68,8 +69,8 @@ test('what cannot be stored is taken back, and who waits for it is told why', as
   );
 });
 
-test('a defect costs its turn, and not the loop', async () => {
-  const { loop, failed } = played((count) => {
+test('an exception fails its turn but does not stop the loop', async () => {
+  const { loop, failed } = scriptedLoop((count) => {
     if (count === 1) throw new Error('a defect');
     return {};
   });

@@ -1,32 +1,35 @@
+/**
+ * The controller's main loop: process pending input, commit the result, then release its effects.
+ */
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { defaultTiming } from '../../../tasks/model/timing.ts';
 import type { Store, Write } from '../ports.ts';
 
-/** How long after a failed commit it is tried again when nothing else asks for one. */
+/** The delay before a failed commit is retried, unless new input triggers a turn sooner. */
 const commitRetryMs = 1000;
 
-/** What was decided in one turn. */
+/** The result of one iteration (turn) of the loop. */
 export interface Turn {
   readonly writes: readonly Write[];
-  /** Some of what came in waits for the next turn. */
+  /** Whether some input was left for the next turn. */
   readonly isMoreToCome: boolean;
-  /** It is durable: what follows from it may be seen outside. */
+  /** Called once the writes are durable, to make their effects externally visible. */
   release(): void;
-  /** It could not be stored, and comes again with the next turn. */
+  /** Called if the commit failed. The writes must be included again in the next turn. */
   takeBack(): void;
 }
 
 export interface CommitLoopDeps {
   readonly store: Store;
   readonly clock: Clock;
-  /** Takes up what came in, and decides. */
+  /** Processes pending input and returns the resulting writes. */
   turn(): Turn;
-  /** When something is due by itself, on the monotonic clock; null: never. */
+  /** Returns the next deadline on the monotonic clock, or null if there is none. */
   wakeAt(): number | null;
-  /** That time has come. */
+  /** Called when that deadline is reached. */
   wake(): void;
-  /** Told of a defect that cost one turn. */
+  /** Called with an unexpected exception that aborted a turn. */
   failed(error: unknown): void;
 }
 
@@ -36,8 +39,9 @@ interface Waiter {
 }
 
 /**
- * The heart of a controller: what came in is decided upon, stored in one commit, and only then let out. What
- * arrives while a commit is under way waits for the next, so that under load one fsync serves everybody.
+ * Processes all pending input, stores the result in one commit, and only then releases its effects.
+ * Input that arrives during a commit waits for the next turn, so under load many requests share one
+ * fsync.
  */
 export class CommitLoop {
   readonly #deps: CommitLoopDeps;
@@ -47,9 +51,9 @@ export class CommitLoop {
   #isStopped = true;
   #idle: Promise<void> = Promise.resolve();
   #cancelTimer: () => void = () => {};
-  /** When it wants to be woken, while nothing else is under way. */
+  /** When the timer is due while the loop is idle, or null if no timer is set. */
   #dueAt: number | null = null;
-  /** When it did something last. */
+  /** When the loop was last active. */
   #activeMs = 0;
   #problem: MusterError | null = null;
 
@@ -57,7 +61,7 @@ export class CommitLoop {
     this.#deps = deps;
   }
 
-  /** Why the last turn could not be stored; null when it was. */
+  /** The error of the last turn, or null if it was committed. */
   get problem(): MusterError | null {
     return this.#problem;
   }
@@ -71,24 +75,33 @@ export class CommitLoop {
     this.schedule();
   }
 
-  /** Waits for the commit under way, then lets nothing more out. Idempotent; legal before start. */
+  /**
+   * Waits for the commit in progress, then rejects all waiters. Idempotent, and safe to call before
+   * `start`.
+   */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#cancelTimer();
     await this.#idle;
-    for (const waiter of this.#waiters.splice(0)) waiter.reject(stopping());
+    for (const waiter of this.#waiters.splice(0)) waiter.reject(stoppingError());
   }
 
-  /** Resolves once what this hands in, and all before it, is durable. Rejects as the store does. */
-  async durable(handIn: () => void): Promise<void> {
-    if (this.#isStopped) throw stopping();
+  /**
+   * Resolves once the input that `submit` queues, and all earlier input, is durable. Rejects with
+   * store errors.
+   */
+  async durable(submit: () => void): Promise<void> {
+    if (this.#isStopped) throw stoppingError();
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     this.#waiters.push({ resolve, reject });
-    handIn();
+    submit();
     await promise;
   }
 
-  /** There is something to decide: at the end of this turn of events, so that all of it shares a commit. */
+  /**
+   * Schedules a turn at the end of this event loop iteration, so that all its input shares one
+   * commit.
+   */
   schedule(): void {
     this.#isDue = true;
     this.#dueAt = null;
@@ -102,14 +115,14 @@ export class CommitLoop {
     });
   }
 
-  /** How long this process may have stood still until now, ms; 0: it did not. Says so once. */
+  /** Returns how long the process may have been stalled (ms), or 0. Each stall is reported once. */
   stalledMs(nowMs: number): number {
     const lateMs = this.#dueAt === null ? 0 : nowMs - this.#dueAt;
     const sinceMs = nowMs - this.#activeMs;
     this.#activeMs = nowMs;
     if (lateMs <= defaultTiming.stallMs) return 0;
     this.#dueAt = null;
-    // When it began nobody knows, but that it was after it did something.
+    // The start of the stall is unknown, so assume that it began right after the last activity.
     return sinceMs;
   }
 
@@ -117,36 +130,36 @@ export class CommitLoop {
   async #run(): Promise<void> {
     let waiters: readonly Waiter[] = [];
     const released: (() => void)[] = [];
-    const letOut = () => {
+    const flushReleases = () => {
       for (const release of released.splice(0)) release();
     };
     try {
       while (this.#isDue && !this.#isStopped) {
         this.#isDue = false;
         const turn = this.#deps.turn();
-        // What this turn has sent may have been answered already.
+        // A response to a message from this turn may already have set `#isDue`.
         this.#isDue ||= turn.isMoreToCome;
-        const own = this.#waiters;
-        waiters = own;
+        const turnWaiters = this.#waiters;
+        waiters = turnWaiters;
         this.#waiters = [];
         const committed = this.#commit(turn.writes);
-        // While the store writes this turn, others get to work on the one before.
-        letOut();
+        // Release the previous turn's effects while this turn is being written.
+        flushReleases();
         this.#problem = await committed;
         if (this.#problem !== null) {
           turn.takeBack();
-          for (const waiter of own) waiter.reject(this.#problem);
+          for (const waiter of turnWaiters) waiter.reject(this.#problem);
           this.#isDue = false;
           break;
         }
         released.push(() => {
-          for (const waiter of own) waiter.resolve();
+          for (const waiter of turnWaiters) waiter.resolve();
           turn.release();
         });
       }
-      letOut();
+      flushReleases();
     } catch (error) {
-      // A defect costs this turn, and not the loop.
+      // An unexpected exception fails this turn but does not stop the loop.
       this.#problem = toMusterError(error);
       this.#isDue = false;
       for (const waiter of waiters) waiter.reject(this.#problem);
@@ -157,7 +170,7 @@ export class CommitLoop {
     }
   }
 
-  /** Null once it is durable. */
+  /** Resolves with null once the writes are durable, or with the error. */
   async #commit(writes: readonly Write[]): Promise<MusterError | null> {
     if (writes.length === 0) return null;
     try {
@@ -173,14 +186,14 @@ export class CommitLoop {
     if (this.#isDue) return this.schedule();
     const { clock, wakeAt, wake } = this.#deps;
     const nowMs = clock.now();
-    const wantedMs = this.#problem === null ? wakeAt() : nowMs + commitRetryMs;
-    if (wantedMs === null) return;
-    this.#dueAt = Math.max(wantedMs, nowMs);
+    const wakeAtMs = this.#problem === null ? wakeAt() : nowMs + commitRetryMs;
+    if (wakeAtMs === null) return;
+    this.#dueAt = Math.max(wakeAtMs, nowMs);
     this.#cancelTimer = clock.after(this.#dueAt - nowMs, wake);
   }
 }
 
-function stopping(): MusterError {
+function stoppingError(): MusterError {
   return new MusterError('UNAVAILABLE', 'this controller is stopping', {
     suggestion: 'try again in a few seconds',
   });

@@ -1,3 +1,4 @@
+/** Tests online backups and their verification. */
 import assert from 'node:assert/strict';
 import {
   existsSync,
@@ -14,7 +15,7 @@ import { finishedTask, insert, newTask } from '../testing/records.ts';
 import { storeAt, temporaryStore } from '../testing/sqlite-store.ts';
 import { verifyBackup } from './backup.ts';
 
-test('a backup taken under load holds whole commits, and all that were acknowledged before', async (context) => {
+test('a backup under load contains only whole commits, including all acknowledged before it', async (context) => {
   const { store, path } = await temporaryStore(context);
   await store.commit(Array.from({ length: 20_000 }, (_, n) => insert(finishedTask(n))));
   const ended = new AbortController();
@@ -37,13 +38,13 @@ test('a backup taken under load holds whole commits, and all that were acknowled
   await Promise.all(writers);
   for (const { file, before, after } of backups) {
     const { tasks } = verifyBackup(file);
-    assert.equal(tasks % 2, 0, 'no half of a commit');
-    assert.ok(tasks >= 20_000 + 2 * before, 'what was acknowledged before is in it');
-    assert.ok(after > before, 'commits went on meanwhile');
+    assert.equal(tasks % 2, 0, 'no partial commit');
+    assert.ok(tasks >= 20_000 + 2 * before, 'earlier commits are included');
+    assert.ok(after > before, 'commits continued during the backup');
   }
 });
 
-test('a backup is one private file, and never replaces another', async (context) => {
+test('a backup is one private file and never overwrites an existing file', async (context) => {
   const { store, path } = await temporaryStore(context);
   await store.commit([insert(newTask(1))]);
   const file = join(dirname(path), 'backup.db');
@@ -59,7 +60,7 @@ test('a backup is one private file, and never replaces another', async (context)
   assert.deepEqual(verifyBackup(file), { tasks: 1, hasCluster: false, sizeBytes: bytes.length });
 });
 
-test('a backup that fails leaves no file', async (context) => {
+test('a failed backup leaves no file', async (context) => {
   const { store, path } = await temporaryStore(context);
   const missing = join(dirname(path), 'missing', 'backup.db');
   await assert.rejects(store.backup(missing), { name: 'MusterError' });
@@ -68,7 +69,7 @@ test('a backup that fails leaves no file', async (context) => {
   assert.deepEqual(readdirSync(dirname(path)).toSorted(), files);
 });
 
-test('two backups at once are both good', async (context) => {
+test('two concurrent backups are both valid', async (context) => {
   const { store, path } = await temporaryStore(context);
   await store.commit(Array.from({ length: 5000 }, (_, n) => insert(finishedTask(n))));
   const files = ['a', 'b'].map((name) => join(dirname(path), name));
@@ -79,7 +80,7 @@ test('two backups at once are both good', async (context) => {
   );
 });
 
-test('a backup is the store as it was', async (context) => {
+test('a backup opens as a store with the same contents', async (context) => {
   const { store, path } = await temporaryStore(context);
   await store.commit([insert(newTask(1)), insert(finishedTask(2))]);
   const file = join(dirname(path), 'backup.db');
@@ -91,7 +92,7 @@ test('a backup is the store as it was', async (context) => {
   await restored.commit([insert(newTask(3))]);
 });
 
-test('a bad backup is refused with the reason', async (context) => {
+test('an invalid backup is rejected with the reason', async (context) => {
   const { store, path } = await temporaryStore(context);
   const tasks = Array.from({ length: 1000 }, (_, n) => newTask(n));
   await store.commit(tasks.map(insert));
@@ -114,15 +115,15 @@ test('a bad backup is refused with the reason', async (context) => {
   future.close();
   await store.close();
 
-  const refusals = [
+  const cases = [
     { from: cut, code: 'INVALID_ARGUMENT', message: /damaged/ },
     { from: text, code: 'INVALID_ARGUMENT', message: /damaged/ },
-    { from: empty, code: 'INVALID_ARGUMENT', message: /not a database of Muster/ },
-    { from: foreign, code: 'INVALID_ARGUMENT', message: /not a database of Muster/ },
+    { from: empty, code: 'INVALID_ARGUMENT', message: /not a Muster database/ },
+    { from: foreign, code: 'INVALID_ARGUMENT', message: /not a Muster database/ },
     { from: newer, code: 'INVALID_CONFIG', message: /newer Muster/ },
-    { from: join(directory, 'missing.db'), code: 'NOT_FOUND', message: /no file/ },
+    { from: join(directory, 'missing.db'), code: 'NOT_FOUND', message: /does not exist/ },
   ];
-  for (const { from, code, message } of refusals) {
+  for (const { from, code, message } of cases) {
     assert.throws(() => verifyBackup(from), { name: 'MusterError', code, message }, from);
   }
   assert.equal(existsSync(join(directory, 'missing.db')), false);

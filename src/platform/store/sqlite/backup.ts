@@ -1,3 +1,4 @@
+/** Online backups of the SQLite database, and their verification. */
 import { execFile } from 'node:child_process';
 import { closeSync, constants, existsSync, fsyncSync, openSync, renameSync, rmSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -10,24 +11,25 @@ import { checkMigrations, ownMigrations } from './migrate.ts';
 const run = promisify(execFile);
 
 /**
- * Copies a database that stays in use, consistently, into a new file of mode 0600; commits go on, but there
- * must be no checkpoint meanwhile. The file has its name only once it is complete and on stable storage.
+ * Makes a consistent copy of a live database in a new file with mode 0600. Commits may continue,
+ * but no checkpoint may run during the copy. The file gets its final name only once it is complete
+ * and synced.
  */
 export async function backupDatabase(source: string, path: string): Promise<void> {
   if (existsSync(path)) {
-    throw new MusterError('CONFLICT', `${path} exists already`, {
-      suggestion: 'name a file that does not exist yet',
+    throw new MusterError('CONFLICT', `${path} already exists`, {
+      suggestion: 'choose a path that does not exist yet',
     });
   }
   const partial = `${path}.${process.pid}.tmp`;
   const remove = () => {
-    for (const end of ['', '-wal', '-shm']) rmSync(`${partial}${end}`, { force: true });
+    for (const suffix of ['', '-wal', '-shm']) rmSync(`${partial}${suffix}`, { force: true });
   };
   remove();
   try {
     closeSync(openSync(partial, 'wx', 0o600));
     await copyFiles(source, partial);
-    sealFile(partial);
+    mergeWal(partial);
     renameSync(partial, path);
     syncPath(dirname(path));
   } catch (error) {
@@ -37,17 +39,20 @@ export async function backupDatabase(source: string, path: string): Promise<void
 }
 
 /**
- * First the database, which nobody changes before the next checkpoint, then the log with all that was
- * committed since; half a commit at its end does not count. Another process copies: if this one closed the
- * file, the kernel would drop the lock that makes it the only writer.
+ * Copies the database file, which does not change until the next checkpoint, and then the
+ * write-ahead log. SQLite ignores a partial commit at the end of the log. A child process does the
+ * copying, because closing the file in this process would release its exclusive POSIX lock.
  */
 async function copyFiles(source: string, target: string): Promise<void> {
   await run('cp', [source, target]);
   await run('cp', [`${source}-wal`, `${target}-wal`]);
 }
 
-/** A single file: a backup needs no write-ahead log beside it to be read, even from a read-only disk. */
-function sealFile(path: string): void {
+/**
+ * Merges the write-ahead log into the file, so that the backup is one file, readable on a read-only
+ * disk.
+ */
+function mergeWal(path: string): void {
   const copy = new DatabaseSync(path);
   try {
     copy.exec('pragma journal_mode = delete');
@@ -66,7 +71,7 @@ function syncPath(path: string): void {
   }
 }
 
-/** What a good backup holds. */
+/** A summary of a valid backup. */
 export interface BackupSummary {
   readonly tasks: number;
   readonly hasCluster: boolean;
@@ -76,11 +81,11 @@ export interface BackupSummary {
 const clusterCount = `select count(*) from documents where collection = 'settings' and id = 'cluster'`;
 
 /**
- * Reads the whole backup: pages, indexes, schema. Throws what is wrong with it, INVALID_CONFIG when
- * it is from a newer Muster.
+ * Checks the backup's pages, indexes and schema, and throws if it is damaged. Throws INVALID_CONFIG
+ * if a newer Muster wrote it.
  */
 export function verifyBackup(path: string): BackupSummary {
-  if (!existsSync(path)) throw new MusterError('NOT_FOUND', `there is no file ${path}`);
+  if (!existsSync(path)) throw new MusterError('NOT_FOUND', `the file ${path} does not exist`);
   try {
     const database = new DatabaseSync(path, { readOnly: true });
     try {
@@ -107,8 +112,10 @@ function checkIntegrity(database: DatabaseSync, path: string): void {
 }
 
 function asBackupError(error: unknown, path: string): MusterError {
-  const ours = fromSqliteError(error, path);
-  return ours.code === 'INTERNAL' ? damagedBackup(path, ours.details ?? ours.message) : ours;
+  const converted = fromSqliteError(error, path);
+  return converted.code === 'INTERNAL'
+    ? damagedBackup(path, converted.details ?? converted.message)
+    : converted;
 }
 
 function damagedBackup(path: string, details: string): MusterError {

@@ -1,3 +1,4 @@
+/** Tests the store's ballast file on a small, full disk. */
 import assert from 'node:assert/strict';
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -8,7 +9,7 @@ import { afterTest, storeAt } from '../testing/sqlite-store.ts';
 
 const storageFull = { name: 'MusterError', code: 'STORAGE_FULL' };
 
-test('on a full disk new tasks are refused, and all else is stored, also after a restart', {
+test('a full disk rejects new tasks but stores other writes, also after a restart', {
   skip: whyNoSmallDisks,
 }, async (context) => {
   const disk = createSmallDisk(40);
@@ -17,7 +18,7 @@ test('on a full disk new tasks are refused, and all else is stored, also after a
   const store = storeAt(context, path);
   await store.open();
   await store.commit([insert(newTask(1))]);
-  // Twice, as what a store gives back may be taken by others.
+  // Do this twice, because other programs may take the space that the store releases.
   for (let n = 0; n < 2; n++) {
     await store.close();
     disk.fill();
@@ -41,5 +42,5 @@ test('on a full disk new tasks are refused, and all else is stored, also after a
   disk.clear();
   await store.commit([insert(newTask(2))]);
   assert.deepEqual((await store.activeTasks()).map(({ id }) => id).sort(), [taskId(1), taskId(2)]);
-  assert.equal(statSync(`${path}-reserve`).size, 2 << 20, 'it is there for the next time');
+  assert.equal(statSync(`${path}-reserve`).size, 2 << 20, 'the ballast file is recreated');
 });

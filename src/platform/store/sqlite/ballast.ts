@@ -1,3 +1,6 @@
+/**
+ * Handling of a full disk: a ballast file that can be deleted to free space, and commit priorities.
+ */
 import { randomFillSync } from 'node:crypto';
 import { closeSync, openSync, rmSync, statfsSync, statSync, writeSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -6,95 +9,102 @@ import { limits } from '../../../lib/limits.ts';
 import type { Call, Committer } from './commit.ts';
 import { fromSqliteError } from './database.ts';
 
-/** On a small disk the reserve is small, too. */
+/** The ballast takes at most this fraction of the disk. */
 const diskShareMax = 1 / 20;
 
-/** Of the database at this path. */
+/** Returns the path of a database's ballast file. */
 export function reservePath(database: string): string {
   return `${database}-reserve`;
 }
 
 /**
- * A file that takes space of the disk while there is enough, so that there is some when the disk is full: for
- * what frees space, for results, and for a start. Whatever else fills the disk does not get it before.
+ * A ballast file. It occupies disk space that other programs cannot take, and is deleted when the
+ * disk is full, so that Muster can still start, store results and prune history.
  */
 export class Reserve {
   readonly #path: string;
   readonly #bytesMax: number;
-  #isThere = false;
+  #exists = false;
 
-  /** @param database or whatever else it stands beside */
+  /** @param database The database, or another path, next to which the file is created. */
   constructor(database: string, bytesMax: number = limits.storeReserveBytes) {
     this.#path = reservePath(database);
     this.#bytesMax = bytesMax;
   }
 
-  /** Makes it where there is room for twice as much. Returns whether it is there. */
+  /**
+   * Creates the file if twice its size is free. Returns whether the file exists at its full size.
+   */
   make(): boolean {
-    if (this.#isThere) return true;
+    if (this.#exists) return true;
     this.#write((size, freeBytes) => (freeBytes < 2 * size ? 0 : size));
-    return this.#isThere;
+    return this.#exists;
   }
 
-  /** To be called when the database was closed: nobody needs the space until the next start. */
+  /**
+   * Reserves as much of the space as possible for the next start. Call after closing the database.
+   */
   keep(): void {
-    if (!this.#isThere) this.#write((size, freeBytes) => Math.min(size, freeBytes));
+    if (!this.#exists) this.#write((size, freeBytes) => Math.min(size, freeBytes));
   }
 
   #write(sizeFor: (size: number, freeBytes: number) => number): void {
     try {
       const { blocks, bavail, frsize } = statfsSync(dirname(this.#path));
       const size = Math.floor(Math.min(this.#bytesMax, blocks * frsize * diskShareMax));
-      this.#isThere = statSync(this.#path, { throwIfNoEntry: false })?.size === size;
-      const bytes = this.#isThere ? 0 : sizeFor(size, bavail * frsize);
+      this.#exists = statSync(this.#path, { throwIfNoEntry: false })?.size === size;
+      const bytes = this.#exists ? 0 : sizeFor(size, bavail * frsize);
       if (bytes === 0) return;
       writeIncompressible(this.#path, bytes);
-      this.#isThere = bytes === size;
+      this.#exists = bytes === size;
     } catch {
       this.spend();
     }
   }
 
-  /** Gives its space back. */
+  /** Deletes the file to free its space. */
   spend(): void {
-    this.#isThere = false;
+    this.#exists = false;
     rmSync(this.#path, { force: true });
   }
 }
 
-/** More than file systems compress at once. */
-const pieceBytes = 1 << 20;
+/** Larger than the blocks that file systems compress. */
+const blockBytes = 1 << 20;
 
-/** The same random bytes again and again, as some file systems store nothing for zeros. */
+/**
+ * Writes a repeated block of random bytes, because some file systems allocate no space for zeros.
+ */
 function writeIncompressible(path: string, sizeBytes: number): void {
-  const piece = randomFillSync(Buffer.alloc(Math.min(pieceBytes, sizeBytes)));
+  const block = randomFillSync(Buffer.alloc(Math.min(blockBytes, sizeBytes)));
   const file = openSync(path, 'w', 0o600);
   try {
     for (let at = 0; at < sizeBytes; )
-      at += writeSync(file, piece, 0, Math.min(piece.length, sizeBytes - at));
+      at += writeSync(file, block, 0, Math.min(block.length, sizeBytes - at));
   } finally {
     closeSync(file);
   }
 }
 
-/** Tries it again with ever more room on the disk, for as long as there is too little. */
+/** Runs `work`. Each time it fails on a full disk, runs the next cleanup step and retries. */
 export function withRoom<Result>(
   work: () => Result,
-  waysToMakeRoom: readonly (() => void)[],
+  cleanupSteps: readonly (() => void)[],
 ): Result {
-  const [makeRoom, ...others] = waysToMakeRoom;
+  const [cleanUp, ...others] = cleanupSteps;
   try {
     return work();
   } catch (error) {
-    if (!makeRoom || !isFull(error)) throw error;
-    makeRoom();
+    if (!cleanUp || !isFull(error)) throw error;
+    cleanUp();
     return withRoom(work, others);
   }
 }
 
 /**
- * On a full disk new tasks are refused, and all else gets the space that is left.
- * @param checkpoint lets the write-ahead log begin anew, in the space that it has
+ * Wraps a committer so that a full disk rejects new tasks and leaves the remaining space to other
+ * writes.
+ * @param checkpoint Restarts the write-ahead log, so that it reuses its existing space.
  */
 export function sparingCommitter(
   commit: Committer,
@@ -110,31 +120,32 @@ export function sparingCommitter(
       }
     }
     const indexes = [...calls.keys()];
-    const vital = indexes.filter((index) => !isEndless(calls[index] ?? []));
-    const work = () => commit(vital.map((index) => calls[index] ?? []));
+    const essential = indexes.filter((index) => !isUnbounded(calls[index] ?? []));
+    const work = () => commit(essential.map((index) => calls[index] ?? []));
     const failed = withRoom(work, [checkpoint, () => reserve.spend(), checkpoint]);
     return [
       ...indexes
-        .filter((index) => !vital.includes(index))
-        .map((index) => ({ index, error: full() })),
-      ...failed.map(({ index, error }) => ({ index: vital[index] ?? index, error })),
+        .filter((index) => !essential.includes(index))
+        .map((index) => ({ index, error: diskFullError() })),
+      ...failed.map(({ index, error }) => ({ index: essential[index] ?? index, error })),
     ];
   };
 }
 
-/** Tasks come without end, and so do lines of the audit log about what was refused. */
-function isEndless(call: Call): boolean {
+/** New tasks and standalone audit entries, such as denials, can arrive without limit. */
+function isUnbounded(call: Call): boolean {
   if (call.some(([kind]) => kind === 'task.insert')) return true;
   return call.length > 0 && call.every(([kind]) => kind === 'audit.append');
 }
 
 function isFull(error: unknown): boolean {
-  return fromSqliteError(error, '').message === full().message;
+  return fromSqliteError(error, '').message === diskFullError().message;
 }
 
-function full(): MusterError {
+function diskFullError(): MusterError {
   return new MusterError('STORAGE_FULL', 'the disk is full', {
-    details: 'what little is left is kept for results, and for what frees space',
-    suggestion: 'free some space on the disk that holds the database; nothing else is needed',
+    details: 'the remaining space is reserved for task results and cleanup',
+    suggestion:
+      'free some space on the disk that holds the database; Muster then recovers automatically',
   });
 }

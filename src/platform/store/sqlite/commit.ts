@@ -1,3 +1,4 @@
+/** Applies groups of commits to the SQLite database. */
 import type { DatabaseSync } from 'node:sqlite';
 import { MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
@@ -13,15 +14,15 @@ import { transact } from './database.ts';
 /** The writes of one `Store.commit` call. */
 export type Call = readonly EncodedWrite[];
 
-/** A call of the group that was refused, while the others of the group were applied. */
+/** A call that failed while the rest of its group was applied. */
 export interface FailedCall {
   readonly index: number;
   readonly error: unknown;
 }
 
 /**
- * Applies the calls in order as one transaction with one sync. A call that fails leaves nothing
- * behind and is named in the answer. Throws when the disk fails: then no call was applied.
+ * Applies the calls in order, in one transaction with one fsync. A failed call is rolled back and
+ * listed in the result. Throws on a disk error, in which case no call was applied.
  */
 export type Committer = (calls: readonly Call[]) => readonly FailedCall[];
 
@@ -34,7 +35,7 @@ export function createCommitter(database: DatabaseSync): Committer {
       transact(database, () => calls.forEach(applyCall));
       return [];
     } catch {
-      // Savepoints cost a third of the throughput, so only a group that failed pays for them.
+      // Savepoints cost a third of the throughput, so use them only to retry a failed group.
       return commitWithSavepoints(database, calls, applyCall);
     }
   };
@@ -52,7 +53,7 @@ function commitWithSavepoints(
       try {
         applyCall(call);
       } catch (error) {
-        // On a full or broken disk SQLite may have ended the whole transaction.
+        // On a full or failing disk, SQLite may have rolled back the whole transaction.
         if (!database.isTransaction) throw error;
         database.exec('rollback to one_call');
         failed.push({ index, error });
@@ -63,7 +64,7 @@ function commitWithSavepoints(
   return failed;
 }
 
-/** One prepared statement per kind of write; the cells come in the order of `encodeWrite`. */
+/** Uses one prepared statement per kind of write. The cells are in the order of `encodeWrite`. */
 function createWriter(database: DatabaseSync): (write: EncodedWrite) => void {
   const statements = prepareStatements(database);
   return (write) => {
@@ -85,7 +86,7 @@ function createWriter(database: DatabaseSync): (write: EncodedWrite) => void {
         if (statements.deleteTask.run(id).changes === 0) throw taskMissing(id);
         return;
       case 'attempt.put':
-        // The task's id comes last in the statement: it is looked up, not stored.
+        // The task id is the last parameter, because it is only used to look up the task's row.
         if (statements.putAttempt.run(...cells.slice(1), id).changes === 0) throw taskMissing(id);
         if (Number(cells[1]) > limits.attemptsKeptMax)
           statements.pruneAttempts.run(id, cells[1] ?? 0);
@@ -103,13 +104,13 @@ function createWriter(database: DatabaseSync): (write: EncodedWrite) => void {
 }
 
 function prepareStatements(database: DatabaseSync) {
-  // All but the spec, which has its own table.
+  // All columns except the spec, which has its own table.
   const columns = taskColumns.slice(0, -1);
   const changing = columns.slice(columns.indexOf('state'));
   const assignments = changing.map((column, index) => `${column} = ?${index + 2}`);
   return {
     insertTask: database.prepare(
-      `insert into tasks (${columns}) values (${marks(columns)}) on conflict (id) do nothing`,
+      `insert into tasks (${columns}) values (${placeholders(columns)}) on conflict (id) do nothing`,
     ),
     insertSpec: database.prepare('insert into task_specs (seq, spec) values (?, ?)'),
     updateTask: database.prepare(`update tasks set ${assignments} where id = ?1`),
@@ -119,7 +120,7 @@ function prepareStatements(database: DatabaseSync) {
     deleteTask: database.prepare(`delete from tasks where ${endedTask}`),
     putAttempt: database.prepare(
       `insert or replace into attempts (task_seq, ${attemptColumns.slice(1)})
-       select seq, ${marks(attemptColumns.slice(1))} from tasks where id = ?`,
+       select seq, ${placeholders(attemptColumns.slice(1))} from tasks where id = ?`,
     ),
     pruneAttempts: database.prepare(
       `delete from attempts where task_seq = (select seq from tasks where id = ?1)
@@ -128,19 +129,19 @@ function prepareStatements(database: DatabaseSync) {
     putDocument: database.prepare('insert or replace into documents values (?, ?, ?)'),
     deleteDocument: database.prepare('delete from documents where collection = ? and id = ?'),
     appendAudit: database.prepare(
-      `insert into audit (${auditColumns}) values (${marks(auditColumns)})`,
+      `insert into audit (${auditColumns}) values (${placeholders(auditColumns)})`,
     ),
   };
 }
 
 const endedTask = 'id = ? and finished_at is not null';
 
-function marks(columns: readonly string[]): string {
+function placeholders(columns: readonly string[]): string {
   return columns.map(() => '?').join(', ');
 }
 
 function taskExists(id: Cell): MusterError {
-  return new MusterError('CONFLICT', `task ${id} exists already`);
+  return new MusterError('CONFLICT', `task ${id} already exists`);
 }
 
 function taskMissing(id: Cell): MusterError {

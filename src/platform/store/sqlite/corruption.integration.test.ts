@@ -1,3 +1,4 @@
+/** Tests the errors for damaged database files. */
 import assert from 'node:assert/strict';
 import { closeSync, openSync, statSync, truncateSync, writeFileSync, writeSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -5,7 +6,7 @@ import { test } from 'node:test';
 import { finishedTask, insert, newTask } from '../testing/records.ts';
 import { storeAt, temporaryDirectory, temporaryStore } from '../testing/sqlite-store.ts';
 
-/** The error names the file and the way out. */
+/** The expected error, which names the file and the recovery command. */
 function isDamaged(path: string) {
   return {
     name: 'MusterError',
@@ -21,20 +22,20 @@ function overwrite(path: string, position: number, sizeBytes: number): void {
   closeSync(file);
 }
 
-test('a file that is no database is refused as damaged', async (context) => {
+test('a file that is not a database is reported as damaged', async (context) => {
   const path = join(temporaryDirectory(context), 'muster.db');
   writeFileSync(path, 'dear diary, '.repeat(1000), { mode: 0o600 });
   await assert.rejects(storeAt(context, path).open(), isDamaged(path));
 });
 
-test('a database with a broken schema is refused as damaged', async (context) => {
+test('a database with a corrupt schema is reported as damaged', async (context) => {
   const { store, path } = await temporaryStore(context);
   await store.close();
   overwrite(path, 100, 3000);
   await assert.rejects(store.open(), isDamaged(path));
 });
 
-test('broken pages are named when they are read, and the rest stays readable', async (context) => {
+test('corrupt pages are reported when read, and other data stays readable', async (context) => {
   const { store, path } = await temporaryStore(context);
   const tasks = Array.from({ length: 2000 }, (_, n) => finishedTask(n));
   await store.commit(tasks.map(insert));
@@ -47,7 +48,7 @@ test('broken pages are named when they are read, and the rest stays readable', a
   assert.equal(await store.document('nodes', 'nas'), 1);
 });
 
-test('a database that was cut short is noticed', async (context) => {
+test('a truncated database is detected', async (context) => {
   const { store, path } = await temporaryStore(context);
   const tasks = Array.from({ length: 2000 }, (_, n) => newTask(n));
   await store.commit(tasks.map(insert));
@@ -60,11 +61,11 @@ test('a database that was cut short is noticed', async (context) => {
   await assert.rejects(useAll(), isDamaged(path));
 });
 
-test('a folder that does not exist is named', async (context) => {
+test('a missing directory is named in the error', async (context) => {
   const path = join(temporaryDirectory(context), 'missing', 'muster.db');
   await assert.rejects(storeAt(context, path).open(), {
     name: 'MusterError',
     code: 'INVALID_CONFIG',
-    message: `the folder ${dirname(path)} does not exist`,
+    message: `the directory ${dirname(path)} does not exist`,
   });
 });

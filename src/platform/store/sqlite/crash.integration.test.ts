@@ -1,3 +1,4 @@
+/** Tests durability and locking with a writer process that is killed. */
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -17,7 +18,9 @@ function startWriter(path: string, first: number): ChildProcess {
   });
 }
 
-/** Lets a writer run until so many commits are acknowledged, kills it, returns all that were. */
+/**
+ * Kills a writer after `killAfter` acknowledged commits, and returns all that were acknowledged.
+ */
 async function writeAndKill(path: string, first: number, killAfter: number): Promise<number[]> {
   const child = startWriter(path, first);
   assert.ok(child.stdout);
@@ -29,7 +32,7 @@ async function writeAndKill(path: string, first: number, killAfter: number): Pro
   return acknowledged;
 }
 
-test('kill -9 at any moment loses no acknowledged commit and leaves no half of one', async (context) => {
+test('kill -9 at any moment loses no acknowledged commit and leaves no partial commit', async (context) => {
   const path = join(temporaryDirectory(context), 'muster.db');
   const acknowledged: number[] = [];
   const random = new Random(seed);
@@ -48,7 +51,7 @@ test('kill -9 at any moment loses no acknowledged commit and leaves no half of o
   }
 });
 
-test('a database that another process has open is refused, with the name of that process', async (context) => {
+test('opening a database that another process has open fails and names that process', async (context) => {
   const path = join(temporaryDirectory(context), 'muster.db');
   const child = startWriter(path, 0);
   assert.ok(child.stdout);

@@ -1,26 +1,28 @@
+/** Opens the SQLite database, runs transactions and translates SQLite errors. */
 import { accessSync, closeSync, constants, openSync, readFileSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 
-/** Page cache of the connection: holds the inner pages of every index. Twice as much is not faster. */
+/** The page cache size. It holds the interior pages of every index; doubling it gave no speedup. */
 const cacheKiB = 2048;
 
 /**
- * Opens (creating, mode 0600) the database for this process alone. Durable: every commit is synced
- * to the write-ahead log before it returns. Checkpoints happen when asked for, never by themselves.
+ * Opens the database exclusively, creating it with mode 0600 if necessary. Every commit is synced
+ * to the write-ahead log before it returns. Automatic checkpoints are disabled.
  *
- * The exclusive lock is what makes one process the only writer; the kernel drops it when the
- * process dies. It also drops when this process opens and closes the file by any other way, which
- * nothing here does.
+ * The exclusive lock makes this process the only writer, and the kernel releases it when the
+ * process exits. POSIX also releases it when the process closes any other descriptor for the file,
+ * so no other code may open the file.
  */
 export function openDatabase(path: string): DatabaseSync {
   prepareFile(path);
   const database = new DatabaseSync(path);
   try {
-    // First of all, so that SQLite needs no shared memory file, which a full disk would refuse.
+    // Set this first, so that SQLite needs no shared memory file, which could not be created on a
+    // full disk.
     database.exec('pragma locking_mode = exclusive');
-    // Counts in a new file only, and before anything is written.
+    // This takes effect only in a new file, before anything is written.
     database.exec('pragma auto_vacuum = incremental');
     database.exec('pragma journal_mode = wal; pragma synchronous = full');
     database.exec(`pragma wal_autocheckpoint = 0; pragma cache_size = -${cacheKiB}`);
@@ -33,39 +35,42 @@ export function openDatabase(path: string): DatabaseSync {
   }
 }
 
-/** Runs the work as one transaction. Nothing of it stays when it throws. */
+/** Runs `work` in a transaction, which is rolled back if `work` throws. */
 export function transact(database: DatabaseSync, work: () => void): void {
   database.exec('begin immediate');
   try {
     work();
     database.exec('commit');
   } catch (error) {
-    // On a full disk SQLite may have rolled back by itself.
+    // On a full disk, SQLite may already have rolled back.
     if (database.isTransaction) database.exec('rollback');
     throw error;
   }
 }
 
-/** Creates the file as private to its owner, and gives the system's own error where SQLite has none. */
+/**
+ * Creates the file with mode 0600, and reports file system errors more precisely than SQLite would.
+ */
 function prepareFile(path: string): void {
   try {
     closeSync(openSync(path, 'wx', 0o600));
   } catch (error) {
     const code = error instanceof Error && 'code' in error ? error.code : undefined;
     if (code === 'ENOENT') {
-      throw new MusterError('INVALID_CONFIG', `the folder ${dirname(path)} does not exist`, {
+      throw new MusterError('INVALID_CONFIG', `the directory ${dirname(path)} does not exist`, {
         suggestion: 'create it, or check MUSTER_HOME',
         cause: error,
       });
     }
     if (code !== 'EEXIST') throw error;
-    // Not by opening it: closing it again would drop the lock of a store that has it open.
+    // Do not open the file: closing it would release the lock if this process already has the store
+    // open.
     accessSync(path, constants.R_OK | constants.W_OK);
     accessSync(dirname(path), constants.W_OK);
   }
 }
 
-/** Primary result codes of SQLite, from https://sqlite.org/rescode.html */
+/** SQLite's primary result codes, from https://sqlite.org/rescode.html */
 const primaryCodes = {
   busy: 5,
   readOnly: 8,
@@ -75,10 +80,13 @@ const primaryCodes = {
   cannotOpen: 14,
   notADatabase: 26,
 } as const;
-/** IOERR_CORRUPTFS: the disk gave back something else than what was written. */
+/** SQLITE_IOERR_CORRUPTFS: the file system returned corrupt data. */
 const corruptFileSystem = 10 | (33 << 8);
 
-/** The only place where an error of SQLite becomes ours. `path` is the database file. */
+/**
+ * Converts an SQLite error to a MusterError. All such errors go through here. `path` is the
+ * database file.
+ */
 export function fromSqliteError(error: unknown, path: string): MusterError {
   if (error instanceof MusterError || !(error instanceof Error)) return toMusterError(error);
   if (!('errcode' in error) || typeof error.errcode !== 'number') return toMusterError(error);
@@ -89,7 +97,8 @@ export function fromSqliteError(error: unknown, path: string): MusterError {
     case primaryCodes.full:
       return new MusterError('STORAGE_FULL', 'the disk is full', {
         ...extras,
-        suggestion: 'free some space on the disk that holds the database; nothing else is needed',
+        suggestion:
+          'free some space on the disk that holds the database; Muster then recovers automatically',
       });
     case primaryCodes.readOnly:
       return new MusterError('STORAGE_FULL', 'the database is read-only', {
@@ -97,14 +106,14 @@ export function fromSqliteError(error: unknown, path: string): MusterError {
         suggestion: 'make the disk and the file writable; see the kernel log for the cause',
       });
     case primaryCodes.ioError:
-      return new MusterError('STORAGE_FULL', 'the disk refuses to read or write', {
+      return new MusterError('STORAGE_FULL', 'disk I/O error', {
         ...extras,
         suggestion: 'see the kernel log; the disk may be read-only, full or failing',
       });
     case primaryCodes.cannotOpen:
       return new MusterError('STORAGE_FULL', 'the database cannot be opened', {
         ...extras,
-        suggestion: 'check that its folder exists, is writable and has space',
+        suggestion: 'check that its directory exists, is writable and has space',
       });
     case primaryCodes.corrupt:
     case primaryCodes.notADatabase:
@@ -113,7 +122,7 @@ export function fromSqliteError(error: unknown, path: string): MusterError {
       return new MusterError('CONFLICT', 'the database is in use', {
         ...extras,
         details: `${path} is locked by ${lockHolder(path)}`,
-        suggestion: 'end that process, or use another MUSTER_HOME',
+        suggestion: 'stop that process, or use another MUSTER_HOME',
       });
     default:
       return toMusterError(error);
@@ -123,14 +132,14 @@ export function fromSqliteError(error: unknown, path: string): MusterError {
 function damaged(path: string, extras: { details: string; cause: unknown }): MusterError {
   return new MusterError('INTERNAL', `the database file ${path} is damaged`, {
     ...extras,
-    suggestion: 'stop Muster and bring back the last backup: muster restore BACKUP',
+    suggestion: 'stop Muster and restore the latest backup: muster restore BACKUP',
   });
 }
 
 /**
- * Which process holds a lock on the file, in words, e.g. `process 812 (node ./muster up)`. Linux
- * tells in /proc/locks: `1: POSIX  ADVISORY  WRITE 812 fe:00:2188232 1073741824 1073742335`, where
- * the fifth field is the pid and the last part of the sixth the inode.
+ * Describes the process that holds a lock on the file, such as `process 812 (node ./muster up)`.
+ * Linux lists locks in /proc/locks as `1: POSIX ADVISORY WRITE 812 fe:00:2188232 1073741824
+ * 1073742335`, where the fifth field is the pid and the sixth ends with the inode.
  */
 function lockHolder(path: string): string {
   try {
@@ -141,7 +150,7 @@ function lockHolder(path: string): string {
       .find((fields) => fields[1] === 'POSIX' && fields[5]?.split(':').at(-1) === inode)?.[4];
     return pid === undefined ? 'another process' : `process ${pid} (${commandOf(pid)})`;
   } catch {
-    // No /proc, as on other systems, or hidden as on phones.
+    // /proc is missing or hidden, as on Android.
     return 'another process';
   }
 }

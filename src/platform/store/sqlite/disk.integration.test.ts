@@ -1,3 +1,4 @@
+/** Tests the store on a real file system that fills up, fails or loses power. */
 import assert from 'node:assert/strict';
 import { rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -10,14 +11,16 @@ import { storeAt } from '../testing/sqlite-store.ts';
 const skip = whyNoDisks();
 const storageFull = { name: 'MusterError', code: 'STORAGE_FULL' };
 
-/** Writes all but this many bytes of the disk full. */
+/** Fills the disk until only `freeBytes` remain. */
 function fillDisk(directory: string, freeBytes: number): void {
   const { bavail, frsize } = statfsSync(directory);
   writeFileSync(join(directory, 'ballast'), Buffer.alloc(bavail * frsize - freeBytes));
 }
 
-/** Commits tasks, ten at a time, until one is refused. Returns what was acknowledged. */
-async function commitUntilRefused(store: Store, from: number) {
+/**
+ * Commits tasks, ten at a time, until one is rejected. Returns the acknowledged ids and the error.
+ */
+async function commitUntilRejected(store: Store, from: number) {
   const acknowledged: string[] = [];
   for (let n = from; n < from + 100_000; n += 10) {
     const tasks = Array.from({ length: 10 }, (_, i) => finishedTask(n + i));
@@ -25,13 +28,13 @@ async function commitUntilRefused(store: Store, from: number) {
     for (const [i, { status }] of results.entries()) {
       if (status === 'fulfilled') acknowledged.push(taskId(n + i));
     }
-    const refused = results.find((result) => result.status === 'rejected');
-    if (refused !== undefined) return { acknowledged, error: refused.reason };
+    const rejected = results.find((result) => result.status === 'rejected');
+    if (rejected !== undefined) return { acknowledged, error: rejected.reason };
   }
-  throw new Error('no commit was refused');
+  throw new Error('no commit was rejected');
 }
 
-async function assertHoldsJust(store: Store, ids: readonly string[]): Promise<void> {
+async function assertContainsExactly(store: Store, ids: readonly string[]): Promise<void> {
   const { items } = await store.tasks({}, { offset: 0, limit: 1_000_000, order: 'oldest' });
   assert.deepEqual(
     items.map(({ id }) => id),
@@ -39,7 +42,7 @@ async function assertHoldsJust(store: Store, ids: readonly string[]): Promise<vo
   );
 }
 
-test('a full disk refuses commits, keeps all before, and works again when space returns', {
+test('a full disk rejects commits, keeps earlier ones, and recovers when space is freed', {
   skip,
 }, async (context) => {
   const disk = createDisk(context, 16);
@@ -47,26 +50,26 @@ test('a full disk refuses commits, keeps all before, and works again when space 
   await store.open();
   fillDisk(disk.directory, 4 << 20);
 
-  const first = await commitUntilRefused(store, 0);
+  const first = await commitUntilRejected(store, 0);
   assert.equal(first.error.code, 'STORAGE_FULL');
   assert.match(first.error.message, /disk is full/);
   assert.match(first.error.suggestion, /free some space/);
   assert.ok(first.acknowledged.length > 100, 'the disk was not full from the start');
-  await assertHoldsJust(store, first.acknowledged);
+  await assertContainsExactly(store, first.acknowledged);
   await assert.rejects(store.commit([insert(newTask(900_000))]), storageFull);
 
   rmSync(join(disk.directory, 'ballast'));
-  const second = await commitUntilRefused(store, 100_000);
-  assert.ok(second.acknowledged.length > 100, 'it worked again without being opened again');
+  const second = await commitUntilRejected(store, 100_000);
+  assert.ok(second.acknowledged.length > 100, 'the store recovered without being reopened');
   const all = [...first.acknowledged, ...second.acknowledged];
-  await assertHoldsJust(store, all);
+  await assertContainsExactly(store, all);
 
   await store.close();
   await store.open();
-  await assertHoldsJust(store, all);
+  await assertContainsExactly(store, all);
 });
 
-test('a file system that becomes read-only refuses commits and still answers', {
+test('a file system that becomes read-only rejects commits but still serves reads', {
   skip,
 }, async (context) => {
   const disk = createDisk(context, 16);
@@ -75,17 +78,17 @@ test('a file system that becomes read-only refuses commits and still answers', {
   await store.commit([insert(newTask(1))]);
   disk.breakDown();
   for (const n of [2, 3]) await assert.rejects(store.commit([insert(newTask(n))]), storageFull);
-  await assertHoldsJust(store, [taskId(1)]);
+  await assertContainsExactly(store, [taskId(1)]);
   await store.close();
   await assert.rejects(store.open(), storageFull);
 
   disk.restart();
   await store.open();
-  await assertHoldsJust(store, [taskId(1)]);
+  await assertContainsExactly(store, [taskId(1)]);
   await store.commit([insert(newTask(4))]);
 });
 
-test('a log that may not be written refuses commits until it may be again', {
+test('commits are rejected while the write-ahead log is not writable', {
   skip,
 }, async (context) => {
   const disk = createDisk(context, 16);
@@ -97,10 +100,10 @@ test('a log that may not be written refuses commits until it may be again', {
   await assert.rejects(store.commit([insert(newTask(2))]), storageFull);
   disk.setWritable(`${path}-wal`, true);
   await store.commit([insert(newTask(3))]);
-  await assertHoldsJust(store, [taskId(1), taskId(3)]);
+  await assertContainsExactly(store, [taskId(1), taskId(3)]);
 });
 
-test('a power cut loses no acknowledged commit and leaves no half of one', {
+test('a power cut loses no acknowledged commit and leaves no partial commit', {
   skip,
 }, async (context) => {
   const disk = createDisk(context, 32);
@@ -114,7 +117,7 @@ test('a power cut loses no acknowledged commit and leaves no half of one', {
     const commits = Array.from({ length: 8000 }, async (_, i) => {
       const n = round * 100_000 + 2 * i;
       await store.commit([insert(newTask(n)), insert(newTask(n + 1))]);
-      // Nobody hears a machine without power.
+      // After the power cut, no acknowledgement would reach a client.
       if (count === cutAt) return;
       acknowledged.push(taskId(n), taskId(n + 1));
       if (++count === cutAt) disk.cutPower();
@@ -135,7 +138,7 @@ test('a power cut loses no acknowledged commit and leaves no half of one', {
       acknowledged.filter((id) => !kept.has(id)),
       [],
     );
-    assert.equal(ids.length % 2, 0, 'no half of a commit');
+    assert.equal(ids.length % 2, 0, 'no partial commit');
     acknowledged.splice(0, acknowledged.length, ...ids);
     await after.close();
   }

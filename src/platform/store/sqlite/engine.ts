@@ -1,3 +1,7 @@
+/**
+ * The database operations that run in the store's thread: commits, checkpoints, pruning and
+ * backups.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import { type ErrorData, toErrorData } from '../../../lib/errors.ts';
 import type { Retention } from '../ports.ts';
@@ -11,26 +15,26 @@ import { createQueries, type Queries } from './queries.ts';
 import type { ThreadOptions } from './thread-client.ts';
 import { refuseDamagedLog } from './wal-corruption.ts';
 
-/** What became of a commit group: all calls were applied but the failed ones. */
+/** The result of a group commit. All calls that are not listed as failed were applied. */
 interface GroupResult {
   readonly failed: readonly { readonly index: number; readonly error: ErrorData }[];
-  /** Length of the write-ahead log since the last complete checkpoint. */
+  /** Pages in the write-ahead log since the last complete checkpoint. */
   readonly logPages: number;
 }
 
-/** The open database: what the store's thread does, one method at a time. */
+/** An open database. The store's thread calls its methods one at a time. */
 export interface Engine extends Queries {
   commit(calls: readonly Call[]): GroupResult;
-  /** Moves the write-ahead log into the database file, so that the log starts again. */
+  /** Copies the write-ahead log into the database file, so that the log can restart. */
   checkpoint(): void;
   prune(retention: Retention): number;
-  /** Others run meanwhile, but no second backup. */
+  /** Other methods can run during a backup, but backups are serialised. */
   backup(path: string): Promise<void>;
-  /** Waits for the last backup. */
+  /** Waits for pending backups, then closes the database. */
   close(): Promise<void>;
 }
 
-/** Opens and migrates. Throws errors of SQLite, of the system, and MusterError. */
+/** Opens and migrates the database. Throws SQLite errors, system errors and MusterError. */
 export function openEngine(options: ThreadOptions): Engine {
   if (!options.acceptsLoss) refuseDamagedLog(options.path);
   const reserve = new Reserve(options.path);
@@ -48,7 +52,7 @@ function openWith({ path, migrations }: ThreadOptions, reserve: Reserve): Engine
     const logState = database.prepare('pragma wal_checkpoint(noop)');
     const logPages = () => Number(logState.get()?.['log']);
     let backups = 0;
-    // Passive: never waits; what it cannot move yet, because the disk is full, stays in the log.
+    // A passive checkpoint never waits. Pages that do not fit on a full disk stay in the log.
     const checkpoint = () => {
       if (backups === 0) database.exec('pragma wal_checkpoint(passive)');
     };
@@ -56,7 +60,7 @@ function openWith({ path, migrations }: ThreadOptions, reserve: Reserve): Engine
       try {
         checkpoint();
       } catch {
-        // It takes more room than there is.
+        // The checkpoint itself needs more space than is free.
       }
     };
     const commit = sparingCommitter(createCommitter(database), reserve, tryCheckpoint);
@@ -97,17 +101,23 @@ function openWith({ path, migrations }: ThreadOptions, reserve: Reserve): Engine
   }
 }
 
-/** Rows deleted per call: a pause of a few milliseconds for the commits that wait behind it. */
+/** Rows deleted per call. This delays waiting commits by a few milliseconds. */
 const rowsPerPrune = 500;
-/** The same of tasks that go for their bytes: one may have as many as thousands of others. */
+/**
+ * Tasks deleted per call to meet the size limit. Lower, because one can be as large as thousands of
+ * others.
+ */
 const largeRowsPerPrune = 50;
-/** Free pages are given back once they are more than a quarter of the file, and over 4 MiB. */
+/** The file is vacuumed when free pages exceed both a quarter of the file and 4 MiB. */
 const freeShareMax = 1 / 4;
 const freePagesMin = 1024;
-/** Pages given back per call: 2 MiB, a few milliseconds as well. */
+/** Pages vacuumed per call: 2 MiB, which also takes a few milliseconds. */
 const pagesPerPrune = 512;
 
-/** Deletes what is past the bounds, oldest first, a bounded number of rows. Returns how many. */
+/**
+ * Deletes a bounded number of rows above the retention limits, oldest first. Returns the number
+ * deleted.
+ */
 type Pruner = (retention: Retention) => number;
 
 function createPruner(database: DatabaseSync): Pruner {
@@ -124,7 +134,7 @@ function createPruner(database: DatabaseSync): Pruner {
   const oldestFinished = createChooser(
     database,
     'select owner, count(*) as rows from tasks where finished_at is not null group by owner',
-    // The plus keeps it in the order of the index by end, without sorting.
+    // The unary plus makes SQLite scan the finish time index in order instead of sorting.
     `select seq, owner from tasks where finished_at is not null and +owner in (select value from json_each(?))
        order by finished_at, seq limit ?`,
   );
@@ -160,9 +170,11 @@ function createPruner(database: DatabaseSync): Pruner {
   };
 }
 
-/** Chooses what goes of a history with too many bytes: the oldest of who has most of them. */
+/**
+ * Selects tasks to delete when the history exceeds its size limit: the oldest of the largest owner.
+ */
 function createLargeChooser(database: DatabaseSync, usedBytes: () => number) {
-  // How long a text is, is known without reading it.
+  // octet_length does not need to read the text.
   const histories = database.prepare(
     `select owner, sum(octet_length(spec) + coalesce(octet_length(outcome), 0) + coalesce((
          select sum(octet_length(outcome)) from attempts where task_seq = seq
@@ -175,7 +187,7 @@ function createLargeChooser(database: DatabaseSync, usedBytes: () => number) {
        order by finished_at, seq limit ?`,
   );
   return (bytesMax: number) => {
-    // To add them up is dear.
+    // Summing the sizes is expensive, so check the size of the whole database first.
     if (usedBytes() <= bytesMax) return [];
     const owners = histories.all();
     const bytes = owners.reduce((sum, owner) => sum + Number(owner['bytes']), 0);
@@ -185,36 +197,36 @@ function createLargeChooser(database: DatabaseSync, usedBytes: () => number) {
   };
 }
 
-/** Chooses what goes of a table with too many rows, a part at a time. */
-function createChooser(database: DatabaseSync, holdings: string, oldest: string) {
-  const counted = database.prepare(holdings);
+/** Selects rows to delete from a table that exceeds its row limit, one batch at a time. */
+function createChooser(database: DatabaseSync, countsSql: string, oldest: string) {
+  const counted = database.prepare(countsSql);
   const rows = database.prepare(oldest);
-  // To count is dear: it is done once, and what goes is subtracted.
-  let spare = new Map<string, number>();
+  // Counting is expensive, so count once and subtract the deleted rows.
+  let evictable = new Map<string, number>();
   return (count: number, bounds: { max: number; ownMin: number }, countMax: number) => {
-    if (count <= bounds.max) spare = new Map();
-    const wanted = Math.min(count - bounds.max, countMax);
-    if (wanted <= 0) return [];
-    if (spare.size === 0) {
+    if (count <= bounds.max) evictable = new Map();
+    const excess = Math.min(count - bounds.max, countMax);
+    if (excess <= 0) return [];
+    if (evictable.size === 0) {
       const owners = counted
         .all()
         .map((row) => [String(row['owner']), Number(row['rows'])] as const);
-      spare = spareRows(new Map(owners), bounds);
+      evictable = spareRows(new Map(owners), bounds);
     }
-    const found = rows.all(JSON.stringify([...spare.keys()]), wanted);
+    const found = rows.all(JSON.stringify([...evictable.keys()]), excess);
     return found
-      .filter(({ owner }) => takeSpare(spare, String(owner)))
+      .filter(({ owner }) => takeSpare(evictable, String(owner)))
       .map(({ seq = null }) => seq);
   };
 }
 
 /**
- * Lengths of the write-ahead log, in pages of 4 KiB, at which it is moved into the database. Short
- * logs mean short pauses, and little to read again after a crash.
+ * Write-ahead log sizes, in 4 KiB pages, that trigger a checkpoint. A short log keeps pauses short
+ * and crash recovery fast.
  */
 export const checkpointPages = {
-  /** When nothing waits: 2 MiB. */
+  /** When no commits are waiting: 2 MiB. */
   idle: 500,
-  /** Even when calls wait: 4 MiB. */
+  /** Even when commits are waiting: 4 MiB. */
   busy: 1000,
 } as const;

@@ -1,3 +1,4 @@
+/** Tests schema migration when the store is opened. */
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -12,7 +13,7 @@ function change(path: string, sql: string): void {
   database.close();
 }
 
-test('a database of a newer Muster is refused and not touched', async (context) => {
+test('a database from a newer Muster is rejected and left unchanged', async (context) => {
   const { store, path } = await temporaryStore(context);
   await store.commit([insert(newTask(1))]);
   await store.close();
@@ -27,7 +28,7 @@ test('a database of a newer Muster is refused and not touched', async (context) 
   assert.deepEqual(await store.activeTasks(), [newTask(1)]);
 });
 
-test('a migration that was changed after it was applied is refused', async (context) => {
+test('a migration that was modified after it was applied is rejected', async (context) => {
   const { store, path } = await temporaryStore(context);
   await store.close();
   change(path, "update schema_migrations set sha256 = 'other' where number = 1");
@@ -35,8 +36,8 @@ test('a migration that was changed after it was applied is refused', async (cont
 });
 
 test('an interrupted first start leaves a file that the next start completes', async (context) => {
-  const beginnings = ['', 'pragma journal_mode = wal', 'pragma user_version = 1'];
-  for (const sql of beginnings) {
+  const partialStarts = ['', 'pragma journal_mode = wal', 'pragma user_version = 1'];
+  for (const sql of partialStarts) {
     const path = join(temporaryDirectory(context), 'muster.db');
     writeFileSync(path, '', { mode: 0o600 });
     change(path, sql);

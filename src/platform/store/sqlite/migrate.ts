@@ -1,3 +1,4 @@
+/** Schema migrations for the SQLite store. */
 import { createHash } from 'node:crypto';
 import type { DatabaseSync } from 'node:sqlite';
 import { MusterError } from '../../../lib/errors.ts';
@@ -10,8 +11,8 @@ import listed from './migrations/0005-listed.sql' with { type: 'text' };
 import states from './migrations/0006-states.sql' with { type: 'text' };
 
 /**
- * Brings the schema up to date: all pending steps in one transaction, so that a crash leaves either
- * the old schema or the new one. Rejects with INVALID_CONFIG as `pendingMigrations` says.
+ * Applies all pending migrations in one transaction, so that a crash leaves either the old schema
+ * or the new one. Throws INVALID_CONFIG in the same cases as `pendingMigrations`.
  */
 export function migrate(database: DatabaseSync, available: readonly Migration[]): void {
   const pending = pendingMigrations(available, appliedMigrations(database));
@@ -21,13 +22,16 @@ export function migrate(database: DatabaseSync, available: readonly Migration[])
   });
 }
 
-/** Throws INVALID_CONFIG unless `migrate` could bring this database up to date. */
+/**
+ * Throws INVALID_CONFIG if the database cannot be migrated, and INVALID_ARGUMENT if it is not
+ * Muster's.
+ */
 export function checkMigrations(database: DatabaseSync, available: readonly Migration[]): void {
   const applied = appliedMigrations(database);
   pendingMigrations(available, applied);
   if (applied.length === 0) {
-    throw new MusterError('INVALID_ARGUMENT', 'this is not a database of Muster', {
-      suggestion: 'name a file that muster backup has written',
+    throw new MusterError('INVALID_ARGUMENT', 'the file is not a Muster database', {
+      suggestion: 'use a file written by muster backup',
     });
   }
 }
@@ -57,18 +61,18 @@ function appliedMigrations(database: DatabaseSync): readonly AppliedMigration[] 
     }));
 }
 
-/** One numbered step of an engine's schema, as its file says. */
+/** One numbered schema migration, as read from its file. */
 export interface Migration {
-  /** From 1, without gaps. */
+  /** Starts at 1, without gaps. */
   readonly number: number;
-  /** File name without the ending, e.g. `0001-initial`. */
+  /** The file name without its extension, such as `0001-initial`. */
   readonly name: string;
   /** SHA-256 of the file, lower-case hex. */
   readonly sha256: string;
   readonly sql: string;
 }
 
-/** A step that a database has behind it, as its table `schema_migrations` says. */
+/** A migration recorded in the database's `schema_migrations` table. */
 interface AppliedMigration {
   readonly number: number;
   readonly name: string;
@@ -76,24 +80,24 @@ interface AppliedMigration {
 }
 
 /**
- * What is still to be applied. Throws INVALID_CONFIG when the database is from a newer Muster, or
- * when a step that it has behind it was changed afterwards.
+ * Returns the migrations that have not been applied. Throws INVALID_CONFIG if a newer Muster wrote
+ * the database, or if an applied migration's file has changed.
  */
 export function pendingMigrations(
   available: readonly Migration[],
   applied: readonly AppliedMigration[],
 ): readonly Migration[] {
   for (const step of applied) {
-    const ours = available.find(({ number }) => number === step.number);
-    if (ours === undefined) {
+    const bundled = available.find(({ number }) => number === step.number);
+    if (bundled === undefined) {
       throw new MusterError('INVALID_CONFIG', 'the database is from a newer Muster', {
-        details: `it has migration ${step.name}, the newest known here is ${available.at(-1)?.name}`,
+        details: `it has migration ${step.name}, but the latest in this version is ${available.at(-1)?.name}`,
         suggestion: 'install the newer Muster again, or restore a backup made with this one',
       });
     }
-    if (ours.sha256 !== step.sha256) {
+    if (bundled.sha256 !== step.sha256) {
       throw new MusterError('INVALID_CONFIG', 'an applied database migration was changed', {
-        details: `${step.name} was applied as ${step.sha256}, here it is ${ours.sha256}`,
+        details: `${step.name} was applied with SHA-256 ${step.sha256}, but this version has ${bundled.sha256}`,
         suggestion: 'install an unmodified release of Muster',
       });
     }
@@ -102,7 +106,7 @@ export function pendingMigrations(
   return available.filter((step) => step.number > newest);
 }
 
-/** Every file of `migrations/`, by its name without the ending. */
+/** The files in `migrations/`, by name without the extension. */
 const files: Readonly<Record<string, string>> = {
   '0001-initial': initial,
   '0002-groups': groups,
@@ -112,7 +116,10 @@ const files: Readonly<Record<string, string>> = {
   '0006-states': states,
 };
 
-/** The steps of this engine's schema. Not for the store's thread, where their hashes would cost 1 MB. */
+/**
+ * Returns the bundled migrations. Do not call this in the store's thread, where hashing would cost
+ * 1 MB.
+ */
 export function ownMigrations(): readonly Migration[] {
   return Object.entries(files).map(([file, sql]) => ({
     number: Number(file.slice(0, 4)),

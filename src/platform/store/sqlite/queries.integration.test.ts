@@ -1,3 +1,4 @@
+/** Tests the query plans and results of task list queries. */
 import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
@@ -9,7 +10,7 @@ import { temporaryStore } from '../testing/sqlite-store.ts';
 import { migrate, ownMigrations } from './migrate.ts';
 import { listQueries } from './queries.ts';
 
-const parts: readonly TaskFilter[] = [
+const singleFilters: readonly TaskFilter[] = [
   { states: ['queued', 'completed'] },
   { states: ['running', 'failed'] },
   { nodeId: 'n1' },
@@ -19,29 +20,32 @@ const parts: readonly TaskFilter[] = [
   { group: null },
   { createdSince: 1 },
 ];
-/** Every combination of them. */
+/** Every combination of the filters above. */
 const filters: TaskFilter[] = [{}];
-for (const part of parts) filters.push(...filters.map((one) => ({ ...one, ...part })));
+for (const part of singleFilters) filters.push(...filters.map((one) => ({ ...one, ...part })));
 
-test('whatever a list asks for, indexes alone say which tasks are on its page and how many there are', () => {
+test('every filter combination selects its page and total from covering indexes', () => {
   using database = new DatabaseSync(':memory:');
   migrate(database, ownMigrations());
   for (const filter of filters) {
-    for (const behind of [{}, { after: 't1' }]) {
-      const queries = listQueries(filter, { offset: 0, limit: 50, ...behind });
+    for (const cursor of [{}, { after: 't1' }]) {
+      const queries = listQueries(filter, { offset: 0, limit: 50, ...cursor });
       for (const { sql, values } of Object.values(queries)) {
         const plan = database.prepare(`explain query plan ${sql}`).all(...values);
         const steps = plan.map(({ detail }) => String(detail));
         const reads = steps.filter((step) => /^(SCAN|SEARCH) /.test(step));
         const isCovered = reads.every((step) => step.includes('USING COVERING INDEX'));
         assert.ok(reads.length > 0 && isCovered, `${sql}: ${steps.join('; ')}`);
-        assert.ok(!reads.some((step) => step.startsWith('SCAN listed')), `again for each: ${sql}`);
+        assert.ok(
+          !reads.some((step) => step.startsWith('SCAN listed')),
+          `nested index scan: ${sql}`,
+        );
       }
     }
   }
 });
 
-test('what runs or has failed is found without a look at the whole history', () => {
+test('running and failed tasks are found without scanning the history', () => {
   using database = new DatabaseSync(':memory:');
   migrate(database, ownMigrations());
   const queries = listQueries(
@@ -57,18 +61,18 @@ test('what runs or has failed is found without a look at the whole history', () 
   }
 });
 
-test('tasks of every state are counted, also of those that have no index', async (context) => {
+test('tasks are counted in every state, including unindexed states', async (context) => {
   const { store } = await temporaryStore(context);
   const states = taskStates.flatMap((state, at) => Array.from({ length: at + 1 }, () => state));
   await store.commit(states.map((state, n) => insert({ ...newTask(n), state })));
-  const wanted = Object.fromEntries(taskStates.map((state, at) => [state, at + 1]));
-  assert.deepEqual(await store.taskCounts(), wanted);
+  const expected = Object.fromEntries(taskStates.map((state, at) => [state, at + 1]));
+  assert.deepEqual(await store.taskCounts(), expected);
 });
 
-test('whatever a list asks for, it has the tasks that a look at each of them finds', async (context) => {
+test('every filter combination returns the same tasks as the in-memory store', async (context) => {
   const { store } = await temporaryStore(context);
-  const plain = createMemoryStore();
-  await plain.open();
+  const reference = createMemoryStore();
+  await reference.open();
   const writes = Array.from({ length: 256 }, (_, n) => {
     const has = (bit: number) => (n >> bit) % 2 === 1;
     const task = newTask(n);
@@ -83,15 +87,15 @@ test('whatever a list asks for, it has the tasks that a look at each of them fin
       createdAt: Number(has(7)),
     });
   });
-  await Promise.all([store.commit(writes), plain.commit(writes)]);
+  await Promise.all([store.commit(writes), reference.commit(writes)]);
   const first = { offset: 0, limit: 3 };
   const later = { offset: 1, limit: 3, order: 'oldest', after: taskId(130) } as const;
   for (const filter of filters) {
     for (const page of [first, later]) {
       const found = await store.tasks(filter, page);
-      const wanted = await plain.tasks(filter, page);
-      assert.ok(wanted.total > 0);
-      assert.deepEqual(found, wanted, JSON.stringify({ filter, page }));
+      const expected = await reference.tasks(filter, page);
+      assert.ok(expected.total > 0);
+      assert.deepEqual(found, expected, JSON.stringify({ filter, page }));
     }
   }
 });

@@ -1,3 +1,4 @@
+/** The SQLite store's read queries. */
 import type { DatabaseSync, SQLInputValue, StatementSync } from 'node:sqlite';
 import { isTerminal, type TaskState } from '../../../tasks/model/states.ts';
 import type { ElementsWanted, Page, TaskFilter, TaskPage } from '../ports.ts';
@@ -8,39 +9,44 @@ export interface PagedRows {
   readonly total: number;
 }
 
-/** A stretch of a long list. */
+/** One batch of a long result. */
 export interface RowsFrom {
   readonly rows: readonly Row[];
-  /** Where the next stretch starts; undefined at the end. */
+  /** Where the next batch starts, or undefined after the last batch. */
   readonly next: number | undefined;
 }
 
-/** The reads of the store, as rows. */
+/** The store's read operations, which return undecoded rows. */
 export interface Queries {
   task(id: string): Row | undefined;
   tasksOf(ids: readonly string[]): readonly Row[];
   tasksByPrefix(prefix: string, limit: number): readonly Row[];
   tasks(filter: TaskFilter, page: TaskPage): PagedRows;
-  elements(groupId: string, wanted: ElementsWanted): readonly Row[];
+  elements(groupId: string, query: ElementsWanted): readonly Row[];
   activeTasks(from: number): RowsFrom;
-  /** State and count. */
+  /** Returns rows of state and count. */
   taskCounts(): readonly Row[];
   attempts(taskId: string): readonly Row[];
-  /** The body, as JSON. */
+  /** Returns the body as JSON. */
   document(collection: string, id: string): string | undefined;
-  /** Id and body. */
+  /** Returns rows of id and body. */
   documents(collection: string): readonly Row[];
   audit(page: Page): PagedRows;
 }
 
-/** Tasks per answer when a controller loads them all: keeps messages and pauses small, also of large ones. */
+/**
+ * Batch size for loading all active tasks. Keeps messages small and pauses short, even for large
+ * tasks.
+ */
 const activeTasksPerRead = 100;
 /** Sorts after every id that starts with the same prefix. */
 const lastCharacter = '\u{10FFFF}';
 
-/** The state that most tasks have before their end, and after it: no index has them. */
+/** The most common active state and the most common final state. The state index excludes both. */
 const commonStates = { active: 'queued', ended: 'completed' } as const;
-/** Word for word as in `tasks_by_rare_state`: SQLite uses that index only where this is said. */
+/**
+ * Must match the `tasks_by_rare_state` index exactly, or SQLite will not use that partial index.
+ */
 const rareState = `state not in ('${commonStates.active}', '${commonStates.ended}')`;
 
 const selectTasks = `select ${taskColumns.join(', ')} from tasks join task_specs using (seq)`;
@@ -63,7 +69,7 @@ export function createQueries(database: DatabaseSync): Queries {
       ),
     tasks: (filter, page) => {
       const { seqs, total } = listQueries(filter, page);
-      // The page is cut from indexes alone; only its rows are then read whole.
+      // Select the page using only indexes, then read the full rows of that page.
       const rowsSql = `${selectTasks} where seq in (${seqs.sql}) order by seq ${direction(page)}`;
       return { rows: all(rowsSql, ...seqs.values), total: count(total.sql, ...total.values) };
     },
@@ -110,11 +116,14 @@ export function createQueries(database: DatabaseSync): Queries {
   };
 }
 
-/** The two states that no index counts are what the others leave. @param rare state and count */
+/**
+ * Derives the counts of the two unindexed states by subtraction.
+ * @param rare Rows of state and count.
+ */
 function withCommonStates(rare: readonly Row[], total: number, ended: number): readonly Row[] {
   const common = { [commonStates.active]: total - ended, [commonStates.ended]: ended };
   for (const [state, count] of rare) {
-    // Only states are written into that column.
+    // The column contains only task states.
     common[isTerminal(state as TaskState) ? commonStates.ended : commonStates.active] -=
       Number(count);
   }
@@ -122,18 +131,18 @@ function withCommonStates(rare: readonly Row[], total: number, ended: number): r
 }
 
 function elementsSql(by: ElementsWanted['by']): string {
-  const wanted = `where group_id = ? and ${by === 'rank' ? by : 'element'} > ?`;
-  if (by === 'rank') return `${selectTasks} ${wanted} order by rank limit ?`;
-  const last = `select max(seq) from tasks ${wanted} group by element order by element limit ?`;
+  const query = `where group_id = ? and ${by === 'rank' ? by : 'element'} > ?`;
+  if (by === 'rank') return `${selectTasks} ${query} order by rank limit ?`;
+  const last = `select max(seq) from tasks ${query} group by element order by element limit ?`;
   return `${selectTasks} where seq in (${last}) order by element`;
 }
 
 function rowsOf(statement: StatementSync, values: SQLInputValue[]): readonly Row[] {
-  // Arrays are asked for in `preparedOnce`, and no column holds blobs or big integers.
+  // `preparedOnce` enables array rows, and no column holds blobs or big integers.
   return statement.all(...values) as unknown as Row[];
 }
 
-/** Statements by their text. As many as there are combinations of filters, so no bound is needed. */
+/** Caches statements by their SQL. The number of filter combinations bounds the cache's size. */
 function preparedOnce(database: DatabaseSync): (sql: string) => StatementSync {
   const statements = new Map<string, StatementSync>();
   return (sql) => {
@@ -150,19 +159,19 @@ function direction(page: Page): 'asc' | 'desc' {
   return page.order === 'oldest' ? 'asc' : 'desc';
 }
 
-/** SQL, or a part of it, with the values of its marks. */
+/** An SQL statement or fragment, with the values of its placeholders. */
 interface Sql {
   readonly sql: string;
   readonly values: readonly SQLInputValue[];
 }
 
-/** Which tasks are on a page, and how many there are on all. Neither reads a row of the table. */
+/** Builds the queries for a page's tasks and for the total count. Both read only indexes. */
 export function listQueries(filter: TaskFilter, page: TaskPage): { seqs: Sql; total: Sql } {
   const { from, conditions } = matching(filter);
   const { after, order, limit, offset } = page;
-  const isBehind = `found.seq ${order === 'oldest' ? '>' : '<'} (select seq from tasks where id = ?)`;
+  const afterCursor = `found.seq ${order === 'oldest' ? '>' : '<'} (select seq from tasks where id = ?)`;
   const onPage = allOf(
-    after === undefined ? conditions : [...conditions, condition(isBehind, after)],
+    after === undefined ? conditions : [...conditions, condition(afterCursor, after)],
   );
   const onAll = allOf(conditions);
   return {
@@ -175,13 +184,14 @@ export function listQueries(filter: TaskFilter, page: TaskPage): { seqs: Sql; to
 }
 
 /**
- * SQLite cannot know which condition is the most selective. That one finds tasks by its own index, if it has
- * one, and the others are looked up in `tasks_listed`. That has no names: a name is always what finds.
+ * Builds the FROM clause and conditions, since SQLite cannot know which condition is the most
+ * selective. That condition uses its own index, if it has one, and the others are checked in
+ * `tasks_listed`. That index has no name column, so a name filter always comes first.
  */
 function matching(filter: TaskFilter): { from: string; conditions: readonly Sql[] } {
   const { name, group, owner, nodeId, createdSince } = filter;
   const states = [...new Set(filter.states)];
-  const marks = states.map(() => '?').join(', ');
+  const placeholders = states.map(() => '?').join(', ');
   const isCommon = Object.values(commonStates).some((state) => states.includes(state));
   const isRare = states.length > 0 && !isCommon;
   const [first, ...others] = [
@@ -189,12 +199,13 @@ function matching(filter: TaskFilter): { from: string; conditions: readonly Sql[
     group != null &&
       ((of: string) => condition(`${of}.group_id = ? and ${of}.element is not null`, group)),
     isRare &&
-      ((of: string) => condition(`${of}.state in (${marks}) and ${of}.${rareState}`, ...states)),
+      ((of: string) =>
+        condition(`${of}.state in (${placeholders}) and ${of}.${rareState}`, ...states)),
   ].filter((one) => one !== false);
   const listed = first ? 'listed' : 'found';
   const rest = [
     ...others.map((on) => on(listed)),
-    isCommon && condition(`${listed}.state in (${marks})`, ...states),
+    isCommon && condition(`${listed}.state in (${placeholders})`, ...states),
     group === null && condition(`${listed}.element is null`),
     owner !== undefined && condition(`${listed}.owner = ?`, owner),
     nodeId !== undefined && condition(`${listed}.node_id = ?`, nodeId),
@@ -202,7 +213,7 @@ function matching(filter: TaskFilter): { from: string; conditions: readonly Sql[
   ].filter((one) => one !== false);
   const index = `tasks ${listed} indexed by tasks_listed`;
   if (!first) return { from: index, conditions: rest };
-  // A cross join keeps its order.
+  // CROSS JOIN fixes the join order.
   const from = rest.length > 0 ? `tasks found cross join ${index} using (seq)` : 'tasks found';
   return { from, conditions: [first('found'), ...rest] };
 }

@@ -1,3 +1,4 @@
+/** The request loop of the store's thread. */
 import { parentPort } from 'node:worker_threads';
 import { MusterError, toErrorData } from '../../../lib/errors.ts';
 import { createSystemClock } from '../../../lib/system/clock.ts';
@@ -6,14 +7,15 @@ import { fromSqliteError } from './database.ts';
 import type { ThreadReply, ThreadRequest } from './thread-client.ts';
 
 /**
- * In a thread that `ThreadClient` has started: it owns the database and answers one request after the other,
- * so that no sync, checkpoint, long list or backup ever holds up the event loop of its process.
+ * Serves requests in a thread started by `ThreadClient`. The thread owns the database and handles
+ * requests in order, so that fsyncs, checkpoints, long queries and backups never block the main
+ * event loop.
  */
 export function serveThread(path: string, open: () => object): void {
   let engine: object | undefined;
 
   /** Never rejects. */
-  const answer = async ({ id, method, args }: ThreadRequest): Promise<ThreadReply> => {
+  const respond = async ({ id, method, args }: ThreadRequest): Promise<ThreadReply> => {
     try {
       if (method === 'open') {
         engine = open();
@@ -22,14 +24,15 @@ export function serveThread(path: string, open: () => object): void {
       }
       if (engine === undefined) throw new MusterError('UNAVAILABLE', 'the store is not open');
       const run: unknown = Reflect.get(engine, method);
-      if (typeof run !== 'function') throw new MusterError('INTERNAL', `there is no ${method}`);
-      // The arguments fit: `ThreadClient.call` has checked them.
+      if (typeof run !== 'function')
+        throw new MusterError('INTERNAL', `unknown store method ${method}`);
+      // The signature of `ThreadClient.call` guarantees the argument types.
       return { id, result: await Reflect.apply(run, engine, args) };
     } catch (error) {
       return { id, error: toErrorData(fromSqliteError(error, path)) };
     }
   };
   parentPort?.on('message', (request: ThreadRequest) => {
-    void answer(request).then((reply) => parentPort?.postMessage(reply));
+    void respond(request).then((reply) => parentPort?.postMessage(reply));
   });
 }

@@ -1,3 +1,4 @@
+/** Tests the store's file sizes, pruning, backpressure and thread. */
 import assert from 'node:assert/strict';
 import { statSync } from 'node:fs';
 import { test } from 'node:test';
@@ -23,7 +24,7 @@ async function commitHistory(store: Store, from: number, count: number): Promise
   }
 }
 
-test('twenty times the history through the store leaves the file as large as once', async (context) => {
+test('with pruning, the file size stays bounded as history is replaced', async (context) => {
   const { store, path } = await temporaryStore(context);
   const history = 1000;
   await commitHistory(store, 0, history);
@@ -39,30 +40,30 @@ test('twenty times the history through the store leaves the file as large as onc
   assert.ok(statSync(path).size < 2.5 * once, `${statSync(path).size} after ${once}`);
 });
 
-test('after a flood the file gives its space back', async (context) => {
+test('the file shrinks after a large history is pruned', async (context) => {
   const { store, path } = await temporaryStore(context);
   await commitHistory(store, 0, 10_000);
   await store.close();
   const large = statSync(path).size;
   await store.open();
   await pruneAll(store, 100);
-  // Pages are given back a few per call, also when no row is left to delete.
+  // Each call vacuums a few pages, even when no rows are left to delete.
   for (let call = 0; call < 100; call++) await store.prune({ finishedTasksMax: 100, auditMax: 0 });
   await store.close();
   assert.ok(statSync(path).size < large / 2, `${statSync(path).size} of ${large}`);
 });
 
-test('who fills the history with large tasks loses their own, and nobody else theirs', async (context) => {
+test('the size limit prunes only the owner with the large tasks', async (context) => {
   const { store } = await temporaryStore(context);
   const large = 'x'.repeat(100_000);
   const spec = { command: ['true'], env: { LARGE: large } };
   const numbers = Array.from({ length: 200 }, (_, n) => n);
   await store.commit(numbers.map((n) => insert(finishedTask(n))));
   for (const n of numbers) {
-    // One has them in what it was to do, the next in what one of its attempts has left.
-    const isOwn = n % 2 === 0;
-    const task = finishedTask(1000 + n, { owner: 'key:large', ...(isOwn && { spec }) });
-    const outcome = { exit_code: 1, execution_ms: 1, ...(!isOwn && { reason: large }) };
+    // Even tasks have the large value in their spec, and odd tasks in an attempt's outcome.
+    const isInSpec = n % 2 === 0;
+    const task = finishedTask(1000 + n, { owner: 'key:large', ...(isInSpec && { spec }) });
+    const outcome = { exit_code: 1, execution_ms: 1, ...(!isInSpec && { reason: large }) };
     const attempt = newAttempt(1000 + n, 1, { outcome });
     await store.commit([insert(task), { kind: 'attempt.put', attempt }]);
   }
@@ -72,10 +73,10 @@ test('who fills the history with large tasks loses their own, and nobody else th
   assert.equal((await store.tasks({ owner: 'local' }, page)).total, numbers.length);
   const { total, items } = await store.tasks({ owner: 'key:large' }, page);
   assert.ok(total > 0 && total <= 100, `${total} are left`);
-  assert.equal(items[0]?.id, taskId(1000 + numbers.length - 1), 'the newest stay');
+  assert.equal(items[0]?.id, taskId(1000 + numbers.length - 1), 'the newest tasks are retained');
 });
 
-test('the log stays short under load and under pruning, and is gone after closing', async (context) => {
+test('the write-ahead log stays short under load and pruning, and is removed on close', async (context) => {
   const { store, path } = await temporaryStore(context);
   const longest = { bytes: 0 };
   const measure = () => {
@@ -100,20 +101,20 @@ test('the database and its log are private to their owner', async (context) => {
   for (const file of [path, `${path}-wal`]) assert.equal(statSync(file).mode & 0o777, 0o600);
 });
 
-test('past the bound of waiting writes a commit is refused, and room comes back', async (context) => {
+test('a commit is rejected while the write queue is full, and accepted once it drains', async (context) => {
   const { store } = await temporaryStore(context);
   const write = { kind: 'document.put', collection: 'a', id: 'b', body: 1 } as const;
   const call = Array.from({ length: limits.waitingWritesMax / 10 }, () => write);
-  const underWay = store.commit([write]);
-  const calls = [underWay, ...Array.from({ length: 10 }, () => store.commit(call))];
+  const inFlight = store.commit([write]);
+  const calls = [inFlight, ...Array.from({ length: 10 }, () => store.commit(call))];
   await assert.rejects(store.commit([write]), { code: 'RESOURCE_EXHAUSTED' });
   await Promise.all(calls);
   await store.commit([write]);
 });
 
-test('a thread that dies rejects what it was asked, and all that comes later', async () => {
+test('a dead thread rejects pending and later calls', async () => {
   let deaths = 0;
-  // Without options the thread fails as soon as it starts.
+  // Without options, the thread fails as soon as it starts.
   const thread = new ThreadClient<Engine>(
     'platform/store/sqlite/thread',
     undefined,
@@ -121,19 +122,19 @@ test('a thread that dies rejects what it was asked, and all that comes later', a
   );
   await assert.rejects(thread.open(), {
     code: 'INTERNAL',
-    message: /thread of the store has died/,
+    message: /store thread exited unexpectedly/,
   });
   await assert.rejects(thread.call('taskCounts'), { code: 'UNAVAILABLE' });
   await thread.end();
   assert.equal(deaths, 1);
 });
 
-test('a commit is written while its caller goes on, not only when that has returned to the event loop', async (context) => {
+test('a commit starts without waiting for the caller to yield to the event loop', async (context) => {
   const { store, path } = await temporaryStore(context);
   const logBytes = () => statSync(`${path}-wal`).size;
   const before = logBytes();
   const committed = store.commit([insert(newTask(1))]);
-  // Without `await`, which is the point.
+  // Busy-wait deliberately, so that the event loop does not run.
   const giveUpMs = performance.now() + 30_000;
   while (logBytes() === before) assert.ok(performance.now() < giveUpMs, 'nothing is written');
   await committed;

@@ -1,3 +1,4 @@
+/** The SQLite implementation of the store: a client of the database thread, with group commit. */
 import { fromErrorData, MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
 import type { AttemptRecord, AuditRecord, TaskRecord } from '../../../tasks/model/records.ts';
@@ -18,15 +19,17 @@ import type { RowsFrom } from './queries.ts';
 import { ThreadClient, type ThreadOptions } from './thread-client.ts';
 
 export interface SqliteStoreOptions {
-  /** The database file; its folder exists. SQLite keeps its log beside it, as `<path>-wal`. */
+  /**
+   * The database file, in an existing directory. SQLite keeps its write-ahead log at `<path>-wal`.
+   */
   readonly path: string;
-  /** Opens it also when stored changes cannot be read any more; default: that is refused. */
+  /** Opens the store even if committed changes have become unreadable. Default: false. */
   readonly acceptsLoss?: boolean;
 }
 
 /**
- * The store in one SQLite file, for one controller. All of SQLite runs in a thread of its own;
- * commits that wait at the same time share one sync.
+ * Creates a store in one SQLite file, for a single controller. SQLite runs in its own thread, and
+ * concurrent commits share one fsync.
  */
 export function createSqliteStore(options: SqliteStoreOptions): Store {
   return new SqliteStore({ ...options, migrations: ownMigrations() });
@@ -83,8 +86,8 @@ class SqliteStore implements Store {
     return { items: rows.map(decodeTask), total };
   }
 
-  async elements(groupId: string, wanted: ElementsWanted): Promise<readonly TaskRecord[]> {
-    const rows = await this.#open().thread.call('elements', groupId, wanted);
+  async elements(groupId: string, query: ElementsWanted): Promise<readonly TaskRecord[]> {
+    const rows = await this.#open().thread.call('elements', groupId, query);
     return rows.map(decodeTask);
   }
 
@@ -154,7 +157,7 @@ class SqliteStore implements Store {
     this.#running = { thread, commits: new GroupCommit(thread) };
   }
 
-  /** Refuses new calls at once, waits for the ones before, then closes. */
+  /** Rejects new calls immediately, waits for earlier ones, then closes. */
   async #stop(): Promise<void> {
     if (this.#running === undefined) await this.#opening?.catch(() => {});
     const running = this.#running;
@@ -170,7 +173,7 @@ class SqliteStore implements Store {
   }
 }
 
-/** Writes of one transaction. More would raise the throughput little and the latency much. */
+/** Maximum writes per transaction. More would add little throughput and much latency. */
 const groupWritesMax = 512;
 interface WaitingCall {
   readonly call: Call;
@@ -179,14 +182,14 @@ interface WaitingCall {
 }
 
 /**
- * Gathers the calls that come while the thread is busy; together they are one transaction with one
- * sync. Calls keep their order, and none is ever split.
+ * Batches the calls that arrive while the thread is busy into one transaction with one fsync. Calls
+ * keep their order and are never split.
  */
 class GroupCommit {
   readonly #thread: ThreadClient<Engine>;
   readonly #waiting: WaitingCall[] = [];
   #waitingWrites = 0;
-  #groupsUnderWay = 0;
+  #groupsInFlight = 0;
   #pumpIsDue = false;
   #logPages = 0;
 
@@ -198,28 +201,31 @@ class GroupCommit {
   add(call: Call): Promise<void> {
     if (this.#waitingWrites + call.length > limits.waitingWritesMax) {
       return Promise.reject(
-        new MusterError('RESOURCE_EXHAUSTED', 'too many changes wait for the disk', {
+        new MusterError('RESOURCE_EXHAUSTED', 'too many writes are waiting for the disk', {
           details: `${this.#waitingWrites} of at most ${limits.waitingWritesMax}`,
-          suggestion: 'try again in a moment; is the disk of the controller too slow?',
+          suggestion: 'try again shortly, and check whether the disk of the controller is too slow',
         }),
       );
     }
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     this.#waiting.push({ call, resolve, reject });
     this.#waitingWrites += call.length;
-    // Not after this turn of the event loop: the thread would stand still for all that is left of it.
-    if (this.#groupsUnderWay === 0) this.#pump();
+    // Start immediately. Deferring would leave the thread idle for the rest of this event loop
+    // iteration.
+    if (this.#groupsInFlight === 0) this.#pump();
     else this.#schedule();
     return promise;
   }
 
-  /** Resolves once every call added before is settled. */
+  /** Resolves once all previously added calls have settled. */
   async drained(): Promise<void> {
-    // Calls keep their order, so an empty one comes after all the others.
+    // Calls keep their order, so an empty call settles after all earlier ones.
     await this.add([]).catch(() => {});
   }
 
-  /** One pump per turn of the event loop, so that all calls of a turn that have to wait share a group. */
+  /**
+   * Pumps once per event loop iteration, so that all waiting calls of an iteration share a group.
+   */
   #schedule(): void {
     if (this.#pumpIsDue) return;
     this.#pumpIsDue = true;
@@ -230,7 +236,7 @@ class GroupCommit {
   }
 
   #pump(): void {
-    const isIdle = this.#waiting.length === 0 && this.#groupsUnderWay === 0;
+    const isIdle = this.#waiting.length === 0 && this.#groupsInFlight === 0;
     if (this.#logPages >= (isIdle ? checkpointPages.idle : checkpointPages.busy)) {
       this.#checkpoint();
     }
@@ -238,12 +244,12 @@ class GroupCommit {
   }
 
   /**
-   * A second group goes ahead only when it is full: that keeps the thread busy under load, while on
-   * a slow disk all that waits still shares one sync.
+   * A second group is sent only if it is full. That keeps the thread busy under load, while on a
+   * slow disk all waiting calls still share one fsync.
    */
   #mayCommit(): boolean {
-    if (this.#groupsUnderWay === 0) return this.#waiting.length > 0;
-    return this.#groupsUnderWay === 1 && this.#waitingWrites >= groupWritesMax;
+    if (this.#groupsInFlight === 0) return this.#waiting.length > 0;
+    return this.#groupsInFlight === 1 && this.#waitingWrites >= groupWritesMax;
   }
 
   #takeGroup(): readonly WaitingCall[] {
@@ -258,9 +264,9 @@ class GroupCommit {
     return this.#waiting.splice(0, size);
   }
 
-  /** Never rejects: each call hears of what went wrong. */
+  /** Never rejects. Errors go to the promises of the individual calls. */
   async #commit(group: readonly WaitingCall[]): Promise<void> {
-    this.#groupsUnderWay++;
+    this.#groupsInFlight++;
     try {
       const result = await this.#thread.call(
         'commit',
@@ -268,18 +274,19 @@ class GroupCommit {
       );
       this.#logPages = result.logPages;
       for (const { index, error } of result.failed) group[index]?.reject(fromErrorData(error));
-      // A call that was just rejected stays so.
+      // Resolving has no effect on the calls that were just rejected.
       for (const { resolve } of group) resolve();
     } catch (error) {
       for (const { reject } of group) reject(error);
     }
-    this.#groupsUnderWay--;
+    this.#groupsInFlight--;
     this.#schedule();
   }
 
   #checkpoint(): void {
     this.#logPages = 0;
-    // A checkpoint that fails loses nothing: the log stays, and the next commit asks again.
+    // A failed checkpoint loses nothing: the log remains, and the next commit triggers another
+    // attempt.
     this.#thread.call('checkpoint').catch(() => {});
   }
 }

@@ -1,9 +1,9 @@
+/** The main thread's client for the store's thread, and the messages that the two exchange. */
+
 import { Worker } from 'node:worker_threads';
 import { type ErrorData, fromErrorData, MusterError } from '../../../lib/errors.ts';
 import { moduleAddress } from '../../../lib/executable.ts';
 import type { Migration } from './migrate.ts';
-
-/** What the daemon's thread and the store's thread say to each other. */
 
 export interface ThreadOptions {
   /** The database file. */
@@ -12,7 +12,7 @@ export interface ThreadOptions {
   readonly migrations: readonly Migration[];
 }
 
-/** A request: `open` first, then methods of the engine. Answered in order, but for `backup`. */
+/** A request: `open` first, then engine methods. Responses arrive in order, except for `backup`. */
 export interface ThreadRequest {
   readonly id: number;
   readonly method: string;
@@ -28,10 +28,10 @@ interface PendingRequest {
   reject(error: MusterError): void;
 }
 
-/** What a thread does, one method at a time. */
+/** The methods that a thread exposes. */
 type MethodsOf<Engine> = { readonly [Name in keyof Engine]: (...args: never[]) => unknown };
 
-/** The other end of a thread with a database. */
+/** Calls the methods of a database engine that runs in a worker thread. */
 export class ThreadClient<Engine extends MethodsOf<Engine>> {
   readonly #worker: Worker;
   readonly #pending = new Map<number, PendingRequest>();
@@ -40,8 +40,10 @@ export class ThreadClient<Engine extends MethodsOf<Engine>> {
   #lastId = 0;
 
   /**
-   * Starts the thread. `onDeath` is called when it ends by itself; what was pending is rejected.
-   * @param name of its module, see `buildProgram`; @param options what that finds as its data
+   * Starts the thread. If it exits unexpectedly, pending calls are rejected and `onDeath` is
+   * called.
+   * @param name The name of the thread's module; see `buildProgram`.
+   * @param options Passed to the thread as `workerData`.
    */
   constructor(name: string, options: unknown, onDeath: () => void) {
     this.#onDeath = onDeath;
@@ -49,7 +51,7 @@ export class ThreadClient<Engine extends MethodsOf<Engine>> {
     this.#worker = new Worker(entry, { name: 'store', workerData: options });
     this.#worker.on('message', (reply: ThreadReply) => this.#settle(reply));
     this.#worker.on('error', (error: unknown) => this.#die(error));
-    this.#worker.on('exit', (code) => this.#die(`it ended with code ${code}`));
+    this.#worker.on('exit', (code) => this.#die(`the thread exited with code ${code}`));
   }
 
   /** Opens and migrates the database. */
@@ -57,17 +59,17 @@ export class ThreadClient<Engine extends MethodsOf<Engine>> {
     await this.#request('open', []);
   }
 
-  /** Runs a method of the engine in the thread, after the ones called before. */
+  /** Runs an engine method in the thread, after all earlier calls. */
   async call<Method extends keyof Engine & string>(
     method: Method,
     ...args: Parameters<Engine[Method]>
   ): Promise<Awaited<ReturnType<Engine[Method]>>> {
     const result = await this.#request(method, args);
-    // The thread has run just this method.
+    // The result comes from this method.
     return result as Awaited<ReturnType<Engine[Method]>>;
   }
 
-  /** Waits for everything that was called before, closes the database, and ends the thread. */
+  /** Waits for all earlier calls, closes the database and terminates the thread. */
   async end(): Promise<void> {
     const closed = this.#request('close', []).catch(() => {});
     this.#hasEnded = true;
@@ -94,7 +96,7 @@ export class ThreadClient<Engine extends MethodsOf<Engine>> {
 
   #die(cause: unknown): void {
     this.#hasEnded = true;
-    const error = new MusterError('INTERNAL', 'the thread of the store has died', {
+    const error = new MusterError('INTERNAL', 'the store thread exited unexpectedly', {
       details: cause instanceof Error ? cause.message : String(cause),
       suggestion: 'restart Muster and report this with the log of this node',
       cause,

@@ -1,3 +1,4 @@
+/** Tests the detection of corruption in the write-ahead log. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { readFileSync, truncateSync, writeFileSync } from 'node:fs';
@@ -10,7 +11,7 @@ import { refuseDamagedLog } from './wal-corruption.ts';
 
 const writer = new URL('../testing/crash-writer.ts', import.meta.url).pathname;
 
-/** A database whose writer was killed, with its log. */
+/** Returns the path of a database whose writer was killed, leaving its write-ahead log behind. */
 async function killed(context: TestContext): Promise<string> {
   const path = join(temporaryDirectory(context), 'muster.db');
   const child = spawn(process.execPath, [writer, path, '0'], {
@@ -30,7 +31,7 @@ function flip(path: string, position: number): void {
   writeFileSync(path, bytes);
 }
 
-test('a damaged log is refused, one whose end is torn is not, and who accepts the loss goes on', async (context) => {
+test('a corrupt log is rejected unless data loss is accepted, and a torn tail is tolerated', async (context) => {
   const path = await killed(context);
   const log = `${path}-wal`;
   const whole = readFileSync(log);
@@ -44,7 +45,7 @@ test('a damaged log is refused, one whose end is torn is not, and who accepts th
     assert.throws(() => refuseDamagedLog(path), damaged, `at ${position}`);
   }
   await assert.rejects(storeAt(context, path).open(), damaged);
-  await assert.rejects(storeAt(context, path).open(), damaged, 'it is left as it is');
+  await assert.rejects(storeAt(context, path).open(), damaged, 'the log is left unchanged');
   const store = createSqliteStore({ path, acceptsLoss: true });
   await store.open();
   await store.close();

@@ -1,10 +1,11 @@
+/**
+ * A process that commits until it is killed: `crash-writer.ts PATH FIRST`. Each commit inserts a
+ * task and a document with the same number, which is printed once the commit is acknowledged.
+ */
+
 import { createSqliteStore } from '../sqlite/store.ts';
 import { insert, newTask, update } from './records.ts';
 
-/**
- * A process that is killed while it commits: `node test-crash-writer.ts PATH FIRST`. Each commit
- * inserts a task and puts a document of the same number; the number is printed once acknowledged.
- */
 const [, , path = '', first = '0'] = process.argv;
 const store = createSqliteStore({ path });
 await store.open();

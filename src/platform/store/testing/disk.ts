@@ -1,3 +1,4 @@
+/** Loop-mounted file systems for testing disk failures. */
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -5,30 +6,38 @@ import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { afterTest } from './sqlite-store.ts';
 
-/** A real file system of its own, in a file, that a test can fill, break and cut the power of. */
+/** A real file system in an image file. A test can fill it, break it or simulate a power cut. */
 export interface TestDisk {
-  /** Where it is mounted. */
+  /** The mount point. */
   readonly directory: string;
-  /** The machine starts again, with what has reached the disk. */
+  /** Simulates a reboot, which keeps only the data that reached the disk. */
   restart(): void;
-  /** The kernel meets an error and makes the file system read-only, as on a failing disk. */
+  /**
+   * Triggers a file system error, which makes the kernel remount it read-only, as on a failing
+   * disk.
+   */
   breakDown(): void;
-  /** Makes one file unwritable, also for those who have it open, or writable again. */
+  /**
+   * Sets or clears a file's immutable flag, which also affects processes that have the file open.
+   */
   setWritable(path: string, isWritable: boolean): void;
   /**
-   * All that was not synced is lost; nothing can be written until the restart. A sync that is under way
-   * meanwhile may succeed and be lost all the same: only what was acknowledged before this call counts.
+   * Discards all unsynced data and blocks writes until the restart. A sync in progress may report
+   * success and still be lost, so only commits acknowledged before this call are guaranteed.
    */
   cutPower(): void;
 }
 
-/** FS_IOC_SHUTDOWN of <linux/fs.h>, with the flag that drops what is not on the disk yet. */
+/** Calls FS_IOC_SHUTDOWN from <linux/fs.h>, with the flag that discards unwritten data. */
 const cutPowerScript = `
 import fcntl, os, struct, sys
 fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587d, struct.pack('I', 2))
 `;
 
-/** Why such disks cannot be made on this machine; false when they can. For `skip`. */
+/**
+ * Returns why test disks are unavailable on this machine, or false. Pass it as a test's `skip`
+ * option.
+ */
 export function whyNoDisks(): string | false {
   if (process.getuid?.() !== 0) return 'mounting file systems needs root';
   try {
@@ -36,11 +45,11 @@ export function whyNoDisks(): string | false {
     run('losetup', '--find');
     return false;
   } catch (error) {
-    return `no file system in a file can be mounted: ${String(error)}`;
+    return `cannot mount a loop device: ${String(error)}`;
   }
 }
 
-/** An ext4 file system of this size, gone after the test. */
+/** Creates an ext4 file system of this size, which is removed after the test. */
 export function createDisk(context: TestContext, sizeMiB: number): TestDisk {
   const base = mkdtempSync(join(tmpdir(), 'store-disk-'));
   const directory = join(base, 'disk');
@@ -50,7 +59,7 @@ export function createDisk(context: TestContext, sizeMiB: number): TestDisk {
 
   mkdirSync(directory);
   run('truncate', '-s', `${sizeMiB}M`, image());
-  // No blocks reserved for root, so that full means full.
+  // Reserve no blocks for root, so that the disk can fill completely.
   run('mkfs.ext4', '-q', '-m', '0', image());
   mount();
   afterTest(context, () => {
@@ -64,7 +73,7 @@ export function createDisk(context: TestContext, sizeMiB: number): TestDisk {
     cutPower: () => run('python3', '-c', cutPowerScript, directory),
     restart: () => {
       run('umount', directory);
-      // A copy, because a sandbox that was started meanwhile may still hold the mount, broken as it is.
+      // Mount a copy, because a sandbox started in the meantime may still hold the broken mount.
       const before = image();
       restarts++;
       run('cp', '--sparse=always', before, image());

@@ -1,3 +1,4 @@
+/** An in-memory store for tests and simulations, with injectable latency, faults and crashes. */
 import { MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -29,12 +30,12 @@ import {
   taskColumns,
 } from '../rows.ts';
 
-/** The whole state, as rows in the columns of `rows.ts`. Maps keep the order of insertion. */
+/** The whole state, as rows in the format of `rows.ts`. The maps preserve insertion order. */
 interface Tables {
   readonly tasks: Map<string, Row>;
-  /** By task id, then number. */
+  /** Keyed by task id, then by attempt number. */
   readonly attempts: Map<string, Map<number, Row>>;
-  /** Bodies as JSON, by collection, then id. */
+  /** JSON bodies, keyed by collection, then by id. */
   readonly documents: Map<string, Map<string, string>>;
   readonly audit: Row[];
 }
@@ -45,24 +46,27 @@ function emptyTables(): Tables {
 
 const positions = new Map(taskColumns.map((column, index) => [column, index]));
 
-/** One cell of a task's row. */
+/** Returns one cell of a task's row. */
 function taskCell(row: Row, column: TaskColumn): Cell {
   return row[positions.get(column) ?? -1] ?? null;
 }
 
 interface MemoryStoreOptions {
-  /** How long a commit takes; absent: no time at all. Commits keep their order in any case. */
+  /** How long a commit takes. Default: no delay. Commits always complete in order. */
   readonly latency?: CommitLatency;
-  /** The error with which the n-th commit (from 1) fails, if it does: a full disk, a broken one. */
+  /**
+   * Returns the error with which the n-th commit (counting from 1) fails, or undefined if it
+   * succeeds.
+   */
   readonly commitFault?: (n: number) => MusterError | undefined;
 }
 
-/** The store of simulations and tests: it outlives `close` and `crash`, but not the process. */
+/** A store whose data survives `close` and `crash`, but not the process. */
 export interface MemoryStore extends Store {
   /**
-   * The power fails: what was acknowledged stays, commits that wait are never answered. As on a real
-   * disk some of those may have been written already: the first `survivors` of them are kept.
-   * Afterwards the store is closed and can be opened again.
+   * Simulates a power failure. Acknowledged commits are kept, and waiting commits never settle. As
+   * on a real disk, some of those may already be written: the first `survivors` are kept. The store
+   * is then closed, and can be opened again.
    */
   crash(survivors?: number): void;
 }
@@ -74,16 +78,16 @@ export function createMemoryStore(options: MemoryStoreOptions = {}): MemoryStore
 class InMemoryStore implements MemoryStore {
   readonly #options: MemoryStoreOptions;
   readonly #tables = emptyTables();
-  readonly #line: CommitLine;
+  readonly #queue: CommitQueue;
   #commits = 0;
   #lastCommit: Promise<void> = Promise.resolve();
   #isOpen = false;
-  /** Counts crashes: what is written after one, for a caller from before, is not acknowledged. */
-  #lives = 0;
+  /** Counts crashes, so that a commit from before a crash is not acknowledged after it. */
+  #crashes = 0;
 
   constructor(options: MemoryStoreOptions) {
     this.#options = options;
-    this.#line = new CommitLine(options.latency);
+    this.#queue = new CommitQueue(options.latency);
   }
 
   async open(): Promise<void> {
@@ -97,25 +101,25 @@ class InMemoryStore implements MemoryStore {
 
   crash(survivors = 0): void {
     this.#isOpen = false;
-    this.#lives++;
+    this.#crashes++;
     this.#lastCommit = Promise.resolve();
-    this.#line.cut(survivors);
+    this.#queue.cut(survivors);
   }
 
   async commit(writes: readonly Write[]): Promise<void> {
     const tables = this.#open();
     const call = writes.map(encodeWrite);
     const fault = this.#options.commitFault?.(++this.#commits);
-    const life = this.#lives;
+    const crashes = this.#crashes;
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     this.#lastCommit = promise;
-    this.#line.add(() => {
+    this.#queue.add(() => {
       try {
         if (fault !== undefined) throw fault;
         commitCall(tables, call);
-        if (life === this.#lives) resolve();
+        if (crashes === this.#crashes) resolve();
       } catch (error) {
-        if (life === this.#lives) reject(error);
+        if (crashes === this.#crashes) reject(error);
       }
     });
     await promise;
@@ -140,19 +144,19 @@ class InMemoryStore implements MemoryStore {
   async tasks(filter: TaskFilter, page: TaskPage): Promise<Paged<TaskRecord>> {
     const tables = this.#open();
     const rows = matchingTasks(tables, filter);
-    const left = page.after === undefined ? rows : rows.filter(isBehind(tables, page));
+    const left = page.after === undefined ? rows : rows.filter(isAfterCursor(tables, page));
     return { items: pageOf(left, page).map(decodeTask), total: rows.length };
   }
 
-  async elements(groupId: string, wanted: ElementsWanted): Promise<readonly TaskRecord[]> {
-    const { by, after, limit } = wanted;
+  async elements(groupId: string, query: ElementsWanted): Promise<readonly TaskRecord[]> {
+    const { by, after, limit } = query;
     const column = by === 'rank' ? by : 'element';
-    const placeOf = (row: Row) => Number(taskCell(row, column) ?? Number.NaN);
+    const positionOf = (row: Row) => Number(taskCell(row, column) ?? Number.NaN);
     const rows = matchingTasks(this.#open(), { group: groupId });
-    const behind = rows.filter((row) => placeOf(row) > after);
-    // Later ones take the place of earlier ones.
-    const byPlace = new Map(behind.map((row) => [placeOf(row), row]));
-    const ordered = [...byPlace].toSorted(([a], [b]) => a - b);
+    const later = rows.filter((row) => positionOf(row) > after);
+    // A later task replaces an earlier one at the same position.
+    const byPosition = new Map(later.map((row) => [positionOf(row), row]));
+    const ordered = [...byPosition].toSorted(([a], [b]) => a - b);
     return ordered.slice(0, limit).map(([, row]) => decodeTask(row));
   }
 
@@ -193,7 +197,7 @@ class InMemoryStore implements MemoryStore {
   }
 
   async backup(): Promise<void> {
-    throw new MusterError('METHOD_NOT_ALLOWED', 'a store in memory has no backup');
+    throw new MusterError('METHOD_NOT_ALLOWED', 'the in-memory store does not support backups');
   }
 
   #open(): Tables {
@@ -205,7 +209,10 @@ class InMemoryStore implements MemoryStore {
 /** Rows deleted per call. */
 const rowsPerPrune = 500;
 
-/** Deletes what is past the bounds, oldest first, a bounded number of rows. Returns how many. */
+/**
+ * Deletes a bounded number of rows above the retention limits, oldest first. Returns the number
+ * deleted.
+ */
 export function prune(tables: Tables, retention: Retention): number {
   const { finishedTasksMax, auditMax, ownMin = 0 } = retention;
   const finished = [...tables.tasks]
@@ -222,38 +229,44 @@ export function prune(tables: Tables, retention: Retention): number {
     tables.attempts.delete(id);
   }
   const lines = oldestOf(tables.audit, (row) => decodeAudit(row).actor, { max: auditMax, ownMin });
-  const gone = new Set(lines.slice(0, rowsPerPrune - tasks.length));
-  tables.audit.splice(0, Infinity, ...tables.audit.filter((row) => !gone.has(row)));
-  return tasks.length + gone.size;
+  const deleted = new Set(lines.slice(0, rowsPerPrune - tasks.length));
+  tables.audit.splice(0, Infinity, ...tables.audit.filter((row) => !deleted.has(row)));
+  return tasks.length + deleted.size;
 }
 
-/** @param items the oldest first */
+/**
+ * Selects the items to prune.
+ * @param items Oldest first.
+ */
 function oldestOf<Item>(
   items: readonly Item[],
   ownerOf: (item: Item) => string,
   bounds: { readonly max: number; readonly ownMin: number },
 ): readonly Item[] {
   const held = Map.groupBy(items, ownerOf);
-  const spare = spareRows(new Map([...held].map(([owner, { length }]) => [owner, length])), bounds);
+  const evictable = spareRows(
+    new Map([...held].map(([owner, { length }]) => [owner, length])),
+    bounds,
+  );
   return items
-    .filter((item) => takeSpare(spare, ownerOf(item)))
+    .filter((item) => takeSpare(evictable, ownerOf(item)))
     .slice(0, Math.min(Math.max(0, items.length - bounds.max), rowsPerPrune));
 }
 
-/** One page of a list whose items are in order of creation. */
+/** Returns one page of a list that is in creation order. */
 function pageOf<Item>(items: readonly Item[], page: Page): readonly Item[] {
   const ordered = page.order === 'oldest' ? items : items.toReversed();
   return ordered.slice(page.offset, page.offset + page.limit);
 }
 
-/** Does a task come behind the one where the page begins, in the order of the page? */
-function isBehind({ tasks }: Tables, { after = '', order }: TaskPage): (row: Row) => boolean {
+/** Returns a predicate for the tasks that come after the page's cursor, in the page's order. */
+function isAfterCursor({ tasks }: Tables, { after = '', order }: TaskPage): (row: Row) => boolean {
   const ids = [...tasks.keys()];
   const at = ids.indexOf(after);
-  const behind = new Set(
+  const later = new Set(
     order === 'oldest' ? ids.slice(at < 0 ? ids.length : at + 1) : ids.slice(0, Math.max(at, 0)),
   );
-  return (row) => behind.has(String(taskCell(row, 'id')));
+  return (row) => later.has(String(taskCell(row, 'id')));
 }
 
 function matchingTasks(tables: Tables, filter: TaskFilter): readonly Row[] {
@@ -270,7 +283,7 @@ function matchingTasks(tables: Tables, filter: TaskFilter): readonly Row[] {
   );
 }
 
-/** The id of the array whose element it is. */
+/** Returns the id of the task's job array, or null. */
 function arrayOf(row: Row): unknown {
   return taskCell(row, 'element') === null ? null : taskCell(row, 'group_id');
 }
@@ -279,13 +292,13 @@ export function activeTasks(tables: Tables): readonly Row[] {
   return [...tables.tasks.values()].filter((row) => taskCell(row, 'finished_at') === null);
 }
 
-/** Id and body, in the order of the ids' UTF-8 bytes, as databases sort. */
+/** Returns rows of id and body, sorted by the ids' UTF-8 bytes, as SQLite sorts them. */
 export function documentsOf(tables: Tables, collection: string): readonly Row[] {
   const entries = [...(tables.documents.get(collection) ?? [])];
   return entries.toSorted(([a], [b]) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
 }
 
-/** How long a commit takes, on which clock. */
+/** The simulated duration of a commit, and the clock that measures it. */
 interface CommitLatency {
   readonly clock: Clock;
   commitMs(): number;
@@ -296,8 +309,8 @@ interface WaitingCommit {
   apply(): void;
 }
 
-/** Commits that wait for the imagined disk, in the order of the calls. */
-class CommitLine {
+/** Commits that are waiting for the simulated disk, in call order. */
+class CommitQueue {
   readonly #latency: CommitLatency | undefined;
   #waiting: WaitingCommit[] = [];
   #cancelTimer: (() => void) | undefined;
@@ -306,7 +319,10 @@ class CommitLine {
     this.#latency = latency;
   }
 
-  /** Calls `apply` when it is due, not before the ones added before; at once without a latency. */
+  /**
+   * Calls `apply` after the latency and after all earlier commits, or immediately if there is no
+   * latency.
+   */
   add(apply: () => void): void {
     if (this.#latency === undefined) {
       apply();
@@ -318,7 +334,7 @@ class CommitLine {
     this.#arm(this.#latency);
   }
 
-  /** Applies the first ones and forgets the rest. */
+  /** Applies the first `survivors` commits and discards the rest. */
   cut(survivors: number): void {
     this.#cancelTimer?.();
     this.#cancelTimer = undefined;
@@ -339,7 +355,7 @@ class CommitLine {
   }
 }
 
-/** Applies the writes of one call in order; throws, with the tables as before, when one fails. */
+/** Applies one call's writes in order. If a write fails, rolls back the call and throws. */
 function commitCall(tables: Tables, call: readonly EncodedWrite[]): void {
   const undos: (() => void)[] = [];
   try {
@@ -350,13 +366,13 @@ function commitCall(tables: Tables, call: readonly EncodedWrite[]): void {
   }
 }
 
-/** Returns what takes the write back. */
+/** Returns a function that undoes the write. */
 function applyWrite(tables: Tables, [kind, ...cells]: EncodedWrite): () => void {
-  // Keys come first, as text; `encodeWrite` says which cells a kind has.
+  // The keys come first and are strings. `encodeWrite` documents the cells of each kind.
   const [id, second] = cells as [string, string];
   switch (kind) {
     case 'task.insert':
-      if (tables.tasks.has(id)) throw new MusterError('CONFLICT', `task ${id} exists already`);
+      if (tables.tasks.has(id)) throw new MusterError('CONFLICT', `task ${id} already exists`);
       return put(tables.tasks, id, cells);
     case 'task.update':
       return put(tables.tasks, id, updated(existingTask(tables, id), cells.slice(1)));
@@ -375,7 +391,7 @@ function applyWrite(tables: Tables, [kind, ...cells]: EncodedWrite): () => void 
   }
 }
 
-/** The oldest go, past `limits.attemptsKeptMax`. */
+/** Drops the oldest attempts above `limits.attemptsKeptMax`. */
 function putAttempt(attempts: Map<number, Row>, attempt: number, row: Row): () => void {
   const before = [...attempts];
   attempts.set(attempt, row);
@@ -388,7 +404,7 @@ function putAttempt(attempts: Map<number, Row>, attempt: number, row: Row): () =
   };
 }
 
-/** Taken back, it stands where it was: tasks are listed in the order of the map. */
+/** The undo function restores the task's position, because tasks are listed in map order. */
 function deleteTask({ tasks, attempts }: Tables, id: string): () => void {
   if (taskCell(existingTask({ tasks }, id), 'finished_at') === null) throw noSuchTask(id);
   const before = [...tasks];
@@ -425,8 +441,10 @@ function put<Key, Value>(map: Map<Key, Value>, key: Key, value: Value): () => vo
   return () => (before === undefined ? map.delete(key) : map.set(key, before));
 }
 
-/** Taken back, the entry may stand elsewhere in the map: only documents are removed, and they are
- * sorted when read. */
+/**
+ * Undoing may change the entry's position. That is harmless: documents are sorted when they are
+ * read.
+ */
 function remove<Key, Value>(map: Map<Key, Value>, key: Key): () => void {
   const before = map.get(key);
   map.delete(key);

@@ -1,3 +1,5 @@
+/** Builders of complete, distinct records for store tests. */
+
 import { makeTaskId } from '../../../lib/ids.ts';
 import {
   type AttemptRecord,
@@ -6,8 +8,6 @@ import {
   type TaskRecord,
 } from '../../../tasks/model/records.ts';
 import type { Write } from '../ports.ts';
-
-/** Records for tests of stores: complete, plain, each different from the last. */
 
 const firstDayMs = Date.UTC(2026, 0, 1);
 
@@ -21,7 +21,7 @@ export function newTask(n: number, changes: Partial<TaskRecord> = {}): TaskRecor
   return { ...submitted(about), ...changes };
 }
 
-/** A task with every field set, as it is after a retry that succeeded. */
+/** Returns a task with every field set, as after a successful retry. */
 export function finishedTask(n: number, changes: Partial<TaskRecord> = {}): TaskRecord {
   return newTask(n, {
     state: 'completed',

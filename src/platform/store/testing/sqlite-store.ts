@@ -1,3 +1,4 @@
+/** Test helpers that create temporary SQLite stores and clean them up. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -7,7 +8,10 @@ import { createSqliteStore } from '../sqlite/store.ts';
 
 const cleanups = new WeakMap<TestContext, (() => unknown)[]>();
 
-/** As `context.after`, but what was made last goes first: a store before its folder. */
+/**
+ * Like `context.after`, but runs cleanups in reverse order: a store closes before its directory is
+ * removed.
+ */
 export function afterTest(context: TestContext, cleanup: () => unknown): void {
   const stack = cleanups.get(context) ?? [];
   if (stack.length === 0) {
@@ -19,21 +23,21 @@ export function afterTest(context: TestContext, cleanup: () => unknown): void {
   stack.push(cleanup);
 }
 
-/** A folder that is gone after the test. */
+/** Creates a directory that is removed after the test. */
 export function temporaryDirectory(context: TestContext): string {
   const directory = mkdtempSync(join(tmpdir(), 'store-sqlite-'));
   afterTest(context, () => rmSync(directory, { recursive: true }));
   return directory;
 }
 
-/** A store, not open yet, that is closed after the test. */
+/** Creates an unopened store that is closed after the test. */
 export function storeAt(context: TestContext, path: string): Store {
   const store = createSqliteStore({ path });
   afterTest(context, () => store.close());
   return store;
 }
 
-/** A store in a folder of its own, open. */
+/** Opens a store in a new temporary directory. */
 export async function temporaryStore(
   context: TestContext,
 ): Promise<{ store: Store; path: string }> {
