@@ -147,7 +147,7 @@ test('a person signs in by the form, and changes the password, knowing the old o
   await other.getByLabel('Password now').fill('not this one');
   await other.getByLabel('New password').fill('another long one');
   await other.getByRole('button', { name: 'Set it' }).click();
-  await other.getByText('the current password is not right').waitFor();
+  await other.getByText('the current password is incorrect').waitFor();
   await other.getByLabel('Password now').fill('a long password');
   await other.getByRole('button', { name: 'Set it' }).click();
   await other.getByRole('dialog').waitFor({ state: 'detached' });

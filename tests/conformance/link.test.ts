@@ -278,7 +278,7 @@ test('a rejected handshake is reported with its reason, and its address if still
   outsider.write('GET / HTTP/1.1\r\n\r\n');
   await once(outsider, 'close');
   assert.deepEqual(rejections, [
-    'null: it hung up during the handshake',
+    'null: the peer disconnected during the handshake',
     '127.0.0.1: http request',
   ]);
 });

@@ -101,7 +101,7 @@ storeTest('an invalid commit does not fail concurrent commits', async (store) =>
 storeTest('an invalid write is rejected with a specific error', async (store) => {
   await store.commit([insert(newTask(1))]);
   const rejections = [
-    { write: insert(newTask(1)), code: 'CONFLICT', message: /exists already/ },
+    { write: insert(newTask(1)), code: 'CONFLICT', message: /already exists/ },
     { write: update(newTask(2)), code: 'NOT_FOUND', message: /no task/ },
     {
       write: { kind: 'attempt.put', attempt: newAttempt(2, 1) },

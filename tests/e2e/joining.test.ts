@@ -163,7 +163,7 @@ describe('joining a cluster', () => {
       first.log().includes('control link rejected'),
     );
     await until('the removed node logs the rejection', () =>
-      node.log().includes('closed the link at once'),
+      node.log().includes('closed the link before registration'),
     );
     await assertRejected();
     const { exitCode, stdout } = await node.muster(['doctor']);

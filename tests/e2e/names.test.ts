@@ -138,7 +138,7 @@ describe('HTTPS access to a node by a client that trusts the cluster CA', () => 
     const renamed = events.filter(({ type }) => type === 'node.renamed');
     assert.deepEqual(
       renamed.map(({ cause }) => cause),
-      ['it was nas', 'it was rig'],
+      ['renamed from nas', 'renamed from rig'],
     );
     // The controller's node can be renamed too.
     await first.expect('nodes', 'rename', 'first', 'boss');

@@ -11,7 +11,7 @@ const unit = '/etc/systemd/system/muster.service';
 
 /** Returns a shell command that waits for the node's n-th start. */
 function untilUp(start: number): string {
-  const count = "journalctl -u muster -o cat | grep -c 'the link is open'";
+  const count = "journalctl -u muster -o cat | grep -c 'control link opened'";
   return `until [ "$(${count})" = ${start} ]; do sleep 0.2; done`;
 }
 

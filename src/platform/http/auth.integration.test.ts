@@ -371,7 +371,7 @@ test('a sign-in link can be used only once', async () => {
   assert.equal(first.status, 303);
   const second = await client.call('GET', pathname + search);
   assert.equal(second.status, 401);
-  assert.match(second.text, /not good/);
+  assert.match(second.text, /sign-in link is invalid or has expired/);
   const cookie = String(first.headers['set-cookie']).split(';')[0] ?? '';
   assert.equal((await client.call('GET', '/api/v1/cluster', { cookie })).status, 200);
   assert.equal((await client.call('GET', '/api/v1/cluster', { cookie: `${cookie}x` })).status, 401);

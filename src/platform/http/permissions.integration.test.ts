@@ -129,7 +129,7 @@ test('repeated denied requests cannot flood the audit log', async () => {
   assert.equal((await denials()).length, limits.repeatedAuditLinesMax);
   clock.advance(60_000);
   await client.call('DELETE', '/api/v1/keys/none', { key: viewer });
-  assert.equal((await denials())[1]?.subject, '10 more before');
+  assert.equal((await denials())[1]?.subject, '10 earlier entries suppressed');
 });
 
 test('repeated permitted requests cannot flood the audit log', async () => {

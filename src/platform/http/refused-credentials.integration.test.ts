@@ -36,7 +36,7 @@ test('repeated failures produce one entry per minute, with a count', async () =>
   clock.advance(60_000);
   await client.call('GET', '/api/v1/status', { cookie: '__Host-muster_session=forged' });
   assert.deepEqual((await rejections()).slice(known), [
-    'session.use 20 more before anonymous 127.0.0.1 denied',
+    'session.use 20 earlier entries suppressed anonymous 127.0.0.1 denied',
     'session.use an unknown session anonymous 127.0.0.1 denied',
   ]);
 });

@@ -10,7 +10,7 @@ function setup() {
   const guard = new SigninGuard(clock, new FailedSignins(clock));
   const signIn = (address: string, isRight: boolean, isKnownThere = false) =>
     guard.attempt({ account: 'alice', address, isKnownThere }, async () => {
-      if (!isRight) throw new MusterError('UNAUTHENTICATED', 'name or password is not right');
+      if (!isRight) throw new MusterError('UNAUTHENTICATED', 'incorrect user name or password');
     });
   /**
    * Guesses from each address as fast as the throttle allows. Returns how many guesses were

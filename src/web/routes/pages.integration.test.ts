@@ -47,7 +47,7 @@ test('an unauthenticated browser gets a page that explains how to sign in', asyn
   assert.match(text, /muster signin-link/);
   const bad = await client.call('GET', '/signin?token=nonsense');
   assert.equal(bad.status, 401);
-  assert.match(bad.text, /not good \(any more\)/);
+  assert.match(bad.text, /invalid or has expired/);
   assert.match(text, /href="\/signin\?next=%2Fdocs"/);
 });
 
