@@ -69,7 +69,10 @@ test('a disconnect, timeout, unknown request type or invalid response rejects wi
   disconnected.questions.closed('a');
   await assert.rejects(closed, { code: 'UNAVAILABLE' });
 
-  for (const data of [{ code: 'UNKNOWN_TYPE', message: 'the message was rejected' }, { result: 7 }]) {
+  for (const data of [
+    { code: 'UNKNOWN_TYPE', message: 'the message was rejected' },
+    { result: 7 },
+  ]) {
     const { sent, questions, ask } = requester();
     const pending = ask();
     const about = { original_message_id: sent[0]?.message_id };
