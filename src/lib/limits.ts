@@ -94,7 +94,8 @@ export const limits = {
    */
   archiveReadersMax: 8,
   /**
-   * Schedules in the cluster. One owner may use half. Further schedules are rejected with HTTP 429.
+   * Schedules in the cluster. A single owner may use at most half of this limit.
+   * Further schedules are rejected with HTTP 429.
    */
   schedulesMax: 1000,
   /** Size of a JSON request body. */
@@ -268,7 +269,8 @@ export const limits = {
   /** Nodes in the cluster. */
   nodesMax: 1000,
   /**
-   * Services in the cluster. One owner may use half. Further services are rejected with HTTP 429.
+   * Services in the cluster. A single owner may use at most half of this limit.
+   * Further services are rejected with HTTP 429.
    */
   servicesMax: 500,
   /** Services that one task can reach by name. */
@@ -315,15 +317,18 @@ export const limits = {
   accessPathLengthMax: 256,
   /** Characters of the HTTP method in an access log entry. A longer method is truncated. */
   accessMethodLengthMax: 32,
-  /** Secrets in the cluster. One owner may use half. Further secrets are rejected with HTTP 429. */
+  /**
+   * Secrets in the cluster. A single owner may use at most half of this limit.
+   * Further secrets are rejected with HTTP 429.
+   */
   secretsMax: 1000,
   /** Length of a secret name. */
   secretNameLengthMax: 64,
   /** Size of one secret. All of a task's secrets must fit in one control link message. */
   secretBytesMax: 32 << 10,
   /**
-   * Volumes in the cluster. One owner may use half. A task that would create another volume is
-   * rejected with HTTP 429.
+   * Volumes in the cluster. A single owner may use at most half of this limit. A task that would
+   * create another volume is rejected with HTTP 429.
    */
   volumesMax: 1000,
   /**

@@ -114,8 +114,8 @@ export class RunnerPool {
   }
 
   /**
-   * Releases the slot of an ended attempt. Resolves when its leftovers are deleted, or after
-   * `leaveMsMax`.
+   * Releases the slot of an ended attempt. Resolves when any cleanup of the slot has finished, but
+   * waits at most `leaveMsMax` milliseconds.
    * @param runner The attempt's runner, or undefined if an earlier daemon started it.
    */
   async giveBack(slot: number, runner: Runner | undefined): Promise<void> {

@@ -177,8 +177,8 @@ const digits = '0123456789abcdefghjkmnpqrstvwxyz';
 const prefixLength = 12;
 
 /**
- * Uses the first 60 bits of the id. They are effectively random for a task that was submitted with
- * a key.
+ * Derives a process handle from the first 60 bits of a task id. These bits are effectively random
+ * for a task that was submitted with an idempotency key.
  */
 function handleOfTask(id: string): Handle {
   let bits = 0n;

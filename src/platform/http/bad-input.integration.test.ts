@@ -41,12 +41,12 @@ const input = { path: 'a', sha256: 'a'.repeat(64), size_bytes: 1 };
 
 /** Invalid task specs, each with a pattern that the error must match. */
 const badSpecs: readonly [what: string, spec: unknown, says: RegExp][] = [
-  ['a non-object body', [], /the body is not valid.*it must be an object/],
+  ['a non-object body', [], /the body is not valid.*the value must be an object/],
   ['a null body', null, /the body is not valid/],
   ['no command', {}, /the field command is missing/],
   ['empty command', { command: [] }, /a command is required/],
   ['a string as command', { command: 'true' }, /the field command .* must be an array/],
-  ['a number as argument', { command: ['echo', 1] }, /command\/1 .* must be a string; it is 1/],
+  ['a number as argument', { command: ['echo', 1] }, /command\/1 .* must be a string; received 1/],
   ['NUL in an argument', { command: ['a\u0000b'] }, /command\/0 .* NUL/],
   ['empty program', { command: [''] }, /command\/0 .* name is empty/],
   [
@@ -56,8 +56,8 @@ const badSpecs: readonly [what: string, spec: unknown, says: RegExp][] = [
   ],
   ['unknown field', { command, comand: 1 }, /unknown field comand.*did you mean command\?/],
   ['nested unknown field', { command, resources: { cpu: 1 } }, /resources\/cpu.*did you mean cpus/],
-  ['text as number', { command, resources: { cpus: '2' } }, /must be a number; it is \\"2\\"/],
-  ['negative number', { command, resources: { cpus: -1 } }, /must be more than 0; it is -1/],
+  ['text as number', { command, resources: { cpus: '2' } }, /must be a number; received \\"2\\"/],
+  ['negative number', { command, resources: { cpus: -1 } }, /must be more than 0; received -1/],
   ['huge number', { command, timeout_ms: 1e300 }, /timeout_ms/],
   ['fraction', { command, max_retries: 1.5 }, /must be an integer/],
   ['unknown priority', { command, priority: 'asap' }, /must be one of: low, normal, high, urgent/],

@@ -66,7 +66,7 @@ export class SigninGuard {
     const known = this.#guesses.get(name);
     const remainingMs = (known?.untilMs ?? 0) - this.#clock.now();
     if (known === undefined || remainingMs <= 0 || known.count < countMax) return;
-    const details = `${countMax} in an hour`;
+    const details = `the limit is ${countMax} failed sign-ins per hour`;
     throw new RetryLater(
       'too many wrong passwords for this user',
       details,

@@ -96,7 +96,8 @@ function validationError(fault: Violation, partName: string): MusterError {
     );
   }
   const subject = path === '' ? partName : `the field ${path}`;
-  const problem = `it ${describeViolation(fault)}; it is ${preview(value)}${inUnits(path, value)}`;
+  const received = `${preview(value)}${inUnits(path, value)}`;
+  const problem = `the value ${describeViolation(fault)}; received ${received}`;
   return invalid(`${subject} is not valid`, problem, fieldHint(schema));
 }
 

@@ -235,8 +235,8 @@ function diskBytesOf({ blocks }: { readonly blocks: number }): number {
 }
 
 /**
- * Free bytes beyond a reserve of `times * keepFreeBytes`, capped at 5% of the disk. Negative if
- * space or inodes are low.
+ * Returns the free disk space minus a reserve, in bytes. The reserve is `times * keepFreeBytes` or
+ * 5% of the disk, whichever is smaller. The result is negative if space or inodes are low.
  */
 function spareBytes(directory: string, keepFreeBytes: number, times = 1): number {
   const { blocks, bavail, frsize, files, ffree } = statfsSync(directory);

@@ -294,12 +294,13 @@ export const TaskSpec = Type.Object(
             cpus: Type.Number({
               exclusiveMinimum: 0,
               maximum: 4096,
-              description: 'default 1, or 0 for a service; also a limit when set',
+              description:
+                'CPU cores to reserve (default: 1, or 0 for a service); if set, also the CPU limit',
             }),
             memory_bytes: Type.Integer({
               minimum: 1 << 20,
               maximum: 2 ** 50,
-              description: 'default 64 MiB reserved; also a limit when set',
+              description: 'memory to reserve (default: 64 MiB); if set, also the memory limit',
             }),
             disk_bytes: Type.Integer({ minimum: 0, maximum: 2 ** 53 - 1 }),
             gpus: Type.Integer({

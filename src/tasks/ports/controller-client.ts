@@ -50,7 +50,7 @@ export interface JoinSteps {
   readonly code: JoinByCode;
   /** The response is a `JoinOffer`. */
   readonly open: JoinByApproval;
-  /** The response is empty. */
+  /** Reveals the joining node's nonce to the controller. The response has no body. */
   readonly reveal: JoinReveal;
   /** The response is a `JoinProgress`. */
   readonly poll: JoinPoll;

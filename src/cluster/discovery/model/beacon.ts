@@ -161,9 +161,9 @@ export class Beacon {
   }
 
   /**
-   * The HTTPS address last announced by another daemon run with this node's key, and when it was
-   * received. The server may no longer exist, because anyone can replay a beacon from an earlier
-   * run.
+   * The HTTPS address and arrival time of the latest beacon that has this node's key but a different
+   * boot id. The address may be stale, because anyone can replay a beacon that this node sent before
+   * it restarted.
    */
   get ownServer(): (Address & { readonly atMs: number }) | null {
     return this.#ownServer;

@@ -115,7 +115,10 @@ function requestView(request: JoinRequestInfo): JoinRequestView {
 
 function digitsMismatchError(request: JoinRequestInfo): MusterError {
   return new MusterError('CONFLICT', 'the digits do not match the join request', {
-    details: request.digits === null ? 'it has no digits yet' : `it shows ${request.digits}`,
+    details:
+      request.digits === null
+        ? 'the join request has no confirmation digits yet'
+        : `the confirmation digits of the join request are ${request.digits}`,
     suggestion: 'compare them with the joining machine; if they differ there too, deny the request',
   });
 }

@@ -33,7 +33,7 @@ test('decodes timestamps before and after the 2036 rollover', () => {
 });
 
 test('rejects mismatched replies, client packets, kiss-o-death packets and unsynchronised servers', () => {
-  assert.match(decodeNtpReply(reply({ 24: 9 }), nonce).problem ?? '', /another request/);
+  assert.match(decodeNtpReply(reply({ 24: 9 }), nonce).problem ?? '', /does not match the request/);
   assert.match(decodeNtpReply(reply({ 0: 0x23 }), nonce).problem ?? '', /not an NTP server/);
   assert.match(decodeNtpReply(reply({ 1: 0 }), nonce).problem ?? '', /kiss-o-death/);
   assert.match(decodeNtpReply(reply({ 0: 0xe4 }), nonce).problem ?? '', /not synchronised/);

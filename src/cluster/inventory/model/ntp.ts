@@ -45,7 +45,8 @@ export function decodeNtpReply(packet: Uint8Array, nonce: Uint8Array): NtpDecode
     return { problem: 'not an NTP server reply' };
   }
   const echoed = packet.subarray(originateAt, originateAt + ntpNonceBytes);
-  if (!echoed.every((byte, i) => byte === nonce[i])) return { problem: 'reply to another request' };
+  if (!echoed.every((byte, i) => byte === nonce[i]))
+    return { problem: 'the NTP reply does not match the request' };
   if (stratum === 0) return { problem: 'the server sent a kiss-o-death packet' };
   if (header >> 6 === unsynchronised || stratum > stratumMax) {
     return { problem: 'the server is not synchronised' };

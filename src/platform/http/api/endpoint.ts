@@ -145,9 +145,7 @@ export function pageOf<Item>(
   return { items: all.slice(offset, offset + limit), total: all.length };
 }
 
-/**
- * The access requirements of endpoints and other routes, with their text in the OpenAPI document.
- */
+/** Maps each access level that a route can require to its description in the OpenAPI document. */
 export const roleRequirements = {
   viewer: 'Requires the `viewer` role.',
   submitter: 'Requires the `submitter` role.',
