@@ -4,12 +4,8 @@ import { createNonceSource, makeAesGcmKey } from '../src/cluster/gossip/cipher.t
 import { serfTypes, userEvent } from '../src/cluster/gossip/model/serf/messages.ts';
 import { KeyRing } from '../src/cluster/gossip/model/wire/key-ring.ts';
 import { ack, alive, messageTypes, ping } from '../src/cluster/gossip/model/wire/messages.ts';
-import {
-  joinMessages,
-  makePacket,
-  openPacket,
-  type WireSettings,
-} from '../src/cluster/gossip/model/wire/packet.ts';
+import { joinMessages, makePacket, openPacket } from '../src/cluster/gossip/model/wire/packet.ts';
+import type { WireSettings } from '../src/cluster/gossip/model/wire/settings.ts';
 import { decode, encodeMessage, type WireType } from '../src/cluster/gossip/model/wire/struct.ts';
 import { concatBytes } from '../src/lib/bytes.ts';
 

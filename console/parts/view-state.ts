@@ -2,7 +2,6 @@ import { type Fields, parseFilter } from '../../src/lib/filter.ts';
 import { query, setQuery } from '../api/location.ts';
 import { readSaved, save } from '../api/saved.ts';
 import { sortRows } from '../pure/rows.ts';
-import type { Column } from './table.tsx';
 
 /** How a table is shown: in the address, and as a default in this browser. */
 export interface ViewState {
@@ -19,7 +18,14 @@ export interface ViewState {
   toggleColumn(key: string): void;
 }
 
-export function viewState<Row>(name: string, all: readonly Column<Row>[]): ViewState {
+/** The fields of a table column that determine filtering, sorting and visibility. */
+interface ViewColumn<Row> {
+  readonly key: string;
+  readonly isExtra?: boolean;
+  value(row: Row): string | number | null;
+}
+
+export function viewState<Row>(name: string, all: readonly ViewColumn<Row>[]): ViewState {
   const chosen = (part: string) => query.value.get(part) ?? readSaved(`${name}.${part}`);
   const choose = (part: string, value: string) => {
     save(`${name}.${part}`, value);
@@ -60,7 +66,7 @@ export function viewState<Row>(name: string, all: readonly Column<Row>[]): ViewS
 /** The rows that the filter lets through, in the order that was chosen. */
 export function shownRows<Row>(
   rows: readonly Row[],
-  columns: readonly Pick<Column<Row>, 'key' | 'value'>[],
+  columns: readonly Pick<ViewColumn<Row>, 'key' | 'value'>[],
   view: ViewState,
   options: {
     /** What this filter can find, with the columns; default: these alone. */

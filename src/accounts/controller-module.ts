@@ -11,10 +11,13 @@ import { users as userEndpoints } from './api/users.ts';
 import { Audit, auditOperations } from './controller/audit.ts';
 import { type HostSigninDeps, HostSignins } from './controller/host-signins.ts';
 import { Identities } from './controller/identities.ts';
-import { Keys, keyOperations } from './controller/keys.ts';
-import { Sessions, sessionOperations } from './controller/sessions.ts';
+import { keyOperations } from './controller/key-operations.ts';
+import { Keys } from './controller/keys.ts';
+import { sessionOperations } from './controller/session-operations.ts';
+import { Sessions } from './controller/sessions.ts';
 import { SigninOperations } from './controller/signin.ts';
-import { Users, userOperations } from './controller/users.ts';
+import { userOperations } from './controller/user-operations.ts';
+import { Users } from './controller/users.ts';
 import type { Passwords } from './ports.ts';
 
 export interface AccountsAdapters {

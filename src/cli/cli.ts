@@ -4,7 +4,7 @@ import type { OutputOf, Route } from '../api.ts';
 import type { ConnectOptions } from '../client/connect.ts';
 import type { MusterClient } from '../client/muster-client.ts';
 import type { Arguments } from '../client/request-builder.ts';
-import type { DaemonCode } from '../daemon/cli/launch.ts';
+import type { DaemonCode } from '../daemon/cli/daemon-code.ts';
 import { musterHome, nodeSocketPath } from '../lib/data-directory.ts';
 import { MusterError } from '../lib/errors.ts';
 import type { CliContext, Environment, Guest } from './environment.ts';

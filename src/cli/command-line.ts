@@ -37,7 +37,7 @@ export async function runCommandLine(
   configureOutput(program, (text) => (help += text));
   try {
     // `__complete` is called only by shell scripts, so it is not in the command tree.
-    if (argv[0] === '__complete') await (await import('./completion.ts')).complete(cli, argv);
+    if (argv[0] === '__complete') await printCandidates(cli, argv);
     else if (argv.length === 0) program.outputHelp();
     else if (isVersionRequest) help = `muster ${await loadVersion()}\n`;
     else await program.parseAsync(argv, { from: 'user' }).catch(rethrowUnlessHelp);
@@ -100,4 +100,10 @@ function guessOptions(argv: readonly string[]): GlobalOptions {
     quiet: false,
     color: !flags.includes('--no-color'),
   };
+}
+
+/** Runs `muster __complete`, which needs the definitions of all commands but none of their actions. */
+async function printCandidates(cli: Cli, argv: readonly string[]): Promise<void> {
+  const { complete } = await import('./completion.ts');
+  await complete(cli, await buildProgram(() => async () => {}), argv);
 }

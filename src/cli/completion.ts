@@ -6,7 +6,6 @@ import { version } from '../lib/executable.ts';
 import { printable } from '../lib/printable.ts';
 import type { Cli } from './cli.ts';
 import { findCommand, keepGuestCommands, listedCommands } from './command.ts';
-import { buildProgram } from './program.ts';
 
 type Arguments = readonly string[];
 /**
@@ -45,8 +44,7 @@ export async function printVersion(
  * Prints the candidates for the last word, one per line; see `candidatesFor`.
  * @param argv `__complete -- WORD …`
  */
-export async function complete(cli: Cli, argv: Arguments): Promise<void> {
-  const program = await buildProgram(() => async () => {});
+export async function complete(cli: Cli, program: Command, argv: Arguments): Promise<void> {
   if (cli.guest !== null) keepGuestCommands(program);
   const { words: fixed, live, files } = candidatesFor(program, argv.slice(2));
   const all = [...fixed, ...(live ? await liveNames(cli, live) : [])];

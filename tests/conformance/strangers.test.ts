@@ -11,7 +11,7 @@ import { testCluster } from '../../src/daemon/testing/cluster.ts';
 import { limits } from '../../src/lib/limits.ts';
 import { TcpStreams } from '../../src/lib/net/tcp-streams.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
-import { serverTiming } from '../../src/platform/http/server.ts';
+import { serverTiming } from '../../src/platform/http/server-timing.ts';
 import { TlsListener } from '../../src/platform/link/tls/listener.ts';
 import { createThrowawayAuthority } from '../support/throwaway-authority.ts';
 import { until } from '../support/until.ts';

@@ -4,8 +4,8 @@ import type {
   LinkMessage,
   OutgoingMessage,
 } from '../../src/platform/link/model/messages.ts';
+import type { Assignment } from '../../src/tasks/model/assignment.ts';
 import {
-  type Assignment,
   Executor,
   type ExecutorCommand,
   type ExecutorInput,

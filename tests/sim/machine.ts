@@ -1,6 +1,6 @@
 /** A simulated worker machine. */
-import type { Assignment } from '../../src/tasks/model/executor.ts';
-import type { Resources } from '../../src/tasks/model/placement/demand.ts';
+import type { Assignment } from '../../src/tasks/model/assignment.ts';
+import type { Resources } from '../../src/tasks/model/placement/resources.ts';
 import type { Timing } from '../../src/tasks/model/timing.ts';
 import type { Controller } from './controller.ts';
 import { Daemon } from './daemon.ts';

@@ -296,7 +296,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'a cancelled task is placed',
-    file: 'src/tasks/model/scheduler/active-tasks.ts',
+    file: 'src/tasks/model/scheduler/active-task.ts',
     from: "return this.record.state === 'queued';",
     to: 'return true;',
   },

@@ -1,5 +1,5 @@
 /** A simulated task process and its supervisor. */
-import type { Assignment } from '../../src/tasks/model/executor.ts';
+import type { Assignment } from '../../src/tasks/model/assignment.ts';
 import type { Signal } from '../../src/tasks/model/scheduler/outbox.ts';
 import type { Machine } from './machine.ts';
 import type { World } from './world.ts';

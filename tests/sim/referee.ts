@@ -1,7 +1,7 @@
 /** Checks the dispatcher's scheduling decisions in the simulation. */
 import { addResources, noResources } from '../../src/tasks/model/placement/candidate.ts';
-import type { Resources } from '../../src/tasks/model/placement/demand.ts';
 import { demandOf } from '../../src/tasks/model/placement/demand.ts';
+import type { Resources } from '../../src/tasks/model/placement/resources.ts';
 import type { AttemptRecord, TaskRecord } from '../../src/tasks/model/records.ts';
 import type { Dispatcher } from '../../src/tasks/model/scheduler/dispatcher.ts';
 import type { Batch, Send } from '../../src/tasks/model/scheduler/outbox.ts';

@@ -9,6 +9,7 @@ import { committedSeeds } from './committed-seeds.ts';
 import { docComments } from './doc-comments.ts';
 import { droppedPromises } from './dropped-promises.ts';
 import { generatedDocs } from './generated-docs.ts';
+import { importCycles } from './import-cycles.ts';
 import { importRules } from './import-rules.ts';
 import { lateAwaits } from './late-awaits.ts';
 import { lockFile } from './lock-file.ts';
@@ -24,6 +25,7 @@ type Rule = (files: readonly SourceFile[]) => readonly Finding[] | Promise<reado
 /** The rules, keyed by test name. */
 const rules: Readonly<Record<string, Rule>> = {
   'imports follow the layer rules': importRules,
+  'imports form no cycles': importCycles,
   'the wall clock is read only in the allowed files': wallClock,
   'files that a task can write are opened with openUntrusted': untrustedFiles,
   'untrusted directories are deleted with removeTree': untrustedTrees,

@@ -9,6 +9,7 @@ import { committedSeeds } from './committed-seeds.ts';
 import { docComments } from './doc-comments.ts';
 import { droppedPromises } from './dropped-promises.ts';
 import { generatedDocs } from './generated-docs.ts';
+import { importCycles } from './import-cycles.ts';
 import { importRules } from './import-rules.ts';
 import { lateAwaits } from './late-awaits.ts';
 import { lockFile } from './lock-file.ts';
@@ -314,4 +315,32 @@ test('an edited or missing generated page is reported as out of date', async () 
   const findings = await generatedDocs([example('docs/reference/limits.md', 'edited')]);
   assert.ok(locations(findings).includes('docs/reference/limits.md:1'));
   assert.ok(locations(findings).includes('docs/reference/states.md:1'));
+});
+
+describe('import cycles', () => {
+  const withLast = (text: string) => [
+    example('src/lib/a.ts', "import { b } from './b.ts';\nimport { c } from './c.ts';"),
+    example('src/lib/b.ts', "export { c } from './c.ts';"),
+    example('src/lib/c.ts', text),
+  ];
+
+  test('two paths to the same file are not a cycle', () => {
+    assert.deepEqual(importCycles(withLast("import 'node:fs';")), []);
+  });
+
+  test('static, type-only and dynamic imports all close a cycle', () => {
+    for (const text of [
+      "import './a.ts';",
+      "import type { A } from './a.ts';",
+      "await import('./a.ts');",
+      "type A = import('./a.ts').A;",
+    ]) {
+      assert.deepEqual(locations(importCycles(withLast(text))), ['src/lib/c.ts:1']);
+    }
+  });
+});
+
+test('features may not import the daemon, even within their own layer', () => {
+  const file = example('src/tasks/node/x.ts', "import type { A } from '../../daemon/node/a.ts';");
+  assert.deepEqual(locations(importRules([file])), ['src/tasks/node/x.ts:1']);
 });

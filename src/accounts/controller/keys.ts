@@ -1,4 +1,4 @@
-/** API keys: storage, verification and the key endpoints. */
+/** API keys: storage and verification. */
 import { hash } from 'node:crypto';
 import { caFingerprintBytes } from '../../cluster/enrolment/model/join-code.ts';
 import type { Authority } from '../../cluster/identity/ports.ts';
@@ -7,9 +7,6 @@ import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
-import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
-import { makerOf, userOf } from '../../platform/http/api/caller.ts';
-import type { Operations } from '../../platform/http/api/endpoint.ts';
 import {
   type AuditedCommit,
   Collection,
@@ -17,7 +14,6 @@ import {
   type Step,
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
-import type { keys as endpoints, KeyView } from '../api/keys.ts';
 import {
   type ApiKeyRecord,
   apiKeyIdBytes,
@@ -27,8 +23,6 @@ import {
   parseApiKey,
 } from '../model/api-key.ts';
 import type { ApiRole, Creator, Scope } from '../model/roles.ts';
-import type { Call } from './audit.ts';
-import type { Identities } from './identities.ts';
 
 /** Size limit of the verified-key cache. One key has many valid spellings (case, white space). */
 const verifiedKeysMax = 4096;
@@ -178,56 +172,4 @@ export class Keys {
 
 function hasExpired(record: ApiKeyRecord, wallNow: number): boolean {
   return record.expiresAt !== null && wallNow >= record.expiresAt;
-}
-
-export function keyOperations({
-  keys,
-  identities,
-}: {
-  readonly keys: Keys;
-  readonly identities: Identities;
-}): Operations<typeof endpoints, Call> {
-  return {
-    list: () => keys.list().map(keyView),
-    async create({ expires_in_ms: expiresInMs = null, ...request }, { caller, commit }) {
-      const newKey = { ...request, expiresInMs, user: userOf(caller), maker: makerOf(caller) };
-      const { record, key } = await keys.create(newKey, commit);
-      return { ...keyView(record), key };
-    },
-    /**
-     * Also revokes all credentials created with the key. Rejects with CONFLICT if they include the
-     * caller's.
-     */
-    async remove({ id }, { caller, commit }) {
-      const key = keys.get(id);
-      const isItself = caller.principal.kind === 'key' && caller.principal.keyId === key.id;
-      if (!isItself && identities.isMadeWith(makerOf(caller), key.id))
-        throw selfRevocationError(key);
-      const revocations = () => identities.endAllOf({ kind: 'key', id: key.id });
-      return keyView(await keys.remove(key.id, commit.with(revocations)));
-    },
-  };
-}
-
-function selfRevocationError({ name }: ApiKeyRecord): MusterError {
-  return new MusterError(
-    'CONFLICT',
-    'cannot remove this key: your current credential was created with it and would be revoked too',
-    {
-      details: name,
-      suggestion: 'remove it locally on the controller, or with a key that was created there',
-    },
-  );
-}
-
-function keyView(record: ApiKeyRecord): KeyView {
-  return {
-    id: record.id,
-    name: record.name,
-    role: record.role,
-    scopes: record.scopes ?? null,
-    user: record.user ?? null,
-    created_at: isoTime(record.createdAt),
-    expires_at: isoTimeOrNull(record.expiresAt),
-  };
 }

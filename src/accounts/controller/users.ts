@@ -1,24 +1,16 @@
-/** Cluster user accounts: storage, password rules and the user endpoints. */
+/** Cluster user accounts: storage and password rules. */
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import { isoTime } from '../../lib/wall-time.ts';
-import { userOf } from '../../platform/http/api/caller.ts';
-import type { Operations } from '../../platform/http/api/endpoint.ts';
 import {
   type AuditedCommit,
   Collection,
   noSuch,
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
-import type { Queue } from '../../tasks/controller/queue.ts';
 import type { AccountLimits } from '../../tasks/model/scheduler/fair-share.ts';
-import type { users as endpoints, UserView } from '../api/users.ts';
 import { type ApiRole, isUserName, type UserRecord } from '../model/roles.ts';
 import type { Passwords } from '../ports.ts';
-import type { Call } from './audit.ts';
-import type { Identities } from './identities.ts';
-import type { Sessions } from './sessions.ts';
 
 export interface UsersDeps {
   readonly store: Store;
@@ -179,100 +171,4 @@ function checkPassword(name: string, password: string): void {
   if (password.toLowerCase().includes(name) && name.length > length / 2) {
     throw new MusterError('INVALID_ARGUMENT', 'the password is too similar to the user name');
   }
-}
-
-export interface UserDeps {
-  readonly users: Users;
-  readonly sessions: Sessions;
-  readonly identities: Identities;
-  readonly queue: Queue;
-}
-
-/**
- * The user endpoints. Removing a user does not stop the user's tasks, which belong to the cluster.
- */
-export function userOperations({
-  users,
-  sessions,
-  identities,
-  queue,
-}: UserDeps): Operations<typeof endpoints, Call> {
-  const viewOf = (user: UserRecord) => userView(user, sessions);
-  return {
-    list: () => users.list().map(viewOf),
-    create: async (fields, { commit }) => viewOf(await users.create(fields, commit)),
-    /** Applies to the user's sessions and keys from their next request. */
-    setRole: async ({ name, role }, { commit }) =>
-      viewOf(await users.change(name, { role }, commit)),
-    /**
-     * Admins can set any user's password. Users who change their own must supply the current
-     * password; if it is incorrect, this rejects with UNAUTHENTICATED. Revokes the account's other
-     * sessions.
-     */
-    async setPassword({ name, password, current_password: current = '' }, { caller, commit }) {
-      const isSelf = userOf(caller) === name;
-      if (isSelf && users.find(name) === undefined) throw hostAccountError();
-      if (isSelf && (await users.verify(name, current)) === undefined) {
-        throw new MusterError('UNAUTHENTICATED', 'the current password is incorrect');
-      }
-      const { principal } = caller;
-      const currentSessionId = principal.kind === 'session' ? principal.sessionId : undefined;
-      const revocations = () => sessions.endAllOf({ kind: 'user', id: name }, currentSessionId);
-      return viewOf(await users.setPassword(name, password, commit.with(revocations)));
-    },
-    /**
-     * Disabling keeps the account, revokes its sessions and sign-in links, and suspends its keys
-     * until it is enabled again. Rejects with CONFLICT for the caller's own account, to prevent a
-     * lockout.
-     */
-    async setDisabled({ name, disabled }, { caller, commit }) {
-      if (disabled && userOf(caller) === name) {
-        throw new MusterError('CONFLICT', 'you cannot disable your own account', {
-          suggestion: 'ask another admin to disable it',
-        });
-      }
-      const revocations = () => (disabled ? sessions.endAllOf({ kind: 'user', id: name }) : []);
-      return viewOf(await users.change(name, { disabled }, commit.with(revocations)));
-    },
-    async setLimits({ name, weight, max_running: maxRunning }, { commit }) {
-      const fields = {
-        ...(weight !== undefined && { weight }),
-        ...(maxRunning !== undefined && { maxRunning }),
-      };
-      const user = await users.change(name, fields, commit);
-      queue.limit(users.limits());
-      return viewOf(user);
-    },
-    /**
-     * Also revokes the user's sessions, sign-in links and keys, and all credentials created with
-     * them.
-     */
-    async remove({ name }, { commit }) {
-      const revocations = () => identities.endAllOf({ kind: 'user', id: name });
-      const user = await users.remove(name, commit.with(revocations));
-      queue.limit(users.limits());
-      return viewOf(user);
-    },
-  };
-}
-
-function hostAccountError(): MusterError {
-  return new MusterError('CONFLICT', 'cannot change the password of a host account', {
-    suggestion: 'run passwd on the host that you signed in to',
-  });
-}
-
-function userView(user: UserRecord, sessions: Sessions): UserView {
-  const { name, role, createdAt, passwordChangedAt, disabled = false } = user;
-  const { weight = 1, maxRunning = null } = user;
-  return {
-    name,
-    role,
-    created_at: isoTime(createdAt),
-    password_changed_at: isoTime(passwordChangedAt),
-    disabled,
-    weight,
-    max_running: maxRunning,
-    sessions: sessions.list().filter(({ record }) => record.user === name).length,
-  };
 }

@@ -8,7 +8,7 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
-import { nodeRoles } from '../identity/model/node-record.ts';
+import { nodeRoles } from '../identity/model/node-roles.ts';
 import { LocalRole, localRoleField } from '../nodes/api.ts';
 import { JoinAnswer, JoinOffer, JoinProgress } from './model/join-messages.ts';
 

@@ -6,13 +6,17 @@ import { isDeepStrictEqual } from 'node:util';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
-import type { Resources } from '../../tasks/model/placement/demand.ts';
+import type { Resources } from '../../tasks/model/placement/resources.ts';
 import type { SystemMetrics } from '../inventory/model/schemas.ts';
 import type { LendingFile, Presence, SharedDirectories } from '../inventory/ports.ts';
 import type { ZoneOffset } from './model/hours.ts';
 import { LendingGate } from './model/lending-gate.ts';
-import type { LendingChange, LendingRules, LendingState } from './model/rules.ts';
-import { changedRules } from './model/rules.ts';
+import {
+  changedRules,
+  type LendingChange,
+  type LendingRules,
+  type LendingState,
+} from './model/rules.ts';
 
 /** Interval at which the rules are re-evaluated while any of them depends on time or sensors. */
 export const lookMs = 5000;

@@ -12,7 +12,7 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
-import { nodeRoles } from '../identity/model/node-record.ts';
+import { nodeRoles } from '../identity/model/node-roles.ts';
 import type { MetricName } from '../inventory/model/node-history.ts';
 import { AttemptLoad, Gpu, MachineProfile, SystemMetrics } from '../inventory/model/schemas.ts';
 import { LendingChange, LendingRules, LendingState } from '../lending/model/rules.ts';

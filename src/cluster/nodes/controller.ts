@@ -15,9 +15,8 @@ import type { Links } from '../../platform/link/controller/links.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import { type AuditedCommit, noSuch } from '../../platform/store/controller/collection.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
-import { noResources } from '../../tasks/model/placement/candidate.ts';
 import { whereOf } from '../../tasks/model/placement/selector.ts';
-import type { FleetNode, NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
+import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
 import type { Enrolment } from '../enrolment/controller/enrolment.ts';
 import { cleanNodeName } from '../identity/model/node-id.ts';
 import type { NodeRecord } from '../identity/model/node-record.ts';
@@ -36,7 +35,6 @@ import {
   type NodeView,
   type TrendView,
 } from './api.ts';
-import type { Liveness } from './model/liveness.ts';
 
 /** Number of points in a trend, one per 30 seconds. */
 const trendPoints = 30;
@@ -283,63 +281,6 @@ export function findNode(queue: Pick<Queue, 'nodes'>, nameOrId: string): NodeSta
   if (node !== undefined) return node;
   const names = nodes.map(({ name }) => name);
   throw noSuch('node', nameOrId, names);
-}
-
-/** Combines a node's stored record with its live state. */
-export function nodeStatus(
-  record: NodeRecord,
-  live: Readonly<FleetNode> | undefined,
-  address: string | null,
-  nowMs: number,
-): NodeStatus {
-  const { state, cause } = stateOf(record, live, nowMs);
-  const registration = live?.registration ?? null;
-  return {
-    id: record.id,
-    name: record.name,
-    state,
-    cause,
-    draining: record.draining,
-    lending: live?.lending ?? null,
-    roles: record.roles,
-    address,
-    gatewayPort: registration?.gateway_port ?? null,
-    version: registration?.device_info.version ?? null,
-    profile: registration && {
-      platform: registration.device_info.platform,
-      os: live?.os ?? '',
-      architecture: registration.device_info.architecture,
-      hostname: registration.device_info.hostname,
-      tags: registration.capabilities,
-      drivers: registration.drivers,
-      isolationLevels: registration.isolation_levels,
-    },
-    capacity: live?.capacity ?? noResources,
-    reserved: live?.reserved ?? noResources,
-    machine: registration?.machine ?? null,
-    metrics: live?.metrics ?? {},
-    gpus: live?.shownGpus ?? [],
-    gpuCount: live?.gpus.count ?? 0,
-    gpusHeld: live?.gpus.heldCount ?? 0,
-    loads: live?.loads ?? [],
-    holdersOf: (uuid) => live?.gpus.reservations.holdersOf(uuid) ?? [],
-    attemptCount: live?.attemptCount ?? 0,
-    lastSeenAt: live?.lastHeardWallMs ?? null,
-    joinedAt: record.joinedAt,
-    labels: record.labels ?? {},
-  };
-}
-
-function stateOf(
-  record: NodeRecord,
-  live: Readonly<FleetNode> | undefined,
-  nowMs: number,
-): Liveness {
-  if (record.state === 'removed') return { state: 'removed', cause: 'removed from the cluster' };
-  if (live === undefined) return { state: 'offline', cause: 'state not known yet' };
-  const { state, cause } = live.liveness(nowMs);
-  // Keep the cause from the time of the transition, so that its elapsed times do not keep changing.
-  return { state, cause: (state === live.shown && live.shownCause) || cause };
 }
 
 /** Builds the API view of a node. */

@@ -7,51 +7,9 @@ import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Cli } from '../../cli/cli.ts';
-import type { DiscoveryView, RunningNodeView } from '../../cluster/discovery/api.ts';
-import type { DoctorReport } from '../../cluster/doctor/model/diagnose.ts';
 import { type ErrorCode, fromErrorData, MusterError, toMusterError } from '../../lib/errors.ts';
 import { longRunningEnvironment, subprocessArguments } from '../../lib/executable.ts';
-import type { Config } from '../../platform/config/model/config.ts';
 import type { DaemonReport } from '../model/start-report.ts';
-
-interface DaemonModule {
-  /** Runs the node until it is stopped; resolves with the exit code. */
-  main(argv: readonly string[], report: (report: DaemonReport) => void): Promise<number>;
-}
-
-interface CommandsModule {
-  restoreBackup(
-    directory: string,
-    home: string,
-  ): Promise<{
-    readonly files: readonly string[];
-    readonly createdAt: string;
-    readonly isMoved: boolean;
-  }>;
-  removeState(home: string): Promise<void>;
-  discover(
-    argv: readonly string[],
-    onHeard: (found: DiscoveryView) => void,
-  ): Promise<DiscoveryView>;
-  /** @param running State reported by the local node, or null if it is not running. */
-  examine(running: RunningNodeView | null): Promise<DoctorReport>;
-}
-
-interface ConfigModule {
-  /** @param given `configPath` overrides the configuration file in the data directory. */
-  readConfig(home: string, given: { readonly configPath: string | null }): Promise<Config>;
-}
-
-/**
- * The daemon code that commands run in their own process. The entry point injects these lazy
- * loaders, so that other commands do not pay the load time and none can depend on the daemon's
- * internals.
- */
-export interface DaemonCode {
-  daemon(): Promise<DaemonModule>;
-  commands(): Promise<CommandsModule>;
-  config(): Promise<ConfigModule>;
-}
 
 /** Converts the parsed flags of `up` or `join` to daemon arguments. */
 export function daemonArguments(options: Readonly<Record<string, unknown>>): string[] {

@@ -17,6 +17,7 @@ import { userOf } from '../../platform/http/api/caller.ts';
 import { type AppDeps, createApp } from '../../platform/http/app.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import { Authenticator, Peers } from '../../platform/http/authenticate.ts';
+import { BodyDeadline } from '../../platform/http/body-deadline.ts';
 import { type Around, endpointRoutes } from '../../platform/http/endpoint-routes.ts';
 import { errorHandler } from '../../platform/http/error-handler.ts';
 import { describeApi } from '../../platform/http/openapi.ts';
@@ -25,8 +26,8 @@ import {
   type ClusterAuthorities,
   healthRoutes,
 } from '../../platform/http/public-routes.ts';
-import { BodyDeadline } from '../../platform/http/read-body.ts';
-import { ApiServer, type ApiServerOptions, serverTiming } from '../../platform/http/server.ts';
+import { ApiServer, type ApiServerOptions } from '../../platform/http/server.ts';
+import { serverTiming } from '../../platform/http/server-timing.ts';
 import { FailedSignins, SigninGuard } from '../../platform/http/signin-throttle.ts';
 import { internalTaskRoutes } from '../../tasks/routes/internal.ts';
 import { logRoutes, nodeLogRoutes } from '../../tasks/routes/logs.ts';

@@ -11,7 +11,7 @@ import type { JoinAnswer } from '../../cluster/enrolment/model/join-messages.ts'
 import { joinByCode } from '../../cluster/enrolment/node.ts';
 import { audit, testApplicant, testServer } from '../../cluster/enrolment/testing/cluster.ts';
 import type { MemberView } from '../../cluster/gossip/api.ts';
-import type { LocalRole } from '../../cluster/identity/model/node-record.ts';
+import type { LocalRole } from '../../cluster/identity/model/node-roles.ts';
 import type { Authority, TlsCredentials } from '../../cluster/identity/ports.ts';
 import { freelyLent, type LendingChange } from '../../cluster/lending/model/rules.ts';
 import type { NodeMetrics } from '../../cluster/nodes/controller.ts';
@@ -24,7 +24,8 @@ import type { Alerts } from '../../observability/alerts/controller/alerts.ts';
 import type { AlertChannel } from '../../observability/alerts/ports.ts';
 import type { ControllerEndpoints } from '../../platform/controller/module.ts';
 import type { ForwardTarget } from '../../platform/http/forwarder.ts';
-import { type ApiServer, type ServerTiming, serverTiming } from '../../platform/http/server.ts';
+import type { ApiServer } from '../../platform/http/server.ts';
+import { type ServerTiming, serverTiming } from '../../platform/http/server-timing.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
 import type { Services } from '../../services/controller/services.ts';

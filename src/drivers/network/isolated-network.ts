@@ -8,8 +8,7 @@ import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { MusterError } from '../../lib/errors.ts';
-import type { ExecHost, Programs } from '../process/host.ts';
-import type { Runner } from '../process/runner.ts';
+import type { ExecHost, Programs } from '../process/host-types.ts';
 
 /** A network namespace with only a loopback device. It exists as long as it contains a process. */
 export interface EmptyNetwork {
@@ -71,6 +70,15 @@ export async function makeEmptyNetwork(programs: Programs): Promise<EmptyNetwork
   };
 }
 
+/** The runner process whose network namespace is connected. */
+interface NetworkOwner {
+  readonly slot: number;
+  readonly pid: number;
+  readonly ready: Promise<void>;
+  readonly gone: Promise<void>;
+  retire(): void;
+}
+
 /**
  * Gives a runner's network namespace outbound access for the duration of an attempt. slirp4netns
  * makes the connections from user space on the host, so no routes, addresses or firewall rules are
@@ -79,7 +87,7 @@ export async function makeEmptyNetwork(programs: Programs): Promise<EmptyNetwork
  *
  * @throws UNAVAILABLE if slirp4netns cannot be started
  */
-export async function openWayOut({ programs, uidBase = 0 }: ExecHost, runner: Runner) {
+export async function openWayOut({ programs, uidBase = 0 }: ExecHost, runner: NetworkOwner) {
   const { slirp4netns, setpriv } = programs;
   const unavailable = (details: string) =>
     new MusterError('UNAVAILABLE', 'cannot set up outbound network access for the sandbox', {

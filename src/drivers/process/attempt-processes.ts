@@ -22,7 +22,7 @@ import {
 import type { StopSignal } from '../images/model/documents.ts';
 import type { AttemptKey, Driver, DriverExit } from '../ports.ts';
 import { type Attempt, type FoundEnd, supervisorPid } from './attempt.ts';
-import type { ExecHost } from './host.ts';
+import type { ExecHost } from './host-types.ts';
 import type { OutputPipes } from './output-pipes.ts';
 import { closeDirectory } from './prepare-directory.ts';
 import type { RunnerPool } from './runner-pool.ts';

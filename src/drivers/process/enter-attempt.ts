@@ -11,7 +11,8 @@ import {
 } from '../../lib/system/process-table.ts';
 import type { TerminalCommand } from '../pty/ports.ts';
 import { type Attempt, supervisorPid } from './attempt.ts';
-import { type ExecHost, enterFilterFile } from './host.ts';
+import { enterFilterFile } from './host.ts';
+import type { ExecHost } from './host-types.ts';
 import { directoryName } from './launch-attempt.ts';
 import { commandBeside, type Rlimits, renderUlimits, shellVariable } from './launch-script.ts';
 import { attemptOomScore, shellQuote } from './runner.ts';

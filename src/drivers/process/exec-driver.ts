@@ -48,7 +48,8 @@ import { AttemptWatch, currentLoad, currentUsage } from './attempt-watch.ts';
 import { checkMounts } from './check-mounts.ts';
 import { DiskUse } from './disk-usage.ts';
 import { enterAttempt } from './enter-attempt.ts';
-import { type ExecHost, openSlots, prepareHost, uidsPerDaemon } from './host.ts';
+import { openSlots, prepareHost, uidsPerDaemon } from './host.ts';
+import type { ExecHost } from './host-types.ts';
 import {
   checkLaunch,
   directoryName,

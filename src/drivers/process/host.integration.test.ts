@@ -1,7 +1,8 @@
 /** Tests for CPU pinning. */
 import assert from 'node:assert/strict';
 import test from 'node:test';
-import { CpuPins, parseCpuList } from './host.ts';
+import { CpuPins } from './cpu-pins.ts';
+import { parseCpuList } from './host.ts';
 
 test('attempts get separate processors while any are free', () => {
   const pins = new CpuPins([0, 1, 4, 5]);

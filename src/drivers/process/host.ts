@@ -2,6 +2,7 @@
  * Inspects and prepares the host for the exec driver: programs, uid ranges, cgroups, CPU pinning
  * and sandbox support.
  */
+
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
@@ -30,7 +31,9 @@ import { readBootId } from '../../lib/system/process-table.ts';
 import { ImageStore } from '../images/image-store.ts';
 import { makeEmptyNetwork, wayOutResolver } from '../network/isolated-network.ts';
 import { isSeccompArchitecture, seccompFilter } from '../sandbox/seccomp.ts';
-import { prepareSystemView, type SystemView } from '../sandbox/system-view.ts';
+import { prepareSystemView } from '../sandbox/system-view.ts';
+import { CpuPins } from './cpu-pins.ts';
+import { type ExecHost, type Programs, programNames, type SandboxHost } from './host-types.ts';
 import { renderUlimits } from './launch-script.ts';
 import runnerScript from './runner.sh' with { type: 'text' };
 
@@ -50,55 +53,6 @@ export const imagesDirectory = `${ownDirectoryName}/images`;
  * parents.
  */
 const mountPoint = '/run/muster-attempts';
-
-export interface SandboxHost {
-  readonly bwrap: string;
-  readonly system: SystemView;
-  /** The path as runners see it. */
-  readonly seccompFile: string;
-  /** resolv.conf for attempts with their own network and outbound access, as runners see it. */
-  readonly resolverFile: string;
-  readonly hiddenDirectories: readonly string[];
-  /**
-   * Whether runners can stay in an empty network namespace. Otherwise each sandbox creates one,
-   * which is slower.
-   */
-  readonly hasEmptyNetworks: boolean;
-  /**
-   * A command prefix that runs a shell script in a new user namespace with its own process count,
-   * so that RLIMIT_NPROC limits only the sandbox. Undefined if attempts have their own uids or the
-   * host does not support it.
-   */
-  readonly countedAnew: readonly string[] | undefined;
-  /** Whether bwrap can limit the size of a tmpfs. */
-  readonly hasSizes: boolean;
-}
-
-/** The host's facilities as the driver uses them. The self-test determines which of them work. */
-export interface ExecHost {
-  readonly attemptsDirectory: string;
-  /** The attempts directory as runners see it. */
-  readonly visibleDirectory: string;
-  /**
-   * A command prefix that mounts it at `visibleDirectory`. Empty if all users can already access
-   * it.
-   */
-  readonly showAttempts: readonly string[];
-  /** First uid of the attempts, or undefined when they run as the daemon's user. */
-  readonly uidBase: number | undefined;
-  /** The first of the `limits.attemptsPerNodeMax` runner slots for this run of the daemon. */
-  readonly firstSlot: number;
-  readonly bootId: string;
-  readonly programs: Programs;
-  /** Returns the command that starts a runner in a slot. */
-  runnerCommand(slot: number): readonly [string, ...string[]];
-  readonly cgroups: Cgroups | undefined;
-  readonly cpuPins: CpuPins;
-  readonly images: ImageStore;
-  readonly sandbox: SandboxHost | undefined;
-  /** Descriptions of missing features and how to enable them. */
-  readonly notes: readonly string[];
-}
 
 interface HostSettings {
   /** An absolute path. */
@@ -329,46 +283,6 @@ export async function findCgroups(name: string, clock: Clock): Promise<Cgroups |
   );
 }
 
-/**
- * Pins attempts that reserve whole CPUs to specific processors. Programs size their thread pools by
- * the number of usable processors, which a CPU quota alone does not change.
- */
-export class CpuPins {
-  readonly #usable: readonly number[];
-  readonly #taken = new Map<string, readonly number[]>();
-
-  constructor(usable: readonly number[]) {
-    this.#usable = usable;
-  }
-
-  /**
-   * Assigns the least-used processors. Undefined if `cpus` is fractional or covers all processors.
-   */
-  take(attempt: string, cpus: number | undefined): readonly number[] | undefined {
-    if (cpus === undefined || !Number.isInteger(cpus) || cpus >= this.#usable.length) {
-      return undefined;
-    }
-    const counts = new Map(this.#usable.map((id) => [id, 0]));
-    for (const id of [...this.#taken.values()].flat()) counts.set(id, (counts.get(id) ?? 0) + 1);
-    const countOf = (id: number) => counts.get(id) ?? 0;
-    const ids = this.#usable
-      .toSorted((a, b) => countOf(a) - countOf(b))
-      .slice(0, cpus)
-      .toSorted((a, b) => a - b);
-    this.keep(attempt, ids);
-    return ids;
-  }
-
-  /** Records an assignment, such as that of an adopted attempt. */
-  keep(attempt: string, ids: readonly number[]): void {
-    this.#taken.set(attempt, ids);
-  }
-
-  release(attempt: string): void {
-    this.#taken.delete(attempt);
-  }
-}
-
 /** Returns the processors that this process may use, or an empty list if that is unknown. */
 function usableCpus(): readonly number[] {
   try {
@@ -482,24 +396,6 @@ export const usualDirectories = [
   '/run/current-system/sw/bin',
 ];
 
-const names = [
-  'sh',
-  'env',
-  'mkfifo',
-  'mknod',
-  'setsid',
-  'setpriv',
-  'unshare',
-  'bwrap',
-  'nsenter',
-  'du',
-  'taskset',
-  'slirp4netns',
-] as const;
-
-/** Paths of the programs that the driver uses. Undefined for those that are not installed. */
-export type Programs = Readonly<Record<(typeof names)[number], string | undefined>>;
-
 /** Searches the directories in order. */
 async function findPrograms(directories: readonly string[] = usualDirectories): Promise<Programs> {
   const find = async (name: string) => {
@@ -510,7 +406,7 @@ async function findPrograms(directories: readonly string[] = usualDirectories): 
     }
     return undefined;
   };
-  const found = await Promise.all(names.map(async (name) => [name, await find(name)]));
+  const found = await Promise.all(programNames.map(async (name) => [name, await find(name)]));
   // `found` has one entry for each name.
   return Object.fromEntries(found) as Programs;
 }

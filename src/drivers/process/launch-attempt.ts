@@ -9,7 +9,7 @@ import { stopSignalOf } from '../images/model/documents.ts';
 import type { Launch } from '../ports.ts';
 import { attemptName, isUnclaimed } from './attempt.ts';
 import { diskBytesDefault } from './disk-usage.ts';
-import type { ExecHost } from './host.ts';
+import type { ExecHost } from './host-types.ts';
 import type { LaunchRecord, Rlimits } from './launch-script.ts';
 import type { OutputPipes } from './output-pipes.ts';
 import { closeDirectory, openDirectory, wrappersOf, writeStartFiles } from './prepare-directory.ts';

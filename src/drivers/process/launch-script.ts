@@ -6,7 +6,7 @@ import { MusterError } from '../../lib/errors.ts';
 import type { UidMeter } from '../../lib/linux/cgroups.ts';
 import { attemptVariable } from '../../lib/system/process-table.ts';
 import type { StopSignal } from '../images/model/documents.ts';
-import type { SandboxHost } from './host.ts';
+import type { SandboxHost } from './host-types.ts';
 import { runnerDirectory, shellQuote } from './runner.ts';
 import { secretFiles } from './secret-files.ts';
 

@@ -11,7 +11,8 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { pause } from '../../lib/system/clock.ts';
 import { readProcessStat, sendSignal } from '../../lib/system/process-table.ts';
-import { type ExecHost, ownDirectoryName } from './host.ts';
+import { ownDirectoryName } from './host.ts';
+import type { ExecHost } from './host-types.ts';
 import { endsOf, type FromCopier, type OutputRequest, type ToCopier } from './output-protocol.ts';
 import type { Runner } from './runner.ts';
 

@@ -23,7 +23,8 @@ import type { Launch } from '../ports.ts';
 import { bubblewrapArguments } from '../sandbox/bubblewrap.ts';
 import { sandboxUser } from '../sandbox/system-view.ts';
 import { attemptName } from './attempt.ts';
-import { type ExecHost, imagesDirectory } from './host.ts';
+import { imagesDirectory } from './host.ts';
+import type { ExecHost } from './host-types.ts';
 import {
   type LaunchRecord,
   type Rlimits,

@@ -10,7 +10,7 @@ import { readUptimeMs } from '../../lib/system/clock.ts';
 import type { ProcessIdentity } from '../../lib/system/process-table.ts';
 import { openUntrusted } from '../../tasks/files/open-untrusted.ts';
 import { makeEmptyNetwork, openWayOut } from '../network/isolated-network.ts';
-import type { ExecHost } from './host.ts';
+import type { ExecHost } from './host-types.ts';
 
 /** Receives a runner's events for the attempt that it is executing. */
 interface RunnerListener {

@@ -2,13 +2,14 @@
  * The exec driver's startup self-test, which determines the isolation levels that work on this
  * machine.
  */
+
 import { randomUUID } from 'node:crypto';
 import { mkdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Clock } from '../../lib/ports/clock.ts';
-import type { DriverCapabilities, DriverExit, Launch } from '../ports.ts';
-import type { ExecDriver } from './exec-driver.ts';
-import { type ExecHost, ownDirectoryName } from './host.ts';
+import type { Driver, DriverCapabilities, DriverEvents, DriverExit, Launch } from '../ports.ts';
+import { ownDirectoryName } from './host.ts';
+import type { ExecHost } from './host-types.ts';
 
 /**
  * Timeout for one probe. A probe normally takes a few ms, but can take many seconds on a small
@@ -46,11 +47,15 @@ interface Probe {
   readonly stderr: string;
 }
 
+interface DriverUnderTest extends Pick<Driver, 'signal'> {
+  launchUnchecked(launch: Launch, events: DriverEvents): Promise<void>;
+}
+
 type SelfTestResult = Pick<DriverCapabilities, 'isolationLevels' | 'limits' | 'notes'>;
 
 /** Runs a real command at each isolation level and reports the levels that work. */
 export async function selfTest(
-  driver: ExecDriver,
+  driver: DriverUnderTest,
   host: ExecHost,
   levelMax: number,
   clock: Clock,
@@ -124,7 +129,7 @@ function explain({ exitCode, signal, reason }: DriverExit, stderr: string): stri
 }
 
 async function runProbe(
-  deps: { driver: ExecDriver; host: ExecHost; clock: Clock },
+  deps: { driver: DriverUnderTest; host: ExecHost; clock: Clock },
   level: number,
   command: readonly string[],
   limited: boolean,

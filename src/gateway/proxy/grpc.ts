@@ -10,8 +10,7 @@ import { TLSSocket } from 'node:tls';
 import type { ServiceReplica } from '../model/routes.ts';
 import { headersForReplica } from '../model/upstream-request.ts';
 import type { AccessRecord } from './access-log.ts';
-import type { Gateway } from './gateway.ts';
-import type { Http2Request } from './http2-connections.ts';
+import type { ConnectionContext, Http2Request } from './connection-context.ts';
 
 /**
  * Proxies the gRPC calls of one client connection. The upstream uses HTTP/2 with prior knowledge
@@ -20,11 +19,11 @@ import type { Http2Request } from './http2-connections.ts';
  * calls of other clients.
  */
 export class Grpc {
-  readonly #gateway: Gateway;
+  readonly #gateway: ConnectionContext;
   /** Upstream sessions by replica id. */
   readonly #sessions = new Map<string, Promise<ClientHttp2Session>>();
 
-  constructor(gateway: Gateway) {
+  constructor(gateway: ConnectionContext) {
     this.#gateway = gateway;
   }
 

@@ -22,9 +22,9 @@ import {
 import { serviceOfHost } from '../model/routes.ts';
 import { forReplica } from '../model/upstream-request.ts';
 import type { AccessRecord } from './access-log.ts';
+import type { ConnectionContext } from './connection-context.ts';
 import { type Refusal, refusalAnswer, refusalOf } from './error-response.ts';
 import { type Asker, Exchange } from './exchange.ts';
-import type { Gateway } from './gateway.ts';
 import { splice } from './splice.ts';
 
 /** A body chunk up to this size is sent in one write with the response head. */
@@ -38,7 +38,7 @@ const lingerMs = 1000;
 
 /** One HTTP/1.1 client connection. */
 export class Http1Connection implements Asker {
-  readonly #gateway: Gateway;
+  readonly #gateway: ConnectionContext;
   readonly #socket: Socket;
   readonly #address: string;
   /** False for plain HTTP, where requests are only redirected to HTTPS. */
@@ -59,7 +59,7 @@ export class Http1Connection implements Asker {
   #isLast = false;
   #isOver = false;
 
-  constructor(gateway: Gateway, socket: Socket, address: string) {
+  constructor(gateway: ConnectionContext, socket: Socket, address: string) {
     this.#gateway = gateway;
     this.#socket = socket;
     this.#address = address;

@@ -2,6 +2,7 @@
  * The server side of HTTP/2 client connections. Requests are translated to HTTP/1.1 for the
  * upstream, except for gRPC calls.
  */
+
 import {
   constants,
   createServer,
@@ -15,20 +16,12 @@ import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { Http2Requests, streamWindowBytes } from '../../platform/http/http2-requests.ts';
 import { BodyReader } from '../model/body-reader.ts';
-import {
-  type AnswerHead,
-  fieldOf,
-  HeadProblem,
-  type RequestHead,
-  readRequest,
-  tooLarge,
-} from '../model/http1.ts';
+import { type AnswerHead, fieldOf, HeadProblem, readRequest, tooLarge } from '../model/http1.ts';
 import { serviceOfHost } from '../model/routes.ts';
 import { forReplica, headersOf } from '../model/upstream-request.ts';
-import type { AccessRecord } from './access-log.ts';
+import type { ConnectionContext, Http2Request } from './connection-context.ts';
 import { type Refusal, refusalAnswer, refusalOf } from './error-response.ts';
 import { type Asker, Exchange } from './exchange.ts';
-import type { Gateway } from './gateway.ts';
 import { Grpc } from './grpc.ts';
 
 /**
@@ -36,12 +29,12 @@ import { Grpc } from './grpc.ts';
  * memory.
  */
 export class Http2Connections {
-  readonly #gateway: Gateway;
+  readonly #gateway: ConnectionContext;
   readonly #server: Http2Server;
   readonly #sessions = new Set<ServerHttp2Session>();
   readonly #requests: Http2Requests;
 
-  constructor(gateway: Gateway, clock: Clock) {
+  constructor(gateway: ConnectionContext, clock: Clock) {
     this.#gateway = gateway;
     this.#requests = new Http2Requests(clock);
     this.#server = createServer({
@@ -104,20 +97,13 @@ export class Http2Connections {
   }
 }
 
-export interface Http2Request {
-  readonly service: string;
-  readonly request: RequestHead;
-  readonly visit: AccessRecord;
-  readonly address: string;
-}
-
 /** One HTTP/2 stream, proxied upstream as an HTTP/1.1 request. */
 class Http2Exchange implements Asker {
   readonly #stream: ServerHttp2Stream;
   readonly #target: Http2Request;
   readonly #exchange: Exchange;
 
-  constructor(gateway: Gateway, stream: ServerHttp2Stream, target: Http2Request) {
+  constructor(gateway: ConnectionContext, stream: ServerHttp2Stream, target: Http2Request) {
     this.#stream = stream;
     this.#target = target;
     const { service, request, address } = target;

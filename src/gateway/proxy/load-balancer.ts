@@ -9,7 +9,6 @@ import {
 } from '../model/routes.ts';
 import type { ReplicaConnections } from './connection-pool.ts';
 import type { Refusal } from './error-response.ts';
-import type { Exchange } from './exchange.ts';
 
 /** How long an unreachable replica is used only as a last resort. */
 const avoidMs = 5000;
@@ -30,6 +29,16 @@ interface Use extends ReplicaUse {
   avoidedUntilMs: number;
 }
 
+/** A request in progress, which the load balancer aborts on a timeout or when its node fails. */
+interface ActiveExchange {
+  /** Its index in the list of active exchanges. */
+  place: number;
+  readonly replica: ServiceReplica | null;
+  readonly askedAt: number;
+  readonly isAnswered: boolean;
+  giveUp(error: Refusal): void;
+}
+
 /** Tracks the replicas of all services and the requests in flight to each. */
 export class LoadBalancer {
   readonly connections: ReplicaConnections;
@@ -47,7 +56,7 @@ export class LoadBalancer {
   /**
    * Active exchanges. Each stores its index here, because a Set would rehash every few requests.
    */
-  readonly #exchanges: Exchange[] = [];
+  readonly #exchanges: ActiveExchange[] = [];
   /** When each replica was last probed, in monotonic ms. */
   readonly #probedAt = new Map<string, number>();
   #turn = 0;
@@ -163,12 +172,12 @@ export class LoadBalancer {
     };
   }
 
-  began(exchange: Exchange, replicaId: string): void {
+  began(exchange: ActiveExchange, replicaId: string): void {
     exchange.place = this.#exchanges.push(exchange) - 1;
     this.took(replicaId);
   }
 
-  ended(exchange: Exchange, replicaId: string): void {
+  ended(exchange: ActiveExchange, replicaId: string): void {
     const last = this.#exchanges.pop();
     if (last !== undefined && last !== exchange) {
       this.#exchanges[exchange.place] = last;

@@ -3,7 +3,7 @@
  */
 import { copyOf } from '../../lib/bytes.ts';
 import type { RegionFacts } from './frames.ts';
-import type { Regions } from './regions.ts';
+import type { PersistedRegionTable } from './region-table.ts';
 
 /** Persistent regions are stored in chunks of this size. */
 export const pieceBytes = 16 << 10;
@@ -128,12 +128,12 @@ export interface Storing {
 
 /** The set of persistent regions and their pending changes. */
 export class PersistentRegions {
-  readonly #regions: Regions;
+  readonly #regions: PersistedRegionTable;
   readonly #bySlot = new Map<number, Persistent>();
   #bytes = 0;
   readonly changes = new RegionChanges();
 
-  constructor(regions: Regions) {
+  constructor(regions: PersistedRegionTable) {
     this.#regions = regions;
   }
 

@@ -19,7 +19,8 @@ import { KeyIndex } from './key-index.ts';
 import { PersistentRegions, pieceBytes, type StoredRegion } from './persistent-regions.ts';
 import { type FarMemory, type Piece, RegionMemory } from './region-memory.ts';
 import { type RegionOwner, RegionOwners, type RegionUser } from './region-owners.ts';
-import type { FollowedFacts, Replication } from './replication.ts';
+import type { FollowedFacts } from './region-table.ts';
+import type { Replication } from './replication.ts';
 import { slabUnitBytesMax, unitBytesFor } from './slabs.ts';
 
 /** The bookkeeping overhead charged for each region. */

@@ -9,9 +9,9 @@
  *   epoch.
  * - Clocks affect only how long a failover takes, never its safety.
  */
+
 import { limits } from '../../lib/limits.ts';
 import {
-  type Allocation,
   decodeAllocation,
   decodeGrant,
   encodeAllocation,
@@ -24,7 +24,7 @@ import {
   rights,
   viewOf,
 } from './frames.ts';
-import type { Regions } from './regions.ts';
+import type { FollowedFacts, ReplicatedRegionTable } from './region-table.ts';
 import {
   type CopyGrant,
   type ReplicaClaim,
@@ -92,7 +92,7 @@ export interface BackedRegion {
 }
 
 export interface ReplicasDeps {
-  readonly regions: Regions;
+  readonly regions: ReplicatedRegionTable;
   readonly nodeId: string;
   nowMs(): number;
   after(delayMs: number, run: () => void): () => void;
@@ -617,11 +617,6 @@ export class Replication {
     }
     if (this.#primaries.size + this.#backups.size > 0) this.#scheduleHeartbeat();
   }
-}
-
-/** The metadata that a backup needs. */
-export interface FollowedFacts extends Allocation {
-  readonly epoch: number;
 }
 
 function encodeMetadata({ epoch, ...metadata }: FollowedFacts): Uint8Array {

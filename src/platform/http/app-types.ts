@@ -6,7 +6,7 @@ import type { Log } from '../../lib/ports/log.ts';
 import type { Static, TSchema } from '../../lib/schema.ts';
 import type { Caller } from './api/caller.ts';
 import type { RoleRequirement } from './api/endpoint.ts';
-import type { BodyDeadline } from './read-body.ts';
+import type { BodyDeadline } from './body-deadline.ts';
 
 /** Derives the types of `request.params`, `request.query` and `request.body` from the route's schemas. */
 interface SchemaTypeProvider extends FastifyTypeProvider {

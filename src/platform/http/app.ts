@@ -17,11 +17,12 @@ import { type Caller, requireScope, requireSignedIn } from './api/caller.ts';
 import { requireNeeds } from './api/handlers.ts';
 import type { App } from './app-types.ts';
 import type { Authenticator } from './authenticate.ts';
+import type { BodyDeadline } from './body-deadline.ts';
 import { pageHeaders, securityHeaders } from './browser-security.ts';
 import { errorHandler } from './error-handler.ts';
 import { requireSeal } from './forwarder.ts';
 import { errorPage } from './page.ts';
-import { acceptJson, type BodyDeadline, limitBodies } from './read-body.ts';
+import { acceptJson, limitBodies } from './read-body.ts';
 import { compileValidator } from './validation.ts';
 
 /** Long enough for a path in a task's working directory with every character percent-encoded. */

@@ -23,7 +23,8 @@ import { limits } from '../../lib/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
 import { Http2Sessions } from './http2-sessions.ts';
-import { type ApiServer, serverTiming } from './server.ts';
+import type { ApiServer } from './server.ts';
+import { serverTiming } from './server-timing.ts';
 import { frameTypes, packed, RawHttp2 } from './testing/http2.ts';
 
 /** Only for the timeout tests. On a busy machine, well-behaved clients could hit these too. */

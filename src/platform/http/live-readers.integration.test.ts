@@ -9,7 +9,7 @@ import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
 import { limits } from '../../lib/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
-import { serverTiming } from './server.ts';
+import { serverTiming } from './server-timing.ts';
 
 /** The factor by which timers run faster than real time. */
 const speedup = 50;

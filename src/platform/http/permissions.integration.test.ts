@@ -11,7 +11,7 @@ import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { limits } from '../../lib/limits.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
-import { serverTiming } from './server.ts';
+import { serverTiming } from './server-timing.ts';
 import { TestClient } from './testing/client.ts';
 
 const clock = new ManualClock();

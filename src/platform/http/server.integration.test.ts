@@ -11,7 +11,8 @@ import {
   testForwardingServer,
 } from '../../daemon/testing/cluster.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
-import { type Answering, ApiServer, serverTiming } from './server.ts';
+import { type Answering, ApiServer } from './server.ts';
+import { serverTiming } from './server-timing.ts';
 import { TestClient } from './testing/client.ts';
 
 const timing = { ...serverTiming, headMs: 200, bodyMs: 200, idleMs: 600, checkMs: 50 };

@@ -2,6 +2,7 @@
  * The API server's listeners: HTTPS (HTTP/1.1 and HTTP/2), the local Unix socket and the group
  * socket.
  */
+
 import type { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { chmod, chown, rm } from 'node:fs/promises';
@@ -31,6 +32,7 @@ import { failure } from './envelope.ts';
 import type { Http2Sessions } from './http2-sessions.ts';
 import { oneAtATime } from './pipelining.ts';
 import type { ClusterAuthorities } from './public-routes.ts';
+import type { ServerTiming } from './server-timing.ts';
 import { isWebSocket, routeUpgrade } from './upgrade.ts';
 
 const keepAliveMs = 60_000;
@@ -388,25 +390,3 @@ export interface ApiServerOptions {
   /** Defaults to `serverTiming`. */
   readonly timing?: ServerTiming;
 }
-
-/** The timeouts of an API server, in ms. */
-export interface ServerTiming {
-  /** Timeout for request headers and for the TLS handshake. */
-  readonly headMs: number;
-  /** Timeout for an ordinary request body. It does not apply to uploads and streams. */
-  readonly bodyMs: number;
-  /** Idle timeout of a connection. It does not apply to streams. */
-  readonly idleMs: number;
-  /** Interval at which the header and body timeouts are checked. */
-  readonly checkMs: number;
-  /** Grace period for requests in progress at shutdown. */
-  readonly stopMs: number;
-}
-
-export const serverTiming: ServerTiming = {
-  headMs: 10_000,
-  bodyMs: 30_000,
-  idleMs: 120_000,
-  checkMs: 5000,
-  stopMs: 2000,
-};

@@ -1,28 +1,25 @@
 /** Handlers for `muster deploy` and `muster services`. */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Cli, listing } from '../../cli/cli.ts';
 import { notPossible } from '../../cli/command.ts';
-import type { Output, Tone } from '../../cli/output.ts';
+import type { Output } from '../../cli/output.ts';
 import { confirm } from '../../cli/prompt.ts';
-import { ago, columnsOf, type Fields, viewOf } from '../../cli/render/column.ts';
+import { ago, columnsOf, viewOf } from '../../cli/render/column.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
-import { shellWords } from '../../lib/command-text.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import { printable } from '../../lib/printable.ts';
-import { prepareSpec, requireCommand } from '../../tasks/cli/run.ts';
+import { prepareSpec } from '../../tasks/cli/prepare-spec.ts';
+import { requireCommand } from '../../tasks/cli/run.ts';
 import { portsOf, type RunOptions } from '../../tasks/cli/spec.ts';
-import { publicPortNames } from '../../tasks/model/port-spec.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import type { AccessLogEntryView, ServiceView } from '../api.ts';
-import type { ServiceState } from '../model/service.ts';
+import { commandColumn, ready, serviceListView, state } from './columns.ts';
+import { countOf, untilReady } from './deployment.ts';
 
 type Arguments = readonly string[];
 
-/** Poll interval while waiting for a service. */
-const pollMs = 300;
-/** Maximum wait for gateways to start and give the service a URL. */
-const gatewayMsMax = 10_000;
 /** Poll interval for new replicas while following logs. */
 const newReplicasMs = 2000;
 
@@ -118,12 +115,6 @@ function publishedPorts(
   return ports;
 }
 
-/** Converts a replica count to the API's request fields. */
-export function countOf(replicas: number | 'each' | undefined) {
-  if (replicas === 'each') return { each_node: true };
-  return replicas === undefined ? {} : { replicas };
-}
-
 async function showDeployed(
   cli: Cli,
   client: MusterClient,
@@ -157,48 +148,6 @@ async function showUntilReady(cli: Cli, client: MusterClient, first: ServiceView
   await cli.showOne(serviceView, service);
   if (problem !== null) await cli.note(`muster: ${problem}`);
   return problem === null ? 0 : 1;
-}
-
-/**
- * Waits for the rollout to finish. Returns the service and an error message, which is null on
- * success.
- */
-export async function untilReady(cli: Cli, client: MusterClient, first: ServiceView) {
-  let lastText = '';
-  let service = first;
-  while (service.state === 'starting' || service.state === 'updating') {
-    const progress = `${service.name}: ${service.ready} of ${service.replicas} ready`;
-    const text = service.reason === null ? progress : `${progress} (${service.reason})`;
-    if (text !== lastText) await cli.note(text);
-    lastText = text;
-    await delay(pollMs);
-    service = await client.request('GET /services/:id', { id: service.name });
-  }
-  service = await withAddress(client, service);
-  const { name, state, failure } = service;
-  if (failure?.version === first.version) {
-    const problem = `the update failed and was rolled back: ${failure.reason}`;
-    return { service, problem };
-  }
-  const summary = 'the service is not becoming ready and keeps being restarted';
-  const failingText = `${summary}. See: muster services show ${name}; muster services logs ${name}`;
-  const problem = state === 'failing' ? failingText : null;
-  return { service, problem };
-}
-
-/** Waits for the service's URL. Gateways start listening only once there is a service to serve. */
-async function withAddress(client: MusterClient, found: ServiceView): Promise<ServiceView> {
-  if (found.state !== 'running' || found.url !== null) return found;
-  let service = await client.request('GET /services/:id', { id: found.name });
-  if (publicPortNames(service.spec ?? {}).length === 0) return found;
-  const nodes = await client.all('GET /nodes');
-  if (!nodes.some(({ state, roles }) => state === 'online' && roles.includes('gateway')))
-    return found;
-  for (let waitedMs = 0; service.url === null && waitedMs < gatewayMsMax; waitedMs += pollMs) {
-    await delay(pollMs);
-    service = await client.request('GET /services/:id', { id: found.name });
-  }
-  return { ...found, url: service.url };
 }
 
 export async function showService(cli: Cli, [id = '']: Arguments): Promise<void> {
@@ -376,37 +325,6 @@ function labelled(output: Output, label: string) {
   };
 }
 
-const tones: Readonly<Record<ServiceState, Tone>> = {
-  running: 'ok',
-  starting: 'plain',
-  updating: 'plain',
-  failing: 'danger',
-  stopped: 'off',
-};
-
-const state: Fields<ServiceView>['state'] = { tone: (it) => tones[it.state] };
-const ready: Fields<ServiceView>['ready'] = {
-  text: (it) => `${it.ready}/${it.replicas}`,
-  align: 'right',
-};
-const command = {
-  value: ({ image, command: words }: Pick<ServiceView, 'image' | 'command'>) =>
-    shellWords([...(image === null ? [] : [image]), ...words]),
-  mayShrink: true,
-};
-
-export const serviceListView = {
-  id: (it: ServiceView) => it.name,
-  columns: columnsOf<ServiceView>({
-    name: {},
-    state,
-    ready,
-    url: {},
-    reason: { mayShrink: true },
-    command,
-  }),
-};
-
 export const listServices = listing(
   serviceListView,
   async (cli) => (await cli.client()).all('GET /services'),
@@ -425,7 +343,7 @@ const serviceView = viewOf<ServiceView>('name', {
     title: 'rolled back',
     value: (it) => it.failure && `version ${it.failure.version}: ${it.failure.reason}`,
   },
-  command,
+  command: commandColumn,
   owner: {},
   project: {},
   created_at: { title: 'created', as: ago },
@@ -450,5 +368,5 @@ const replicaColumns = columnsOf<NonNullable<ServiceView['tasks']>[number]>({
 const versionColumns = columnsOf<NonNullable<ServiceView['previous_versions']>[number]>({
   version: { align: 'right' },
   ready_at: { title: 'first ready', as: ago },
-  command,
+  command: commandColumn,
 });

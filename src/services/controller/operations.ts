@@ -11,7 +11,7 @@ import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
 import { type KnownCaller, requireRole } from '../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import { noSuch, refuseTooMany, type Step } from '../../platform/store/controller/collection.ts';
-import type { DispatcherView } from '../../tasks/controller/queue.ts';
+import type { DispatcherView } from '../../tasks/controller/reconciler.ts';
 import { servicesUse } from '../../tasks/controller/spec-references.ts';
 import { specWithoutSecrets } from '../../tasks/controller/task-views.ts';
 import type { TaskOperations } from '../../tasks/controller/tasks.ts';

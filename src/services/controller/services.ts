@@ -25,11 +25,12 @@ import type {
   ReconcileResult,
   Reconciler,
   WhatChanged,
-} from '../../tasks/controller/queue.ts';
+} from '../../tasks/controller/reconciler.ts';
 import { lastWords } from '../../tasks/model/outcome.ts';
 import { pinned, pinOf } from '../../tasks/model/placement/selector.ts';
 import { isPrivatePort, linkedPortName, publicPortNames } from '../../tasks/model/port-spec.ts';
-import type { ActiveTask, PlacesLeft } from '../../tasks/model/scheduler/active-tasks.ts';
+import type { ActiveTask } from '../../tasks/model/scheduler/active-task.ts';
+import type { PlacesLeft } from '../../tasks/model/scheduler/active-tasks.ts';
 import type { Dispatcher } from '../../tasks/model/scheduler/dispatcher.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import { defaultTiming, type Moment } from '../../tasks/model/timing.ts';

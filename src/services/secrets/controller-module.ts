@@ -1,12 +1,19 @@
 /** Controller module for secrets. */
 
+import type { Call } from '../../accounts/controller/audit.ts';
 import type { SecretBox } from '../../cluster/identity/ports.ts';
+import { compareNames } from '../../lib/compare-names.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { limits } from '../../lib/limits.ts';
+import { isoTime } from '../../lib/wall-time.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
+import { requireRole } from '../../platform/http/api/caller.ts';
+import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
 import type { Starters } from '../../tasks/controller/spec-references.ts';
 import type { TaskOperations } from '../../tasks/controller/tasks.ts';
-import { secrets as secretEndpoints } from './api.ts';
-import { Secrets, secretOperations } from './controller.ts';
+import { type SecretView, secrets as secretEndpoints } from './api.ts';
+import { noSuchSecret, type SecretRecord, Secrets } from './controller.ts';
 
 export interface SecretsAdapters {
   readonly secretBox: SecretBox;
@@ -40,4 +47,44 @@ export function secretsModule(
     },
   };
   return { ...module, secrets };
+}
+
+/** Handlers for the secret endpoints. No response includes a secret's value. */
+export function secretOperations(deps: {
+  readonly secrets: Secrets;
+  readonly tasks: TaskOperations;
+}): Operations<typeof secretEndpoints, Call> {
+  const { secrets, tasks } = deps;
+  const view = ({ name, owner, changedAt }: SecretRecord): SecretView => ({
+    name,
+    owner,
+    changed_at: isoTime(changedAt),
+    used_by: secrets.usersOf(name),
+  });
+  return {
+    list: () => secrets.all.toSorted((a, b) => compareNames(a.name, b.name)).map(view),
+    set: async ({ name, value }, { caller, commit }) => {
+      const known = secrets.find(name);
+      if (known && !tasks.isOwner(caller, known)) requireRole(caller, 'operator');
+      const suggestion = `choose another name, or remove the secret first with \`muster secrets remove ${name}\``;
+      if (known) tasks.refuseGift(caller, known, `the secret ${name}`, suggestion);
+      if (Buffer.byteLength(value) > limits.secretBytesMax) throw tooLong(name);
+      const { owner } = known ?? { owner: caller.principal.actor };
+      return view(await secrets.set({ name, owner }, value, commit));
+    },
+    remove: async ({ id }, { caller, commit }) => {
+      const secret = secrets.find(id);
+      if (secret === undefined) throw noSuchSecret(id);
+      if (!tasks.isOwner(caller, secret)) requireRole(caller, 'operator');
+      await secrets.remove(secret, commit);
+      return view(secret);
+    },
+  };
+}
+
+function tooLong(name: string): MusterError {
+  return new MusterError('PAYLOAD_TOO_LARGE', `the secret ${name} is too long`, {
+    details: `the limit is ${limits.secretBytesMax} bytes`,
+    suggestion: 'encrypt the file, send it as an input, and store its key as the secret',
+  });
 }

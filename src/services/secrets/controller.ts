@@ -1,31 +1,24 @@
 /** Encrypted storage of secrets on the controller, and the handlers for the secret endpoints. */
-import type { Call } from '../../accounts/controller/audit.ts';
 import type { SecretBox } from '../../cluster/identity/ports.ts';
 import type { AttemptKey } from '../../drivers/ports.ts';
-import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import { isoTime } from '../../lib/wall-time.ts';
-import { requireRole } from '../../platform/http/api/caller.ts';
-import type { Operations } from '../../platform/http/api/endpoint.ts';
 import {
   type AuditedCommit,
   Collection,
   refuseTooMany,
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
-import type { DispatcherView } from '../../tasks/controller/queue.ts';
+import type { DispatcherView } from '../../tasks/controller/reconciler.ts';
 import {
   type SpecUsersDeps,
   specUsers,
   usersTold,
 } from '../../tasks/controller/spec-references.ts';
-import type { TaskOperations } from '../../tasks/controller/tasks.ts';
-import type { secrets as endpoints, SecretView } from './api.ts';
 
 /** A stored secret. Times are wall-clock milliseconds since 1970. */
-interface SecretRecord {
+export interface SecretRecord {
   readonly name: string;
   readonly owner: string;
   readonly createdAt: number;
@@ -116,51 +109,11 @@ export class Secrets {
   }
 }
 
-/** Handlers for the secret endpoints. No response includes a secret's value. */
-export function secretOperations(deps: {
-  readonly secrets: Secrets;
-  readonly tasks: TaskOperations;
-}): Operations<typeof endpoints, Call> {
-  const { secrets, tasks } = deps;
-  const view = ({ name, owner, changedAt }: SecretRecord): SecretView => ({
-    name,
-    owner,
-    changed_at: isoTime(changedAt),
-    used_by: secrets.usersOf(name),
-  });
-  return {
-    list: () => secrets.all.toSorted((a, b) => compareNames(a.name, b.name)).map(view),
-    set: async ({ name, value }, { caller, commit }) => {
-      const known = secrets.find(name);
-      if (known && !tasks.isOwner(caller, known)) requireRole(caller, 'operator');
-      const suggestion = `choose another name, or remove the secret first with \`muster secrets remove ${name}\``;
-      if (known) tasks.refuseGift(caller, known, `the secret ${name}`, suggestion);
-      if (Buffer.byteLength(value) > limits.secretBytesMax) throw tooLong(name);
-      const { owner } = known ?? { owner: caller.principal.actor };
-      return view(await secrets.set({ name, owner }, value, commit));
-    },
-    remove: async ({ id }, { caller, commit }) => {
-      const secret = secrets.find(id);
-      if (secret === undefined) throw noSuchSecret(id);
-      if (!tasks.isOwner(caller, secret)) requireRole(caller, 'operator');
-      await secrets.remove(secret, commit);
-      return view(secret);
-    },
-  };
-}
-
 export function noSuchSecret(name: string): MusterError {
   return new MusterError('NOT_FOUND', 'there is no such secret', {
     details: `no secret is named ${JSON.stringify(name.slice(0, limits.secretNameLengthMax))}`,
     suggestion:
       'create it with `muster secrets set NAME`, or list secrets with `muster secrets list`',
-  });
-}
-
-function tooLong(name: string): MusterError {
-  return new MusterError('PAYLOAD_TOO_LARGE', `the secret ${name} is too long`, {
-    details: `the limit is ${limits.secretBytesMax} bytes`,
-    suggestion: 'encrypt the file, send it as an input, and store its key as the secret',
   });
 }
 

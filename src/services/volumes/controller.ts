@@ -1,37 +1,19 @@
 /** The controller's records of volumes and caches, and the handlers for the volume endpoints. */
-import type { Call } from '../../accounts/controller/audit.ts';
-import { compareNames } from '../../lib/compare-names.ts';
-import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import { isoTime } from '../../lib/wall-time.ts';
-import { requireRole } from '../../platform/http/api/caller.ts';
-import type { Operations } from '../../platform/http/api/endpoint.ts';
-import type { Links } from '../../platform/link/controller/links.ts';
 import {
   type AuditedCommit,
   Collection,
-  noSuch,
   type Step,
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
-import type { Queue } from '../../tasks/controller/queue.ts';
-import {
-  type Starters,
-  specUsers,
-  usersTold,
-  usersToldMax,
-} from '../../tasks/controller/spec-references.ts';
-import type { TaskOperations } from '../../tasks/controller/tasks.ts';
 import { VolumePlaces } from '../../tasks/model/placement/volume-locations.ts';
 import type { TaskRecord } from '../../tasks/model/records.ts';
 import type { AccountOf } from '../../tasks/model/scheduler/active-tasks.ts';
-import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
 import { type ComposeProject, inProject } from '../compose/model/project.ts';
-import type { volumes as endpoints, VolumeView } from './api.ts';
 
 /** A stored volume. */
-interface VolumeRecord {
+export interface VolumeRecord {
   readonly name: string;
   readonly nodeId: string;
   readonly owner: string;
@@ -42,7 +24,7 @@ interface VolumeRecord {
 }
 
 /** A `--cache` directory, shared by one account's tasks on one node. */
-interface CacheRecord extends VolumeRecord {
+export interface CacheRecord extends VolumeRecord {
   /** The account key, which distinguishes the account from earlier accounts with the same name. */
   readonly account: string;
   /**
@@ -154,103 +136,4 @@ export class Volumes {
     const id = `${account}/${name}@${nodeId}`;
     await commit.commit(this.#store, [], [this.#caches.delete(id)]);
   }
-}
-
-interface VolumeDeps extends Starters {
-  readonly volumes: Volumes;
-  readonly queue: Pick<Queue, 'dispatcher' | 'nodes'>;
-  readonly links: Pick<Links, 'request'>;
-  readonly tasks: TaskOperations;
-}
-
-/** Handlers for the volume endpoints. */
-export function volumeOperations(deps: VolumeDeps): Operations<typeof endpoints, Call> {
-  const { volumes, queue, links, tasks } = deps;
-  const usersOf = (name: string) =>
-    usersTold(specUsers({ ...deps, tasks: queue.dispatcher }, 'volumes', name));
-  const nodeOf = ({ nodeId }: VolumeRecord) => queue.nodes().find(({ id }) => id === nodeId);
-  const view = (volume: VolumeRecord): VolumeView => {
-    const node = nodeOf(volume);
-    return {
-      name: volume.name,
-      owner: volume.owner,
-      is_cache: false,
-      node: node?.name ?? null,
-      is_reachable: node?.state === 'online',
-      used_by: usersOf(volume.name),
-      created_at: isoTime(volume.createdAt),
-    };
-  };
-  const caches = cacheOperations(deps);
-  return {
-    list: () =>
-      [...volumes.all.map(view), ...caches.list()].toSorted((a, b) => compareNames(a.name, b.name)),
-    remove: async ({ id: name }, call) => {
-      const { caller, commit } = call;
-      const volume = volumes.find(name);
-      if (volume === undefined) return await caches.remove(name, call);
-      if (!tasks.isOwner(caller, volume)) requireRole(caller, 'operator');
-      const [user] = usersOf(name);
-      if (user !== undefined) throw inUse('volume', name, user);
-      const removed = view(volume);
-      // Delete the files first, so that the next user of the name cannot read them.
-      if (nodeOf(volume)) await links.request(volume.nodeId, 'volume_deleted', { name });
-      await volumes.remove(volume, commit);
-      return removed;
-    },
-  };
-}
-
-/** The list and remove operations for caches. Caches on removed nodes are omitted. */
-function cacheOperations({ volumes, queue, links, tasks }: VolumeDeps) {
-  const viewOf = (cache: CacheRecord, node: NodeStatus): VolumeView => {
-    const users = [...(queue.dispatcher.node(cache.nodeId)?.tasks.keys() ?? [])].filter((id) => {
-      const { spec, owner } = queue.dispatcher.task(id) ?? {};
-      return owner === cache.owner && spec?.caches?.includes(cache.name);
-    });
-    return {
-      // Strip the suffix that distinguishes accounts with the same name.
-      name: `${cache.account.replace(/\/\d+$/, '')}/${cache.name}@${node.name}`,
-      owner: cache.owner,
-      is_cache: true,
-      node: node.name,
-      is_reachable: node.state === 'online',
-      used_by: users.slice(0, usersToldMax),
-      created_at: isoTime(cache.createdAt),
-    };
-  };
-  const all = () => {
-    const nodes = new Map(queue.nodes().map((node) => [node.id, node]));
-    return volumes.caches.flatMap((cache) => {
-      const node = nodes.get(cache.nodeId);
-      return node === undefined ? [] : [{ cache, view: viewOf(cache, node) }];
-    });
-  };
-  return {
-    list: () => all().map(({ view }) => view),
-    remove: async (name: string, { caller, commit }: Call) => {
-      const found = all().find(({ view }) => view.name === name);
-      if (found === undefined)
-        throw noSuch(
-          'volume',
-          name,
-          [...volumes.all, ...volumes.caches].map((one) => one.name),
-        );
-      const { cache, view } = found;
-      if (!tasks.isOwner(caller, cache)) requireRole(caller, 'operator');
-      const [user] = view.used_by;
-      if (user !== undefined) throw inUse('cache', name, user);
-      const { account, nodeId } = cache;
-      await links.request(nodeId, 'cache_deleted', { account, name: cache.name });
-      await volumes.removeCache(cache, commit);
-      return view;
-    },
-  };
-}
-
-function inUse(kind: 'volume' | 'cache', name: string, user: string): MusterError {
-  return new MusterError('CONFLICT', `the ${kind} ${name} is in use`, {
-    details: `used by ${user}`,
-    suggestion: 'remove that service or cancel that task first',
-  });
 }

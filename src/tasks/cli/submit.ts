@@ -13,7 +13,7 @@ import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import { inOrder } from '../model/scheduler/dependencies.ts';
 import { TaskSpec } from '../model/spec.ts';
-import { prepareSpec } from './run.ts';
+import { prepareSpec } from './prepare-spec.ts';
 import { defineInputs, defineOutcome, definePlace, defineResources } from './run-commands.ts';
 import type { RunOptions } from './spec.ts';
 

@@ -11,7 +11,8 @@ import type { TaskRecord } from '../model/records.ts';
 import type { NodeStatus } from '../model/scheduler/fleet-node.ts';
 import { inputOfImage } from '../model/spec.ts';
 import type { Logs } from './logs/logs.ts';
-import type { DispatcherView, Queue } from './queue.ts';
+import type { Queue } from './queue.ts';
+import type { DispatcherView } from './reconciler.ts';
 import type { TaskOperations } from './tasks.ts';
 
 /** A transfer slower than 1 MiB per minute is aborted, because another node may have the image. */

@@ -16,7 +16,7 @@ import type { Batch } from '../model/scheduler/outbox.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import { isTerminal } from '../model/states.ts';
 import type { Moment } from '../model/timing.ts';
-import type { ReconcileResult, Reconciler } from './queue.ts';
+import type { ReconcileResult, Reconciler } from './reconciler.ts';
 
 /** A pending notification about one task or job array, for one channel. */
 interface Notice {

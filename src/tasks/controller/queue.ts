@@ -5,9 +5,9 @@
  * resulting changes together. Watchers and events see a change only after it is durable. A failed
  * commit is undone in memory.
  */
+
 import type { Member } from '../../cluster/gossip/model/serf/serf-types.ts';
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
-import { nodeStatus } from '../../cluster/nodes/controller.ts';
 import { gossipVerdicts } from '../../cluster/nodes/model/node-tags.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
@@ -31,14 +31,12 @@ import {
 import type { Step } from '../../platform/store/controller/collection.ts';
 import { CommitLoop, type Turn } from '../../platform/store/controller/commit-loop.ts';
 import type { Paged, Store, TaskFilter, TaskPage, Write } from '../../platform/store/ports.ts';
-import type { Volumes } from '../../services/volumes/controller.ts';
 import { priorityOf } from '../model/placement/demand.ts';
 import { type Explanation, impossibleTask } from '../model/placement/explanation.ts';
 import {
   type AttemptRecord,
   completingAttempt,
   newTask,
-  type TaskGroup,
   type TaskRecord,
 } from '../model/records.ts';
 import {
@@ -56,6 +54,8 @@ import type { Batch, Send } from '../model/scheduler/outbox.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import { isTerminal, type TaskState } from '../model/states.ts';
 import type { Moment, Timing } from '../model/timing.ts';
+import { nodeStatus } from './node-status.ts';
+import type { DispatcherView, NewMember, Reconciler } from './reconciler.ts';
 
 /**
  * Node messages handled per commit, unless the backlog is large. Handling the whole backlog at once
@@ -70,12 +70,6 @@ const commitMessagesMax = 256;
  */
 const otherDaemonHeartbeats = 2;
 
-/** The read-only methods of the dispatcher. */
-export type DispatcherView = Pick<
-  Dispatcher,
-  'activeTasks' | 'membersOf' | 'node' | 'nodes' | 'task' | 'explain' | 'plan' | 'nodesFor'
->;
-
 export type CancelSignal = DataOf<'task_cancel'>['signal'];
 
 export interface StoreHealth {
@@ -84,43 +78,11 @@ export interface StoreHealth {
   readonly message: string | null;
 }
 
-/** A task that a reconciler creates. */
-export interface NewMember {
-  readonly owner: string;
-  readonly spec: TaskSpec;
-  readonly group: TaskGroup;
-}
-
-/** A reconciler's decisions for one turn. They are stored in that turn's commit. */
-export interface ReconcileResult {
-  readonly start: NewMember[];
-  readonly stop: { readonly taskId: string; readonly reason: string }[];
-  readonly steps: Step[];
-  /** Job arrays that have finished, so that tasks that depend on them can proceed. */
-  readonly ended?: readonly {
-    readonly id: string;
-    readonly state: TaskState;
-    readonly name: string;
-  }[];
-}
-
-/** The changes since the previous reconciliation. */
-export interface WhatChanged {
-  /** A node has connected, disconnected, or changed which work it accepts. */
-  readonly isFleetChanged: boolean;
-  /** Ids of the groups in which a task has changed. */
-  readonly changedGroups: ReadonlySet<string>;
-  /** The remaining queue capacity for new tasks. */
-  readonly places: PlacesLeft;
-}
-
-/** Starts and stops tasks to reach a desired state. Runs in every turn of the commit loop. */
-export interface Reconciler {
-  reconcile(at: Moment, tasks: Dispatcher, changed: WhatChanged): ReconcileResult;
-  /** Returns additional steps derived from the task changes in `batch`, for the same commit. */
-  counted?(at: Moment, batch: Batch): readonly Step[];
-  /** When to reconcile even if nothing changes, on the monotonic clock, or Infinity. */
-  wakeAt(): number;
+/** Records which node holds each volume. */
+interface VolumeTracker {
+  readonly places: ConstructorParameters<typeof Dispatcher>[1];
+  /** Returns the steps that record the volumes and caches that these tasks have created. */
+  madeFor(tasks: readonly TaskRecord[]): readonly Step[];
 }
 
 /**
@@ -133,7 +95,7 @@ export class Queue {
   readonly #random: RandomSource;
   readonly #dispatcher: Dispatcher;
   readonly #reconcilers: readonly Reconciler[];
-  readonly #volumes: Volumes | null;
+  readonly #volumes: VolumeTracker | null;
   #isFleetChanged = true;
   readonly #members = new Map<string, NodeRecord>();
   readonly links: Links;
@@ -155,7 +117,7 @@ export class Queue {
     /** If absent, the queue holds only submitted tasks. */
     reconcilers?: readonly Reconciler[];
     /** If absent, volumes are not tracked. */
-    volumes?: Volumes;
+    volumes?: VolumeTracker;
     /** If absent, each owner is a separate account. */
     accountOf?: AccountOf;
     /** This machine's memory, which determines the queue limits. Default: unlimited. */

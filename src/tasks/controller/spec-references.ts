@@ -4,7 +4,7 @@ import { usesLink, usesSecret, usesVolume } from '../../services/model/service.t
 import type { Groups } from '../arrays/controller/arrays.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import type { Schedules } from '../schedules/controller.ts';
-import type { DispatcherView } from './queue.ts';
+import type { DispatcherView } from './reconciler.ts';
 
 /** Maximum number of references listed in a response. */
 export const usersToldMax = 10;

@@ -24,7 +24,7 @@ import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { printable } from '../../lib/printable.ts';
 import { emptyDirectory } from '../../lib/system/remove-tree.ts';
-import type { Assignment } from '../model/executor.ts';
+import type { Assignment } from '../model/assignment.ts';
 import type { OutputTail } from '../model/outcome.ts';
 import { progressFile } from '../model/spec.ts';
 import type {

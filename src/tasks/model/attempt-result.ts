@@ -1,7 +1,7 @@
 /** Builds the `task_result` message that a worker sends when an attempt ends. */
 import { limits } from '../../lib/limits.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
-import type { Assignment } from './executor.ts';
+import type { Assignment } from './assignment.ts';
 import type { AttemptOutcome } from './outcome.ts';
 
 export type AttemptResult = DataOf<'task_result'>;

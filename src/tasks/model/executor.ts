@@ -10,9 +10,11 @@
  * resources stay reserved until it has ended; an `exclusive` attempt is killed when the lease
  * expires; a stale attempt reports no result.
  */
+
 import type { ClosingWay } from '../../cluster/lending/model/rules.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import type { DataOf, LinkMessage, OutgoingMessage } from '../../platform/link/model/messages.ts';
+import type { Assignment } from './assignment.ts';
 import {
   type AttemptResult,
   attemptResult,
@@ -22,8 +24,9 @@ import {
 } from './attempt-result.ts';
 import type { AttemptOutcome } from './outcome.ts';
 import { addResources, noResources, subtractResources } from './placement/candidate.ts';
-import { type Demand, demandOf, type Resources } from './placement/demand.ts';
+import { type Demand, demandOf } from './placement/demand.ts';
 import { type GpuReservation, GpuReservations } from './placement/gpu-reservations.ts';
+import type { Resources } from './placement/resources.ts';
 import type { Signal } from './scheduler/outbox.ts';
 import type { TaskSpec } from './spec.ts';
 import { defaultTiming, type Timing } from './timing.ts';
@@ -579,20 +582,6 @@ export interface LentNow {
   readonly closedBecause: string | null;
   /** What happens to running attempts while lending is closed. */
   readonly whenClosed: ClosingWay;
-}
-
-/** The worker's record of one assigned attempt. */
-export interface Assignment {
-  readonly taskId: string;
-  readonly attempt: number;
-  readonly spec: TaskSpec;
-  readonly leaseMs: number;
-  /** UUIDs of the GPUs reserved for it. */
-  readonly gpus?: readonly string[];
-  /** The owner's account, which selects the caches that the attempt uses. */
-  readonly account?: string;
-  /** Port numbers by their names in the spec. The node chooses them at start. */
-  readonly ports?: Readonly<Record<string, number>>;
 }
 
 /** Events that the executor handles. Times are monotonic ms. */

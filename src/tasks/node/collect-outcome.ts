@@ -7,13 +7,13 @@ import type { DriverExit } from '../../drivers/ports.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
-import type { Assignment } from '../model/executor.ts';
+import type { Assignment } from '../model/assignment.ts';
 import type { AttemptOutcome, KeptFiles, OutputTail } from '../model/outcome.ts';
 import { isolationLevels, type OutputFile } from '../model/spec.ts';
 import { notStarted } from '../model/states.ts';
 import type { ProducedFile } from '../ports/attempt-directories.ts';
 import { isAway, pauseBeforeRetry } from './feed-stdin.ts';
-import type { WorkerDeps } from './worker.ts';
+import type { WorkerDeps } from './worker-deps.ts';
 
 /** The JSON size of one entry in the output list, excluding its path. */
 const listedFileBytes = 140;

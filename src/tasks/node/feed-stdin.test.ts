@@ -4,9 +4,9 @@ import { PassThrough, Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { MusterError } from '../../lib/errors.ts';
-import type { Assignment } from '../model/executor.ts';
+import type { Assignment } from '../model/assignment.ts';
 import { feedStdin } from './feed-stdin.ts';
-import type { WorkerDeps } from './worker.ts';
+import type { WorkerDeps } from './worker-deps.ts';
 
 // `feedStdin` reads only these fields.
 const assignment = { taskId: 'a', attempt: 1 } as unknown as Assignment;

@@ -2,8 +2,8 @@
 import type { Readable, Writable } from 'node:stream';
 import { type MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import type { Assignment } from '../model/executor.ts';
-import type { WorkerDeps } from './worker.ts';
+import type { Assignment } from '../model/assignment.ts';
+import type { WorkerDeps } from './worker-deps.ts';
 
 /**
  * Feeds stdin to the attempt's process. After a disconnect, it retries and skips the bytes already

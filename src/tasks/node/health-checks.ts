@@ -8,7 +8,7 @@
 import type { Driver } from '../../drivers/ports.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { OwnPorts } from '../../lib/ports/network.ts';
-import type { Assignment } from '../model/executor.ts';
+import type { Assignment } from '../model/assignment.ts';
 import type { Readiness } from '../model/outcome.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import type { AttemptDirectories } from '../ports/attempt-directories.ts';

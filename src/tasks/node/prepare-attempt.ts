@@ -7,10 +7,10 @@ import { posix } from 'node:path';
 import type { ImageSource, Launch } from '../../drivers/ports.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
-import type { Assignment } from '../model/executor.ts';
+import type { Assignment } from '../model/assignment.ts';
 import { inputOfImage, isolationLevels, progressFile, type TaskSpec } from '../model/spec.ts';
 import { feedStdin } from './feed-stdin.ts';
-import type { WorkerDeps } from './worker.ts';
+import type { WorkerDeps } from './worker-deps.ts';
 
 export interface Preparation {
   readonly assignment: Assignment;

@@ -6,34 +6,21 @@
  * collected, and is retired once the controller acknowledges the result. Attempts keep running when
  * the daemon stops. An error in one attempt does not affect the others.
  */
+
 import { type Duplex, Readable } from 'node:stream';
-import type { GpuProbe } from '../../cluster/inventory/ports.ts';
-import type { AttemptKey, Driver, DriverCapabilities, DriverExit } from '../../drivers/ports.ts';
+import type { AttemptKey, DriverCapabilities, DriverExit } from '../../drivers/ports.ts';
 import { type ErrorCode, MusterError, toMusterError } from '../../lib/errors.ts';
-import type { Clock } from '../../lib/ports/clock.ts';
-import type { Log } from '../../lib/ports/log.ts';
-import type { OwnPorts } from '../../lib/ports/network.ts';
-import type { RegionFiles, RegionWay } from '../../memory/ports.ts';
-import type { DataOf, LinkMessage, OutgoingMessage } from '../../platform/link/model/messages.ts';
-import {
-  type Assignment,
-  Executor,
-  type ExecutorCommand,
-  type Lending,
-  type LentNow,
-} from '../model/executor.ts';
+import type { DataOf, LinkMessage } from '../../platform/link/model/messages.ts';
+import type { Assignment } from '../model/assignment.ts';
+import { Executor, type ExecutorCommand, type LentNow } from '../model/executor.ts';
 import type { AttemptOutcome, Readiness } from '../model/outcome.ts';
 import { noResources } from '../model/placement/candidate.ts';
 import { isolationLevels } from '../model/spec.ts';
-import type {
-  AttemptDirectories,
-  Pauses,
-  UnfinishedAttempt,
-} from '../ports/attempt-directories.ts';
-import type { ControllerFiles } from '../ports/controller-client.ts';
+import type { Pauses, UnfinishedAttempt } from '../ports/attempt-directories.ts';
 import { collectOutcome } from './collect-outcome.ts';
 import { HealthWatch, ProgressWatch } from './health-checks.ts';
 import { needsWayOut, prepareAttempt } from './prepare-attempt.ts';
+import type { WorkerDeps } from './worker-deps.ts';
 
 /** The I/O state of an attempt, from its assignment until it is retired. */
 interface ActiveAttempt {
@@ -524,40 +511,4 @@ export class Worker {
 function hostPortsOf({ spec: { ports } }: Assignment, hasOwnNetwork: boolean) {
   if (ports === undefined || !hasOwnNetwork) return ports;
   return Object.fromEntries(Object.keys(ports).map((name) => [name, {}]));
-}
-
-export interface WorkerDeps {
-  readonly driver: Driver;
-  readonly gpus: Pick<GpuProbe, 'access'>;
-  readonly directories: AttemptDirectories;
-  readonly ports: OwnPorts;
-  readonly files: ControllerFiles;
-  readonly clock: Clock;
-  readonly log: Log;
-  /** The name of this node, for `MUSTER_NODE`. */
-  nodeName(): string;
-  /** Default environment variables of every attempt, such as PATH and LANG. */
-  readonly baseEnv: Readonly<Record<string, string>>;
-  /** The resources that this node lends, given the driver's current capabilities. */
-  lend(capabilities: DriverCapabilities): Lending;
-  /**
-   * Fetches an attempt's secrets, by name. Rejects with UNAVAILABLE if the control link is down.
-   */
-  secretsOf(key: AttemptKey): Promise<Readonly<Record<string, string>>>;
-  /** Resolves a host directory that the node's owner shares; see `SharedDirectories.find`. */
-  sharedDirectory(path: string, isWhole: boolean): Promise<string>;
-  regionFiles(): Promise<RegionFiles>;
-  /**
-   * Requests access to an input region, or to a new region for an output. Rejects with UNAVAILABLE.
-   */
-  wayToRegion(
-    key: AttemptKey,
-    region: { readonly handle?: string; readonly size_bytes: number },
-  ): Promise<RegionWay>;
-  /** Called when an attempt cannot start because the disk is full or not writable. */
-  cannotWrite(): void;
-  /** Registers with the controllers again, to report changed capabilities. */
-  register(): void;
-  /** Returns false if the control link is down. The executor then resends the message later. */
-  send(draft: OutgoingMessage): boolean;
 }

@@ -1,7 +1,7 @@
 /** The interface to a node's on-disk storage for attempts. */
 import type { Readable } from 'node:stream';
 import type { AttemptKey } from '../../drivers/ports.ts';
-import type { Assignment } from '../model/executor.ts';
+import type { Assignment } from '../model/assignment.ts';
 import type { OutputTail } from '../model/outcome.ts';
 
 /** A file that a task produced, found after all of its processes have exited. */

@@ -1,9 +1,19 @@
 /** Controller module for schedules. */
+import type { Call } from '../../accounts/controller/audit.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { limits } from '../../lib/limits.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
+import { type KnownCaller, requireRole } from '../../platform/http/api/caller.ts';
+import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
+import { noSuch, refuseTooMany } from '../../platform/store/controller/collection.ts';
 import type { Queue } from '../controller/queue.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
-import { schedules as scheduleEndpoints } from './api.ts';
-import { Schedules, scheduleOperations } from './controller.ts';
+import type { TaskSpec } from '../model/spec.ts';
+import { type ScheduleView, schedules as scheduleEndpoints } from './api.ts';
+import { Schedules } from './controller.ts';
+import { nextRun, type ScheduleProgress, type ScheduleRecord } from './model/schedule.ts';
 
 interface SchedulesDeps {
   later(): { readonly queue: Queue; readonly tasks: TaskOperations };
@@ -17,4 +27,108 @@ export function schedulesModule({ store, clock }: ControllerContext, { later }: 
       endpoints.add(scheduleEndpoints, scheduleOperations({ ...later(), schedules, clock })),
   };
   return { ...module, schedules };
+}
+
+/** Returns the handlers of the schedule endpoints. */
+export function scheduleOperations(deps: {
+  readonly schedules: Schedules;
+  readonly tasks: TaskOperations;
+  readonly clock: Clock;
+  readonly queue: Pick<Queue, 'refuseImpossible' | 'refuseFull' | 'decided'>;
+}): Operations<typeof scheduleEndpoints, Call> {
+  const { schedules, tasks, clock, queue } = deps;
+  const view = (schedule: ScheduleRecord) =>
+    viewOf(schedule, schedules.progressOf(schedule), clock.wallNow());
+  const findForUpdate = (caller: KnownCaller, id: string): ScheduleRecord => {
+    const named = schedules.all.filter(({ spec }) => spec.name === id);
+    const own = named.findLast((schedule) => tasks.isOwner(caller, schedule));
+    const schedule = schedules.find(id.toLowerCase()) ?? own ?? named.at(-1);
+    const names = schedules.all.flatMap(({ spec }) => spec.name ?? []);
+    if (schedule === undefined) throw noSuch('schedule', id, names);
+    if (!tasks.isOwner(caller, schedule)) requireRole(caller, 'operator');
+    return schedule;
+  };
+  const pause = async (id: string, isPaused: boolean, { caller, commit }: Call) => {
+    const schedule = findForUpdate(caller, id);
+    if (!isPaused) tasks.checkLinks(caller, schedule.spec);
+    return view(await schedules.save({ ...schedule, isPaused }, commit));
+  };
+  return {
+    list: (page) => {
+      const { items, total } = pageOf(schedules.all, page);
+      return { items: items.map(view), total };
+    },
+    create: async (request, { caller, commit }) => {
+      const { cron, zone = 'UTC', overlap = 'skip', missed = 'run' } = request;
+      // The schema describes TaskSpec and only the wire type is read-only, so a copy is safe to
+      // cast.
+      const spec = structuredClone(request.spec as TaskSpec);
+      const createdAt = clock.wallNow();
+      if (nextRun({ cron, zone }, createdAt) === null) throw neverDue(cron);
+      const once = (['after', 'start_at', 'stdin'] as const).find((field) => spec[field]);
+      if (once !== undefined) throw onlyOnce(once);
+      await tasks.check(spec);
+      tasks.refuseForeign(caller, spec);
+      queue.refuseImpossible(spec);
+      refuseTooMany('schedules', schedules.all, caller.principal.actor, limits.schedulesMax);
+      const state = { overlap, missed, isPaused: false };
+      const definition = { owner: caller.principal.actor, createdAt, spec, cron, zone, ...state };
+      return view(await schedules.add(definition, commit));
+    },
+    pause: ({ id }, call) => pause(id, true, call),
+    resume: ({ id }, call) => pause(id, false, call),
+    run: async ({ id }, { caller, commit }) => {
+      const schedule = findForUpdate(caller, id);
+      tasks.checkLinks(caller, schedule.spec);
+      queue.refuseFull(schedule.owner, schedule.spec);
+      await schedules.runNow(schedule, commit);
+      // Wait for the tick, so that the response has the id of the new task for the caller to
+      // follow.
+      await queue.decided();
+      return view(schedule);
+    },
+    remove: async ({ id }, { caller, commit }) => {
+      const schedule = findForUpdate(caller, id);
+      const removed = view(schedule);
+      await schedules.remove(schedule, commit);
+      return removed;
+    },
+  };
+}
+
+function viewOf(
+  schedule: ScheduleRecord,
+  { nextAt, runs, skipped, last }: ScheduleProgress,
+  wallNow: number,
+): ScheduleView {
+  const { id, spec, cron, zone, overlap, missed, owner } = schedule;
+  return {
+    id,
+    cron,
+    zone,
+    overlap,
+    missed,
+    owner,
+    runs,
+    skipped,
+    name: spec.name ?? null,
+    is_paused: schedule.isPaused,
+    next_at: isoTimeOrNull(schedule.isPaused ? null : (nextAt ?? nextRun(schedule, wallNow))),
+    last_task_id: last?.taskId ?? null,
+    last_state: last?.state ?? null,
+    command: spec.command,
+    created_at: isoTime(schedule.createdAt),
+  };
+}
+
+function neverDue(cron: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', 'the cron expression matches no future date', {
+    details: cron,
+  });
+}
+
+function onlyOnce(field: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', 'this field is not allowed in a schedule', {
+    details: `${field} applies only to a task that runs once`,
+  });
 }

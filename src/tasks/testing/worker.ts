@@ -1,7 +1,7 @@
 /** A test harness for the executor. */
 import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
+import type { Assignment } from '../model/assignment.ts';
 import {
-  type Assignment,
   Executor,
   type ExecutorCommand,
   type ExecutorInput,

@@ -19,12 +19,8 @@ import {
   publicKeyBytes,
   uniqueNodeName,
 } from '../../identity/model/node-id.ts';
-import type {
-  ClusterRecord,
-  LocalRole,
-  NodeRecord,
-  NodeRole,
-} from '../../identity/model/node-record.ts';
+import type { ClusterRecord, NodeRecord } from '../../identity/model/node-record.ts';
+import type { LocalRole, NodeRole } from '../../identity/model/node-roles.ts';
 import type { Authority } from '../../identity/ports.ts';
 import { lanNames } from '../../pki/model/certificates.ts';
 import { joinStatement, renewalStatement } from '../model/approval.ts';

@@ -9,11 +9,8 @@ import type { Store } from '../../../platform/store/ports.ts';
 import type { AuditRecord } from '../../../tasks/model/records.ts';
 import { addressText } from '../../gossip/model/swim/address.ts';
 import { cleanNodeName } from '../../identity/model/node-id.ts';
-import {
-  type ClusterRecord,
-  type NodeRecord,
-  nodeRoles,
-} from '../../identity/model/node-record.ts';
+import type { ClusterRecord, NodeRecord } from '../../identity/model/node-record.ts';
+import { nodeRoles } from '../../identity/model/node-roles.ts';
 import type { Authority, MakeCertificateRequest, NodeIdentity } from '../../identity/ports.ts';
 import { lanNames } from '../../pki/model/certificates.ts';
 import type { ControllerAddress, JoinAnswer } from '../model/join-messages.ts';

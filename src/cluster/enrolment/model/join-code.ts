@@ -13,7 +13,7 @@ import {
 } from '../../../lib/bytes.ts';
 import { type Parsed, wrong } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
-import type { LocalRole, NodeRole } from '../../identity/model/node-record.ts';
+import type { LocalRole, NodeRole } from '../../identity/model/node-roles.ts';
 
 /**
  * A decoded join code. Its text form is `muster1-` followed by groups of base32 that encode (in bytes):

@@ -18,7 +18,8 @@ import {
 } from '../model/serf/messages.ts';
 import { type Address, ipToBytes } from '../model/swim/address.ts';
 import { ack, indirectPing, messageTypes, nack } from '../model/wire/messages.ts';
-import { makePacket, openPacket, type WireSettings } from '../model/wire/packet.ts';
+import { makePacket, openPacket } from '../model/wire/packet.ts';
+import type { WireSettings } from '../model/wire/settings.ts';
 import { decode, encodeMessage } from '../model/wire/struct.ts';
 
 /** Times at which pending checks are sent, to tolerate packet loss. */

@@ -1,13 +1,7 @@
 /** The stored records of nodes and of the cluster. */
-import type { ApiRole } from '../../../accounts/model/roles.ts';
+
 import type { CaState } from '../../pki/model/ca-rotation.ts';
-
-/** The roles that a node can have. A cluster's first node has all of them. */
-export const nodeRoles = ['controller', 'worker', 'gateway', 'memory'] as const;
-export type NodeRole = (typeof nodeRoles)[number];
-
-/** The API role of a user who runs the CLI locally on a node. */
-export type LocalRole = ApiRole | 'none';
+import type { LocalRole, NodeRole } from './node-roles.ts';
 
 /** Default roles of a joining node. */
 export const defaultRoles: readonly NodeRole[] = ['worker', 'memory'];

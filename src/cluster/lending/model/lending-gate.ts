@@ -3,7 +3,7 @@
  * tasks.
  */
 import { formatDuration } from '../../../lib/duration.ts';
-import type { Resources } from '../../../tasks/model/placement/demand.ts';
+import type { Resources } from '../../../tasks/model/placement/resources.ts';
 import { Hours, momentText, type ZoneOffset } from './hours.ts';
 import type { LendingRules, LendingState } from './rules.ts';
 

@@ -5,7 +5,7 @@ import { limits } from '../../../lib/limits.ts';
 import { type Static, type TSchema, Type } from '../../../lib/schema.ts';
 import { formatSize } from '../../../lib/size.ts';
 import { WallMs } from '../../../lib/wall-time.ts';
-import type { Resources } from '../../../tasks/model/placement/demand.ts';
+import type { Resources } from '../../../tasks/model/placement/resources.ts';
 import { Hours } from './hours.ts';
 
 /** What happens to running tasks when lending stops. */

@@ -10,11 +10,8 @@ import { MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
 import { printable } from '../../../lib/printable.ts';
 import type { ActiveJoinCodeView, JoinCodeView, JoinRequestView } from '../../enrolment/api.ts';
-import {
-  defaultLocalRole,
-  type LocalRole,
-  type NodeRole,
-} from '../../identity/model/node-record.ts';
+import { defaultLocalRole } from '../../identity/model/node-record.ts';
+import type { LocalRole, NodeRole } from '../../identity/model/node-roles.ts';
 import type { LocalRoleView, NodeView } from '../api.ts';
 import type { NodeState } from '../model/liveness.ts';
 import { digitsText, joinRequestView, machineView, nodeListView, nodeView } from './views.ts';

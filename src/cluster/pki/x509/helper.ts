@@ -9,10 +9,10 @@ import type {
   IssuedCertificate,
 } from '../../identity/ports.ts';
 import { backdateMs, mayVouchFor, nodeCertificateMs } from '../model/certificates.ts';
-import { makeAuthority } from './authority.ts';
-import { checkRequest, createRequest, readCertificateRequest } from './certificate-request.ts';
 import { importKeyPair, newSerial, signatureAlgorithm, x509Library } from './library.ts';
+import { makeAuthority } from './make-authority.ts';
 import { isPermittedAddress } from './name-constraints.ts';
+import { checkRequest, createRequest, readCertificateRequest } from './pkcs10.ts';
 
 /** The helper's operations. Arguments and results are plain data. */
 export const work = {

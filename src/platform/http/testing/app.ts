@@ -4,8 +4,8 @@ import { createSystemClock } from '../../../lib/system/clock.ts';
 import { createApp } from '../app.ts';
 import type { App } from '../app-types.ts';
 import { Authenticator, Peers } from '../authenticate.ts';
-import { BodyDeadline } from '../read-body.ts';
-import { serverTiming } from '../server.ts';
+import { BodyDeadline } from '../body-deadline.ts';
+import { serverTiming } from '../server-timing.ts';
 import { FailedSignins } from '../signin-throttle.ts';
 
 /** Returns an app without routes, accounts or cluster members. */

@@ -9,7 +9,7 @@ import { parseDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { parseSize } from '../../../lib/size.ts';
 import type { TaskSpec } from '../../../tasks/model/spec.ts';
-import type { Place } from './read.ts';
+import type { Place } from './place.ts';
 
 /** A Compose service, filled in as its keys are parsed. */
 export interface ComposeService {

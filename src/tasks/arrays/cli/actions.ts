@@ -12,7 +12,7 @@ import { MusterError } from '../../../lib/errors.ts';
 import { collectInputs, type Input, uploadInputs } from '../../cli/inputs.ts';
 import { tell } from '../../cli/notices.ts';
 import { fetchHint, prepareDirectory } from '../../cli/outputs.ts';
-import { prepareSpec } from '../../cli/run.ts';
+import { prepareSpec } from '../../cli/prepare-spec.ts';
 import type { RunOptions } from '../../cli/spec.ts';
 import type { TaskEnd } from '../../cli/views.ts';
 import type { FileRef } from '../../model/spec.ts';

@@ -9,7 +9,7 @@ import {
 } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
 import type { Notices } from '../../controller/notifications.ts';
-import type { ReconcileResult, Reconciler, WhatChanged } from '../../controller/queue.ts';
+import type { ReconcileResult, Reconciler, WhatChanged } from '../../controller/reconciler.ts';
 import type { PlacesLeft } from '../../model/scheduler/active-tasks.ts';
 import type { Dispatcher } from '../../model/scheduler/dispatcher.ts';
 import type { Batch } from '../../model/scheduler/outbox.ts';

@@ -1,6 +1,7 @@
 /** The view of a node that placement uses, and arithmetic on resources. */
-import type { Resources } from './demand.ts';
+
 import type { NodeGpus } from './node-gpus.ts';
+import type { Resources } from './resources.ts';
 import type { VolumePlaces } from './volume-locations.ts';
 
 /** A node as the scheduler sees it. */

@@ -1,9 +1,10 @@
 /**
  * Converts a task spec to a `Demand`: the resource request and constraints that placement checks.
  */
+
 import { limits } from '../../../lib/limits.ts';
 import { isolationLevels, priorities, type TaskSpec } from '../spec.ts';
-import type { LentGpu } from './node-gpus.ts';
+import type { GpuDemand, Resources } from './resources.ts';
 import { type Where, whereOf } from './selector.ts';
 
 /** Default memory reservation of a task: enough for a small interpreter. */
@@ -12,23 +13,6 @@ export const defaultMemoryBytes = 64 * 2 ** 20;
 export const defaultCpus = 1;
 /** A service reserves no CPU by default, because it is mostly idle and tasks need whole CPUs. */
 const defaultServiceCpus = 0;
-
-/** Countable resources. CPUs are counted in thousandths, so that sums are exact. */
-export interface Resources {
-  readonly milliCpus: number;
-  readonly memoryBytes: number;
-}
-
-/** A task's GPU request. */
-export interface GpuDemand {
-  readonly count: number;
-  /** Memory to reserve on each shared GPU, or null for exclusive use. */
-  readonly memoryBytes: number | null;
-  /** Minimum compute capability, such as 8.6, or null for any. */
-  readonly computeCapability: number | null;
-  /** Filter from the node selector. If absent, any GPU is acceptable. */
-  readonly isWanted?: (gpu: LentGpu) => boolean;
-}
 
 /** A task's resource request and placement constraints. */
 export interface Demand {

@@ -4,8 +4,8 @@ import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
 import type { Gpu } from '../../../cluster/inventory/model/schemas.ts';
 import { testGpu } from '../../testing/cluster.ts';
-import type { GpuDemand } from './demand.ts';
 import { lentGpu, NodeGpus } from './node-gpus.ts';
+import type { GpuDemand } from './resources.ts';
 
 const gib = 2 ** 30;
 const alone = (count = 1): GpuDemand => ({ count, memoryBytes: null, computeCapability: null });

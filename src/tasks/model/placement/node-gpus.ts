@@ -1,33 +1,8 @@
 /** Decides which of a node's GPUs are schedulable, and selects GPUs for a task. */
-import type { Gpu } from '../../../cluster/inventory/model/schemas.ts';
-import type { GpuDemand } from './demand.ts';
-import { GpuReservations } from './gpu-reservations.ts';
 
-/** A GPU that is available to tasks. */
-export interface LentGpu {
-  readonly id: number;
-  readonly uuid: string;
-  readonly model: string;
-  readonly memoryBytes: number;
-  /** Free memory at the last measurement. */
-  readonly freeBytes: number;
-  /** Such as 8.9, or null if unknown. */
-  readonly computeCapability: number | null;
-  /** The higher of compute and memory utilisation, rounded to quarters (0–4) to ignore noise. */
-  readonly takenQuarters: number;
-  /** Temperature in tens of °C, rounded down. */
-  readonly warmth: number;
-  /** Whether the GPU is saturated, or hot enough to throttle. */
-  readonly isStrained: boolean;
-  /** Whether the GPU is in exclusive compute mode, which allows one process at a time. */
-  readonly isExclusive: boolean;
-  /** Whether processes that are not Muster tasks are using the GPU. */
-  readonly hasOthers: boolean;
-  /** PCIe bandwidth, as the equivalent number of PCIe 1.0 lanes. */
-  readonly lanes: number;
-  /** GPU memory in use, in bytes, by task id. */
-  readonly usedByTask: ReadonlyMap<string, number>;
-}
+import type { Gpu } from '../../../cluster/inventory/model/schemas.ts';
+import { GpuReservations } from './gpu-reservations.ts';
+import type { GpuDemand, LentGpu } from './resources.ts';
 
 /** Maximum number of unusable GPUs per node that an explanation lists. */
 const brokenMax = 4;

@@ -5,9 +5,10 @@ import * as fc from '../../../../tests/support/properties.ts';
 import { limits } from '../../../lib/limits.ts';
 import type { TaskSpec } from '../spec.ts';
 import { addResources, type Candidate, noResources, subtractResources } from './candidate.ts';
-import { demandKey, demandOf, type Resources } from './demand.ts';
+import { demandKey, demandOf } from './demand.ts';
 import { NodeGpus } from './node-gpus.ts';
 import { couldEverFit, explain, place } from './place.ts';
+import type { Resources } from './resources.ts';
 import { rules } from './rules.ts';
 import { VolumePlaces } from './volume-locations.ts';
 

@@ -2,7 +2,8 @@
 import { limits } from '../../../lib/limits.ts';
 import { isolationLevels } from '../spec.ts';
 import type { Candidate } from './candidate.ts';
-import type { Demand, GpuDemand } from './demand.ts';
+import type { Demand } from './demand.ts';
+import type { GpuDemand } from './resources.ts';
 
 /**
  * One placement rule. A `lasting` rule checks static properties of a node, and the others check its

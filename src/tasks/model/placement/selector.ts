@@ -8,7 +8,7 @@ import {
 } from '../../../lib/filter.ts';
 import type { TaskSpec } from '../spec.ts';
 import type { Candidate } from './candidate.ts';
-import type { LentGpu } from './node-gpus.ts';
+import type { LentGpu } from './resources.ts';
 
 /**
  * A parsed node selector. It has the syntax of the console's filter: `vram>8g os:debian -rack:2`.

@@ -7,36 +7,21 @@
  * `taskTransitions` and recorded in the outbox, and a task leaves the set when it reaches a
  * terminal state.
  */
+
 import { MusterError } from '../../../lib/errors.ts';
 import { Heap } from '../../../lib/heap.ts';
 import { limits } from '../../../lib/limits.ts';
 import { type AttemptOutcome, lastWords, type Readiness, withoutTails } from '../outcome.ts';
-import { type Demand, demandKey, demandOf } from '../placement/demand.ts';
 import type { TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
 import { isTerminal, mayBecome, type TaskState } from '../states.ts';
 import type { Moment, Timing } from '../timing.ts';
+import { ActiveTask, slotLength, slotsOf } from './active-task.ts';
 import { type AttemptEnd, afterAttempt, backOffMsMax } from './after-attempt.ts';
 import { Dependents } from './dependencies.ts';
 import type { Fall } from './fleet-node.ts';
-import type { AttemptRef, Batch, Outbox } from './outbox.ts';
-import { type Decisions, ReadyQueue, type ReadyTask } from './ready-queue.ts';
-
-/** Number of characters of spec JSON that occupy one queue slot. */
-const slotLength = 4096;
-/**
- * Weight of a node selector's characters: the compiled selector uses far more memory than its text.
- */
-const whereFactor = 100;
-
-/**
- * Returns a task's size in queue slots. Unfinished tasks are held in memory, so a large spec takes
- * several.
- */
-function slotsOf(spec: TaskSpec): number {
-  const where = spec.requirements?.node ?? '';
-  return Math.ceil((JSON.stringify(spec).length + where.length * whereFactor) / slotLength);
-}
+import type { Batch, Outbox } from './outbox.ts';
+import { type Decisions, ReadyQueue } from './ready-queue.ts';
 
 /** The capacity of the queue, in slots. */
 export interface QueueRoom {
@@ -52,80 +37,6 @@ export function roomIn(memoryBytes: number): QueueRoom {
   const share = Math.min(1, memoryBytes / 4 / slotLength / limits.activeTasksMax);
   const of = (places: number) => Math.floor(share * places);
   return { all: of(limits.activeTasksMax), own: of(limits.ownActiveTasksMax) };
-}
-
-/** An unfinished task: its record, and transient state that only the dispatcher needs. */
-export class ActiveTask implements ReadyTask {
-  readonly record: TaskRecord;
-  readonly order: number;
-  readonly account: string;
-  demand: Demand;
-  demandKey: string;
-  /** Number of queue slots that the task occupies. */
-  readonly places: number;
-  /** Whether the task has been inserted into the store. */
-  isStored: boolean;
-  /** When the last progress report was accepted. */
-  saidMs = Number.NEGATIVE_INFINITY;
-  /** Readiness of the current attempt as reported by its node, or null if none was reported. */
-  readiness: Readiness | null = null;
-  /** Description of how the previous attempt ended, or null if this controller has not seen one. */
-  endedBefore: string | null = null;
-  /** Ids of the dependencies that have not ended. Absent if the task has no dependencies. */
-  waitsFor?: Set<string>;
-  /**
-   * The nodes that became unresponsive right after this task started on them, in consecutive
-   * attempts.
-   */
-  falls: readonly Fall[] = [];
-
-  /**
-   * @param order See `ReadyTask`.
-   * @param account The account of the task's owner, which may be an API key.
-   */
-  constructor(record: TaskRecord, isStored: boolean, order = 0, account = record.owner) {
-    this.record = record;
-    this.order = order;
-    this.account = account;
-    const { group } = record;
-    // Replicas are spread across nodes unless they are packed. Array elements are spread only on
-    // request.
-    const { placement } = record.spec;
-    const isApart = placement === undefined ? group?.index === undefined : placement === 'spread';
-    const apart = isApart ? group?.id : null;
-    this.demand = demandOf(record.spec, apart, account);
-    this.demandKey = demandKey(this.demand, record.priority);
-    this.places = slotsOf(record.spec);
-    this.isStored = isStored;
-  }
-
-  get id(): string {
-    return this.record.id;
-  }
-
-  /** Identifies the current attempt in link messages. */
-  get ref(): AttemptRef {
-    return { task_id: this.record.id, attempt: this.record.attempt };
-  }
-
-  get priority(): number {
-    return this.record.priority;
-  }
-
-  get isReady(): boolean {
-    return this.record.state === 'queued';
-  }
-
-  /** Whether the task is running and ready. A task without ports is ready as soon as it runs. */
-  get isServing(): boolean {
-    const { state, spec } = this.record;
-    return state === 'running' && (spec.ports === undefined || this.readiness?.is_ready === true);
-  }
-
-  /** Whether a node holds the current attempt. */
-  get isPlaced(): boolean {
-    return this.record.state === 'assigned' || this.record.state === 'running';
-  }
 }
 
 /** Minimum interval between progress reports. Nodes poll for progress slightly less often. */

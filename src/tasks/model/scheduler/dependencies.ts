@@ -4,7 +4,7 @@
 import { MusterError } from '../../../lib/errors.ts';
 import type { AfterEnd, TaskSpec } from '../spec.ts';
 import { isTerminal, type TaskState } from '../states.ts';
-import type { ActiveTask } from './active-tasks.ts';
+import type { ActiveTask } from './active-task.ts';
 
 /** Whether a dependency's final state is the outcome that the dependent task requires. */
 function isSatisfied(required: AfterEnd, state: TaskState): boolean {

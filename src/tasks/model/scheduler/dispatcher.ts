@@ -23,13 +23,13 @@ import type { TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
 import type { TaskState } from '../states.ts';
 import { defaultTiming, type Moment, type Timing } from '../timing.ts';
-import { type AccountOf, type ActiveTask, ActiveTasks } from './active-tasks.ts';
+import type { ActiveTask, AttemptRef } from './active-task.ts';
+import { type AccountOf, ActiveTasks } from './active-tasks.ts';
 import { type AttemptEnd, lossMs } from './after-attempt.ts';
 import { type AccountLimits, Shares } from './fair-share.ts';
 import { Fleet } from './fleet.ts';
 import type { FleetNode, Member } from './fleet-node.ts';
 import {
-  type AttemptRef,
   ackDraft,
   assignDraft,
   type Batch,

@@ -17,10 +17,11 @@ import {
 import { limits } from '../../../lib/limits.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import { addResources, noResources, subtractResources } from '../placement/candidate.ts';
-import type { Demand, Resources } from '../placement/demand.ts';
+import type { Demand } from '../placement/demand.ts';
 import type { GpuHolder } from '../placement/gpu-reservations.ts';
 import { NodeGpus } from '../placement/node-gpus.ts';
 import type { RankedNode } from '../placement/rankings.ts';
+import type { Resources } from '../placement/resources.ts';
 import { freeMemory } from '../placement/rules.ts';
 import { VolumePlaces } from '../placement/volume-locations.ts';
 import type { Timing } from '../timing.ts';

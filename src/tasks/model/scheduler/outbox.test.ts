@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { newRecord } from '../../testing/cluster.ts';
 import type { AttemptRecord } from '../records.ts';
-import { ActiveTask } from './active-tasks.ts';
+import { ActiveTask } from './active-task.ts';
 import { ackDraft, type Batch, Outbox, type Send } from './outbox.ts';
 
 const send = (id: string): Send => ({ nodeId: 'a', session: 1, draft: ackDraft(id, null) });

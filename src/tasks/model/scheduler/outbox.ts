@@ -1,7 +1,8 @@
 /** Collects the dispatcher's decisions into batches, and builds its messages to nodes. */
+
 import type { DataOf, OutgoingMessage } from '../../../platform/link/model/messages.ts';
 import type { AttemptRecord, TaskRecord } from '../records.ts';
-import type { ActiveTask } from './active-tasks.ts';
+import type { ActiveTask, AttemptRef } from './active-task.ts';
 
 /** A message to a node. It is dropped if the session has closed. */
 export interface Send {
@@ -104,12 +105,6 @@ export class Outbox {
     this.#attempts = attempts.filter(({ taskId }) => !discarded.has(taskId));
     this.#sends = [...batch.sends, ...this.#sends];
   }
-}
-
-/** Identifies an attempt in link messages. */
-export interface AttemptRef {
-  readonly task_id: string;
-  readonly attempt: number;
 }
 
 export type Signal = DataOf<'task_cancel'>['signal'];

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { newRecord, registration } from '../../testing/cluster.ts';
 import { defaultTiming } from '../timing.ts';
-import { ActiveTask } from './active-tasks.ts';
+import { ActiveTask } from './active-task.ts';
 import { Shares } from './fair-share.ts';
 import { FleetNode } from './fleet-node.ts';
 import { Reservation } from './reservation.ts';

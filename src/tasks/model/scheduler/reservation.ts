@@ -5,7 +5,7 @@
 import { addResources, noResources } from '../placement/candidate.ts';
 import { rules } from '../placement/rules.ts';
 import type { Moment } from '../timing.ts';
-import type { ActiveTask } from './active-tasks.ts';
+import type { ActiveTask } from './active-task.ts';
 import type { Shares } from './fair-share.ts';
 import type { FleetNode } from './fleet-node.ts';
 

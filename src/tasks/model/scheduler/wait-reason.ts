@@ -5,7 +5,7 @@ import type { Demand } from '../placement/demand.ts';
 import type { Explanation, RuleVerdict } from '../placement/explanation.ts';
 import { ableVerdicts, blockerOf, blockersText, explain, listed } from '../placement/place.ts';
 import { progressOf } from '../states.ts';
-import type { ActiveTask } from './active-tasks.ts';
+import type { ActiveTask } from './active-task.ts';
 import type { AccountLimits } from './fair-share.ts';
 import type { FleetNode } from './fleet-node.ts';
 import type { Reservation } from './reservation.ts';

@@ -4,7 +4,7 @@ import type { SwimMember, Versions } from '../swim/member.ts';
 import type { Profile } from '../swim/profile.ts';
 import type { SwimRandom } from '../swim/random.ts';
 import type { SwimOutput } from '../swim/swim-types.ts';
-import type { WireSettings } from '../wire/packet.ts';
+import type { WireSettings } from '../wire/settings.ts';
 import { decode, dictionary, encodeMessage, text } from '../wire/struct.ts';
 import type { Snapshot } from './snapshot.ts';
 

@@ -24,8 +24,8 @@ import {
   joinMessages,
   makePacket,
   openPacket,
-  type WireSettings,
 } from '../wire/packet.ts';
+import type { WireSettings } from '../wire/settings.ts';
 import {
   encodePushPull,
   makeStreamBytes,

@@ -25,7 +25,8 @@ import {
   nack,
   ping,
 } from './messages.ts';
-import { joinMessages, openPacket, type WireSettings } from './packet.ts';
+import { joinMessages, openPacket } from './packet.ts';
+import type { WireSettings } from './settings.ts';
 import { encodePushPull, StreamDecoder, type StreamMessage } from './stream.ts';
 import { decode, encodeMessage, type WireType } from './struct.ts';
 

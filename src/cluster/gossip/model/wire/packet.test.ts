@@ -4,7 +4,8 @@ import { test } from 'node:test';
 import { makeAesGcmKey } from '../../cipher.ts';
 import { KeyRing } from './key-ring.ts';
 import { messageTypes } from './messages.ts';
-import { makePacket, openPacket, type WireSettings } from './packet.ts';
+import { makePacket, openPacket } from './packet.ts';
+import type { WireSettings } from './settings.ts';
 
 const message = Uint8Array.of(messageTypes.nack, 1, 2, 3);
 const unencrypted: WireSettings = {

@@ -2,28 +2,15 @@
  * Framing of memberlist's UDP packets: label, encryption, checksum, compression and compound
  * messages.
  */
+
 import { crc32 } from 'node:zlib';
 import { allocateBytes, concatBytes, equalBytes, readUint32 } from '../../../../lib/bytes.ts';
 import { compressMessage, decompressBody } from './compression.ts';
-import { type KeyRing, type SealVersion, seal, unseal } from './key-ring.ts';
+import { seal, unseal } from './key-ring.ts';
 import { wireLimits } from './limits.ts';
 import { messageTypes } from './messages.ts';
+import type { WireSettings } from './settings.ts';
 import { labelHeader, splitLabel } from './stream.ts';
-
-/** Framing settings. The label and keys must match across the cluster. */
-export interface WireSettings {
-  /** Separates clusters on one network. Empty means no label. */
-  readonly label: Uint8Array;
-  /** Null disables encryption. */
-  readonly keyRing: KeyRing | null;
-  readonly sealVersion: SealVersion;
-  /**
-   * Compress outgoing messages if that makes them smaller. Incoming ones are always decompressed.
-   */
-  readonly compress: boolean;
-  /** Returns 12 random bytes. */
-  readonly makeNonce: () => Uint8Array;
-}
 
 /** The reason for dropping a packet. The SWIM layer has a counter for each. */
 export type PacketProblem = 'label' | 'key' | 'checksum' | 'malformed';

@@ -18,7 +18,7 @@ import {
   userMessageHeader,
 } from './messages.ts';
 import { MsgpackReader, MsgpackWriter } from './msgpack.ts';
-import type { WireSettings } from './packet.ts';
+import type { WireSettings } from './settings.ts';
 import type { WireType } from './struct.ts';
 
 /** Frames one message for a stream: compresses it, encrypts it and adds the label. */

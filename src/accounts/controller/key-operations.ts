@@ -1,0 +1,62 @@
+/** Handlers for the API key endpoints. */
+import { MusterError } from '../../lib/errors.ts';
+import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
+import { makerOf, userOf } from '../../platform/http/api/caller.ts';
+import type { Operations } from '../../platform/http/api/endpoint.ts';
+import type { keys as endpoints, KeyView } from '../api/keys.ts';
+import type { ApiKeyRecord } from '../model/api-key.ts';
+import type { Call } from './audit.ts';
+import type { Identities } from './identities.ts';
+import { Keys } from './keys.ts';
+
+export function keyOperations({
+  keys,
+  identities,
+}: {
+  readonly keys: Keys;
+  readonly identities: Identities;
+}): Operations<typeof endpoints, Call> {
+  return {
+    list: () => keys.list().map(keyView),
+    async create({ expires_in_ms: expiresInMs = null, ...request }, { caller, commit }) {
+      const newKey = { ...request, expiresInMs, user: userOf(caller), maker: makerOf(caller) };
+      const { record, key } = await keys.create(newKey, commit);
+      return { ...keyView(record), key };
+    },
+    /**
+     * Also revokes all credentials created with the key. Rejects with CONFLICT if they include the
+     * caller's.
+     */
+    async remove({ id }, { caller, commit }) {
+      const key = keys.get(id);
+      const isItself = caller.principal.kind === 'key' && caller.principal.keyId === key.id;
+      if (!isItself && identities.isMadeWith(makerOf(caller), key.id))
+        throw selfRevocationError(key);
+      const revocations = () => identities.endAllOf({ kind: 'key', id: key.id });
+      return keyView(await keys.remove(key.id, commit.with(revocations)));
+    },
+  };
+}
+
+function selfRevocationError({ name }: ApiKeyRecord): MusterError {
+  return new MusterError(
+    'CONFLICT',
+    'cannot remove this key: your current credential was created with it and would be revoked too',
+    {
+      details: name,
+      suggestion: 'remove it locally on the controller, or with a key that was created there',
+    },
+  );
+}
+
+function keyView(record: ApiKeyRecord): KeyView {
+  return {
+    id: record.id,
+    name: record.name,
+    role: record.role,
+    scopes: record.scopes ?? null,
+    user: record.user ?? null,
+    created_at: isoTime(record.createdAt),
+    expires_at: isoTimeOrNull(record.expiresAt),
+  };
+}

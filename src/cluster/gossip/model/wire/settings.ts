@@ -1,0 +1,17 @@
+/** The settings shared by the packet and stream encodings. */
+import type { KeyRing, SealVersion } from './key-ring.ts';
+
+/** Framing settings. The label and keys must match across the cluster. */
+export interface WireSettings {
+  /** Separates clusters on one network. Empty means no label. */
+  readonly label: Uint8Array;
+  /** Null disables encryption. */
+  readonly keyRing: KeyRing | null;
+  readonly sealVersion: SealVersion;
+  /**
+   * Compress outgoing messages if that makes them smaller. Incoming ones are always decompressed.
+   */
+  readonly compress: boolean;
+  /** Returns 12 random bytes. */
+  readonly makeNonce: () => Uint8Array;
+}

@@ -1,0 +1,44 @@
+/** The parts of the daemon that CLI commands load on demand. */
+import type { DiscoveryView, RunningNodeView } from '../../cluster/discovery/api.ts';
+import type { DoctorReport } from '../../cluster/doctor/model/diagnose.ts';
+import type { Config } from '../../platform/config/model/config.ts';
+import type { DaemonReport } from '../model/start-report.ts';
+
+interface DaemonModule {
+  /** Runs the node until it is stopped; resolves with the exit code. */
+  main(argv: readonly string[], report: (report: DaemonReport) => void): Promise<number>;
+}
+
+interface CommandsModule {
+  restoreBackup(
+    directory: string,
+    home: string,
+  ): Promise<{
+    readonly files: readonly string[];
+    readonly createdAt: string;
+    readonly isMoved: boolean;
+  }>;
+  removeState(home: string): Promise<void>;
+  discover(
+    argv: readonly string[],
+    onHeard: (found: DiscoveryView) => void,
+  ): Promise<DiscoveryView>;
+  /** @param running State reported by the local node, or null if it is not running. */
+  examine(running: RunningNodeView | null): Promise<DoctorReport>;
+}
+
+interface ConfigModule {
+  /** @param given `configPath` overrides the configuration file in the data directory. */
+  readConfig(home: string, given: { readonly configPath: string | null }): Promise<Config>;
+}
+
+/**
+ * The daemon code that commands run in their own process. The entry point injects these lazy
+ * loaders, so that other commands do not pay the load time and none can depend on the daemon's
+ * internals.
+ */
+export interface DaemonCode {
+  daemon(): Promise<DaemonModule>;
+  commands(): Promise<CommandsModule>;
+  config(): Promise<ConfigModule>;
+}

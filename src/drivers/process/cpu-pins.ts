@@ -1,0 +1,41 @@
+/** Assigns CPUs to attempts for pinning. */
+
+/**
+ * Pins attempts that reserve whole CPUs to specific processors. Programs size their thread pools by
+ * the number of usable processors, which a CPU quota alone does not change.
+ */
+export class CpuPins {
+  readonly #usable: readonly number[];
+  readonly #taken = new Map<string, readonly number[]>();
+
+  constructor(usable: readonly number[]) {
+    this.#usable = usable;
+  }
+
+  /**
+   * Assigns the least-used processors. Undefined if `cpus` is fractional or covers all processors.
+   */
+  take(attempt: string, cpus: number | undefined): readonly number[] | undefined {
+    if (cpus === undefined || !Number.isInteger(cpus) || cpus >= this.#usable.length) {
+      return undefined;
+    }
+    const counts = new Map(this.#usable.map((id) => [id, 0]));
+    for (const id of [...this.#taken.values()].flat()) counts.set(id, (counts.get(id) ?? 0) + 1);
+    const countOf = (id: number) => counts.get(id) ?? 0;
+    const ids = this.#usable
+      .toSorted((a, b) => countOf(a) - countOf(b))
+      .slice(0, cpus)
+      .toSorted((a, b) => a - b);
+    this.keep(attempt, ids);
+    return ids;
+  }
+
+  /** Records an assignment, such as that of an adopted attempt. */
+  keep(attempt: string, ids: readonly number[]): void {
+    this.#taken.set(attempt, ids);
+  }
+
+  release(attempt: string): void {
+    this.#taken.delete(attempt);
+  }
+}

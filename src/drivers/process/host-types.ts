@@ -1,0 +1,73 @@
+/** Describes the machine's capabilities as the exec driver detected them. */
+
+import type { Cgroups } from '../../lib/linux/cgroups.ts';
+import type { ImageStore } from '../images/image-store.ts';
+import type { SystemView } from '../sandbox/system-view.ts';
+import type { CpuPins } from './cpu-pins.ts';
+
+export interface SandboxHost {
+  readonly bwrap: string;
+  readonly system: SystemView;
+  /** The path as runners see it. */
+  readonly seccompFile: string;
+  /** resolv.conf for attempts with their own network and outbound access, as runners see it. */
+  readonly resolverFile: string;
+  readonly hiddenDirectories: readonly string[];
+  /**
+   * Whether runners can stay in an empty network namespace. Otherwise each sandbox creates one,
+   * which is slower.
+   */
+  readonly hasEmptyNetworks: boolean;
+  /**
+   * A command prefix that runs a shell script in a new user namespace with its own process count,
+   * so that RLIMIT_NPROC limits only the sandbox. Undefined if attempts have their own uids or the
+   * host does not support it.
+   */
+  readonly countedAnew: readonly string[] | undefined;
+  /** Whether bwrap can limit the size of a tmpfs. */
+  readonly hasSizes: boolean;
+}
+
+/** The host's facilities as the driver uses them. The self-test determines which of them work. */
+export interface ExecHost {
+  readonly attemptsDirectory: string;
+  /** The attempts directory as runners see it. */
+  readonly visibleDirectory: string;
+  /**
+   * A command prefix that mounts it at `visibleDirectory`. Empty if all users can already access
+   * it.
+   */
+  readonly showAttempts: readonly string[];
+  /** First uid of the attempts, or undefined when they run as the daemon's user. */
+  readonly uidBase: number | undefined;
+  /** The first of the `limits.attemptsPerNodeMax` runner slots for this run of the daemon. */
+  readonly firstSlot: number;
+  readonly bootId: string;
+  readonly programs: Programs;
+  /** Returns the command that starts a runner in a slot. */
+  runnerCommand(slot: number): readonly [string, ...string[]];
+  readonly cgroups: Cgroups | undefined;
+  readonly cpuPins: CpuPins;
+  readonly images: ImageStore;
+  readonly sandbox: SandboxHost | undefined;
+  /** Descriptions of missing features and how to enable them. */
+  readonly notes: readonly string[];
+}
+
+export const programNames = [
+  'sh',
+  'env',
+  'mkfifo',
+  'mknod',
+  'setsid',
+  'setpriv',
+  'unshare',
+  'bwrap',
+  'nsenter',
+  'du',
+  'taskset',
+  'slirp4netns',
+] as const;
+
+/** Paths of the programs that the driver uses. Undefined for those that are not installed. */
+export type Programs = Readonly<Record<(typeof programNames)[number], string | undefined>>;

@@ -1,0 +1,43 @@
+/** The operations on regions that replication and persistence use. `Regions` implements them. */
+
+import type { Allocation, Handle, RegionFacts } from './frames.ts';
+import type { RegionMemory } from './region-memory.ts';
+import type { RegionUser } from './region-owners.ts';
+
+/** The metadata that a backup needs. */
+export interface FollowedFacts extends Allocation {
+  readonly epoch: number;
+}
+
+/** Read access to regions, which are addressed by slot. */
+export interface RegionTable {
+  readonly memory: RegionMemory;
+  slotOf(handle: Handle): number;
+  sizeOf(slot: number): number;
+  ownerNameOf(slot: number): string | null;
+  factsOf(slot: number, user: RegionUser | null, now: number): RegionFacts;
+  grantsOf(slot: number): readonly (readonly [grantee: string, rights: number])[];
+}
+
+/** What persistence needs in addition. */
+export interface PersistedRegionTable extends RegionTable {
+  handleOf(slot: number): Handle;
+  isLeased(slot: number): boolean;
+  free(slot: number): void;
+}
+
+/** What replication needs in addition. */
+export interface ReplicatedRegionTable extends RegionTable {
+  follow(
+    handle: Handle,
+    facts: FollowedFacts & { readonly owner: string },
+    from: string,
+    now: number,
+  ): number;
+  adjust(handle: Handle, facts: FollowedFacts, now: number): number;
+  overwrite(handle: Handle, offset: number, bytes: Uint8Array): number;
+  grant(slot: number, grantee: string, rights: number): number;
+  replicated(handle: Handle, replicasNow: number): void;
+  drop(handle: Handle): void;
+  wake(key: number): void;
+}

@@ -1,0 +1,39 @@
+/** The table columns for services. */
+import type { Tone } from '../../cli/output.ts';
+import { columnsOf, type Fields } from '../../cli/render/column.ts';
+import { shellWords } from '../../lib/command-text.ts';
+import type { ServiceView } from '../api.ts';
+import type { ServiceState } from '../model/service.ts';
+
+const tones: Readonly<Record<ServiceState, Tone>> = {
+  running: 'ok',
+  starting: 'plain',
+  updating: 'plain',
+  failing: 'danger',
+  stopped: 'off',
+};
+
+export const state: Fields<ServiceView>['state'] = { tone: (it) => tones[it.state] };
+
+export const ready: Fields<ServiceView>['ready'] = {
+  text: (it) => `${it.ready}/${it.replicas}`,
+  align: 'right',
+};
+
+export const commandColumn = {
+  value: ({ image, command: words }: Pick<ServiceView, 'image' | 'command'>) =>
+    shellWords([...(image === null ? [] : [image]), ...words]),
+  mayShrink: true,
+};
+
+export const serviceListView = {
+  id: (it: ServiceView) => it.name,
+  columns: columnsOf<ServiceView>({
+    name: {},
+    state,
+    ready,
+    url: {},
+    reason: { mayShrink: true },
+    command: commandColumn,
+  }),
+};

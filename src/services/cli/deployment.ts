@@ -1,0 +1,61 @@
+/** Helpers shared by the commands that deploy single services and Compose projects. */
+
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Cli } from '../../cli/cli.ts';
+import type { MusterClient } from '../../client/muster-client.ts';
+import { publicPortNames } from '../../tasks/model/port-spec.ts';
+import type { ServiceView } from '../api.ts';
+
+/** Poll interval while waiting for a service. */
+const pollMs = 300;
+
+/** Maximum wait for gateways to start and give the service a URL. */
+const gatewayMsMax = 10_000;
+
+/** Converts a replica count to the API's request fields. */
+export function countOf(replicas: number | 'each' | undefined) {
+  if (replicas === 'each') return { each_node: true };
+  return replicas === undefined ? {} : { replicas };
+}
+
+/**
+ * Waits for the rollout to finish. Returns the service and an error message, which is null on
+ * success.
+ */
+export async function untilReady(cli: Cli, client: MusterClient, first: ServiceView) {
+  let lastText = '';
+  let service = first;
+  while (service.state === 'starting' || service.state === 'updating') {
+    const progress = `${service.name}: ${service.ready} of ${service.replicas} ready`;
+    const text = service.reason === null ? progress : `${progress} (${service.reason})`;
+    if (text !== lastText) await cli.note(text);
+    lastText = text;
+    await delay(pollMs);
+    service = await client.request('GET /services/:id', { id: service.name });
+  }
+  service = await withAddress(client, service);
+  const { name, state, failure } = service;
+  if (failure?.version === first.version) {
+    const problem = `the update failed and was rolled back: ${failure.reason}`;
+    return { service, problem };
+  }
+  const summary = 'the service is not becoming ready and keeps being restarted';
+  const failingText = `${summary}. See: muster services show ${name}; muster services logs ${name}`;
+  const problem = state === 'failing' ? failingText : null;
+  return { service, problem };
+}
+
+/** Waits for the service's URL. Gateways start listening only once there is a service to serve. */
+async function withAddress(client: MusterClient, found: ServiceView): Promise<ServiceView> {
+  if (found.state !== 'running' || found.url !== null) return found;
+  let service = await client.request('GET /services/:id', { id: found.name });
+  if (publicPortNames(service.spec ?? {}).length === 0) return found;
+  const nodes = await client.all('GET /nodes');
+  if (!nodes.some(({ state, roles }) => state === 'online' && roles.includes('gateway')))
+    return found;
+  for (let waitedMs = 0; service.url === null && waitedMs < gatewayMsMax; waitedMs += pollMs) {
+    await delay(pollMs);
+    service = await client.request('GET /services/:id', { id: found.name });
+  }
+  return { ...found, url: service.url };
+}

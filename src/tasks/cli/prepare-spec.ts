@@ -1,0 +1,82 @@
+/** Builds a task spec from command-line options, and uploads its input files. */
+import { existsSync, statSync } from 'node:fs';
+import { basename, posix } from 'node:path';
+import type { Cli } from '../../cli/cli.ts';
+import { readGiven } from '../../cli/prompt.ts';
+import type { TaskSpec } from '../model/spec.ts';
+import { collectInputs, splitInput, uploadInputs } from './inputs.ts';
+import { tell } from './notices.ts';
+import { localFlags, parseVariables, type RunOptions, taskEnvironment, taskSpec } from './spec.ts';
+
+/** Builds the task spec from the flags and uploads its inputs. */
+export async function prepareSpec(
+  cli: Cli,
+  command: readonly string[],
+  options: RunOptions,
+  stdin: boolean,
+): Promise<TaskSpec> {
+  const env = await readEnvironment(cli, options);
+  const skipped: string[] = [];
+  const image = imageFile(options.image);
+  const mayUploadProgram = options.image === undefined && cli.guest === null;
+  const program = mayUploadProgram ? localProgram(command, options) : undefined;
+  if (program !== undefined) tell(cli, `muster: uploading ${program}`);
+  const implicitInputs = [program && `${program}:${program}`, image?.input].filter(
+    (one) => one !== undefined,
+  );
+  const input = [...localFlags(options.input), ...implicitInputs];
+  const inputs = await collectInputs(cli, input, (path) => skipped.push(path));
+  if (skipped.length > 0)
+    await cli.note(`muster: skipped entries that are not regular files: ${skipped.join(', ')}`);
+  await uploadInputs(cli, await cli.client(), inputs);
+  const deps = { env, stdin, inputs: inputs.map(({ file }) => file) };
+  const spec = taskSpec(command, { ...options, ...(image && { image: image.name }) }, deps);
+  if (options.at === undefined) return spec;
+  const { startTime } = await import('../schedules/cli.ts');
+  return { ...spec, start_at: startTime(options.at, options.zone) };
+}
+
+/**
+ * Returns the path of a relative program such as `./s.sh` that exists locally and is not yet an
+ * input. A task starts in an empty directory, so the local file must be the one intended.
+ */
+function localProgram(
+  [program = '']: readonly string[],
+  { input = [] }: RunOptions,
+): string | undefined {
+  const path = posix.normalize(program);
+  if (!program.includes('/') || path.startsWith('/') || path.startsWith('../')) return undefined;
+  const isSent = input.some((flag) => {
+    const destination = posix.normalize(splitInput(flag, existsSync).path);
+    return (
+      destination === '.' ||
+      path === destination ||
+      path.startsWith(`${destination.replace(/\/$/, '')}/`)
+    );
+  });
+  if (isSent) return undefined;
+  return isFile(program) ? path : undefined;
+}
+
+export function isFile(path: string): boolean {
+  return statSync(path, { throwIfNoEntry: false })?.isFile() ?? false;
+}
+
+/** An image file is uploaded as an input: `../images/site.tar` becomes `./site.tar`. */
+function imageFile(image = ''): { readonly name: string; readonly input: string } | undefined {
+  if (!/^\.{0,2}\//.test(image)) return undefined;
+  const name = basename(image);
+  return { name: `./${name}`, input: `${image}:${name}` };
+}
+
+export async function readEnvironment(
+  cli: Cli,
+  options: Pick<RunOptions, 'env' | 'envFrom'>,
+): Promise<Record<string, string>> {
+  const fromFiles: Record<string, string> = {};
+  for (const path of options.envFrom ?? []) {
+    const bytes = await readGiven(path, 'the --env-from file');
+    Object.assign(fromFiles, parseVariables(bytes, path));
+  }
+  return taskEnvironment(options.env ?? [], fromFiles, cli.env);
+}

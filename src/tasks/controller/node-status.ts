@@ -1,0 +1,63 @@
+/** Combines a node's stored record with the scheduler's live state. */
+
+import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
+import type { Liveness } from '../../cluster/nodes/model/liveness.ts';
+import { noResources } from '../model/placement/candidate.ts';
+import type { FleetNode, NodeStatus } from '../model/scheduler/fleet-node.ts';
+
+/** Combines a node's stored record with its live state. */
+export function nodeStatus(
+  record: NodeRecord,
+  live: Readonly<FleetNode> | undefined,
+  address: string | null,
+  nowMs: number,
+): NodeStatus {
+  const { state, cause } = stateOf(record, live, nowMs);
+  const registration = live?.registration ?? null;
+  return {
+    id: record.id,
+    name: record.name,
+    state,
+    cause,
+    draining: record.draining,
+    lending: live?.lending ?? null,
+    roles: record.roles,
+    address,
+    gatewayPort: registration?.gateway_port ?? null,
+    version: registration?.device_info.version ?? null,
+    profile: registration && {
+      platform: registration.device_info.platform,
+      os: live?.os ?? '',
+      architecture: registration.device_info.architecture,
+      hostname: registration.device_info.hostname,
+      tags: registration.capabilities,
+      drivers: registration.drivers,
+      isolationLevels: registration.isolation_levels,
+    },
+    capacity: live?.capacity ?? noResources,
+    reserved: live?.reserved ?? noResources,
+    machine: registration?.machine ?? null,
+    metrics: live?.metrics ?? {},
+    gpus: live?.shownGpus ?? [],
+    gpuCount: live?.gpus.count ?? 0,
+    gpusHeld: live?.gpus.heldCount ?? 0,
+    loads: live?.loads ?? [],
+    holdersOf: (uuid) => live?.gpus.reservations.holdersOf(uuid) ?? [],
+    attemptCount: live?.attemptCount ?? 0,
+    lastSeenAt: live?.lastHeardWallMs ?? null,
+    joinedAt: record.joinedAt,
+    labels: record.labels ?? {},
+  };
+}
+
+function stateOf(
+  record: NodeRecord,
+  live: Readonly<FleetNode> | undefined,
+  nowMs: number,
+): Liveness {
+  if (record.state === 'removed') return { state: 'removed', cause: 'removed from the cluster' };
+  if (live === undefined) return { state: 'offline', cause: 'state not known yet' };
+  const { state, cause } = live.liveness(nowMs);
+  // Keep the cause from the time of the transition, so that its elapsed times do not keep changing.
+  return { state, cause: (state === live.shown && live.shownCause) || cause };
+}

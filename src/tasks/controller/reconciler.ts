@@ -1,0 +1,54 @@
+/** The interface between the queue and the reconcilers for services, job arrays and schedules. */
+import type { Step } from '../../platform/store/controller/collection.ts';
+import type { TaskGroup } from '../model/records.ts';
+import type { PlacesLeft } from '../model/scheduler/active-tasks.ts';
+import type { Dispatcher } from '../model/scheduler/dispatcher.ts';
+import type { Batch } from '../model/scheduler/outbox.ts';
+import type { TaskSpec } from '../model/spec.ts';
+import type { TaskState } from '../model/states.ts';
+import type { Moment } from '../model/timing.ts';
+
+/** The read-only methods of the dispatcher. */
+export type DispatcherView = Pick<
+  Dispatcher,
+  'activeTasks' | 'membersOf' | 'node' | 'nodes' | 'task' | 'explain' | 'plan' | 'nodesFor'
+>;
+
+/** A task that a reconciler creates. */
+export interface NewMember {
+  readonly owner: string;
+  readonly spec: TaskSpec;
+  readonly group: TaskGroup;
+}
+
+/** A reconciler's decisions for one turn. They are stored in that turn's commit. */
+export interface ReconcileResult {
+  readonly start: NewMember[];
+  readonly stop: { readonly taskId: string; readonly reason: string }[];
+  readonly steps: Step[];
+  /** Job arrays that have finished, so that tasks that depend on them can proceed. */
+  readonly ended?: readonly {
+    readonly id: string;
+    readonly state: TaskState;
+    readonly name: string;
+  }[];
+}
+
+/** The changes since the previous reconciliation. */
+export interface WhatChanged {
+  /** A node has connected, disconnected, or changed which work it accepts. */
+  readonly isFleetChanged: boolean;
+  /** Ids of the groups in which a task has changed. */
+  readonly changedGroups: ReadonlySet<string>;
+  /** The remaining queue capacity for new tasks. */
+  readonly places: PlacesLeft;
+}
+
+/** Starts and stops tasks to reach a desired state. Runs in every turn of the commit loop. */
+export interface Reconciler {
+  reconcile(at: Moment, tasks: Dispatcher, changed: WhatChanged): ReconcileResult;
+  /** Returns additional steps derived from the task changes in `batch`, for the same commit. */
+  counted?(at: Moment, batch: Batch): readonly Step[];
+  /** When to reconcile even if nothing changes, on the monotonic clock, or Infinity. */
+  wakeAt(): number;
+}

@@ -1,0 +1,16 @@
+/** An attempt as the controller assigns it to a node. */
+import type { TaskSpec } from './spec.ts';
+
+/** The worker's record of one assigned attempt. */
+export interface Assignment {
+  readonly taskId: string;
+  readonly attempt: number;
+  readonly spec: TaskSpec;
+  readonly leaseMs: number;
+  /** UUIDs of the GPUs reserved for it. */
+  readonly gpus?: readonly string[];
+  /** The owner's account, which selects the caches that the attempt uses. */
+  readonly account?: string;
+  /** Port numbers by their names in the spec. The node chooses them at start. */
+  readonly ports?: Readonly<Record<string, number>>;
+}

@@ -1,0 +1,44 @@
+/** The resource types that tasks request and nodes offer. */
+
+/** A GPU that is available to tasks. */
+export interface LentGpu {
+  readonly id: number;
+  readonly uuid: string;
+  readonly model: string;
+  readonly memoryBytes: number;
+  /** Free memory at the last measurement. */
+  readonly freeBytes: number;
+  /** Such as 8.9, or null if unknown. */
+  readonly computeCapability: number | null;
+  /** The higher of compute and memory utilisation, rounded to quarters (0–4) to ignore noise. */
+  readonly takenQuarters: number;
+  /** Temperature in tens of °C, rounded down. */
+  readonly warmth: number;
+  /** Whether the GPU is saturated, or hot enough to throttle. */
+  readonly isStrained: boolean;
+  /** Whether the GPU is in exclusive compute mode, which allows one process at a time. */
+  readonly isExclusive: boolean;
+  /** Whether processes that are not Muster tasks are using the GPU. */
+  readonly hasOthers: boolean;
+  /** PCIe bandwidth, as the equivalent number of PCIe 1.0 lanes. */
+  readonly lanes: number;
+  /** GPU memory in use, in bytes, by task id. */
+  readonly usedByTask: ReadonlyMap<string, number>;
+}
+
+/** Countable resources. CPUs are counted in thousandths, so that sums are exact. */
+export interface Resources {
+  readonly milliCpus: number;
+  readonly memoryBytes: number;
+}
+
+/** A task's GPU request. */
+export interface GpuDemand {
+  readonly count: number;
+  /** Memory to reserve on each shared GPU, or null for exclusive use. */
+  readonly memoryBytes: number | null;
+  /** Minimum compute capability, such as 8.6, or null for any. */
+  readonly computeCapability: number | null;
+  /** Filter from the node selector. If absent, any GPU is acceptable. */
+  readonly isWanted?: (gpu: LentGpu) => boolean;
+}

@@ -1,0 +1,105 @@
+/** The scheduler's in-memory state for one unfinished task. */
+
+import type { Readiness } from '../outcome.ts';
+import { type Demand, demandKey, demandOf } from '../placement/demand.ts';
+import type { TaskRecord } from '../records.ts';
+import type { TaskSpec } from '../spec.ts';
+import type { Fall } from './fleet-node.ts';
+import type { ReadyTask } from './ready-queue.ts';
+
+/** Number of characters of spec JSON that occupy one queue slot. */
+export const slotLength = 4096;
+
+/**
+ * Weight of a node selector's characters: the compiled selector uses far more memory than its text.
+ */
+const whereFactor = 100;
+
+/**
+ * Returns a task's size in queue slots. Unfinished tasks are held in memory, so a large spec takes
+ * several.
+ */
+export function slotsOf(spec: TaskSpec): number {
+  const where = spec.requirements?.node ?? '';
+  return Math.ceil((JSON.stringify(spec).length + where.length * whereFactor) / slotLength);
+}
+
+/** An unfinished task: its record, and transient state that only the dispatcher needs. */
+export class ActiveTask implements ReadyTask {
+  readonly record: TaskRecord;
+  readonly order: number;
+  readonly account: string;
+  demand: Demand;
+  demandKey: string;
+  /** Number of queue slots that the task occupies. */
+  readonly places: number;
+  /** Whether the task has been inserted into the store. */
+  isStored: boolean;
+  /** When the last progress report was accepted. */
+  saidMs = Number.NEGATIVE_INFINITY;
+  /** Readiness of the current attempt as reported by its node, or null if none was reported. */
+  readiness: Readiness | null = null;
+  /** Description of how the previous attempt ended, or null if this controller has not seen one. */
+  endedBefore: string | null = null;
+  /** Ids of the dependencies that have not ended. Absent if the task has no dependencies. */
+  waitsFor?: Set<string>;
+  /**
+   * The nodes that became unresponsive right after this task started on them, in consecutive
+   * attempts.
+   */
+  falls: readonly Fall[] = [];
+
+  /**
+   * @param order See `ReadyTask`.
+   * @param account The account of the task's owner, which may be an API key.
+   */
+  constructor(record: TaskRecord, isStored: boolean, order = 0, account = record.owner) {
+    this.record = record;
+    this.order = order;
+    this.account = account;
+    const { group } = record;
+    // Replicas are spread across nodes unless they are packed. Array elements are spread only on
+    // request.
+    const { placement } = record.spec;
+    const isApart = placement === undefined ? group?.index === undefined : placement === 'spread';
+    const apart = isApart ? group?.id : null;
+    this.demand = demandOf(record.spec, apart, account);
+    this.demandKey = demandKey(this.demand, record.priority);
+    this.places = slotsOf(record.spec);
+    this.isStored = isStored;
+  }
+
+  get id(): string {
+    return this.record.id;
+  }
+
+  /** Identifies the current attempt in link messages. */
+  get ref(): AttemptRef {
+    return { task_id: this.record.id, attempt: this.record.attempt };
+  }
+
+  get priority(): number {
+    return this.record.priority;
+  }
+
+  get isReady(): boolean {
+    return this.record.state === 'queued';
+  }
+
+  /** Whether the task is running and ready. A task without ports is ready as soon as it runs. */
+  get isServing(): boolean {
+    const { state, spec } = this.record;
+    return state === 'running' && (spec.ports === undefined || this.readiness?.is_ready === true);
+  }
+
+  /** Whether a node holds the current attempt. */
+  get isPlaced(): boolean {
+    return this.record.state === 'assigned' || this.record.state === 'running';
+  }
+}
+
+/** Identifies an attempt in link messages. */
+export interface AttemptRef {
+  readonly task_id: string;
+  readonly attempt: number;
+}

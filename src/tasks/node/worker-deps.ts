@@ -1,0 +1,47 @@
+/** The dependencies of the worker and of its steps for preparing and finishing attempts. */
+import type { GpuProbe } from '../../cluster/inventory/ports.ts';
+import type { AttemptKey, Driver, DriverCapabilities } from '../../drivers/ports.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import type { Log } from '../../lib/ports/log.ts';
+import type { OwnPorts } from '../../lib/ports/network.ts';
+import type { RegionFiles, RegionWay } from '../../memory/ports.ts';
+import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
+import type { Lending } from '../model/executor.ts';
+import type { AttemptDirectories } from '../ports/attempt-directories.ts';
+import type { ControllerFiles } from '../ports/controller-client.ts';
+
+export interface WorkerDeps {
+  readonly driver: Driver;
+  readonly gpus: Pick<GpuProbe, 'access'>;
+  readonly directories: AttemptDirectories;
+  readonly ports: OwnPorts;
+  readonly files: ControllerFiles;
+  readonly clock: Clock;
+  readonly log: Log;
+  /** The name of this node, for `MUSTER_NODE`. */
+  nodeName(): string;
+  /** Default environment variables of every attempt, such as PATH and LANG. */
+  readonly baseEnv: Readonly<Record<string, string>>;
+  /** The resources that this node lends, given the driver's current capabilities. */
+  lend(capabilities: DriverCapabilities): Lending;
+  /**
+   * Fetches an attempt's secrets, by name. Rejects with UNAVAILABLE if the control link is down.
+   */
+  secretsOf(key: AttemptKey): Promise<Readonly<Record<string, string>>>;
+  /** Resolves a host directory that the node's owner shares; see `SharedDirectories.find`. */
+  sharedDirectory(path: string, isWhole: boolean): Promise<string>;
+  regionFiles(): Promise<RegionFiles>;
+  /**
+   * Requests access to an input region, or to a new region for an output. Rejects with UNAVAILABLE.
+   */
+  wayToRegion(
+    key: AttemptKey,
+    region: { readonly handle?: string; readonly size_bytes: number },
+  ): Promise<RegionWay>;
+  /** Called when an attempt cannot start because the disk is full or not writable. */
+  cannotWrite(): void;
+  /** Registers with the controllers again, to report changed capabilities. */
+  register(): void;
+  /** Returns false if the control link is down. The executor then resends the message later. */
+  send(draft: OutgoingMessage): boolean;
+}
