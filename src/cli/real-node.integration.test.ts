@@ -379,7 +379,7 @@ test('plan accepts the flags of run and names the node', async () => {
       home,
     },
   );
-  assert.match(planned.stdout, /^would run on real: 1 of 1 nodes can take it now\n/);
+  assert.match(planned.stdout, /^would run on real: 1 of 1 nodes can run the task now\n/);
   assert.equal((await muster('plan --cpus 0.1 -q')).stdout, 'real\n');
   assert.equal((await muster('plan --on os:plan9 -q --queue-if-unsatisfiable')).stdout, '');
   assert.equal((await muster('nodes list --on platform:linux -q')).stdout, 'real\n');

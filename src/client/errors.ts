@@ -168,6 +168,6 @@ export function fileError(error: unknown, local: string | Buffer): MusterError {
 /** Builds the error for an input that is neither a regular file nor a directory. */
 export function noFile(local: string | Buffer): MusterError {
   return new MusterError('INVALID_ARGUMENT', 'an input must be a regular file or a directory', {
-    details: `${local} is neither`,
+    details: `${local} is another type of file`,
   });
 }

@@ -272,7 +272,7 @@ function verified(file: SavedFile, onBytes: OnBytes) {
     const hashMatches = file.sha256 === undefined || hash.digest('hex') === file.sha256;
     if (size === file.size_bytes && hashMatches) return;
     throw new MusterError('INTERNAL', `the output '${file.path}' was corrupted in transit`, {
-      details: "its size or SHA-256 does not match the task's result",
+      details: "the size or SHA-256 does not match the task's result",
       suggestion: 'download it again',
     });
   };

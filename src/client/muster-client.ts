@@ -53,7 +53,7 @@ const backupMs = 600_000;
 const resubmissionsMax = 2;
 
 function unknownSubmission(error: unknown): unknown {
-  const what = 'it may have been submitted';
+  const what = 'the task may have been submitted';
   return unknownOutcome(error, what, 'check before submitting again: muster tasks list');
 }
 

@@ -104,6 +104,7 @@ const chunkBytes = limits.terminalMessageBytesMax >> 4;
 
 function connectionLost(): MusterError {
   return new MusterError('UNAVAILABLE', 'the connection to the terminal was lost', {
-    suggestion: "open it again; only a task's own terminal (muster run -t) survives a disconnect",
+    suggestion:
+      "open the terminal again; only a task's own terminal (muster run -t) survives a disconnect",
   });
 }

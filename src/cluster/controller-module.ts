@@ -39,7 +39,7 @@ export function clusterModule(
     },
     copyFound(at) {
       const { id, name } = node();
-      const cause = `a copy of this controller was started and has to stop; its changes remain at ${at}`;
+      const cause = `a copy of this controller was started and must stop; changes made on the copy remain at ${at}`;
       const subject = { node: name, nodeId: id, taskId: null, at: clock.wallNow() };
       events.record([{ kind: 'cluster', what: 'copy_found', cause, ...subject }]);
       alerts.copyFound(at);

@@ -33,7 +33,7 @@ function invalid(text: string, details: string): MusterError {
  */
 export function parseDuration(text: string): number {
   if (text === '0') return 0;
-  if (text.length > textLengthMax) throw invalid(text, 'it is too long');
+  if (text.length > textLengthMax) throw invalid(text, 'the duration is too long');
   if (/^\d+(\.\d+)?$/.test(text)) throw invalid(text, 'the unit is missing');
   if (!/^(\d+(\.\d+)?(ms|[smhd]))+$/.test(text)) {
     throw invalid(text, 'only numbers and the units d, h, m, s and ms are allowed');
@@ -48,7 +48,7 @@ export function parseDuration(text: string): number {
     total += Number(number) * (units[rank]?.[1] ?? 0);
   }
   const rounded = Math.round(total);
-  if (!Number.isSafeInteger(rounded)) throw invalid(text, 'it is too long');
+  if (!Number.isSafeInteger(rounded)) throw invalid(text, 'the duration is too long');
   return rounded;
 }
 

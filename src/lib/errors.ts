@@ -70,7 +70,7 @@ const systemCodes: Readonly<Record<string, [ErrorCode, string, string]>> = {
   EROFS: [
     'STORAGE_FULL',
     'the disk is read-only',
-    'remount it writable; see the kernel log for the cause',
+    'remount the disk as writable; see the kernel log for the cause',
   ],
   EIO: ['STORAGE_FULL', 'disk I/O error', 'see the kernel log: the disk may be failing'],
   EADDRINUSE: [
@@ -98,7 +98,7 @@ const systemCodes: Readonly<Record<string, [ErrorCode, string, string]>> = {
     'check the owner and mode of the file or socket',
   ],
   ENOTDIR: ['INVALID_CONFIG', 'a path component is not a directory', 'check the path'],
-  ENAMETOOLONG: ['INVALID_ARGUMENT', 'the path is too long', 'choose a shorter one'],
+  ENAMETOOLONG: ['INVALID_ARGUMENT', 'the path is too long', 'choose a shorter path'],
   EMFILE: [
     'RESOURCE_EXHAUSTED',
     'this process has too many open files',

@@ -17,9 +17,13 @@ export class Mutex {
 
   async run<Result>(work: () => Promise<Result>): Promise<Result> {
     if (this.#waiting >= this.#waitingMax) {
-      throw new MusterError('RESOURCE_EXHAUSTED', 'too many machines join or leave at once', {
-        suggestion: 'try again in a few seconds',
-      });
+      throw new MusterError(
+        'RESOURCE_EXHAUSTED',
+        'too many machines are joining or leaving at once',
+        {
+          suggestion: 'try again in a few seconds',
+        },
+      );
     }
     this.#waiting++;
     const result = this.#last.then(work);

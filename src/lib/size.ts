@@ -26,7 +26,7 @@ export function parseSize(text: string): number {
   if (suffix === 'ib' && prefix === '') throw invalid(text, 'the unit iB needs k, m, g, t or p');
   const base = suffix === 'b' ? 1000 : 1024;
   const bytes = Math.round(Number(number) * base ** prefixes.indexOf(prefix));
-  if (!Number.isSafeInteger(bytes)) throw invalid(text, 'it is too large');
+  if (!Number.isSafeInteger(bytes)) throw invalid(text, 'the size is too large');
   return bytes;
 }
 

@@ -164,7 +164,7 @@ function authRequest(
 }
 
 function notLent(): MusterError {
-  return new MusterError('NOT_FOUND', 'this node lends no memory to programs', {
+  return new MusterError('NOT_FOUND', 'remote memory is disabled on this node', {
     suggestion: 'the owner of the node can set memory.lend in muster.toml',
   });
 }

@@ -190,7 +190,7 @@ export const services = defineEndpoints('services', {
     output: Type.Object({
       adopt: Type.Array(Type.String(), {
         description:
-          'services to deploy with `adopt`: those without a project, if the file matches what is already deployed',
+          'services that belong to no project and can be deployed with `adopt`, because the file matches their current spec',
       }),
     }),
   }),

@@ -426,7 +426,7 @@ describe('a container image', { skip: missing ?? false }, () => {
     const fed = await world.launch(['cat'], { ...base, stdin: true });
     await Promise.all([attempt.started, fed.started]);
     await engine.restart('live on');
-    assert.equal((await fed.exited).reason, 'its standard input was disconnected by a restart');
+    assert.equal((await fed.exited).reason, 'standard input was disconnected by a restart');
     const { length } = await attempt.stdout();
     await until('output resumes', async () => (await attempt.stdout()).length > length);
     await writeFile(join(attempt.directory, 'work', 'go'), '');
@@ -473,7 +473,7 @@ describe('a container image', { skip: missing ?? false }, () => {
     await until('the command has started', async () => (await attempt.stdout()) === 'up\n');
     await engine.restart('end');
     const exit = await attempt.exited;
-    assert.deepEqual([exit.interrupted, exit.reason], [true, 'its container was lost']);
+    assert.deepEqual([exit.interrupted, exit.reason], [true, 'the container was lost']);
     assert.equal((await docker('ps', '--all', '--quiet')).trim(), '');
   });
 
@@ -489,7 +489,7 @@ describe('a container image', { skip: missing ?? false }, () => {
     const next = await restart(t, world);
     await next.driver.adopt(attempt.key, attempt.directory);
     const exit = await next.attempt(attempt.key, attempt.directory).exited;
-    assert.deepEqual([exit.interrupted, exit.reason], [true, 'its lease ended']);
+    assert.deepEqual([exit.interrupted, exit.reason], [true, 'the lease of the attempt expired']);
   });
 });
 

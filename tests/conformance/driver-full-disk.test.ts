@@ -49,7 +49,7 @@ test('a nearly full disk never marks a command as failed before it runs', {
   const { exited } = await world.launchIn(key, directory, filler, { isolationLevel });
   const { interrupted, reason = '' } = await exited;
   assert.equal(interrupted, false);
-  assert.match(reason, /some of its output could not be written/);
+  assert.match(reason, /some output could not be written/);
 });
 
 test("an attempt that exhausts the disk's inodes is killed", {

@@ -23,7 +23,7 @@ export function leaseTests(subject: DriverSubject, level: number): void {
     const lastedMs = performance.now() - renewedAt;
     assert.ok(lastedMs > 1950, `ended after ${lastedMs} ms`);
     assert.deepEqual([exit.exitCode, exit.signal], [null, undefined]);
-    assert.deepEqual([exit.reason, exit.interrupted], ['its lease ended', true]);
+    assert.deepEqual([exit.reason, exit.interrupted], ['the lease of the attempt expired', true]);
     assert.equal((await world.run(['true'], atLevel)).exit.exitCode, 0);
   });
 
@@ -37,7 +37,7 @@ export function leaseTests(subject: DriverSubject, level: number): void {
     );
     for (const { exit, stdout } of await Promise.all(runs)) {
       assert.equal(stdout, '');
-      assert.deepEqual([exit.reason, exit.interrupted], ['its lease ended', true]);
+      assert.deepEqual([exit.reason, exit.interrupted], ['the lease of the attempt expired', true]);
     }
   });
 }

@@ -126,7 +126,7 @@ export function processTests(subject: DriverSubject, level: number): void {
     const exit = await attempt.exited;
     assert.equal(exit.interrupted, true);
     assert.equal(exit.exitCode, null);
-    assert.equal(exit.reason, 'its supervisor was killed');
+    assert.equal(exit.reason, 'the supervisor process was killed');
     await until('all descendants have exited', async () => (await sleepers(seconds)) === 0);
     assert.equal((await world.run(['sh', '-c', 'exit 4'], atLevel)).exit.exitCode, 4);
   });

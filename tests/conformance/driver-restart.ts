@@ -225,7 +225,7 @@ export function restartTests(subject: DriverSubject, level: number): void {
       async check(_next, { exited }) {
         const exit = await exited;
         assert.deepEqual([exit.exitCode, exit.interrupted], [null, true]);
-        assert.equal(exit.reason, 'its supervisor was killed');
+        assert.equal(exit.reason, 'the supervisor process was killed');
         await untilNoneWith(lost);
       },
     },
@@ -240,7 +240,7 @@ export function restartTests(subject: DriverSubject, level: number): void {
       async check(_next, { exited }) {
         const exit = await exited;
         assert.deepEqual([exit.exitCode, exit.interrupted], [null, true]);
-        assert.equal(exit.reason, 'its standard input was disconnected by a restart');
+        assert.equal(exit.reason, 'standard input was disconnected by a restart');
         await untilNoneWith(fed);
       },
     },
@@ -257,7 +257,10 @@ export function restartTests(subject: DriverSubject, level: number): void {
       whileDown: () => untilNoneWith(`sleep\0${leased}`),
       async check(_next, { exited }) {
         const exit = await exited;
-        assert.deepEqual([exit.reason, exit.interrupted], ['its lease ended', true]);
+        assert.deepEqual(
+          [exit.reason, exit.interrupted],
+          ['the lease of the attempt expired', true],
+        );
       },
     },
     {

@@ -317,7 +317,7 @@ describe('a worker', () => {
       (await readdir(runnerDirectory)).includes('expired'),
     );
     const { status, result } = await (await startWorker()).resultOf('a');
-    assert.deepEqual([status, result.reason], ['lost', 'its lease ended']);
+    assert.deepEqual([status, result.reason], ['lost', 'the lease of the attempt expired']);
   });
 
   test('returns its tasks on endAll and rejects new ones', async (t) => {
@@ -326,9 +326,9 @@ describe('a worker', () => {
     await rig.isRunning('a');
     await rig.worker.endAll();
     const { status, result } = await rig.resultOf('a');
-    assert.deepEqual([status, result.reason], ['returned', 'its node is being stopped']);
+    assert.deepEqual([status, result.reason], ['returned', 'the node is being stopped']);
     rig.assign('b', 'true');
-    assert.equal(await rig.rejectionOf('b'), 'its node is being stopped');
+    assert.equal(await rig.rejectionOf('b'), 'the node is being stopped');
   });
 
   test('does not report returned tasks as failed after a restart, even if unacknowledged', async (t) => {

@@ -171,7 +171,7 @@ describe(`${taskCount} tasks on three nodes while daemons, supervisors and links
   const check = async (task: TaskView): Promise<void> => {
     const chore = choreOf(acknowledged.get(task.id) ?? Number.NaN, directory);
     const description = `${task.id} ${task.name} ${JSON.stringify(task.attempts)}`;
-    const wasCut = task.state === 'cancelled' && /its stdin was cut off/.test(task.reason ?? '');
+    const wasCut = task.state === 'cancelled' && /stdin was cut off/.test(task.reason ?? '');
     if (chore.stdin !== null && !stdinUploaded.has(task.id) && wasCut) return;
     assert.deepEqual([task.state, task.exit_code], [chore.state, chore.exitCode], description);
     const ends = task.attempts?.filter(({ state }) => state !== 'lost' && state !== 'rejected');

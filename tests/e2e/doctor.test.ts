@@ -167,7 +167,11 @@ describe('muster doctor', () => {
       finding(await runDoctor(lone), 'gossip').summary,
       /runs with different gossip settings/,
     );
-    await blocker(lone, 'interfaces', /known? .*172\.17\.0\.1.* cannot reach: it is on docker0/);
+    await blocker(
+      lone,
+      'interfaces',
+      /known? .*172\.17\.0\.1.* cannot reach: the address is on docker0/,
+    );
     await lone.stop();
   });
 

@@ -67,7 +67,10 @@ describe('process and machine failures', () => {
     t.diagnostic(`from kill to suspect: ${tookMs.toFixed(0)} ms (target 200 ms)`);
     const waiting = await controller.submit(['--on', worker.name], 'true');
     assert.equal((await controller.task(waiting)).state, 'queued');
-    assert.match(await controller.expect('why', waiting), /worker +no +online: its link is down/);
+    assert.match(
+      await controller.expect('why', waiting),
+      /worker +no +online: the node is not connected/,
+    );
     await worker.up();
     await controller.untilTask(waiting, 'runs when the daemon is back', hasEnded);
   });

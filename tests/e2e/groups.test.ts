@@ -74,7 +74,7 @@ describe('job arrays', () => {
     const unsatisfiable = await controller.muster(['run', '--tag', 'none', '--', 'true']);
     assert.match(
       unsatisfiable.stderr,
-      /(controller, other|other, controller): tags – has no tag none$/m,
+      /(controller, other|other, controller): tags – the node has no tag none$/m,
     );
   });
 });

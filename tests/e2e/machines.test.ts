@@ -155,7 +155,7 @@ describe('machines and their GPUs', () => {
     assert.match(await rig.expect('status'), /^GPUS +0 of 1 reserved$/m);
     const { exitCode, stderr } = await rig.muster(['run', '--gpus', '2', '--', 'true']);
     assert.equal(exitCode, 1);
-    assert.match(stderr, /gpu-kind – needs 2 GPUs alone; it lends 1/);
+    assert.match(stderr, /gpu-kind – needs 2 GPUs alone; usable GPUs on the node: 1/);
     await gpus.show(['3090', '1070']);
     await untilGpus('the GPU is back', ([, gpu]) => gpu?.state === 'ok');
   });

@@ -77,7 +77,7 @@ describe('services', () => {
   test('a failed update is rolled back automatically with the reason', async () => {
     const { exitCode, stderr } = await deploy('print("no such table"); exit(3)');
     assert.equal(exitCode, 1);
-    assert.match(stderr, /rolled back: it exited with status 3: no such table/);
+    assert.match(stderr, /rolled back: the process exited with status 3: no such table/);
     const web = await show('web');
     assert.deepEqual([web.state, web.ready, web.version], ['running', 2, 1]);
   });
@@ -87,7 +87,7 @@ describe('services', () => {
     assert.equal((await bot('exec sleep 10000')).exitCode, 0);
     const { exitCode, stderr } = await bot('echo no token; exit 3');
     assert.equal(exitCode, 1);
-    assert.match(stderr, /rolled back: it exited with status 3: no token/);
+    assert.match(stderr, /rolled back: the process exited with status 3: no token/);
     const { state, ready, version } = await show('bot');
     assert.deepEqual([state, ready, version], ['running', 1, 1]);
     await controller.expect('services', 'remove', 'bot', '--yes');
@@ -109,7 +109,7 @@ describe('services', () => {
       ...failingCheck,
     ]);
     assert.equal(exitCode, 1);
-    assert.match(stderr, /its check exited with status 3: no luck/);
+    assert.match(stderr, /the command exited with status 3: no luck/);
     // The failed version is skipped: the rollback goes to the one before the last working version.
     await controller.expect('services', 'rollback', 'asked');
     const rolledBack = await show('asked');

@@ -78,7 +78,8 @@ describe('volumes', () => {
     await other.powerOff();
     const client = await controller.client();
     await client.request('POST /services/:id/start', { id: 'db' });
-    const expectedReason = /^other has volume data but cannot run the task now: its link is down/;
+    const expectedReason =
+      /^other has volume data but cannot run the task now: the node is not connected/;
     const hasExpectedReason = ({ reason }: ServiceView) => expectedReason.test(reason ?? '');
     const show = () => client.request('GET /services/:id', { id: 'db' });
     await until('the reason is reported', async () => hasExpectedReason(await show()));

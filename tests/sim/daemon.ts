@@ -227,7 +227,7 @@ export class Daemon {
 
   #ended({ assignment, exit }: Process): void {
     const { taskId, attempt } = assignment;
-    const reason = exit === null ? 'its supervisor was lost' : 'its lease ended';
+    const reason = exit === null ? 'its supervisor was lost' : 'the lease of the attempt expired';
     const interrupted = exit?.isLeaseOver ?? true;
     const outcome = {
       exit_code: exit?.exitCode ?? null,

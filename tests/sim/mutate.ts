@@ -2,8 +2,8 @@
  * Mutation test for the simulator. Applies each of `mutations` to a copy of the source and runs
  * simulations until one fails.
  *
- * Usage: `node tests/sim/mutate.ts [part of a name]`. MUSTER_MUTATE_SECONDS limits the time per
- * mutation.
+ * Usage: `node tools/launch/run.js tests/sim/mutate.ts [part of a name]`.
+ * MUSTER_MUTATE_SECONDS limits the time per mutation.
  */
 import { spawnSync } from 'node:child_process';
 import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';

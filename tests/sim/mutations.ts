@@ -211,7 +211,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'attempts missing from a registration are not marked lost',
     file: dispatcher,
-    from: "this.#endAttempt(at, task, 'lost', 'its node reconnected without the attempt', null);",
+    from: "this.#endAttempt(at, task, 'lost', 'the node reconnected without the attempt', null);",
     to: '',
   },
   {

@@ -19,7 +19,7 @@ import type { World } from './world.ts';
 
 /** Timers that were set before a suspend have all fired within this time after the resume. */
 const lateMsMax = 60_000;
-const missingAttemptReason = 'its node reconnected without the attempt';
+const missingAttemptReason = 'the node reconnected without the attempt';
 /** Time within which a resumed machine must kill attempts whose lease has expired. */
 const wakingMs = 2 * watchdogMs + killMsMax;
 

@@ -68,7 +68,7 @@ export class Referee {
   #checkLoss(attempt: AttemptRecord, tasks: ReadonlyMap<string, TaskRecord>): void {
     const task = tasks.get(attempt.taskId);
     const sight = this.#mirror.sights.get(attempt.nodeId);
-    if (attempt.reason === 'its node reconnected without the attempt' || !task || !sight) return;
+    if (attempt.reason === 'the node reconnected without the attempt' || !task || !sight) return;
     const { on_disconnect: onDisconnect = 'reschedule', replace_after_ms: replaceMs } = task.spec;
     const failEarlyLoss = (detail: string) =>
       this.#world.fail(

@@ -1,6 +1,6 @@
 /**
- * Runs simulations: `node tests/sim/run.ts [--seed N] [--count N] [--seconds N]`. Seeds count up
- * from `--seed`, which defaults to a value derived from the current time.
+ * Runs simulations: `node tools/launch/run.js tests/sim/run.ts [--seed N] [--count N] [--seconds N]`.
+ * Seeds count up from `--seed`, which defaults to a value derived from the current time.
  */
 import { parseArgs } from 'node:util';
 import { SeedFailure, type Summary, simulate } from './simulate.ts';

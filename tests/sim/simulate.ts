@@ -52,7 +52,7 @@ export class SeedFailure extends Error {
       `seed ${seed}: ${cause.message}`,
       `faults: ${active.map(([name, value]) => `${name} ${Math.round(value * 1e4) / 1e4}`).join(', ')}`,
       ...(cause.trace ?? []),
-      `replay: node tests/sim/run.ts --seed ${seed}`,
+      `replay: node tools/launch/run.js tests/sim/run.ts --seed ${seed}`,
     ];
     super(text.join('\n'));
     if (cause.name !== 'SimFailure') this.cause = cause;

@@ -36,7 +36,7 @@ function assertSameCluster(name: string, known: Login | undefined, apiKey: strin
   };
   if (known === undefined || fingerprint(known.apiKey) === fingerprint(apiKey)) return;
   throw new MusterError('CONFLICT', `a different cluster is already saved as ${name}`, {
-    details: `its server is ${known.server}`,
+    details: `the saved cluster uses the server ${known.server}`,
     suggestion: `choose another name with --cluster NAME, or remove the saved one: muster logout ${name}`,
   });
 }

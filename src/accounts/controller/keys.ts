@@ -105,7 +105,7 @@ export class Keys {
     }
     if (this.#records.size >= limits.apiKeysMax) {
       throw new MusterError('RESOURCE_EXHAUSTED', 'too many API keys', {
-        details: `at most ${limits.apiKeysMax}`,
+        details: `the limit is ${limits.apiKeysMax}`,
         suggestion: 'remove unused keys; list them with: muster keys list',
       });
     }

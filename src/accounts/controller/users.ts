@@ -71,7 +71,7 @@ export class Users {
     this.#requireNameAvailable(name);
     if (this.#records.size >= limits.usersMax) {
       throw new MusterError('RESOURCE_EXHAUSTED', 'too many users', {
-        details: `at most ${limits.usersMax}`,
+        details: `the limit is ${limits.usersMax}`,
         suggestion: 'remove unused accounts; list them with: muster users list',
       });
     }

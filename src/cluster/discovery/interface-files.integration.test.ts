@@ -46,12 +46,12 @@ test('container bridges, bridge ports and tunnels are not LAN interfaces', async
     ifb0: await why(await createInterface('ifb0', { flags: '0x82' })),
   };
   assert.deepEqual(reasons, {
-    docker0: 'it is a bridge without a physical NIC',
-    veth1: 'it is a bridge port',
-    tun0: 'it is a tunnel',
-    tap0: 'it is a tunnel',
-    wg0: 'it is a tunnel',
-    ifb0: 'it does not support multicast',
+    docker0: 'the interface is a bridge without a physical NIC',
+    veth1: 'the interface is a bridge port',
+    tun0: 'the interface is a tunnel',
+    tap0: 'the interface is a tunnel',
+    wg0: 'the interface is a tunnel',
+    ifb0: 'the interface does not support multicast',
   });
 });
 
@@ -65,6 +65,9 @@ test('a bridge with a physical NIC is a LAN interface', async () => {
 
 test('falls back to the name if sysfs shows another namespace or lacks the interface', async () => {
   assert.equal(await why('eth0', 'aa:aa:aa:aa:aa:aa'), null);
-  assert.equal(await why('docker0', 'aa:aa:aa:aa:aa:aa'), 'its name suggests a virtual interface');
-  assert.equal(await why('utun4'), 'its name suggests a virtual interface');
+  assert.equal(
+    await why('docker0', 'aa:aa:aa:aa:aa:aa'),
+    'the interface name suggests a virtual device',
+  );
+  assert.equal(await why('utun4'), 'the interface name suggests a virtual device');
 });

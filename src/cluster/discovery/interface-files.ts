@@ -33,12 +33,12 @@ export async function whyNotReal(
 
   const address = await read('address');
   if (address?.trim() !== mac)
-    return innerNames.test(name) ? 'its name suggests a virtual interface' : null;
+    return innerNames.test(name) ? 'the interface name suggests a virtual device' : null;
   const flags = Number.parseInt((await read('flags')) ?? '', 16);
-  if ((flags & pointToPointFlag) !== 0) return 'it is a tunnel';
-  if ((flags & multicastFlag) === 0) return 'it does not support multicast';
-  if ((await read('tun_flags')) !== undefined) return 'it is a tunnel';
-  if (tunnelTypes.test((await read('uevent')) ?? '')) return 'it is a tunnel';
+  if ((flags & pointToPointFlag) !== 0) return 'the interface is a tunnel';
+  if ((flags & multicastFlag) === 0) return 'the interface does not support multicast';
+  if ((await read('tun_flags')) !== undefined) return 'the interface is a tunnel';
+  if (tunnelTypes.test((await read('uevent')) ?? '')) return 'the interface is a tunnel';
   if ((await list('bridge')).length > 0) {
     const ports = await list('brif');
     const devices = await Promise.all(
@@ -46,9 +46,9 @@ export async function whyNotReal(
     );
     return devices.some((files) => files.length > 0)
       ? null
-      : 'it is a bridge without a physical NIC';
+      : 'the interface is a bridge without a physical NIC';
   }
-  return (await list('brport')).length > 0 ? 'it is a bridge port' : null;
+  return (await list('brport')).length > 0 ? 'the interface is a bridge port' : null;
 }
 
 /**
@@ -59,9 +59,9 @@ export async function whyUnreachable(address: string): Promise<string | null> {
     const match = found.find((each) => each.address === address);
     if (match === undefined) continue;
     const reason = await whyNotReal(name, match.mac);
-    return reason === null ? null : `it is on ${name}, and ${reason}`;
+    return reason === null ? null : `the address is on ${name}, and ${reason}`;
   }
-  return 'it is not an address of this machine';
+  return 'the address does not belong to this machine';
 }
 
 async function readText(path: string): Promise<string | undefined> {

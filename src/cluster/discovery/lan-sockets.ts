@@ -324,14 +324,14 @@ async function whySkipped(
   { bind, names }: InterfaceOptions,
 ): Promise<string | null> {
   if (names.length > 0)
-    return names.includes(name) ? null : 'it is not among the configured interfaces';
+    return names.includes(name) ? null : 'the interface is not listed in beacon.interfaces';
   if (!isWildcard(bind)) {
     return infos.some(({ address }) => address === bind)
       ? null
       : 'the node listens on another interface';
   }
   const [first] = infos;
-  if (first === undefined || first.internal) return 'it is the loopback interface';
+  if (first === undefined || first.internal) return 'the interface is a loopback device';
   return await whyNotReal(name, first.mac);
 }
 

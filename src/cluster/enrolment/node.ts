@@ -224,20 +224,20 @@ function fingerprintOf(caPem: string): Uint8Array {
   try {
     return sha256(new X509Certificate(caPem).raw);
   } catch (cause) {
-    throw notAControllerError('it did not send a valid CA certificate', cause);
+    throw notAControllerError('the server did not send a valid CA certificate', cause);
   }
 }
 
 /** Validates a response from a server that is not trusted yet and may run a different version. */
 function parseResponse<Schema extends TSchema>(schema: Schema, response: unknown): Static<Schema> {
   if (matches(schema, response)) return response;
-  throw notAControllerError('its response has an unknown format');
+  throw notAControllerError('the response has an unknown format');
 }
 
 function sameAuthority(response: JoinAnswer, caPem: string): JoinAnswer {
   if (response.ca_pem === caPem) return response;
   throw notAControllerError(
-    'its response contains a different CA from the one that the digits verified',
+    'the response contains a different CA from the one that the digits verified',
   );
 }
 
@@ -277,6 +277,6 @@ export async function refuseMember(
   if (!node.roles.includes('controller') && !isValidAt(validityOf(pem), wallNow)) return;
   throw new MusterError('CONFLICT', `this node is already a member of cluster ${cluster.name}`, {
     details: `as ${node.name}`,
-    suggestion: 'start it with `muster up`, or use a different MUSTER_HOME for the new node',
+    suggestion: 'start the node with `muster up`, or use a different MUSTER_HOME for the new node',
   });
 }

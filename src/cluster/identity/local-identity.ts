@@ -86,7 +86,7 @@ export async function refuseSecond({
   const where = splitHostPort(https);
   if (!where || !(await isNodeAt(node.id, where, caPem))) return;
   throw new MusterError('CONFLICT', 'another daemon with the identity of this node is running', {
-    details: `it responds at ${https}, so this daemon would run on a copy of its data`,
+    details: `the other daemon responds at ${https}, so this daemon would run on a copy of its data`,
     suggestion:
       'running two controllers from the same data loses work; stop the other daemon before starting this one',
   });

@@ -50,7 +50,7 @@ export async function readMembership(
   const text = await readPrivateFile(path);
   if (text === undefined) return undefined;
   const membership = parse(text);
-  if (!matches(JoinAnswer, membership)) throw unusable(path, 'it is damaged');
+  if (!matches(JoinAnswer, membership)) throw unusable(path, 'the file is damaged');
   const problem = validate(membership, identity);
   if (problem !== null) throw unusable(path, problem);
   return membership;
@@ -99,7 +99,7 @@ export async function forgetMembership(home: string): Promise<void> {
 export async function refuseMember(home: string): Promise<void> {
   if (!(await exists(membershipPath(home)))) return;
   throw new MusterError('CONFLICT', 'this node is already a member of a cluster', {
-    suggestion: 'start it with `muster up`, or give the new node another MUSTER_HOME',
+    suggestion: 'start the node with `muster up`, or give the new node another MUSTER_HOME',
   });
 }
 
@@ -128,14 +128,14 @@ function validate(membership: JoinAnswer, identity: NodeIdentity): string | null
     const named = readPeerCertificate(certificate.toLegacyObject());
     if (!named.ok) return named.problem;
     if (named.value.nodeId !== identity.nodeId) return 'the certificate names another node';
-    if (membership.node.id !== identity.nodeId) return 'it names another node';
+    if (membership.node.id !== identity.nodeId) return 'the membership record is for another node';
     if (!certificate.checkPrivateKey(createPrivateKey(identity.tlsKeyPem))) {
       return 'the certificate is for another key';
     }
     const isSigned = trustedCas(membership).some((pem) =>
       certificate.verify(new X509Certificate(pem).publicKey),
     );
-    return isSigned ? null : 'the cluster CA did not sign it';
+    return isSigned ? null : 'the certificate is not signed by the cluster CA';
   } catch {
     return 'a certificate cannot be read';
   }

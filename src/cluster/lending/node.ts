@@ -174,7 +174,7 @@ export class Lending {
 const withheld = {
   is_open: false,
   reasons: [
-    'its lending rules cannot be read: set them again on that machine (muster lend on, muster lend set)',
+    'the lending rules cannot be read: set them again on that machine (muster lend on, muster lend set)',
   ],
   next_change_at: null,
 };

@@ -46,7 +46,7 @@ test('paths cannot escape the shared directories', async () => {
     );
   }
   await assert.rejects(directories.find(at('models'), [], false), {
-    details: 'the machine owner has not shared it with tasks',
+    details: 'the machine owner has not shared this directory with tasks',
   });
   // The data directory has since moved into the shared directory.
   for (const path of [at('home/keys'), root]) {

@@ -37,7 +37,7 @@ export class HostDirectories implements SharedDirectories {
       real === '/' ||
       systemDirectories.some((directory) => isIn(real, directory) || isIn(directory, real))
     ) {
-      throw notShared(real, 'it is a system directory');
+      throw notShared(real, 'system directories cannot be shared');
     }
     await this.#assertNotHidden(real);
     // When the daemon runs as root, each task runs as a separate user.
@@ -54,10 +54,13 @@ export class HostDirectories implements SharedDirectories {
       !shared.some((directory) => isIn(path, directory)) ||
       !shared.some((directory) => isIn(real, directory))
     ) {
-      throw notShared(path, 'the machine owner has not shared it with tasks');
+      throw notShared(path, 'the machine owner has not shared this directory with tasks');
     }
     if (isWhole && (await hasMountsBelow(real))) {
-      throw notShared(path, 'a container could write to the file systems mounted below it');
+      throw notShared(
+        path,
+        'a container could write to the file systems mounted below this directory',
+      );
     }
     if (isWhole) await assertNotReplaceable(real);
     return real;
@@ -101,7 +104,7 @@ async function realDirectory(path: string, timeoutMs: number): Promise<string> {
   }
   if (signal.aborted) {
     throw new MusterError('UNAVAILABLE', `directory ${path} is not responding`, {
-      details: 'it may be on an unreachable network file system',
+      details: 'the directory may be on an unreachable network file system',
       suggestion: 'contact the machine owner, or stop sharing it: muster shares remove',
     });
   }

@@ -62,7 +62,7 @@ function selectorPredicate(queue: Queue, text: string | undefined): (node: NodeS
   if (text === undefined) return () => true;
   const { problem, missing } = whereOf(text);
   if (problem !== null) {
-    throw new MusterError('INVALID_ARGUMENT', 'invalid node selector in where', {
+    throw new MusterError('INVALID_ARGUMENT', 'invalid node selector in the field where', {
       details: problem,
     });
   }
@@ -157,8 +157,8 @@ function labelled(labels: NodeRecord['labels'], changes: readonly string[]) {
   }
   if (all.size <= limits.nodeLabelsMax) return Object.fromEntries(all);
   throw new MusterError('CONFLICT', 'the node has too many labels', {
-    details: `at most ${limits.nodeLabelsMax}`,
-    suggestion: 'remove one: muster nodes label NODE KEY=',
+    details: `the limit is ${limits.nodeLabelsMax}`,
+    suggestion: 'remove a label: muster nodes label NODE KEY=',
   });
 }
 

@@ -11,7 +11,7 @@ export const Ca = namedObject('Ca', {
   fingerprint: Type.String({ description: 'SHA-256 of the signing CA certificate (DER), hex' }),
   phase: Type.Enum(caPhases, {
     description:
-      'settled: only this CA is trusted; overlap: previous CAs are also trusted; handover: the same, for two minutes',
+      'settled: only this CA is trusted; overlap: previous CAs are also trusted; handover: previous CAs are trusted for at most two minutes',
   }),
   since: nullable(Type.String({ description: 'time of the last rotation; null for the first CA' })),
   until: nullable(Type.String({ description: 'when trust in the previous CAs ends' })),

@@ -275,7 +275,7 @@ function put(cluster: ClusterRecord): Write {
 
 function badOverlap(overlapMs: number): MusterError {
   return new MusterError('INVALID_ARGUMENT', 'invalid overlap duration', {
-    details: `${overlapMs} ms; it must be between one hour and 90 days`,
+    details: `the overlap is ${overlapMs} ms, but must be between one hour and 90 days`,
   });
 }
 
@@ -286,7 +286,7 @@ function rotationInProgressError({ caPhase, caUntil }: CaState): MusterError {
     suggestion:
       caPhase === 'overlap'
         ? 'list the nodes that have not migrated: muster ca show; or end it now: muster ca retire'
-        : 'wait for it to finish: muster ca show',
+        : 'wait for the rotation to finish: muster ca show',
   });
 }
 

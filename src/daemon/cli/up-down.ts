@@ -47,7 +47,7 @@ function rejectSecondNode({ env, home }: Cli): void {
   if (isRoot || env['MUSTER_HOME'] || existsSync(membershipPath(home))) return;
   if (!existsSync(rootHome)) return;
   throw new MusterError('CONFLICT', 'root already has a node on this machine', {
-    details: `its data directory is ${rootHome}; starting your own node would create a separate cluster`,
+    details: `that node uses ${rootHome}; starting your own node would create a separate cluster`,
     suggestion:
       'use root’s node through sudo or its socket_group, or set MUSTER_HOME to run your own',
   });

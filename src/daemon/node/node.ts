@@ -58,7 +58,7 @@ export class Node implements Host {
   #lending() {
     if (this.worker) return this.worker.lending.lending;
     throw new MusterError('CONFLICT', 'lending is not available: this node is not a worker', {
-      details: `its roles are ${this.#context.membership().node.roles.join(', ')}`,
+      details: `this node has the roles ${this.#context.membership().node.roles.join(', ')}`,
     });
   }
 
@@ -74,7 +74,7 @@ export class Node implements Host {
     const { name: cluster } = this.#context.membership().cluster;
     if (this.#deps.controller()) {
       throw new MusterError('CONFLICT', 'a controller cannot leave its cluster', {
-        details: 'it stores the cluster state, which would be lost',
+        details: 'the controller stores the cluster state, which would be lost',
         suggestion: 'to delete the cluster, stop the node (muster down) and delete its MUSTER_HOME',
       });
     }
@@ -83,7 +83,7 @@ export class Node implements Host {
       throw new MusterError('CONFLICT', 'tasks are running on this node', {
         details: `running tasks: ${running}`,
         suggestion:
-          'wait for them (muster nodes drain NAME), or use --force to stop and reschedule them',
+          'wait for the tasks (muster nodes drain NAME), or use --force to stop and reschedule them',
       });
     }
     const isRemoved = await this.#requestRemoval(force);

@@ -66,7 +66,7 @@ const firstStartPollMs = 200;
 const execPollMs = 50;
 const execPollsMax = 200;
 const firstLeaseMs = 30_000;
-const stdinDisconnected = 'its standard input was disconnected by a restart';
+const stdinDisconnected = 'standard input was disconnected by a restart';
 
 interface ContainerDriverOptions extends EngineHostDeps {
   /**
@@ -451,7 +451,7 @@ export class ContainerDriver implements Driver {
     const isKnown = isOver && (await this.#exitedByItself(attempt, state));
     const neverRan = state?.Status === 'created' || (state?.Error ?? '') !== '';
     const interruptedBecause =
-      attempt.interruptedBecause ?? (isKnown || neverRan ? undefined : 'its container was lost');
+      attempt.interruptedBecause ?? (isKnown || neverRan ? undefined : 'the container was lost');
     const { endedBecause } = attempt;
     return exitReport({
       record: {
@@ -508,7 +508,9 @@ export class ContainerDriver implements Driver {
   stdin(key: AttemptKey): Promise<Writable> {
     const stdin = this.#find(key)?.stdin;
     if (stdin) return Promise.resolve(stdin);
-    return Promise.reject(new MusterError('CONFLICT', 'its standard input is not a stream'));
+    return Promise.reject(
+      new MusterError('CONFLICT', 'the standard input of this attempt is not a stream'),
+    );
   }
 
   async signal(key: AttemptKey, signal: string): Promise<void> {

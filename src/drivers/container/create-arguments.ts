@@ -140,7 +140,7 @@ export function environmentFile(env: Launch['env']): string {
       'container environment variables cannot contain newlines',
       {
         details: `${name} contains a newline`,
-        suggestion: 'send it as a file (--input), or run it with --isolation sandbox',
+        suggestion: 'send the value as a file (--input), or use --isolation sandbox',
       },
     );
   });

@@ -289,7 +289,7 @@ function fallbackExit(attempt: Attempt, { report, endedAt }: FoundEnd): DriverEx
   return exitReport({
     record: attempt.facts.record,
     report,
-    ...(report ? {} : { interruptedBecause: 'its exit status could not be determined' }),
+    ...(report ? {} : { interruptedBecause: 'the exit status could not be determined' }),
     isUnwritten: false,
     oomKills: 0,
     forksRefused: 0,

@@ -434,7 +434,7 @@ export class ExecDriver implements Driver {
         this.#end(attempt, { report, endedAt: attempt.wallNow(this.#clock) });
       },
       refused: () => {
-        attempt.interruptedBecause = 'it was claimed by another supervisor, or the disk is full';
+        attempt.interruptedBecause = 'another supervisor claimed the attempt, or the disk is full';
         this.#end(attempt, { report: undefined, endedAt: attempt.wallNow(this.#clock) });
       },
       died: () => this.#endOfSupervisor(attempt),
@@ -515,7 +515,7 @@ export class ExecDriver implements Driver {
     const ageMs = this.#clock.now() - attempt.startedMs;
     attempt.facts.events.started(attempt.facts.key, attempt.startedAt, ageMs);
     if (hasAllStdin) return void this.#pollAdopted(attempt);
-    attempt.interruptedBecause = 'its standard input was disconnected by a restart';
+    attempt.interruptedBecause = 'standard input was disconnected by a restart';
     const supervisor = supervisorPid(attempt, this.#runtime.host.bootId);
     if (supervisor !== undefined) sendSignal(supervisor, 'SIGKILL');
     this.#end(attempt, { report: undefined, endedAt: attempt.wallNow(this.#clock) });
@@ -547,7 +547,9 @@ export class ExecDriver implements Driver {
   }
 
   #lostBecause(attempt: Attempt): string {
-    return this.#isOfOtherBoot(attempt) ? 'the machine was restarted' : 'its supervisor was killed';
+    return this.#isOfOtherBoot(attempt)
+      ? 'the machine was restarted'
+      : 'the supervisor process was killed';
   }
 
   #isOfOtherBoot({ facts: { adoptedFrom } }: Attempt): boolean {
@@ -602,7 +604,7 @@ export class ExecDriver implements Driver {
     }
     const stream = attempt.facts.stdin?.stream;
     if (stream) return stream;
-    throw new MusterError('CONFLICT', 'its standard input is not a stream', {
+    throw new MusterError('CONFLICT', 'the standard input of this attempt is not a stream', {
       details: attempt.name,
     });
   }

@@ -51,7 +51,7 @@ export async function prepareAttempt(
   if (!(await isUnclaimed(directory))) {
     throw new MusterError('CONFLICT', 'this attempt has already been started', {
       details: directory,
-      suggestion: 'adopt it, or use a new directory',
+      suggestion: 'adopt the existing attempt, or use a new directory',
     });
   }
   let group: AttemptGroup | undefined;

@@ -187,7 +187,7 @@ export class RunnerPool {
         'RESOURCE_EXHAUSTED',
         'this node has reached its limit of concurrent attempts',
         {
-          details: `${limits.attemptsPerNodeMax} at once`,
+          details: `the limit is ${limits.attemptsPerNodeMax}`,
           suggestion: 'retry after an attempt has ended',
         },
       );

@@ -78,7 +78,11 @@ test('an attempt that the driver killed has failed, even if it exited with 0', (
 });
 
 test('an expired lease and a failed start are reported as reasons', () => {
-  assert.deepEqual(exitOf(137, {}, { leaseEnded: true }), [null, undefined, 'its lease ended']);
+  assert.deepEqual(exitOf(137, {}, { leaseEnded: true }), [
+    null,
+    undefined,
+    'the lease of the attempt expired',
+  ]);
   const reason = 'the command could not be started: not found';
   const failed = exitOf(127, { complaint: 'not found' }, { failed: true });
   assert.deepEqual(failed, [127, undefined, reason]);
@@ -92,7 +96,7 @@ test('bwrap exec failures map to shell statuses, and setup failures to null', ()
 });
 
 test('an interrupted attempt has neither status nor signal, whatever was reported', () => {
-  const interruptedBecause = 'its supervisor was killed';
+  const interruptedBecause = 'the supervisor process was killed';
   assert.deepEqual(exitOf(0, { interruptedBecause }), [null, undefined, interruptedBecause]);
 });
 

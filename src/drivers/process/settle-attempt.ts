@@ -85,10 +85,10 @@ function startInterruption(
   { facts: { adoptedFrom } }: Attempt,
   problem: string,
 ): string | undefined {
-  if (adoptedFrom) return 'its daemon stopped while it was being started';
+  if (adoptedFrom) return 'the daemon stopped while the attempt was starting';
   // An empty message means that the disk was too full to write it.
   if (problem !== '' && !machineProblem.test(problem)) return undefined;
-  return `this machine could not start it: ${problem || 'its files could not be written'}`;
+  return `the node could not start the attempt: ${problem || 'writing its files failed'}`;
 }
 
 export function outputReason(outputBytes: number): string {
@@ -233,7 +233,9 @@ export function exitReport(end: AttemptFindings): DriverExit {
  * command's fault.
  */
 function leaseReason({ report, endedBecause }: AttemptFindings): string | undefined {
-  return report?.leaseEnded && endedBecause === undefined ? 'its lease ended' : undefined;
+  return report?.leaseEnded && endedBecause === undefined
+    ? 'the lease of the attempt expired'
+    : undefined;
 }
 
 /**
@@ -278,7 +280,7 @@ function explainStartError(errorText: string): string {
   if (!program?.groups) return errorText;
   const { name = '', why = '' } = program.groups;
   return / found|no such/.test(why)
-    ? `its image has no program ${name}`
+    ? `the image has no program ${name}`
     : `${name} is not executable: it is a directory or lacks execute permission (chmod +x)`;
 }
 
@@ -295,8 +297,7 @@ function reasonOf(end: AttemptFindings, signal: string | undefined): string | un
   if (report?.failed) return notStarted + explainStartError(end.complaint || 'unknown reason');
   // Also when the command itself came to a good end: what was killed may have been its work.
   if (end.oomKills > 0) return `${oomSummary(end)}: ${oomCause(record)}`;
-  if (end.isUnwritten)
-    return 'some of its output could not be written: the disk of its node is full';
+  if (end.isUnwritten) return 'some output could not be written: the disk of the node is full';
   if (report?.status === 0) return undefined;
   if (end.forksRefused > 0 && record.pids !== undefined) {
     return `process limit of ${record.pids} reached`;

@@ -183,6 +183,6 @@ function unlessMissing(error: unknown): undefined {
 
 function inUse(name: string, attempt: string | undefined): MusterError {
   return new MusterError('UNAVAILABLE', `the volume ${name} is still in use on this node`, {
-    details: `by attempt ${attempt}`,
+    details: `attempt ${attempt} is using the volume`,
   });
 }

@@ -73,12 +73,12 @@ export async function runCommand(
     const [line = ''] = output.trimEnd().split('\n').slice(-1);
     const outcome = status === null ? `was killed by ${signal}` : `exited with status ${status}`;
     resolve(
-      status === 0 ? null : `its check ${outcome}${line === '' ? '' : `: ${line.slice(-200)}`}`,
+      status === 0 ? null : `the command ${outcome}${line === '' ? '' : `: ${line.slice(-200)}`}`,
     );
   });
   tellTexts(command, child);
   const timeout = setTimeout(() => {
-    resolve(`its check timed out after ${timeoutMs / 1000} s`);
+    resolve(`the command timed out after ${timeoutMs / 1000} s`);
     if (child.pid !== undefined) sendSignal(-child.pid, 'SIGKILL');
   }, timeoutMs);
   return await promise.finally(() => {

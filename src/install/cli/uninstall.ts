@@ -104,19 +104,19 @@ function assertSafeToRemove({ isController, others, tasks }: LocalNode): void {
   if (isController && others === null) {
     throw new MusterError('CONFLICT', 'this node is the cluster’s controller and is not running', {
       details: 'cannot check whether other nodes depend on it',
-      suggestion: `start it first: ${commandName()} up --detach; or pass --force to abandon the cluster`,
+      suggestion: `start the node first: ${commandName()} up --detach; or pass --force to abandon the cluster`,
     });
   }
   if (isController && others !== null && others.length > 0) {
     throw new MusterError('CONFLICT', 'other nodes depend on this controller', {
       details: abbreviate(others),
-      suggestion: `run ${commandName()} leave on each of them first, or pass --force to abandon the cluster`,
+      suggestion: `run ${commandName()} leave on each of those nodes first, or pass --force to abandon the cluster`,
     });
   }
   if (tasks.length > 0) {
     throw new MusterError('CONFLICT', 'tasks are running on this machine', {
       details: abbreviate(tasks.map(taskLabel)),
-      suggestion: 'wait for them to finish, or pass --force to stop them and have them rescheduled',
+      suggestion: 'wait for the tasks to finish, or pass --force to stop and reschedule them',
     });
   }
 }
@@ -162,7 +162,7 @@ async function dataRemoval(cli: Cli): Promise<Removal> {
   ];
   if (unrelated.length > 0 || !(await succeeds(stat(join(home, 'identity'))))) {
     throw new MusterError('CONFLICT', `${home} contains more than a node’s data`, {
-      details: unrelated.length > 0 ? abbreviate(unrelated) : 'it contains no node identity',
+      details: unrelated.length > 0 ? abbreviate(unrelated) : 'no node identity was found',
       suggestion: 'omit --data and delete the files manually',
     });
   }

@@ -193,7 +193,7 @@ async function versionOf(path: string): Promise<string> {
       'INVALID_ARGUMENT',
       'the file is not a Muster executable for this platform',
       {
-        details: `it failed to start: ${error instanceof Error ? error.message : path}`,
+        details: `the file failed to start: ${error instanceof Error ? error.message : path}`,
         suggestion: `this machine needs ${programName(await localPlatform())}, made executable with chmod +x`,
         cause: error,
       },
@@ -234,7 +234,7 @@ function remoteSourceError(): MusterError {
 
 function notSingleFileError(): MusterError {
   return new MusterError('UNAVAILABLE', 'only a single-file executable can upgrade itself', {
-    details: `it runs from ${resolve(import.meta.dirname, '../../..')}`,
+    details: `this installation runs from ${resolve(import.meta.dirname, '../../..')}`,
     suggestion: 'use git pull in a checkout, or npm install -g for the npm package',
   });
 }

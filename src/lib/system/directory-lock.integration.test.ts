@@ -16,7 +16,10 @@ test('a node in another container keeps the lock while its socket accepts connec
   const other = createServer().listen(join(home, 'muster.sock'));
   t.after(() => other.close());
   await once(other, 'listening');
-  await assert.rejects(lockHome(home), { code: 'CONFLICT', details: 'in another container' });
+  await assert.rejects(lockHome(home), {
+    code: 'CONFLICT',
+    details: 'the daemon runs in another container',
+  });
 
   other.close();
   await once(other, 'close');

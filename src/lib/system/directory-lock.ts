@@ -33,7 +33,7 @@ export async function lockHome(home: string): Promise<() => Promise<void>> {
       if (owner && isAlive(owner, bootId)) throw alreadyRunning(home, `process ${owner.pid}`);
       // Containers that share a volume cannot see each other's processes, so also probe the socket.
       if (await isListening(nodeSocketPath(home)))
-        throw alreadyRunning(home, 'in another container');
+        throw alreadyRunning(home, 'the daemon runs in another container');
       await rm(path, { force: true });
     }
   } finally {

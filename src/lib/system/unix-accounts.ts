@@ -33,7 +33,7 @@ async function systemGroupId(name: string): Promise<number> {
   const { stdout } = await run('getent', ['group', name]).catch((cause: unknown) => {
     throw new MusterError('INVALID_CONFIG', `this system has no group ${name}`, {
       details: 'socket_group is set to this group so that its members can use this node',
-      suggestion: `create it: groupadd ${name}; then add users: usermod -aG ${name} USER`,
+      suggestion: `create the group: groupadd ${name}; then add users: usermod -aG ${name} USER`,
       cause,
     });
   });

@@ -135,7 +135,7 @@ export class Memory {
     const isNamed =
       handle === undefined ? outputs !== undefined : Object.values(inputs).includes(handle);
     if (task?.nodeId !== nodeId || task.attempt !== attempt || !isNamed)
-      throw new MusterError('PERMISSION_DENIED', 'this node does not run that attempt');
+      throw new MusterError('PERMISSION_DENIED', 'the attempt is not running on this node');
     const principal = `${task.owner}\n${handle ?? ''}`;
     return this.#accessTo(await this.find(handle ?? null, size, null, principal, isOnGpu(handle)));
   }
@@ -433,12 +433,12 @@ function regionLost(nodes: readonly NodeStatus[], isConfirmed: boolean): MusterE
   const names = nodes.map(({ name }) => name).join(' and ') || 'its former nodes';
   if (isConfirmed) {
     return new MusterError('NOT_FOUND', 'the region is lost', {
-      details: `it was held by ${names}, which failed before another node had a complete copy`,
+      details: `the region was held by ${names}, which failed before another node had a complete copy`,
       suggestion: 'allocate a new region: muster mem alloc',
     });
   }
   return new MusterError('UNAVAILABLE', 'the region is unavailable until its nodes come back', {
-    details: `it was held by ${names}, and no primary is serving it now`,
+    details: `the region was held by ${names}, and no primary is serving it now`,
     suggestion:
       'after a network partition the region returns with its nodes; check: muster nodes list',
   });

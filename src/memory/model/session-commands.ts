@@ -345,7 +345,7 @@ function batch(session: SessionState, head: Header): void {
     output.refuse(
       head,
       memoryErrors.INVALID,
-      'a batch must consist of complete frames of commands that do not wait',
+      'a batch must consist of complete frames of non-blocking commands',
     );
     return;
   }

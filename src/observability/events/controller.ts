@@ -127,7 +127,7 @@ export class Events {
 
 function tooManyFollowers(): MusterError {
   return new MusterError('RESOURCE_EXHAUSTED', 'too many open event streams', {
-    details: `at most ${limits.eventFollowersMax} at once`,
+    details: `the limit is ${limits.eventFollowersMax} streams`,
     suggestion: 'try again later, or poll /api/v1/events',
   });
 }

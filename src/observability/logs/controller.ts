@@ -109,7 +109,7 @@ async function readNodeLog(
 
 function logTooLargeError(nodeId: string): MusterError {
   return new MusterError('UNAVAILABLE', 'the log output from the node exceeds the size limit', {
-    details: `node ${nodeId}, more than ${limits.logBytesShownMax} bytes`,
+    details: `node ${nodeId} sent more than ${limits.logBytesShownMax} bytes`,
     suggestion: 'request fewer lines, or follow the log',
   });
 }

@@ -156,7 +156,7 @@ function rejectUnknownRoute(request: FastifyRequest, reply: FastifyReply): void 
       },
     );
   }
-  const error = new MusterError('NOT_FOUND', 'there is nothing at this path', {
+  const error = new MusterError('NOT_FOUND', 'no endpoint exists at this path', {
     details: path.slice(0, 200),
     suggestion: requestFor(path) ?? 'see the API: /docs',
   });

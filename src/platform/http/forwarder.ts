@@ -199,7 +199,9 @@ class Exchange {
       const sent = sendRequest(this.#origin, this.#options);
       let hasResponse = false;
       sent.on('error', reject);
-      sent.on('timeout', () => sent.destroy(new MusterError('TIMEOUT', 'no response in time')));
+      sent.on('timeout', () =>
+        sent.destroy(new MusterError('TIMEOUT', 'the controller did not respond in time')),
+      );
       sent.once('finish', () => sent.setTimeout(hasResponse ? 0 : headersTimeoutMs));
       sent.once('response', (upstream) => {
         hasResponse = true;
@@ -312,7 +314,7 @@ function tooManyCalls(): MusterError {
     'RESOURCE_EXHAUSTED',
     'this node is forwarding too many concurrent requests',
     {
-      details: 'most of them came from this address',
+      details: 'most of the requests came from your address',
       suggestion: 'send fewer concurrent requests, or connect directly to a controller',
     },
   );
@@ -414,7 +416,9 @@ async function requestUpgrade(
     agent: false,
     timeout: timeoutMs,
   });
-  outgoing.once('timeout', () => outgoing.destroy(new Error('no response in time')));
+  outgoing.once('timeout', () =>
+    outgoing.destroy(new Error('the controller did not respond in time')),
+  );
   const { promise, resolve, reject } = Promise.withResolvers<UpgradeResult>();
   outgoing.once('error', reject);
   outgoing.once('response', (response) => resolve({ kind: 'refused', response }));

@@ -80,7 +80,7 @@ function parseJson(text: string): unknown {
   } catch (error) {
     if (error instanceof MusterError) throw error;
     throw new MusterError('INVALID_ARGUMENT', 'the body is not valid JSON', {
-      details: text === '' ? 'it is empty' : (toMusterError(error).details ?? ''),
+      details: text === '' ? 'the body is empty' : (toMusterError(error).details ?? ''),
       suggestion: 'check quotes, commas and brackets',
     });
   }

@@ -313,7 +313,7 @@ type ErrorResponse = readonly [status: number, error: MusterError];
 const tooSlow: ErrorResponse = [
   408,
   new MusterError('TIMEOUT', 'the request did not arrive in time', {
-    suggestion: 'check the network and send it again',
+    suggestion: 'check the network and send the request again',
   }),
 ];
 const tooLong: ErrorResponse = [

@@ -143,7 +143,7 @@ export class FailedSignins {
       const remainingMs = known.lastMs + lockMs - this.#clock.now();
       if (remainingMs <= 0) continue;
       const seconds = Math.ceil(remainingMs / 1000);
-      const details = `${group.failuresMax} in a row`;
+      const details = `the limit is ${group.failuresMax} consecutive failures`;
       throw new RetryLater(`too many failed sign-ins ${this.#scope}`, details, seconds);
     }
   }
@@ -181,7 +181,7 @@ export class FailedSignins {
     for (const group of groups) {
       const pending = this.#pending.get(group.name) ?? 0;
       if (this.#liveCount(group) + pending < group.failuresMax) continue;
-      const details = `at most ${group.failuresMax}`;
+      const details = `the limit is ${group.failuresMax} failed or pending sign-ins`;
       throw new RetryLater(`too many sign-ins ${this.#scope} at once`, details, 1);
     }
     for (const group of groups) this.#addPending(group, 1);

@@ -103,7 +103,7 @@ export class HttpsControllerFiles implements ControllerClient {
   /** Opens the WebSocket that a `terminal_request` or `connection_request` requested. */
   async openChannel(kind: 'terminals' | 'connections', id: string): Promise<Channel> {
     const target = this.#options.target();
-    if (!target) throw new MusterError('UNAVAILABLE', 'there is no link to a controller');
+    if (!target) throw new MusterError('UNAVAILABLE', 'this node is not connected to a controller');
     const { dialWebSocket } = await import('../../lib/net/websocket-channel.ts');
     const url = `wss://${bracketed(target.host)}:${target.port}/internal/${kind}/${id}`;
     const { credentials, clock } = this.#options;
@@ -144,7 +144,7 @@ export class HttpsControllerFiles implements ControllerClient {
     headers: Record<string, string> = {},
   ): Promise<IncomingMessage> {
     const target = this.#options.target();
-    if (!target) throw new MusterError('UNAVAILABLE', 'there is no link to a controller');
+    if (!target) throw new MusterError('UNAVAILABLE', 'this node is not connected to a controller');
     const { host, port } = target;
     try {
       const call = request({ method, host, port, path, headers, agent: this.#agent(target) });

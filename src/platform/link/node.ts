@@ -188,7 +188,7 @@ export class LinkClient {
     const controllerId = this.#connection?.peerNodeId ?? '';
     return this.#requests.ask(controllerId, kind, data, (outgoing) => {
       if (!this.send(outgoing))
-        throw new MusterError('UNAVAILABLE', 'there is no link to a controller');
+        throw new MusterError('UNAVAILABLE', 'this node is not connected to a controller');
     });
   }
 

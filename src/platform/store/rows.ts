@@ -321,7 +321,7 @@ function json(value: unknown): string {
   const encoded = tryStringify(value);
   if (typeof encoded === 'string') return encoded;
   throw new MusterError('INVALID_ARGUMENT', 'the value cannot be serialised as JSON', {
-    details: encoded === undefined ? `it is of type ${typeof value}` : encoded.message,
+    details: encoded === undefined ? `the value has type ${typeof value}` : encoded.message,
   });
 }
 

@@ -340,7 +340,7 @@ export class ServiceOperations {
         'CONFLICT',
         `port ${conflict?.port ?? duplicate} is already published`,
         {
-          details: `it forwards to ${conflict?.by ?? 'another port of this service'}`,
+          details: `the port forwards to ${conflict?.by ?? 'another port of this service'}`,
           suggestion: 'publish a different port',
         },
       );
@@ -504,7 +504,7 @@ const reservedNames = new Map([
   ['wpad', autoDiscoveryReason],
   ['isatap', autoDiscoveryReason],
   // A service with this name could sign users in to the local console as someone else.
-  ['localhost', 'it refers to the local machine, where the console is served'],
+  ['localhost', 'this name refers to the local machine, where the console is served'],
 ]);
 
 function reservedName(name: string, why: string): MusterError {

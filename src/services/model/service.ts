@@ -235,14 +235,14 @@ export function stateOf(
   const stopped = service.isStopped || service.replicas === 0;
   if (stopped) {
     const ending =
-      members.length === 0 ? null : `waiting for ${members.length} of its replicas to stop`;
+      members.length === 0 ? null : `waiting for ${members.length} of the replicas to stop`;
     return { state: 'stopped', reason: ending, ready };
   }
   const present = members.filter(({ generation }) => generation === service.generation);
   const failing = present.find(({ isReady, failures }) => !isReady && failures > 0);
   if (failing) return { state: 'failing', reason: failing.reason, ready };
   if (members.length > present.length && !service.isProven) {
-    return { state: 'updating', reason: 'its replicas are being replaced', ready };
+    return { state: 'updating', reason: 'the replicas are being replaced', ready };
   }
   if (ready >= service.replicas) return { state: 'running', reason: null, ready };
   const waiting = present.find(({ isReady, reason }) => !isReady && reason !== null);

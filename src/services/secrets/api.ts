@@ -14,7 +14,7 @@ import { SecretName } from '../../tasks/model/spec.ts';
 export const Secret = namedObject('Secret', {
   name: Type.String(),
   owner: Type.String({
-    description: 'the account that created the secret; only it and operators can use the secret',
+    description: 'the account that created the secret; only that account and operators can use it',
   }),
   changed_at: Time,
   used_by: Type.Array(Type.String(), {

@@ -89,7 +89,7 @@ export class Secrets {
   ofAttempt({ taskId, attempt }: AttemptKey, nodeId: string): Readonly<Record<string, string>> {
     const task = this.#deps.tasks.task(taskId);
     if (task?.nodeId !== nodeId || task.attempt !== attempt) {
-      throw new MusterError('PERMISSION_DENIED', 'this node does not run that attempt');
+      throw new MusterError('PERMISSION_DENIED', 'the attempt is not running on this node');
     }
     const names = Object.keys(task.spec.secrets ?? {});
     return Object.fromEntries(
@@ -103,8 +103,8 @@ export class Secrets {
     const value = this.#deps.box.open(name, secret.sealed);
     if (value !== null) return value;
     throw new MusterError('CONFLICT', `cannot decrypt the secret ${name}`, {
-      details: 'it was encrypted with a key that this controller does not have',
-      suggestion: `set it again: muster secrets set ${name}`,
+      details: 'the secret was encrypted with a key that this controller does not have',
+      suggestion: `set the secret again: muster secrets set ${name}`,
     });
   }
 }
@@ -113,7 +113,7 @@ export function noSuchSecret(name: string): MusterError {
   return new MusterError('NOT_FOUND', 'there is no such secret', {
     details: `no secret is named ${JSON.stringify(name.slice(0, limits.secretNameLengthMax))}`,
     suggestion:
-      'create it with `muster secrets set NAME`, or list secrets with `muster secrets list`',
+      'create the secret with `muster secrets set NAME`, or list secrets with `muster secrets list`',
   });
 }
 

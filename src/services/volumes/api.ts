@@ -21,7 +21,7 @@ export const Volume = namedObject('Volume', {
   is_reachable: Type.Boolean({ description: 'whether that node is online' }),
   owner: Type.String({
     description:
-      'owner of the first task that used the volume; only it and operators can use the volume',
+      'owner of the first task that used the volume; only that account and operators can use the volume',
   }),
   used_by: Type.Array(Type.String(), {
     description: 'services and active tasks that use the volume; at most 10',

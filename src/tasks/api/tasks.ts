@@ -55,7 +55,7 @@ export const Task = namedObject('Task', {
   ended_at: nullable(Time),
   execution_ms: nullable(Type.Number()),
   isolation_level: nullable(
-    Type.Integer({ minimum: 0, maximum: 4, description: 'level actually applied' }),
+    Type.Integer({ minimum: 0, maximum: 4, description: 'isolation level that was applied' }),
   ),
   outputs: Type.Array(OutputFile),
   outputs_missing: Type.Boolean({
@@ -85,7 +85,11 @@ export const Explanation = namedObject('Explanation', {
       rules: Type.Array(
         Type.Object({ rule: Type.String(), pass: Type.Boolean(), detail: Type.String() }),
       ),
-      score: Type.Optional(Type.Number({ description: 'lower is better' })),
+      score: Type.Optional(
+        Type.Number({
+          description: 'placement score; the node with the lowest score is preferred',
+        }),
+      ),
     }),
   ),
 });

@@ -32,7 +32,7 @@ export const Group = namedObject('Group', {
     Type.Integer({ description: 'estimated time to completion at the current rate' }),
   ),
   outputs_keyed_by: Type.Enum(['name', 'index', 'node'], {
-    description: 'what distinguishes the output files of different elements',
+    description: 'how the output files of different elements are distinguished',
   }),
   created_at: Time,
   ended_at: nullable(Time),

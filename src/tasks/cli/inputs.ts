@@ -123,7 +123,7 @@ function addFile(localPath: string | Buffer, path: string, { files }: Found): vo
   if (earlier !== undefined) {
     throw new MusterError('INVALID_ARGUMENT', '--input: two files have the same destination', {
       details: `${earlier} and ${localPath} would both be ${path}`,
-      suggestion: 'give one of them another path: --input LOCAL:PATH',
+      suggestion: 'give one of the files another path: --input LOCAL:PATH',
     });
   }
   if (files.size === limits.filesPerTaskMax) throw tooMany('files');
@@ -133,7 +133,7 @@ function addFile(localPath: string | Buffer, path: string, { files }: Found): vo
 function tooMany(what: string): MusterError {
   return new MusterError('INVALID_ARGUMENT', `--input: too many ${what}`, {
     details: `the limit per task is ${limits.filesPerTaskMax}`,
-    suggestion: 'archive them with tar cf in.tar DIRECTORY, then use --input in.tar',
+    suggestion: 'archive the files with tar cf in.tar DIRECTORY, then use --input in.tar',
   });
 }
 

@@ -280,7 +280,9 @@ function wrongFlag(name: string, isTask: boolean): MusterError {
     'INVALID_ARGUMENT',
     `--${name} cannot be used ${isTask ? 'with' : 'without'} a task`,
     {
-      details: isTask ? 'it applies only to daemon logs' : 'it applies only to task output',
+      details: isTask
+        ? 'this flag applies only to daemon logs'
+        : 'this flag applies only to task output',
       suggestion: isTask ? 'omit the task' : 'specify a task: muster logs TASK',
     },
   );

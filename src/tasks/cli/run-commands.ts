@@ -247,7 +247,7 @@ export function defineResources(command: MusterCommand): void {
     .option('--entrypoint <program>', 'override the image’s entrypoint')
     .number('--cpus <n>', 'CPU reservation and limit', { min: 0.01, max: 4096, fractions: true })
     .size('--memory <size>', 'memory reservation and limit, e.g. 1g')
-    .size('--disk <size>', 'required free disk space and limit, e.g. 10g')
+    .size('--disk <size>', 'disk space that must be free; also limits disk usage, e.g. 10g')
     .number('--gpus <n>', 'number of dedicated GPUs', { min: 0, max: 64 })
     .size('--gpu-memory <size>', 'GPU memory to reserve on a shared GPU')
     .number('--gpu-capability <n>', 'minimum CUDA compute capability, e.g. 8.6', {

@@ -114,7 +114,7 @@ function textOf(bytes: Uint8Array, path: string): string {
     const isUtf16 = [0xfffe, 0xfeff].includes(((bytes[0] ?? 0) << 8) | (bytes[1] ?? 0));
     throw new MusterError('INVALID_ARGUMENT', '--env-from: the file is not valid UTF-8', {
       details: `${path} ${isUtf16 ? 'is UTF-16' : 'uses another encoding, perhaps Latin-1'}`,
-      suggestion: `iconv -f ${isUtf16 ? 'UTF-16' : 'LATIN1'} -t UTF-8 FILE`,
+      suggestion: `convert the file: iconv -f ${isUtf16 ? 'UTF-16' : 'LATIN1'} -t UTF-8 FILE`,
     });
   }
 }

@@ -172,7 +172,7 @@ export class FileOperations {
     const task = await this.#deps.tasks.findToHandle(caller, taskId);
     if (task.spec.stdin !== 'stream') {
       throw new MusterError('CONFLICT', 'this task does not accept streamed stdin', {
-        suggestion: 'submit it with "stdin": "stream"',
+        suggestion: 'submit the task with "stdin": "stream"',
       });
     }
     return await this.#deps.stdin.write(task.id, content, senderOf(caller));
@@ -188,7 +188,7 @@ export class FileOperations {
     const nodeId = requireNode(caller);
     const task = await this.#deps.tasks.find(taskId);
     if (task.nodeId !== nodeId || task.attempt !== attempt) {
-      throw new MusterError('PERMISSION_DENIED', 'this node does not run that attempt');
+      throw new MusterError('PERMISSION_DENIED', 'the attempt is not running on this node');
     }
     return this.#deps.stdin.read(task.id, signal);
   }

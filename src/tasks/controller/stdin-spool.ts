@@ -253,9 +253,7 @@ export class StdinSpool {
 
   /** Ignores errors, because the task may have finished or the controller may be stopping. */
   async #cancel(spool: Spool, reason: string): Promise<void> {
-    await this.#queue
-      .cancel(spool.taskId, `its stdin was cut off: ${reason}`)
-      .catch(() => undefined);
+    await this.#queue.cancel(spool.taskId, `stdin was cut off: ${reason}`).catch(() => undefined);
   }
 
   #checkReadable(spool: Spool, signal: AbortSignal): void {

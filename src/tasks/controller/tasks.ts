@@ -281,7 +281,7 @@ export class TaskOperations {
     if (spec.stdin === 'stream') {
       throw new MusterError('CONFLICT', 'a task with streamed stdin cannot be retried', {
         details: `the stdin of ${fullId} was deleted when the task ended`,
-        suggestion: 'submit it again and send its input again',
+        suggestion: 'submit a new task and send the input again',
       });
     }
     if (this.isOwner(caller, task)) return await this.submit(caller, spec, key);
@@ -460,7 +460,7 @@ export class TaskOperations {
         sizeBytes === undefined
           ? `${where}inputs ${JSON.stringify(path)}: no file with the hash ${sha256} was uploaded`
           : `${where}inputs ${JSON.stringify(path)}: the file has ${sizeBytes} bytes, but the spec declares ${size_bytes}`,
-      suggestion: 'upload it first with PUT /api/v1/blobs/{sha256}',
+      suggestion: 'upload the file first with PUT /api/v1/blobs/{sha256}',
     });
   }
 
@@ -562,7 +562,7 @@ function noSuchDependency(text: string): (error: unknown) => never {
 function notEnded({ id, state }: TaskRecord): MusterError {
   return new MusterError('CONFLICT', `the task is ${state}`, {
     details: 'only tasks that have ended can be deleted',
-    suggestion: `cancel it first with \`muster tasks cancel ${id}\``,
+    suggestion: `cancel the task first with \`muster tasks cancel ${id}\``,
   });
 }
 

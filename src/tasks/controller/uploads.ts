@@ -203,7 +203,7 @@ export class Uploads {
     const bytesMax = accountBytesMax ?? blobs.usage.freeBytes;
     if (usedBytes <= bytesMax) return null;
     const bound = accountBytesMax === null ? 'free space' : 'limit';
-    return `${formatSize(usedBytes)} in use, ${bound}: ${formatSize(bytesMax)}`;
+    return `your files use ${formatSize(usedBytes)}, ${bound}: ${formatSize(bytesMax)}`;
   }
 
   /**

@@ -288,7 +288,7 @@ test('non-UTF-8 output names are escaped, and an overlong path is reported', asy
     [
       ['a\\x5Cb', 1],
       ['caf\\xE9', 1],
-      ['d/xxxxxxxx', 'its path is too long'],
+      ['d/xxxxxxxx', 'the path is too long'],
       ['d\\xE9/\\xFF', 2],
       ['good', 1],
     ],
@@ -560,7 +560,7 @@ test("a hard link to another user's file is not collected", async (t) => {
   await link(join(root, 'secret'), join(directory, 'work', 'mine'));
   await chown(join(directory, 'work'), 12_345, 12_345);
   const [file] = await directories.collect(directory, ['mine']);
-  assert.equal(file?.problem, 'it belongs to another user');
+  assert.equal(file?.problem, 'the file belongs to another user');
 });
 
 test('an unreadable file does not stop a non-root daemon from collecting the others', async (t) => {
@@ -578,7 +578,7 @@ test('an unreadable file does not stop a non-root daemon from collecting the oth
   assert.deepEqual(
     found.map(({ path, problem }) => [path, problem]),
     [
-      ['closed', 'it cannot be read'],
+      ['closed', 'the file cannot be read'],
       ['open', undefined],
     ],
   );

@@ -53,7 +53,7 @@ export async function collectFiles(
     if (files.length > limits.outputFilesMax) {
       throw new MusterError('PAYLOAD_TOO_LARGE', 'the task produced too many output files', {
         details: `more than ${limits.outputFilesMax} files match ${globs.join(' ')}`,
-        suggestion: 'pack them into one archive, or use a narrower pattern',
+        suggestion: 'pack the files into one archive, or use a narrower pattern',
       });
     }
   }
@@ -251,13 +251,13 @@ async function inspect(
  * @param uid The owner of the files that the task created.
  */
 function problemOf(path: string, found: Stats | undefined, uid: number): string | undefined {
-  if (found === undefined || found.isDirectory()) return 'it cannot be read';
+  if (found === undefined || found.isDirectory()) return 'the file cannot be read';
   if (!found.isFile()) return undefined;
   // Some kernels let a task create a hard link to a file that it cannot read.
-  if (found.uid !== uid) return 'it belongs to another user';
+  if (found.uid !== uid) return 'the file belongs to another user';
   // A daemon that is not root is subject to the owner's permission bits.
-  if (process.geteuid?.() !== 0 && (found.mode & 0o400) === 0) return 'it cannot be read';
-  return matches(FileRef.properties.path, path) ? undefined : 'its path is too long';
+  if (process.geteuid?.() !== 0 && (found.mode & 0o400) === 0) return 'the file cannot be read';
+  return matches(FileRef.properties.path, path) ? undefined : 'the path is too long';
 }
 
 /** Maximum directory entries to compare for a suggestion, and to list in the message. */

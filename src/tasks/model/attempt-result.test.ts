@@ -18,7 +18,7 @@ const endings: Readonly<Record<string, Ending | null>> = {
   none: null,
   cancel: { status: 'cancelled', reason: 'cancelled' },
   timeout: { status: 'timeout', reason: 'timed out' },
-  lease: { status: 'lost', reason: 'its lease ended' },
+  lease: { status: 'lost', reason: 'the lease of the attempt expired' },
 };
 
 const ended = (exitCode: number | null, executionMs = 500): AttemptOutcome => ({
@@ -71,7 +71,7 @@ test('an output list that is too large for the link is dropped and fails the att
   const result = attemptResult(assignment, null, { ...ended(0), outputs }, false);
   assert.equal(result.status, 'failed');
   assert.equal(result.result.outputs, undefined);
-  assert.match(result.result.reason ?? '', /names of its 1000 output files are too long/);
+  assert.match(result.result.reason ?? '', /names of the 1000 output files are too long/);
   const few = outputs.slice(0, 50);
   const line = encodeLine(
     message({
@@ -91,5 +91,5 @@ test('an unparsable result is replaced with a minimal one that parses', () => {
   const plain = plainResult(result, 'x'.repeat(10_000));
   assert.equal(readable(plain), true);
   assert.equal(plain.status, 'failed');
-  assert.match(plain.result.reason ?? '', /^the controller could not read its result: x+$/);
+  assert.match(plain.result.reason ?? '', /^the controller could not read the task result: x+$/);
 });

@@ -40,7 +40,7 @@ export function attemptResult(
 /** Returns a minimal failed result to send in place of one that the controller could not parse. */
 export function plainResult(result: AttemptResult, problem: string): AttemptResult {
   const { exit_code, execution_ms } = result.result;
-  const reason = `the controller could not read its result: ${problem}`.slice(0, 4096);
+  const reason = `the controller could not read the task result: ${problem}`.slice(0, 4096);
   return { ...result, status: 'failed', result: { exit_code, execution_ms, reason } };
 }
 
@@ -55,7 +55,7 @@ function bounded(outcome: AttemptOutcome): AttemptOutcome {
   if (bytes <= outcomeBytesMax) return outcome;
   return {
     ...rest,
-    reason: `the names of its ${outputs.length} output files are too long`,
+    reason: `the names of the ${outputs.length} output files are too long`,
     ...(rest.exit_code === 0 && rest.reason === undefined ? { lacks_outputs: true } : {}),
   };
 }

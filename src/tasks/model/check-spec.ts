@@ -106,7 +106,7 @@ function checkPrivatePorts({ ports = {} }: TaskSpec): Violation | undefined {
     if (number === undefined && index > 0) {
       return violation(
         field,
-        `links select this port by number; give it one, such as ${name}=9000`,
+        `this port needs a number so that links can select it, such as ${name}=9000`,
       );
     }
     if (number !== undefined && entries.some(([, it]) => it.number === number && !it.private)) {
@@ -248,7 +248,7 @@ function checkTimes(spec: TaskSpec): Violation | undefined {
   ) {
     return violation(
       'replace_after_ms',
-      `it requires on_disconnect "reschedule", not ${quote(spec.on_disconnect ?? '')}`,
+      `this field requires on_disconnect "reschedule", not ${quote(spec.on_disconnect ?? '')}`,
     );
   }
   return undefined;

@@ -145,12 +145,12 @@ test('results are reported as completed, failed or lost', () => {
   worker.done();
   worker.end('a');
   worker.fail('b');
-  worker.end('c', 1, { ...success, reason: 'its supervisor was killed' }, true);
+  worker.end('c', 1, { ...success, reason: 'the supervisor process was killed' }, true);
   worker.end('d', 1, { ...success, reason: 'output limit' });
   assert.deepEqual(worker.done(), [
     'completed a/1',
     'failed b/1',
-    'lost c/1: its supervisor was killed',
+    'lost c/1: the supervisor process was killed',
     'failed d/1: output limit',
   ]);
 });
@@ -257,7 +257,7 @@ test('an unparsable result is replaced with a minimal one only once', () => {
   for (const other of ['t/1/rejected', 't/2/result', 'u/1/result', 'x']) {
     assert.deepEqual(sendError(other), []);
   }
-  const plain = 'failed t/1: the controller could not read its result: /data bad';
+  const plain = 'failed t/1: the controller could not read the task result: /data bad';
   assert.deepEqual(sendError('t/1/result'), [plain]);
   assert.deepEqual(sendError('t/1/result'), []);
   worker.advance(10_000);

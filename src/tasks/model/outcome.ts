@@ -71,7 +71,7 @@ export function lastWords({ exit_code: exitCode, signal, stderr, stdout }: Attem
   const tail = Buffer.from((stderr?.tail_base64 || stdout?.tail_base64) ?? '', 'base64');
   const [line = ''] = tail.toString().trimEnd().split('\n').slice(-1);
   const how = exitCode === null ? `was killed by ${signal}` : `exited with status ${exitCode}`;
-  return line === '' ? `it ${how}` : `it ${how}: ${line.slice(-200)}`;
+  return line === '' ? `the process ${how}` : `the process ${how}: ${line.slice(-200)}`;
 }
 
 /** The readiness of an attempt that accepts connections, according to its node's health check. */

@@ -66,7 +66,7 @@ export function newTask(
     ...fields,
     state: isWaiting ? 'pending' : 'queued',
     // The dispatcher sets the reason for a task with dependencies, because it knows their names.
-    reason: isWaiting && !hasDependencies ? `it starts at ${startAt}` : null,
+    reason: isWaiting && !hasDependencies ? `scheduled to start at ${startAt}` : null,
     cancelReason: null,
     attempt: 0,
     nodeId: null,

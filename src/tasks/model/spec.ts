@@ -73,7 +73,7 @@ export const OutputFile = Type.Object(
         minimum: 1,
         maximum: limits.outputFilesMax,
         description:
-          'set if this is a tar archive of output files that were too many to list: the number of files in it',
+          'number of files in this tar archive; set only if the outputs were archived because there were too many to list',
       }),
     ),
   },
@@ -165,7 +165,8 @@ export const TaskSpec = Type.Object(
         'directory in which the command starts: absolute, or relative to the working directory',
       ),
       lifetime: Type.Enum(['task', 'service'], {
-        description: 'service: restart whenever it exits, regardless of exit status; default task',
+        description:
+          'a `service` is restarted whenever it exits, regardless of exit status; default: `task`',
       }),
       ports: Type.Record(
         Type.String({ pattern: '^[a-z][a-z0-9_]*$', maxLength: limits.portNameLengthMax }),
@@ -242,7 +243,7 @@ export const TaskSpec = Type.Object(
       ),
       stdin: Type.Enum(['none', 'stream'], {
         description:
-          'stream: sent with PUT /api/v1/tasks/{id}/stdin; a retry reads it again from the start',
+          'with `stream`, the client sends stdin to PUT /api/v1/tasks/{id}/stdin; a retry reads the input again from the start',
       }),
       terminal: Type.Boolean({
         description:
@@ -342,7 +343,7 @@ export const TaskSpec = Type.Object(
             architecture: name(32, 'x64, arm64 …'),
             tags: Type.Array(name(64, 'tag'), {
               maxItems: 32,
-              description: 'the node needs all tags',
+              description: 'the node must have all of these tags',
             }),
           }),
         },
@@ -372,7 +373,8 @@ export const TaskSpec = Type.Object(
       max_retries: Type.Integer({
         minimum: 0,
         maximum: limits.retriesMax,
-        description: 'default 0; lost attempts are always replaced and do not count',
+        description:
+          'maximum number of retries (default: 0); lost attempts are always replaced and do not count',
       }),
       retry_on: Type.Array(Type.Enum(['failed', 'timeout']), {
         maxItems: 2,
@@ -390,7 +392,7 @@ export const TaskSpec = Type.Object(
       on_disconnect: Type.Enum(['reschedule', 'exclusive', 'wait']),
       replace_after_ms: Type.Integer({ minimum: 1000, maximum: limits.timeoutMsMax }),
       queue_if_unsatisfiable: Type.Boolean({
-        description: 'queue even when no known node could ever run it',
+        description: 'queue the task even if no known node could ever run it',
       }),
     }),
   },

@@ -40,7 +40,7 @@ export async function collectOutcome(
   let readError: string | undefined;
   const tail = (stream: 'stdout' | 'stderr') =>
     deps.directories.tail(directory, stream).catch((error: unknown): OutputTail => {
-      readError = `its output could not be read: ${toMusterError(error).message}`;
+      readError = `the output could not be read: ${toMusterError(error).message}`;
       return { size_bytes: 0, tail_base64: '' };
     });
   const [stdout, stderr] = await Promise.all([tail('stdout'), tail('stderr')]);
@@ -121,7 +121,7 @@ async function storeInMemory(
     return (await deps.directories.missing(directory, paths, places)).join('; ') || undefined;
   } catch (error) {
     const { message, details = '' } = toMusterError(error);
-    return `its outputs could not be stored in memory: ${message} (${details})`;
+    return `the outputs could not be stored in memory: ${message} (${details})`;
   }
 }
 
@@ -159,7 +159,7 @@ async function storeOutputs(
     return { outputs, problem: `some outputs could not be stored: ${skipped.join(', ')}` };
   } catch (error) {
     const { message, details } = toMusterError(error);
-    return { outputs, problem: `its outputs could not be stored: ${message} (${details ?? ''})` };
+    return { outputs, problem: `the outputs could not be stored: ${message} (${details ?? ''})` };
   }
 }
 

@@ -125,7 +125,7 @@ export class Worker {
    */
   async endAll(): Promise<void> {
     const { driver, directories, clock } = this.#deps;
-    const closedBecause = 'its node is being stopped';
+    const closedBecause = 'the node is being stopped';
     const lent = { capacity: noResources, closedBecause, whenClosed: 'return' } as const;
     this.#handle({ type: 'lent', lent });
     const timeout = Promise.withResolvers<void>();

@@ -185,7 +185,7 @@ test('an interrupted stdin cancels the task with that reason', async () => {
   worker.end(running, { exit_code: null, signal: 'SIGTERM' }, 'cancelled');
   const task = await stateOf(id);
   assert.equal(task.state, 'cancelled');
-  assert.match(task.reason ?? '', /its stdin was cut off/);
+  assert.match(task.reason ?? '', /stdin was cut off/);
 });
 
 test('a pending stdin upload gets 409 when the task ends first', async () => {

@@ -173,10 +173,10 @@ export class Schedules implements Reconciler {
 function cannotRunNow({ id }: ScheduleRecord, taskId: string | null): MusterError {
   return taskId === null
     ? new MusterError('CONFLICT', 'the schedule is paused', {
-        suggestion: `resume it first: muster schedules resume ${id}`,
+        suggestion: `resume the schedule first: muster schedules resume ${id}`,
       })
     : new MusterError('CONFLICT', 'the previous run is still active', {
         details: `task ${taskId} has not ended, and this schedule allows one run at a time`,
-        suggestion: `wait for it, or cancel it: muster tasks cancel ${taskId}`,
+        suggestion: `wait for the task, or cancel it: muster tasks cancel ${taskId}`,
       });
 }

@@ -352,6 +352,7 @@ function notRunning(state: string): MusterError {
 
 function noSuchPort(names: readonly string[]): MusterError {
   return new MusterError('NOT_FOUND', 'the task has no such port', {
-    details: names.length === 0 ? 'it declares no ports' : `available ports: ${names.join(', ')}`,
+    details:
+      names.length === 0 ? 'the task declares no ports' : `available ports: ${names.join(', ')}`,
   });
 }

@@ -86,13 +86,13 @@ export class CommandOperations {
 function tooMany(): MusterError {
   return new MusterError('RESOURCE_EXHAUSTED', 'too many commands are running', {
     details: `the limit is ${limits.commandsPerCallerMax} per caller and ${limits.commandsMax} in total`,
-    suggestion: 'stop one of them with Ctrl-C',
+    suggestion: 'stop a running command with Ctrl-C',
   });
 }
 
 function tooLong(): MusterError {
   return new MusterError('RESOURCE_EXHAUSTED', 'the command output is too large', {
-    details: `at most ${limits.commandOutputLengthMax} characters`,
+    details: `the limit is ${limits.commandOutputLengthMax} characters`,
     suggestion: 'reduce the output with a filter, a limit or --tail',
   });
 }

@@ -91,7 +91,7 @@ test('an unknown path returns an HTML page to browsers and a JSON error to other
     const page = await client.call('GET', '/nowhere', { headers });
     assert.equal(page.status, 404, name);
     assert.match(String(page.headers['content-type']), /^text\/html/);
-    assert.match(page.text, /nothing at this path[^]*href="\/"/);
+    assert.match(page.text, /no endpoint exists at this path[^]*href="\/"/);
     assert.equal((await client.call('GET', '/nowhere')).json['error_code'], 'NOT_FOUND');
     const legacy = await client.call('GET', '/api/v1/cluster/status');
     assert.equal(legacy.json['suggestion'], 'GET /api/v1/status', name);

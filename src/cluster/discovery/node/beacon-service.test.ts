@@ -73,7 +73,7 @@ test('advertised addresses are ordered IPv4, routable IPv6, link-local', () => {
   const out = {
     ...one,
     addresses: ['172.17.0.1'],
-    skipped: 'it is a bridge without a physical NIC',
+    skipped: 'the interface is a bridge without a physical NIC',
   };
   assert.deepEqual(namedAddresses([out, { ...one, addresses }]), [
     '192.168.1.5',

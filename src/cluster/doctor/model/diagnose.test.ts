@@ -280,7 +280,7 @@ test('peers are not reported as faulty when the local daemon ignores the probe',
 });
 
 test('an unreachable advertised address is reported with an alternative', () => {
-  const network = { advertised: '172.17.0.1', advertisedProblem: 'it is on docker0' };
+  const network = { advertised: '172.17.0.1', advertisedProblem: 'the address is on docker0' };
   const { level, suggestion } = findingFor('interfaces', { network });
   assert.equal(level, 'blocker');
   assert.match(suggestion ?? '', /--bind 10\.0\.0\.1/);

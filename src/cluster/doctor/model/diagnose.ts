@@ -216,7 +216,8 @@ function containerFinding(machine: MachineFacts): Finding {
       'images run in sandboxes: containers require the daemon to run as root',
     );
   if (engineProblem !== null) {
-    const fix = 'start or repair it; Docker is detected automatically, Podman when Muster restarts';
+    const fix =
+      'start or repair the container engine; Docker is detected automatically, Podman when Muster restarts';
     const summary = 'the container engine is not responding, so images run in sandboxes';
     return issue('note', 'containers', summary, fix, [engineProblem]);
   }
@@ -408,7 +409,7 @@ function diagnosePeer(peer: PeerFacts): Finding {
       check,
       `${name} (${host}) receives packets from this node, but its replies are lost (one way)`,
       'check the firewall on this machine and the network between the two: one direction is blocked',
-      ['its reply was relayed by another node'],
+      ['the reply arrived only when another node relayed it'],
     );
   }
   if (answers === 'no') return unresponsivePeerFinding(peer, check);
@@ -475,7 +476,7 @@ function unresponsivePeerFinding(
     'blocker',
     check,
     `${name} (${host}) cannot be reached`,
-    'check that it is on and on this network: cables, VLANs, Wi-Fi client isolation, firewalls',
+    'check that the machine is running and on this network: cables, VLANs, Wi-Fi client isolation, firewalls',
     details,
   );
 }

@@ -12,11 +12,11 @@ test('the discovery summary names each interface and any problem with it', () =>
     name: 'docker0',
     addresses: [],
     used: false,
-    reason: 'it is a bridge without a physical NIC',
+    reason: 'the interface is a bridge without a physical NIC',
   };
   assert.equal(
     whyNothing({ ...none, interfaces: [eth0, docker0] }),
-    'listened on eth0 (192.168.1.7); skipped docker0: it is a bridge without a physical NIC',
+    'listened on eth0 (192.168.1.7); skipped docker0: the interface is a bridge without a physical NIC',
   );
   assert.equal(
     whyNothing({ ...none, interfaces: [{ ...eth0, reason: 'the system refused' }] }),

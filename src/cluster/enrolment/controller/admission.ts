@@ -122,7 +122,7 @@ export class Admission {
     if (!key || !verify(null, statement, key, signature)) {
       throw new MusterError(
         'INVALID_ARGUMENT',
-        'the application is not signed by its identity key',
+        'the join request is not signed by the identity key of the node',
       );
     }
     const nodeId = nodeIdOfKey(sha256, publicKey);
@@ -254,7 +254,7 @@ function removedNode(nodeId: string): MusterError {
 
 function clusterFull(): MusterError {
   return new MusterError('RESOURCE_EXHAUSTED', 'the cluster is full', {
-    details: `it has ${limits.nodesMax} nodes`,
+    details: `the limit is ${limits.nodesMax} nodes`,
     suggestion: 'remove unused nodes: muster nodes remove NAME',
   });
 }

@@ -162,7 +162,7 @@ function checkNames(name: string, domain: string): void {
 
 function alreadyACluster(): MusterError {
   return new MusterError('CONFLICT', 'this store already holds a cluster', {
-    details: 'it contains other nodes',
+    details: 'the store contains records of other nodes',
     suggestion: 'restore the identity directory of this controller, or use an empty MUSTER_HOME',
   });
 }

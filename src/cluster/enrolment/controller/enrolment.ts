@@ -353,9 +353,9 @@ export class Enrolment {
       // run.
       if (this.#deps.facts().controllers.some(({ node_id: id }) => id === nodeId)) {
         throw new MusterError('CONFLICT', 'the controller cannot be removed', {
-          details: 'it holds the cluster state, and there is no other controller',
+          details: 'this node is the only controller and holds the cluster state',
           suggestion:
-            'to move it, run muster backup on the old machine and muster restore on the new one',
+            'to move the controller, run muster backup on the old machine and muster restore on the new one',
         });
       }
       await this.#registry.revoke(node, this.#deps.clock.wallNow(), audit);

@@ -63,7 +63,7 @@ export class JoinCodes {
     const { usable, expired } = await this.#partition(now);
     if (usable.length >= limits.joinCodesMax) {
       throw new MusterError('RESOURCE_EXHAUSTED', 'too many active join codes', {
-        details: `${usable.length} are neither used nor expired`,
+        details: `${usable.length} join codes are neither used nor expired`,
         suggestion: 'revoke some (muster nodes invites), or wait until they expire',
       });
     }
@@ -114,7 +114,7 @@ export class JoinCodes {
     const record = (await this.open()).find((one) => one.id === id);
     if (record === undefined) {
       throw new MusterError('NOT_FOUND', 'join code not found', {
-        details: 'it may have been used, expired or revoked',
+        details: 'the code may have been used or revoked, or may have expired',
         suggestion: 'see: muster nodes invites',
       });
     }
@@ -226,7 +226,7 @@ function checkOptions(addresses: readonly string[], ttlMs: number): void {
 function secondController(): MusterError {
   return new MusterError('INVALID_ARGUMENT', 'a cluster can have only one controller', {
     details: 'joining as an additional controller is not supported yet',
-    suggestion: 'invite it as a worker: --role worker',
+    suggestion: 'invite the machine as a worker: --role worker',
   });
 }
 

@@ -281,7 +281,8 @@ function abandonedError({ application, source }: JoinRequest): MusterError {
 
 function tooMany(where: string): MusterError {
   return new MusterError('RESOURCE_EXHAUSTED', 'too many join requests', {
-    details: `${where} within ten minutes`,
-    suggestion: 'approve or deny them, wait, or use a join code: muster nodes invite',
+    details: `too many requests arrived ${where} within ten minutes`,
+    suggestion:
+      'approve or deny the pending requests, wait, or use a join code: muster nodes invite',
   });
 }

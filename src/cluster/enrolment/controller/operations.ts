@@ -46,7 +46,7 @@ export function joiningOperations({
     const request = enrolment.listRequests().find((other) => other.id === id);
     if (request !== undefined) return request;
     throw new MusterError('NOT_FOUND', 'join request not found', {
-      details: 'it may have been approved, denied or expired',
+      details: 'the request may have been approved or denied, or may have expired',
       suggestion: 'see: muster nodes requests',
     });
   };
@@ -119,7 +119,7 @@ function digitsMismatchError(request: JoinRequestInfo): MusterError {
       request.digits === null
         ? 'the join request has no confirmation digits yet'
         : `the confirmation digits of the join request are ${request.digits}`,
-    suggestion: 'compare them with the joining machine; if they differ there too, deny the request',
+    suggestion: 'check the digits on the joining machine; if they differ, deny the request',
   });
 }
 

@@ -129,8 +129,13 @@ const gossipKeysMax = 16;
 /** A previous CA of the cluster. */
 const EarlierCa = Type.Object({
   ca_pem: pem('certificate of the previous CA'),
-  link_pem: Type.Union([pem('cross-certificate that it signed for its successor'), Type.Null()]),
-  is_trusted: Type.Boolean({ description: 'whether its certificates are still trusted' }),
+  link_pem: Type.Union([
+    pem('cross-certificate that the previous CA signed for its successor'),
+    Type.Null(),
+  ]),
+  is_trusted: Type.Boolean({
+    description: 'whether certificates from the previous CA are still trusted',
+  }),
 });
 type EarlierCa = Static<typeof EarlierCa>;
 

@@ -75,9 +75,12 @@ test('reads the memory size of Intel GPUs from their driver-specific files', () 
 
 test('a GPU without a driver or bound to vfio-pci is reported as no_driver', () => {
   const bare = { vendor: '0x10de', device: '0x2204', uevent: 'PCI_CLASS=30000\n' };
-  assert.deepEqual(parseDrmGpu(0, 'b', bare)?.problem, 'it has no driver');
+  assert.deepEqual(parseDrmGpu(0, 'b', bare)?.problem, 'no driver is loaded');
   const lent = parseDrmGpu(0, 'b', { ...bare, uevent: 'DRIVER=vfio-pci\n' });
-  assert.deepEqual([lent?.state, lent?.problem], ['no_driver', 'its driver is vfio-pci']);
+  assert.deepEqual(
+    [lent?.state, lent?.problem],
+    ['no_driver', 'the GPU is bound to the driver vfio-pci'],
+  );
 });
 
 test('devices from other vendors are ignored', () => {

@@ -104,7 +104,8 @@ const vendorNames = { nvidia: 'NVIDIA', amd: 'AMD', intel: 'Intel' } as const;
 
 function stateOf(driver: string | undefined): Pick<Gpu, 'state' | 'problem'> {
   if (driver !== undefined && !idleDrivers.has(driver)) return { state: 'ok' };
-  const problem = driver === undefined ? 'it has no driver' : `its driver is ${driver}`;
+  const problem =
+    driver === undefined ? 'no driver is loaded' : `the GPU is bound to the driver ${driver}`;
   return { state: 'no_driver', problem };
 }
 

@@ -22,7 +22,7 @@ export async function showLending(cli: Cli, _: Arguments, { node }: NodeFlag): P
   const { name, lending } = await cli.request('GET /nodes/:id', { id: node });
   if (lending !== null) return await cli.showOne(lendingView, lending);
   throw new MusterError('UNAVAILABLE', `${name} has not reported its lending state`, {
-    suggestion: 'it may never have connected; see: muster nodes show',
+    suggestion: 'the node may never have connected; see: muster nodes show',
   });
 }
 

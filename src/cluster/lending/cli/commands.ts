@@ -13,7 +13,10 @@ import { parseSize } from '../../../lib/size.ts';
 import { closingWays } from '../model/rules.ts';
 
 const onOff = ['on', 'off'];
-const nodeFlag = ['--node <node>', 'apply to another node, if its owner allows admins to'] as const;
+const nodeFlag = [
+  '--node <node>',
+  'apply to another node, if its owner allows changes by admins',
+] as const;
 
 /** Defines `lend` and `shares`. */
 export function define(program: MusterCommand, run: Run): void {

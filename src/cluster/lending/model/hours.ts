@@ -33,7 +33,7 @@ export class Hours {
    */
   static parse(text: string): Hours {
     if (text.length > limits.lendingHoursLengthMax) {
-      throw invalid(text, `it is longer than ${limits.lendingHoursLengthMax} characters`);
+      throw invalid(text, `the value is longer than ${limits.lendingHoursLengthMax} characters`);
     }
     return new Hours(text.split(',').flatMap((part) => spansOf(part.trim().toLowerCase(), text)));
   }
@@ -92,7 +92,7 @@ function spansOf(part: string, text: string): Span[] {
   if (part === '' || match === null || (firstDay === undefined && lastDay !== undefined)) {
     throw invalid(
       text,
-      part === '' ? 'one of its parts is empty' : `cannot parse '${part.slice(0, 40)}'`,
+      part === '' ? 'the list has an empty entry' : `cannot parse '${part.slice(0, 40)}'`,
     );
   }
   const start = from === undefined ? 0 : minuteOfDay(from, text);

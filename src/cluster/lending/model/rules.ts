@@ -176,10 +176,13 @@ function checkCapacity({ cpus, memory_bytes: memoryBytes }: LendingChange, machi
   const cpusMax = machine.milliCpus / 1000;
   const memoryMax = machine.memoryBytes;
   if (typeof cpus === 'number' && cpus > cpusMax) {
-    throw capacityError(`${cpus} CPUs`, `it has ${cpusMax}`);
+    throw capacityError(`${cpus} CPUs`, `the machine has ${cpusMax} CPUs`);
   }
   if (typeof memoryBytes === 'number' && memoryBytes > memoryMax) {
-    throw capacityError(`${formatSize(memoryBytes)} of memory`, `it has ${formatSize(memoryMax)}`);
+    throw capacityError(
+      `${formatSize(memoryBytes)} of memory`,
+      `the machine has ${formatSize(memoryMax)}`,
+    );
   }
 }
 

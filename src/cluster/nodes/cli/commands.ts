@@ -71,7 +71,7 @@ export function define(program: MusterCommand, run: Run): void {
 
 function localRoleOption(): Option {
   const description =
-    'role of the node’s local users (default: submitter, who manage their own tasks)';
+    'role of the node’s local users (default: submitter, limited to their own tasks)';
   return choiceOption('--local-role <role>', description, [...localRoles]);
 }
 

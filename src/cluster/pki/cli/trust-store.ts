@@ -44,7 +44,7 @@ async function runTool(program: string, args: readonly string[]): Promise<string
     const stderr = error instanceof Error && 'stderr' in error ? String(error.stderr) : '';
     throw new MusterError('INTERNAL', `${program} failed`, {
       details: printable(stderr.trim().slice(-stderrLengthMax) || String(error)),
-      suggestion: 'run it manually to see its full output',
+      suggestion: 'run the command manually to see its full output',
       cause: error,
     });
   }

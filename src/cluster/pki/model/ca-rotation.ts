@@ -24,7 +24,7 @@ export const caTransitions: Readonly<Record<CaPhase, Readonly<Partial<Record<CaP
     },
     overlap: {
       settled: 'the overlap ended, and the old CA is no longer trusted',
-      handover: '`muster ca regen --compromised`: a compromise does not wait for the overlap',
+      handover: '`muster ca regen --compromised`: a compromised CA ends the overlap early',
     },
     handover: {
       settled: 'every connected node has migrated, or two minutes have passed',

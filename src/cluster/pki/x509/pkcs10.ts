@@ -22,9 +22,10 @@ export async function createRequest(tlsKeyPem: string): Promise<CertificateReque
 export async function readCertificateRequest(pem: string) {
   const x509 = await x509Library();
   const request = parse(x509, pem);
-  if (!isP256(request.publicKey.rawData)) throw invalidRequest('its key is not ECDSA P-256');
+  if (!isP256(request.publicKey.rawData))
+    throw invalidRequest('the key in the request is not ECDSA P-256');
   const genuine = await request.verify().catch(() => false);
-  if (!genuine) throw invalidRequest('it is not signed by its own key');
+  if (!genuine) throw invalidRequest('the request is not signed by its own key');
   return { publicKey: request.publicKey, digest: sha256(request.rawData) };
 }
 
@@ -35,12 +36,12 @@ export async function checkRequest(pem: string): Promise<Uint8Array> {
 
 function parse(x509: Awaited<ReturnType<typeof x509Library>>, pem: string) {
   if (pem.length > requestLengthMax || !x509.PemConverter.isPem(pem)) {
-    throw invalidRequest('it is not PEM, or too long');
+    throw invalidRequest('the request is not PEM, or is too long');
   }
   try {
     return new x509.Pkcs10CertificateRequest(pem);
   } catch (cause) {
-    throw invalidRequest('it is not PKCS#10', cause);
+    throw invalidRequest('the request is not PKCS#10', cause);
   }
 }
 

@@ -467,7 +467,7 @@ function checkThreshold(name: AlertRuleName, threshold: number | undefined): voi
   }
   if (threshold <= thresholdMax) return;
   throw new MusterError('INVALID_ARGUMENT', `the threshold of ${name} is too high`, {
-    details: `at most ${thresholdMax} ${unit}`,
+    details: `the maximum is ${thresholdMax} ${unit}`,
   });
 }
 
@@ -510,7 +510,7 @@ class Silences {
     const current = this.list();
     if (current.length >= limits.alertSilencesMax) {
       throw new MusterError('RESOURCE_EXHAUSTED', 'too many silences', {
-        details: `at most ${limits.alertSilencesMax}`,
+        details: `the limit is ${limits.alertSilencesMax}`,
         suggestion: 'end unused silences; list them with: muster alerts silences',
       });
     }

@@ -86,7 +86,10 @@ test('removing a service resolves its alert', () => {
   const short = input([{ ...about, rule: 'service_short', value }]);
   tracker.look(moment(0), short);
   assert.equal(tracker.look(moment(60), short).length, 1);
-  assert.equal(tracker.look(moment(61), input([]))[0]?.ending, 'it was removed');
+  assert.equal(
+    tracker.look(moment(61), input([]))[0]?.ending,
+    'the monitored resource was removed',
+  );
 });
 
 test('removing a node or disabling a rule resolves the affected alerts', () => {

@@ -202,7 +202,7 @@ export class AlertTracker {
         return end(`${node} was removed from the cluster`);
       if (seen.has(key)) return [];
       // A subject without a node, such as a service, has a reading for as long as it exists.
-      if (nodeId === null) return end('it was removed');
+      if (nodeId === null) return end('the monitored resource was removed');
       return this.#handleNoData(moment, key, firing) ?? [];
     });
   }

@@ -86,7 +86,7 @@ const table = [
     key: 'socket_group',
     kind: 'name',
     description:
-      'Unix group whose members can use a daemon that runs as root without sudo, with the submitter role',
+      'Unix group whose members get the submitter role without sudo when the daemon runs as root',
   },
   {
     key: 'ports.https',

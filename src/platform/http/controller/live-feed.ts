@@ -212,7 +212,7 @@ export class LiveFeed {
 
 function tooManyFollowers(): MusterError {
   return new MusterError('RESOURCE_EXHAUSTED', 'too many clients are streaming this list', {
-    details: `at most ${limits.liveFollowersMax} at once`,
+    details: `the limit is ${limits.liveFollowersMax} clients`,
     suggestion: 'try again later, or poll the list under /api/v1',
   });
 }

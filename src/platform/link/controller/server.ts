@@ -228,7 +228,7 @@ function duplicateDaemonError(other: string): OutgoingMessage {
       other_address: other,
       message: 'another daemon with the identity of this node is connected',
       detail: `the other daemon runs at ${other}; this daemon uses a copy of its data directory`,
-      hint: 'stop one of them, or give this daemon a new identity: muster join --new-identity',
+      hint: 'stop one of the daemons, or give this daemon a new identity: muster join --new-identity',
     },
   };
 }

@@ -207,7 +207,7 @@ export function refuseTooMany(
   const own = all.filter((one) => one.owner === owner).length;
   if (all.length < countMax && own < countMax / 2) return;
   throw new MusterError('RESOURCE_EXHAUSTED', `there are too many ${what}`, {
-    details: `${all.length} exist and you own ${own}; the limit is ${countMax} in total and half of that per owner`,
+    details: `${all.length} ${what} exist and you own ${own}; the limit is ${countMax} in total and half of that per owner`,
     suggestion: `remove one: muster ${what} remove NAME`,
   });
 }

@@ -146,6 +146,6 @@ function taskExists(id: Cell): MusterError {
 
 function taskMissing(id: Cell): MusterError {
   return new MusterError('NOT_FOUND', `there is no task ${id}`, {
-    suggestion: 'it may have been pruned from the history: see muster tasks list',
+    suggestion: 'the task may have been pruned from the history: see muster tasks list',
   });
 }

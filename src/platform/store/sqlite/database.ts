@@ -58,7 +58,7 @@ function prepareFile(path: string): void {
     const code = error instanceof Error && 'code' in error ? error.code : undefined;
     if (code === 'ENOENT') {
       throw new MusterError('INVALID_CONFIG', `the directory ${dirname(path)} does not exist`, {
-        suggestion: 'create it, or check MUSTER_HOME',
+        suggestion: 'create the directory, or check MUSTER_HOME',
         cause: error,
       });
     }

@@ -91,7 +91,7 @@ export function pendingMigrations(
     const bundled = available.find(({ number }) => number === step.number);
     if (bundled === undefined) {
       throw new MusterError('INVALID_CONFIG', 'the database is from a newer Muster', {
-        details: `it has migration ${step.name}, but the latest in this version is ${available.at(-1)?.name}`,
+        details: `the database has migration ${step.name}, but the latest in this version is ${available.at(-1)?.name}`,
         suggestion: 'install the newer Muster again, or restore a backup made with this one',
       });
     }

@@ -202,7 +202,7 @@ class GroupCommit {
     if (this.#waitingWrites + call.length > limits.waitingWritesMax) {
       return Promise.reject(
         new MusterError('RESOURCE_EXHAUSTED', 'too many writes are waiting for the disk', {
-          details: `${this.#waitingWrites} of at most ${limits.waitingWritesMax}`,
+          details: `${this.#waitingWrites} writes are queued; the limit is ${limits.waitingWritesMax}`,
           suggestion: 'try again shortly, and check whether the disk of the controller is too slow',
         }),
       );

@@ -426,7 +426,7 @@ function existingTask({ tasks }: Pick<Tables, 'tasks'>, id: string): Row {
 
 function noSuchTask(id: string): MusterError {
   return new MusterError('NOT_FOUND', `there is no task ${id}`, {
-    suggestion: 'it may have been pruned from the history: see muster tasks list',
+    suggestion: 'the task may have been pruned from the history: see muster tasks list',
   });
 }
 

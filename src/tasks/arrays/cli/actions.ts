@@ -120,7 +120,7 @@ function utf8(bytes: Uint8Array): string {
   try {
     return new TextDecoder('utf-8', { fatal: true }).decode(bytes);
   } catch {
-    throw invalid('the list is not valid UTF-8', 'convert it: iconv -f LATIN1 -t UTF-8 FILE');
+    throw invalid('the list is not valid UTF-8', 'convert the list: iconv -f LATIN1 -t UTF-8 FILE');
   }
 }
 

@@ -127,14 +127,16 @@ export class Groups implements Reconciler {
     while (count >= groupsMax || bytes > bytesMax) {
       const [oldest] = largestShare(ended.values());
       if (oldest === undefined) {
-        throw tooManyGroups(`${count} are unfinished, and their item lists total ${bytes} bytes`);
+        throw tooManyGroups(
+          `${count} job arrays are unfinished, and their item lists total ${bytes} bytes`,
+        );
       }
       ended.set(oldest.owner, ended.get(oldest.owner)?.slice(1) ?? []);
       count -= 1;
       bytes -= oldest.listBytes;
       evicted.push(oldest);
     }
-    if (own >= groupsMax / 2) throw tooManyGroups(`${own} of yours are unfinished`);
+    if (own >= groupsMax / 2) throw tooManyGroups(`${own} of your job arrays are unfinished`);
     const ids = new Set(evicted.map(({ id }) => id));
     const marks = this.#marks.all().filter(([id]) => ids.has(id.split('/')[0] ?? ''));
     return [

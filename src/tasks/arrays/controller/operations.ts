@@ -178,7 +178,7 @@ export class GroupOperations {
     if ([array, items, isEach || undefined].filter((one) => one !== undefined).length !== 1) {
       throw invalid(
         'specify exactly one of array, items and each_node',
-        'they define the elements',
+        'each of these fields defines the elements of the job array',
       );
     }
     if (array !== undefined) {
@@ -189,7 +189,7 @@ export class GroupOperations {
       if (count > limits.groupElementsMax) {
         throw invalid(
           'the array has too many elements',
-          `it has ${count}; the limit is ${limits.groupElementsMax}`,
+          `the array has ${count} elements; the limit is ${limits.groupElementsMax}`,
         );
       }
       return { count, first, step, items: null, listBytes: 0 };
@@ -259,7 +259,7 @@ export class GroupOperations {
     if (escapingPath !== undefined) {
       throw invalid(
         'an output file must be inside the working directory',
-        `${where}${JSON.stringify(escapingPath.slice(0, 80))} is outside it`,
+        `${where}${JSON.stringify(escapingPath.slice(0, 80))} is outside the working directory`,
       );
     }
     await this.#deps.tasks.check(own, where, sizes);

@@ -48,7 +48,7 @@ test('a GPU with unified memory is lent', () => {
 
 test('a broken GPU is reported with its reason', () => {
   const all = node(testGpu(0), testGpu(1, { state: 'lost', problem: 'GPU requires reset' }));
-  assert.equal(all.offer, 'it lends 1; GPU 1 cannot be used: GPU requires reset');
+  assert.equal(all.offer, 'usable GPUs on the node: 1; GPU 1 cannot be used: GPU requires reset');
 });
 
 test('a GPU in exclusive compute mode is not shared, and is not assigned while in use', () => {

@@ -45,7 +45,7 @@ export function lentGpu(gpu: Gpu): LentGpu | undefined {
 
 /** Returns a human-readable reason why the GPU is unusable, or undefined if it is usable. */
 function whyNotUsable({ state = 'ok', problem, compute_mode: mode }: Gpu): string | undefined {
-  if (state !== 'ok') return problem ?? 'it is not responding';
+  if (state !== 'ok') return problem ?? 'the device is not responding';
   return mode === 'prohibited'
     ? 'its compute mode is prohibited (to allow it, run nvidia-smi -c 0)'
     : undefined;
@@ -93,7 +93,7 @@ export class NodeGpus {
 
   /** Describes how many GPUs the node lends, and why the others are unusable. */
   get offer(): string {
-    return [`it lends ${this.count}`, ...this.#broken].join('; ');
+    return [`usable GPUs on the node: ${this.count}`, ...this.#broken].join('; ');
   }
 
   /** Number of GPUs with an exclusive or shared reservation. */
@@ -139,7 +139,7 @@ export class NodeGpus {
 
   /** Describes the availability of each GPU for this demand. */
   describe(demand: GpuDemand): string {
-    if (this.#gpus.length === 0) return ['it lends no GPU', ...this.#broken].join('; ');
+    if (this.#gpus.length === 0) return ['the node lends no GPU', ...this.#broken].join('; ');
     return this.#gpus.map((gpu) => `GPU ${gpu.id} ${this.#state(gpu, demand)}`).join(', ');
   }
 

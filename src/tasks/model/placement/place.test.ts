@@ -79,7 +79,7 @@ test('a task waits for the node that has its volume, and the explanation gives t
   assert.equal(place([a, b], request), b);
   const away = node('b', { ...of, online: false });
   assert.equal(place([a, away], request), null);
-  assert.equal(explain([a, away], request).summary, `${why}its link is down`);
+  assert.equal(explain([a, away], request).summary, `${why}the node is not connected`);
   assert.equal(place([node('c', { volumes })], demand({ volumes: { new: '/data' } })), null);
 });
 
@@ -102,7 +102,7 @@ test('an isolation level below the minimum of a node is explained by the setting
     demand({ isolation: 'none' }),
   ).nodes;
   const { detail = '' } = only?.rules.find(({ pass }) => !pass) ?? {};
-  assert.match(detail, /needs level 0, has 2 \(worker\.isolation_min/);
+  assert.match(detail, /needs level 0, the node has 2 \(worker\.isolation_min/);
 });
 
 test('each rule rejects the nodes that violate it', () => {
@@ -188,7 +188,7 @@ test('an explanation lists every rule for every node and has a summary', () => {
   assert.equal(explain([], demand()).summary, 'the cluster has no worker yet');
   const nodes = [node('a'), node('b', { draining: true }), node('c', { online: false })];
   const fits = explain(nodes, demand({ resources: { cpus: 2 } }));
-  assert.equal(fits.summary, '1 of 3 nodes can take it now');
+  assert.equal(fits.summary, '1 of 3 nodes can run the task now');
   assert.deepEqual(
     fits.nodes.map((each) => [each.node, each.fits, each.score]),
     [
@@ -201,7 +201,7 @@ test('an explanation lists every rule for every node and has a summary', () => {
   const full = explain(nodes, demand({ resources: { cpus: 5 } }));
   assert.match(full.summary, /^name-a, name-b, name-c: needs 5 CPUs, /);
   const [size] = full.nodes[0]?.rules.filter(({ pass }) => !pass) ?? [];
-  assert.match(size?.detail ?? '', /^needs 5 CPUs, 64 MiB; lends 4 CPUs, 8192 MiB$/);
+  assert.match(size?.detail ?? '', /^needs 5 CPUs, 64 MiB; the node lends 4 CPUs, 8192 MiB$/);
 });
 
 test('demand keys are equal exactly when the demands are equal', () => {
@@ -311,7 +311,7 @@ test('--on accepts the filter syntax of the console', () => {
   );
   assert.deepEqual(wrong.filter(on), []);
   const [only] = explain([node('a', rig)], demand({ requirements: { node: 'os:arch a' } })).nodes;
-  assert.equal(only?.rules.find(({ pass }) => !pass)?.detail, 'wants os:arch, this is name-a');
+  assert.equal(only?.rules.find(({ pass }) => !pass)?.detail, 'name-a does not match os:arch');
 });
 
 test('a task gets only GPUs that match its --on selector', () => {

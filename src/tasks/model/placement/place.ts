@@ -111,7 +111,7 @@ function summarise(verdicts: readonly NodeVerdict[], demand: Demand): string {
   if (verdicts.length === 0) return 'the cluster has no worker yet';
   const fitting = verdicts.filter((verdict) => verdict.fits);
   if (fitting.length > 0) {
-    return `${fitting.length} of ${verdicts.length} nodes can take it now`;
+    return `${fitting.length} of ${verdicts.length} nodes can run the task now`;
   }
   return volumeNodeBlocker(verdicts, demand) ?? blockersText(ableVerdicts(verdicts));
 }

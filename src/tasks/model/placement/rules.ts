@@ -50,14 +50,16 @@ export const rules: readonly Rule[] = [
     passes: (node, { where }) => where?.missing(node, node.isSeen) === undefined,
     describe: (node, { where }) => {
       const missing = where?.missing(node, node.isSeen);
-      return missing === undefined ? 'it may run here' : `wants ${missing}, this is ${node.name}`;
+      return missing === undefined
+        ? 'the task may run on this node'
+        : `${node.name} does not match ${missing}`;
     },
   },
   {
     name: 'driver',
     lasting: true,
     passes: (node, demand) => node.drivers.has(demand.driver),
-    describe: (node, demand) => `needs ${demand.driver}, has ${list(node.drivers)}`,
+    describe: (node, demand) => `needs driver ${demand.driver}, the node has ${list(node.drivers)}`,
   },
   {
     name: 'features',
@@ -65,8 +67,8 @@ export const rules: readonly Rule[] = [
     passes: (node, demand) => demand.features.every((name) => node.features.has(name)),
     describe: (node, demand) => {
       const missing = demand.features.filter((name) => !node.features.has(name));
-      if (missing.length === 0) return 'it supports all requested features';
-      return `its version of Muster does not support ${list(missing)}: muster upgrade`;
+      if (missing.length === 0) return 'the node supports all requested features';
+      return `the Muster version on the node does not support ${list(missing)}: muster upgrade`;
     },
   },
   {
@@ -76,11 +78,11 @@ export const rules: readonly Rule[] = [
     passes: ({ isolationLevels: levels }, { isolationLevels: needed }) =>
       needed === null ? levels.size > 0 : needed.some((level) => levels.has(level)),
     describe: ({ isolationLevels: levels }, { isolationLevels: needed }) => {
-      if (levels.size === 0) return 'it cannot run commands: run muster doctor on that node';
-      if (needed === null) return `needs any level, has ${list(levels)}`;
+      if (levels.size === 0) return 'the node cannot run commands: run muster doctor on it';
+      if (needed === null) return `needs any level, the node has ${list(levels)}`;
       const isRefused = Math.max(...needed) < Math.min(...levels);
       const setting = isRefused ? ' (worker.isolation_min on that node sets the minimum)' : '';
-      return `needs level ${needed.join(' or ')}, has ${list(levels)}${setting}`;
+      return `needs level ${needed.join(' or ')}, the node has ${list(levels)}${setting}`;
     },
   },
   {
@@ -104,7 +106,7 @@ export const rules: readonly Rule[] = [
       (demand.platform === null || demand.platform === node.platform) &&
       (demand.architecture === null || demand.architecture === node.architecture),
     describe: (node, demand) =>
-      `needs ${demand.platform ?? 'any'}/${demand.architecture ?? 'any'}, is ${node.platform}/${node.architecture}`,
+      `needs ${demand.platform ?? 'any'}/${demand.architecture ?? 'any'}, the node is ${node.platform}/${node.architecture}`,
   },
   {
     name: 'tags',
@@ -112,7 +114,9 @@ export const rules: readonly Rule[] = [
     passes: (node, demand) => demand.tags.every((tag) => node.tags.has(tag)),
     describe: (node, { tags }) => {
       const missing = tags.filter((tag) => !node.tags.has(tag));
-      return missing.length === 0 ? 'it has all tags' : `has no tag ${missing.join(', ')}`;
+      return missing.length === 0
+        ? 'the node has all required tags'
+        : `the node has no tag ${missing.join(', ')}`;
     },
   },
   {
@@ -122,14 +126,14 @@ export const rules: readonly Rule[] = [
       resources.milliCpus <= capacity.milliCpus && resources.memoryBytes <= capacity.memoryBytes,
     describe: ({ capacity }, { resources }) =>
       `needs ${cpus(resources.milliCpus)}, ${mebibytes(resources.memoryBytes)}; ` +
-      `lends ${cpus(capacity.milliCpus)}, ${mebibytes(capacity.memoryBytes)}`,
+      `the node lends ${cpus(capacity.milliCpus)}, ${mebibytes(capacity.memoryBytes)}`,
   },
   {
     name: 'gpu-kind',
     lasting: true,
     passes: ({ gpus }, demand) => demand.gpus === null || gpus.couldFit(demand.gpus),
     describe: ({ gpus }, demand) =>
-      demand.gpus === null ? 'needs none' : `needs ${gpuRequestText(demand.gpus)}; ${gpus.offer}`,
+      demand.gpus === null ? 'needs no GPU' : `needs ${gpuRequestText(demand.gpus)}; ${gpus.offer}`,
   },
   {
     name: 'mounts',
@@ -137,8 +141,8 @@ export const rules: readonly Rule[] = [
     passes: (node, { mounts }) => unshared(node, mounts) === undefined,
     describe: (node, { mounts }) => {
       const path = unshared(node, mounts);
-      if (path === undefined) return 'it shares all requested directories';
-      return `needs ${path}, shares ${list(node.directories ?? [])}: run muster shares on that node`;
+      if (path === undefined) return 'the node shares all requested directories';
+      return `needs ${path}, the node shares ${list(node.directories ?? [])}: run muster shares on that node`;
     },
   },
   {
@@ -155,19 +159,20 @@ export const rules: readonly Rule[] = [
     name: 'online',
     lasting: false,
     passes: (node) => node.online,
-    describe: (node) => (node.online ? 'its link is up' : 'its link is down'),
+    describe: (node) => (node.online ? 'the node is connected' : 'the node is not connected'),
   },
   {
     name: 'lending',
     lasting: false,
     passes: (node) => node.closedBecause === null,
-    describe: (node) => node.closedBecause ?? 'lending is open',
+    describe: (node) => node.closedBecause ?? 'the lending rules allow tasks',
   },
   {
     name: 'drain',
     lasting: false,
     passes: (node) => !node.draining,
-    describe: (node) => (node.draining ? 'it is being drained' : 'it accepts new tasks'),
+    describe: (node) =>
+      node.draining ? 'the node is being drained' : 'the node accepts new tasks',
   },
   {
     name: 'cpus',
@@ -189,7 +194,7 @@ export const rules: readonly Rule[] = [
     passes: ({ gpus }, demand) => demand.gpus === null || gpus.pick(demand.gpus) !== null,
     describe: ({ gpus }, demand) =>
       demand.gpus === null
-        ? 'needs none'
+        ? 'needs no GPU'
         : `needs ${gpuRequestText(demand.gpus)}: ${gpus.describe(demand.gpus)}`,
   },
   {
@@ -214,7 +219,8 @@ export const rules: readonly Rule[] = [
     name: 'attempts',
     lasting: false,
     passes: (node) => node.attemptCount < limits.attemptsPerNodeMax,
-    describe: (node) => `runs ${node.attemptCount} of at most ${limits.attemptsPerNodeMax}`,
+    describe: (node) =>
+      `the node runs ${node.attemptCount} of at most ${limits.attemptsPerNodeMax} attempts`,
   },
 ];
 

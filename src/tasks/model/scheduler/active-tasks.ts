@@ -133,7 +133,7 @@ export class ActiveTasks {
   #runsAfter(ids: readonly string[]): string {
     const names = ids.slice(0, namedMax).map((id) => this.get(id)?.record.spec.name ?? id);
     const others = ids.length - names.length;
-    return `it runs after ${names.join(', ')}${others > 0 ? ` and ${others} more` : ''}`;
+    return `waiting for ${names.join(', ')}${others > 0 ? ` and ${others} more` : ''}`;
   }
 
   /** Makes a task wait for a node, for its dependencies, or for its start time or backoff. */

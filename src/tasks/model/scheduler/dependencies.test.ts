@@ -60,7 +60,7 @@ test('the reason of a pending task names its dependencies, regardless of submiss
   const others = [newRecord('y', { name: 'prepare' }), newRecord('z')];
   cluster.handle({ type: 'submit', tasks: [waits, ...others] });
   cluster.commit();
-  assert.equal(cluster.stored.get('x')?.reason, 'it runs after prepare, z, gone');
+  assert.equal(cluster.stored.get('x')?.reason, 'waiting for prepare, z, gone');
   cluster.handle({ type: 'cancel', taskId: 'y', reason: 'by me' });
   cluster.commit();
   const why = 'dependency prepare:ok is not satisfied: prepare ended as cancelled';

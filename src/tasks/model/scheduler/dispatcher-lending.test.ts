@@ -75,7 +75,7 @@ test('one event with a cause is emitted when lending opens or closes', () => {
     cluster.dispatcher.takeNews().map(({ to, cause }) => [to, cause]),
     [
       ['withheld', atNight.reasons[0]],
-      ['lent', 'its owner lends it'],
+      ['lent', 'the lending rules allow tasks'],
     ],
   );
 });

@@ -177,7 +177,10 @@ test('the wait summary covers only the nodes that could run the task', () => {
     why({ requirements: { node: 'name-a' }, resources: { disk_bytes: 200 * mib } }),
     /^name-a: needs 200 MiB of disk, 100 MiB were free$/,
   );
-  assert.match(why({ requirements: { tags: ['x'] } }), /^name-a, name-b, name-c: has no tag x$/);
+  assert.match(
+    why({ requirements: { tags: ['x'] } }),
+    /^name-a, name-b, name-c: the node has no tag x$/,
+  );
 });
 
 test('a node whose hardware shrank keeps its tasks and gets no more until they fit', () => {

@@ -24,7 +24,7 @@ test('an attempt is lost when its node reconnects without it', () => {
   const { cluster, id } = running();
   cluster.register('a');
   assert.deepEqual([cluster.state(id), cluster.task(id).attempt], ['assigned', 2]);
-  assert.equal(cluster.attempts[0]?.reason, 'its node reconnected without the attempt');
+  assert.equal(cluster.attempts[0]?.reason, 'the node reconnected without the attempt');
   assert.deepEqual(cluster.sent(), [`a: assign ${id}/2`]);
 });
 

@@ -92,7 +92,7 @@ test('endedBefore describes how the previous attempt ended', () => {
   cluster.end(id, 'failed', { ...failure, stderr });
   cluster.advance(1000);
   assert.deepEqual([cluster.state(id), cluster.task(id).reason], ['assigned', null]);
-  assert.equal(endedBefore(), 'it exited with status 1: no db');
+  assert.equal(endedBefore(), 'the process exited with status 1: no db');
   cluster.reject(id, 'there is no such image');
   cluster.advance(10_000);
   assert.equal(endedBefore(), 'there is no such image');

@@ -439,7 +439,7 @@ export class Dispatcher {
         if (isSameBoot && node.tasks.get(taskId) !== null && task.record.cancelReason === null) {
           node.tasks.set(taskId, at.nowMs);
           this.#send(node, this.#assignment(task, node));
-        } else this.#endAttempt(at, task, 'lost', 'its node reconnected without the attempt', null);
+        } else this.#endAttempt(at, task, 'lost', 'the node reconnected without the attempt', null);
       } else if (task.record.cancelReason !== null) {
         this.#send(node, cancelDraft(task.ref, 'SIGTERM'));
       }

@@ -126,7 +126,7 @@ export class Fleet {
       name,
       from,
       to,
-      cause: cause ?? 'its owner lends it',
+      cause: cause ?? 'the lending rules allow tasks',
       at: at.wallMs,
     });
   }

@@ -31,7 +31,7 @@ export function whyWaiting(context: WaitContext, demand: Demand, taskId?: string
     const node = nodes[index];
     const other = node && kept.taskFor(node);
     if (!other || other.id === taskId) return verdict;
-    const detail = `it is reserved for ${nameOf(other)}, which has waited longest`;
+    const detail = `the node is reserved for ${nameOf(other)}, which has waited longest`;
     const rule: RuleVerdict = { rule: 'kept', pass: false, detail };
     return { ...verdict, fits: false, rules: [...verdict.rules, rule] };
   });
@@ -79,7 +79,7 @@ function describeBlocker(
       const what =
         free === 0
           ? `all ${all} CPUs of ${names} are reserved`
-          : `it needs ${resources.milliCpus / 1000} CPUs, and ${names} ${have(nodes)} at most ${free} free`;
+          : `the task needs ${resources.milliCpus / 1000} CPUs, and ${names} ${have(nodes)} at most ${free} free`;
       return `${what}: ${holders(nodes, context, demand)}`;
     }
     case 'memory': {
@@ -87,7 +87,7 @@ function describeBlocker(
         Math.min(node.capacity.memoryBytes - node.reserved.memoryBytes, node.memoryFreeBytes),
       );
       const needed = formatSize(resources.memoryBytes);
-      return `it needs ${needed} of memory, and ${names} ${have(nodes)} at most ${formatSize(free)} free: ${holders(nodes, context, demand)}`;
+      return `the task needs ${needed} of memory, and ${names} ${have(nodes)} at most ${formatSize(free)} free: ${holders(nodes, context, demand)}`;
     }
     case 'gpus':
       return `no GPU of ${names} is available: ${holders(nodes, context, demand, true)}`;
@@ -96,7 +96,9 @@ function describeBlocker(
     case 'drain':
       return `${names} ${nodes.length === 1 ? 'is' : 'are'} being drained`;
     case 'lending':
-      return nodes.length === 1 ? `${names} is not lent: ${nodes[0]?.closedBecause}` : undefined;
+      return nodes.length === 1
+        ? `${names} is not accepting tasks: ${nodes[0]?.closedBecause}`
+        : undefined;
     case 'kept': {
       const task = nodes[0] && context.kept.taskFor(nodes[0]);
       return task
