@@ -156,7 +156,7 @@ test('failing to open a terminal reports the cause and leaves no helper process'
     code: 'UNAVAILABLE',
     details: /ENOENT/,
   });
-  const helpers = await pidsWith('adapters/pty/helper');
+  const helpers = await pidsWith('__terminal');
   const parents = await Promise.all(
     helpers.map((pid) => readFile(`/proc/${pid}/stat`, 'utf8').catch(() => '')),
   );
