@@ -129,7 +129,7 @@ export function executeV1(session: SessionState, head: Header): void {
   } else if (command === commands.WRITE) {
     const slot = session.findRegion(head, rights.write);
     if (slot >= 0 && session.requireRange(head, slot, 0, size))
-      storeRange(session, head, slot, 0, session.input.start, size);
+      storeRange(session, head, slot, 0, { from: session.input.start, length: size });
   } else session.output.refuse(head, memoryErrors.INVALID);
 }
 

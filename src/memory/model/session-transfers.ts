@@ -145,7 +145,13 @@ export function write(session: SessionState, head: Header): void {
   const offset = readUint64(session.input.view, session.input.start);
   const length = head.size - 8;
   if (session.requireRange(head, slot, offset, length))
-    storeRange(session, head, slot, offset, session.input.start + 8, length);
+    storeRange(session, head, slot, offset, { from: session.input.start + 8, length });
+}
+
+/** A range of bytes within a source buffer. */
+interface ByteRange {
+  readonly from: number;
+  readonly length: number;
 }
 
 /** Copies bytes of the current request into a region and responds. */
@@ -154,10 +160,9 @@ export function storeRange(
   head: Header,
   slot: number,
   offset: number,
-  from: number,
-  length: number,
+  { from, length }: ByteRange,
 ): void {
-  const isStored = copyIntoRegion(session, slot, offset, session.input.bytes, from, length);
+  const isStored = copyIntoRegion(session, slot, offset, session.input.bytes, { from, length });
   if (!isStored) return session.output.refuse(head, memoryErrors.CORRUPT, lost);
   session.regions.changed(slot, offset, length);
   session.output.answer(head, empty);
@@ -169,8 +174,7 @@ function copyIntoRegion(
   slot: number,
   offset: number,
   bytes: Uint8Array,
-  from: number,
-  length: number,
+  { from, length }: ByteRange,
 ): boolean {
   const deviceBuffer = session.memory.farOf(slot);
   if (deviceBuffer !== null) return deviceBuffer.write(offset, bytes.subarray(from, from + length));
@@ -216,7 +220,7 @@ export function continueWrite(
   const count = Math.min(available, transfer.left);
   if (count === 0) return false;
   const bytes = session.input.rest(count);
-  if (!copyIntoRegion(session, slot, transfer.offset, bytes, 0, bytes.length)) {
+  if (!copyIntoRegion(session, slot, transfer.offset, bytes, { from: 0, length: bytes.length })) {
     session.streamedWrite = null;
     session.input.skipped = transfer.left;
     session.output.refuse(transfer.head, memoryErrors.CORRUPT, lost);
