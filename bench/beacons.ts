@@ -52,8 +52,8 @@ export async function run(): Promise<void> {
 
 function makeListener(): Beacon {
   const options = testBeaconOptions({ name: 'listener', proofKeys: [clusterKey('home')] });
-  const seal = { ...options.self.seal(), crypto: createBeaconCrypto() };
-  return new Beacon({ ...options, self: { ...options.self, seal: () => seal } }, 0);
+  const seal = { ...options.self.signer(), crypto: createBeaconCrypto() };
+  return new Beacon({ ...options, self: { ...options.self, signer: () => seal } }, 0);
 }
 
 function nodes(
@@ -70,7 +70,7 @@ function nodes(
 /** Returns one heartbeat from each node. */
 function heartbeatsFrom(senders: readonly TestNode[], nowMs: number): readonly Datagram[] {
   return senders.flatMap(({ beacon, address }) => {
-    beacon.hurry(nowMs);
+    beacon.announceSoon(nowMs);
     beacon.tick({ now: nowMs, wallNow: wallMs + nowMs });
     const heartbeats = beacon.drain().filter(({ to }) => to === null);
     return heartbeats.map(({ bytes }) => ({ from: address, bytes }));

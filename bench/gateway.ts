@@ -321,10 +321,10 @@ async function startGateways(directory: string, server: number): Promise<readonl
         const { service } = message;
         void certificates
           .certificateFor(service)
-          .then((certificate) => gateway.tell({ kind: 'certificate', service, certificate }));
+          .then((certificate) => gateway.send({ kind: 'certificate', service, certificate }));
       };
       gateway.listen(onMessage, () => reject(new Error('the gateway exited')));
-      gateway.tell({
+      gateway.send({
         kind: 'listen',
         nodeId,
         place,
@@ -335,7 +335,7 @@ async function startGateways(directory: string, server: number): Promise<readonl
       });
     });
     const pid = (await listenersOf(port))[0] ?? 0;
-    return { name, port, pid, stop: () => gateway.tell({ kind: 'end' }) };
+    return { name, port, pid, stop: () => gateway.send({ kind: 'end' }) };
   };
   const direct = await startGateway('muster', replicaNode, replica);
   const gateway = `127.0.0.1:${direct.port}`;

@@ -2,8 +2,8 @@
 import {
   type AgentKind,
   agentKinds,
-  endAgents,
-  isInside,
+  isInNamespace,
+  killAgents,
   runInNamespace,
   startAgents,
 } from './support/gossip-agents.ts';
@@ -54,7 +54,7 @@ async function watch(kind: AgentKind): Promise<void> {
     await pause(stallMs);
     stalled?.kill('SIGCONT');
   }
-  await endAgents(agents);
+  await killAgents(agents);
   console.log(
     `${kind.padEnd(6)} ${nodes} nodes, ${lossPercent} % loss, ${minutes} minutes, failures reported: ` +
       `${falseFailures.byOthers} of healthy nodes, ${falseFailures.byStalled} by the paused node, ` +
@@ -66,7 +66,7 @@ function pause(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
 
-if (import.meta.main && isInside()) {
+if (import.meta.main && isInNamespace()) {
   const kind = agentKinds.find((name) => name === process.argv[2]);
   if (kind !== undefined) await watch(kind);
 }

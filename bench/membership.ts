@@ -3,9 +3,9 @@ import { readFileSync } from 'node:fs';
 import {
   type AgentKind,
   agentKinds,
-  endAgents,
   type GossipAgent,
-  isInside,
+  isInNamespace,
+  killAgents,
   runInNamespace,
   startAgents,
 } from './support/gossip-agents.ts';
@@ -23,7 +23,7 @@ const rounds = 5;
  * of the byte counts.
  */
 export async function run(): Promise<void> {
-  if (!isInside()) return runInNamespace(import.meta.filename);
+  if (!isInNamespace()) return runInNamespace(import.meta.filename);
   for (const size of sizes) {
     for (const kind of agentKinds) {
       const figures: Figures[] = [];
@@ -75,7 +75,7 @@ async function measure(kind: AgentKind, size: number, withIdle: boolean): Promis
   agents.at(-1)?.process.kill('SIGKILL');
   await detected.promise;
   const failedMs = [...failures.values()].map((at) => at - killedAt).toSorted((a, b) => a - b);
-  await endAgents(agents);
+  await killAgents(agents);
   return { joinMs, failedMs, idle };
 }
 

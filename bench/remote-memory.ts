@@ -12,7 +12,7 @@ import { freePort, isPortTaken } from '../src/drivers/network/free-port.ts';
 import { testCertificates } from '../src/gateway/testing/gateways.ts';
 import {
   commands,
-  decodeRefusal,
+  decodeErrorPayload,
   encodeAllocation,
   encodeFrame,
   encodeRead,
@@ -224,7 +224,7 @@ async function prepareMuster(
     const [response] = (await once(socket, 'data')) as [Buffer];
     const head = readHeader(viewOf(response), 0);
     if (head.command === commands.OK) return { handle: head.handle, length: response.length };
-    throw new Error(decodeRefusal(response.subarray(headerBytes))?.text);
+    throw new Error(decodeErrorPayload(response.subarray(headerBytes))?.text);
   };
   const greeting = encodeFrame({ command: commands.AUTH }, Buffer.from(key));
   const { length: greetedBytes } = await roundTrip(greeting);

@@ -5,7 +5,7 @@ import { readdirSync, readFileSync, rmSync } from 'node:fs';
 import { request } from 'node:https';
 import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import { musterProgram } from '../tests/support/muster-program.ts';
+import { musterCommand } from '../tests/support/muster-program.ts';
 import { cpuMilliseconds, startNode } from './support/node.ts';
 
 const count = 100;
@@ -38,7 +38,7 @@ export async function run(): Promise<void> {
     const share = (100 * (cpuMilliseconds(pid) - before)) / windowMs;
     console.log(`idle gateway: ${pssMegabytes(pid)} MB, ${share.toFixed(2)} % of a core`);
   } finally {
-    const [program, ...entry] = musterProgram;
+    const [program, ...entry] = musterCommand;
     const env = { ...process.env, MUSTER_HOME: home };
     const exited = once(node.process, 'exit');
     await promisify(execFile)(program, [...entry, 'down', '--kill-tasks'], { env });

@@ -5,7 +5,7 @@ import type { Write } from '../src/platform/store/ports.ts';
 import { encodeWrite } from '../src/platform/store/rows.ts';
 import { createCommitter } from '../src/platform/store/sqlite/commit.ts';
 import { openDatabase } from '../src/platform/store/sqlite/database.ts';
-import { migrate, ownMigrations } from '../src/platform/store/sqlite/migrate.ts';
+import { bundledMigrations, migrate } from '../src/platform/store/sqlite/migrate.ts';
 import { createSqliteStore } from '../src/platform/store/sqlite/store.ts';
 import { finishedTask, newTask } from '../src/platform/store/testing/records.ts';
 import type { TaskRecord } from '../src/tasks/model/records.ts';
@@ -76,7 +76,7 @@ async function measureStore(path: string, writes: number, concurrency: number): 
 /** Runs the same writes through the same statements, without the store around them. */
 function measureBare(path: string, writes: number): Figures {
   const database = openDatabase(path);
-  migrate(database, ownMigrations());
+  migrate(database, bundledMigrations());
   database.exec('pragma wal_autocheckpoint = 1000');
   const commit = createCommitter(database);
   const load = new TaskLoad();

@@ -26,7 +26,7 @@ const [firstArgument = ''] = process.argv.slice(2);
 if (isSubprocess(firstArgument)) await subprocesses[firstArgument]();
 else {
   const { runCommandLine } = await import('./cli/command-line.ts');
-  const { ownProcess } = await import('./cli/environment.ts');
+  const { currentProcessContext: ownProcess } = await import('./cli/environment.ts');
   const environment = ownProcess({
     daemon: () => import('./daemon/main.ts'),
     commands: () => import('./daemon/commands.ts'),

@@ -11,9 +11,9 @@ import { hash } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { buildProgram } from '../src/install/build-executable.ts';
+import { buildExecutable } from '../src/install/build-executable.ts';
 import { MusterError } from '../src/lib/errors.ts';
-import { type Platform, platforms, programName } from '../src/lib/executable.ts';
+import { executableFileName, type Platform, platforms } from '../src/lib/executable.ts';
 import { buildConsole } from './console/build-console.ts';
 
 const { values, positionals } = parseArgs({
@@ -33,7 +33,7 @@ const output = join(root, 'dist');
 
 // Keep these until their replacements are complete. A node may be serving the console, and an
 // executable may be the only copy for its platform.
-const preserved = new Set(['console', 'SHA256SUMS', ...platforms.map(programName)]);
+const preserved = new Set(['console', 'SHA256SUMS', ...platforms.map(executableFileName)]);
 const stale = existsSync(output) ? readdirSync(output).filter((name) => !preserved.has(name)) : [];
 for (const name of stale) rmSync(join(output, name), { recursive: true, force: true });
 const compiler = join(root, 'node_modules', '.bin', 'tsc');
@@ -48,7 +48,7 @@ if (values.package !== true) {
     (platform) => positionals.length === 0 || positionals.includes(platform),
   );
   for (const platform of selected) await build(platform);
-  const names = platforms.map(programName).filter((name) => existsSync(join(output, name)));
+  const names = platforms.map(executableFileName).filter((name) => existsSync(join(output, name)));
   const hashOf = (name: string) => hash('sha256', readFileSync(join(output, name)));
   writeFileSync(
     join(output, 'SHA256SUMS'),
@@ -58,9 +58,9 @@ if (values.package !== true) {
 
 /** Builds one executable. A failure is reported and does not stop the other platforms. */
 async function build(platform: Platform): Promise<void> {
-  const name = programName(platform);
+  const name = executableFileName(platform);
   try {
-    await buildProgram(platform, join(output, name));
+    await buildExecutable(platform, join(output, name));
     console.log(join('dist', name));
   } catch (error) {
     if (!(error instanceof MusterError)) throw error;

@@ -9,16 +9,16 @@ interface Header {
 }
 
 /** Callback for a member event, such as `member-join`, with the names of the affected members. */
-export type HeardMembers = (event: string, names: readonly string[]) => void;
+export type MemberEventListener = (event: string, names: readonly string[]) => void;
 
 /** A Serf agent RPC client that works with both HashiCorp's agents and Muster nodes. */
 export class AgentClient {
   readonly #socket: Socket;
   readonly #pending = new Map<number, (error: string) => void>();
-  readonly #onMembers: HeardMembers;
+  readonly #onMembers: MemberEventListener;
   #lastSeq = 0;
 
-  private constructor(socket: Socket, onMembers: HeardMembers) {
+  private constructor(socket: Socket, onMembers: MemberEventListener) {
     this.#socket = socket;
     this.#onMembers = onMembers;
     void this.#read();
@@ -31,7 +31,7 @@ export class AgentClient {
   static async open(
     host: string,
     authKey: string | null,
-    onMembers: HeardMembers,
+    onMembers: MemberEventListener,
   ): Promise<AgentClient> {
     for (;;) {
       const socket = connect({ host, port: 7373 });

@@ -2,7 +2,7 @@
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
-import { AgentClient, type HeardMembers } from './agent-client.ts';
+import { AgentClient, type MemberEventListener } from './agent-client.ts';
 
 /** Muster agents require an RPC key. It need not be secret inside a private network namespace. */
 const authKey = 'bench';
@@ -23,7 +23,7 @@ export interface GossipAgent {
 
 /**
  * Runs a script in a new network namespace that has only a loopback device, and waits for it to
- * exit. `isInside` returns true in that process.
+ * exit. `isInNamespace` returns true in that process.
  *
  * @param script Path of the script.
  * @param rules An nftables ruleset that injects network faults.
@@ -49,7 +49,7 @@ export async function runInNamespace(
   }
 }
 
-export function isInside(): boolean {
+export function isInNamespace(): boolean {
   return process.env[insideVariable] !== undefined;
 }
 
@@ -60,7 +60,7 @@ export function isInside(): boolean {
 export async function startAgents(
   kind: AgentKind,
   count: number,
-  onMembers: (by: string, ...details: Parameters<HeardMembers>) => void,
+  onMembers: (by: string, ...details: Parameters<MemberEventListener>) => void,
 ): Promise<readonly GossipAgent[]> {
   const started = Array.from({ length: count }, (_, index) => {
     const name = `n${index}`;
@@ -88,7 +88,7 @@ function startAgent(kind: AgentKind, name: string, host: string): ChildProcess {
 }
 
 /** Kills the agents and waits for them to exit. */
-export async function endAgents(agents: readonly GossipAgent[]): Promise<void> {
+export async function killAgents(agents: readonly GossipAgent[]): Promise<void> {
   for (const { client } of agents) client.close();
   await Promise.all(
     agents.map(async ({ process: child }) => {

@@ -71,9 +71,9 @@ async function measure(warmUpCount: number, count: number): Promise<NoopFigures>
   });
   const log = { debug() {}, info() {}, warn: console.warn, error: console.error };
   const envelope = new LinkEnvelope({ senderId: controller.nodeId, boot: 'bench' });
-  const measured = () => {};
+  const onMetrics = () => {};
   const registered = () => [];
-  const deps = { listener, queue, envelope, clock, log, measured, registered, handlers: {} };
+  const deps = { listener, queue, envelope, clock, log, onMetrics, registered, handlers: {} };
   const links = new LinkServer(deps);
   await links.start();
   const worker = fork(new URL('../noop-worker.ts', import.meta.url));

@@ -1,6 +1,6 @@
 import { signal } from '@preact/signals';
 import type { ErrorEnvelope, OutputOf, Route, SuccessEnvelope } from '../../src/client/client.ts';
-import { type Arguments, addressed } from '../../src/client/request-builder.ts';
+import { type Arguments, buildApiRequest } from '../../src/client/request-builder.ts';
 import type { FormFault } from '../pure/task-form.ts';
 
 /** Why a call failed: the four parts of every error of Muster. */
@@ -54,7 +54,7 @@ export async function request<Where extends Route>(
   input: Arguments<Where>[0] | undefined,
   options: Omit<CallOptions, 'body' | 'file' | 'idempotencyKey'> = {},
 ): Promise<OutputOf<Where>> {
-  const { method, path, query = {}, json } = addressed(at, input);
+  const { method, path, query = {}, json } = buildApiRequest(at, input);
   const search = Object.keys(query).length === 0 ? '' : `?${new URLSearchParams(query)}`;
   const body = json === undefined ? {} : { body: json };
   const answer = await envelope<unknown>(method, path + search, { ...options, ...body });

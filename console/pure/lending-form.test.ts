@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { freelyLent } from '../../src/cluster/lending/model/rules.ts';
+import { unrestrictedLending } from '../../src/cluster/lending/model/rules.ts';
 import { lendingChangeOf, lendingFormOf, lendingWords } from './lending-form.ts';
 
 const rules = {
-  ...freelyLent,
+  ...unrestrictedLending,
   off_until: null,
   hours: '19:00-07:00',
   idle_ms: 600_000,
@@ -51,7 +51,7 @@ test('what is no amount is said before anything is sent', () => {
 });
 
 test('the rules are told in a few words', () => {
-  assert.deepEqual(lendingWords({ ...freelyLent, off_until: null }), []);
+  assert.deepEqual(lendingWords({ ...unrestrictedLending, off_until: null }), []);
   assert.deepEqual(lendingWords(rules), [
     '19:00-07:00',
     'when nobody used it for 10m',

@@ -1,9 +1,9 @@
 import type { LiveGpuView, NodeView } from '../../src/client/client.ts';
 import type { Fields } from '../../src/lib/filter.ts';
 import {
-  type Place,
-  type PlaceGpu,
-  whereFields,
+  type SelectableGpu,
+  type SelectableNode,
+  selectorFields,
 } from '../../src/tasks/model/placement/selector.ts';
 import type { QuickFilter } from '../parts/list-bar.tsx';
 import type { Level } from '../parts/state.tsx';
@@ -30,10 +30,10 @@ export function fleetRows(
 
 /** What the filter of a list of machines finds: whatever `--on` does, and the columns of the list. */
 export function fleetFields(columns: Fields<FleetRow>, text: string): Fields<FleetRow> {
-  return whereFields(text, placeOf, gpuOf, columns);
+  return selectorFields(text, placeOf, gpuOf, columns);
 }
 
-function placeOf({ node }: FleetRow): Place {
+function placeOf({ node }: FleetRow): SelectableNode {
   return {
     id: node.id,
     name: node.name,
@@ -47,7 +47,7 @@ function placeOf({ node }: FleetRow): Place {
   };
 }
 
-function gpuOf({ gpu }: FleetRow): PlaceGpu | null {
+function gpuOf({ gpu }: FleetRow): SelectableGpu | null {
   return gpu && { model: gpu.model, memoryBytes: gpu.memory_total_bytes ?? 0 };
 }
 

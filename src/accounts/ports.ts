@@ -29,8 +29,8 @@ export interface SessionIdentity extends Identity {
  * invalid.
  */
 export interface IdentitySource {
-  ofKey(text: string): KeyIdentity | undefined;
-  ofSession(secret: string): SessionIdentity | undefined;
+  findByKey(text: string): KeyIdentity | undefined;
+  findBySession(secret: string): SessionIdentity | undefined;
 }
 
 /**
@@ -38,16 +38,16 @@ export interface IdentitySource {
  * with RESOURCE_EXHAUSTED when too many calls are queued.
  */
 export interface Passwords {
-  seal(password: string): Promise<StoredPassword>;
+  hashPassword(password: string): Promise<StoredPassword>;
   /**
    * @param stored Undefined for an unknown account. The check then takes just as long and returns
    *   false.
    */
-  isRight(password: string, stored: StoredPassword | undefined): Promise<boolean>;
+  verifyPassword(password: string, stored: StoredPassword | undefined): Promise<boolean>;
 }
 
 /** The result of checking a password against an operating system account. */
-export type HostVerdict =
+export type HostAuthResult =
   | { readonly kind: 'good' }
   /** The account is unknown or the password is incorrect. */
   | { readonly kind: 'wrong' }
@@ -61,11 +61,11 @@ export interface HostAccounts {
   /** Returns the names of the account's groups, or undefined if the account does not exist. */
   groupsOf(name: string): Promise<readonly string[] | undefined>;
   /** Whether the account is locked or has expired. */
-  isClosed(name: string): Promise<boolean>;
+  isLockedOrExpired(name: string): Promise<boolean>;
   /**
    * Checks a password. Rejects with UNAVAILABLE (the host cannot check passwords at the moment),
    * TIMEOUT or RESOURCE_EXHAUSTED.
    * @param remoteHost The client's address.
    */
-  verify(name: string, password: string, remoteHost: string): Promise<HostVerdict>;
+  verify(name: string, password: string, remoteHost: string): Promise<HostAuthResult>;
 }

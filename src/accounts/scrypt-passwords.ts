@@ -21,20 +21,20 @@ const dummyHash = { salt: '00'.repeat(saltBytes), hash: '00'.repeat(hashBytes) }
 /** Hashes and verifies passwords with scrypt, off the event loop. */
 export class ScryptPasswords implements Passwords {
   readonly #cost: Pick<StoredPassword, 'n' | 'r' | 'p'>;
-  readonly #limiter = new Turns(concurrentChecksMax);
+  readonly #limiter = new PasswordCheckLimiter(concurrentChecksMax);
 
   /** @param cost Parameters for new hashes. A stored hash is verified with its own parameters. */
   constructor(cost: Pick<StoredPassword, 'n' | 'r' | 'p'> = defaultCost) {
     this.#cost = cost;
   }
 
-  async seal(password: string): Promise<StoredPassword> {
+  async hashPassword(password: string): Promise<StoredPassword> {
     const salt = randomBytes(saltBytes);
     const hash = await this.#derive(password, { ...this.#cost, salt });
     return { ...this.#cost, salt: salt.toString('hex'), hash: hash.toString('hex') };
   }
 
-  async isRight(password: string, stored: StoredPassword | undefined): Promise<boolean> {
+  async verifyPassword(password: string, stored: StoredPassword | undefined): Promise<boolean> {
     const { n, r, p, salt, hash } = stored ?? { ...this.#cost, ...dummyHash };
     const derived = await this.#derive(password, { n, r, p, salt: Buffer.from(salt, 'hex') });
     const expected = Buffer.from(hash, 'hex');
@@ -61,7 +61,7 @@ export class ScryptPasswords implements Passwords {
 }
 
 /** A semaphore with a bounded wait queue that limits concurrent password checks. */
-export class Turns {
+export class PasswordCheckLimiter {
   readonly #concurrencyMax: number;
   #running = 0;
   readonly #waiting: (() => void)[] = [];

@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
-import { musterProgram } from '../../tests/support/muster-program.ts';
+import { musterCommand } from '../../tests/support/muster-program.ts';
 import { type Respond, sendData, sendError, startTestNode } from '../client/testing/fake-node.ts';
-import { askCli, runCli } from './testing/run-cli.ts';
+import { runCli, runCliToCompletion } from './testing/run-cli.ts';
 
 async function setup(t: TestContext, respond: Respond) {
   const node = await startTestNode(respond);
@@ -95,7 +95,7 @@ test('global flags are accepted before the group, after the group and after the 
     'nodes list --format=json',
   ];
   for (const line of lines) {
-    const { stdout } = await askCli(line.split(' '), { home });
+    const { stdout } = await runCliToCompletion(line.split(' '), { home });
     assert.deepEqual(JSON.parse(stdout), [nas], line);
   }
   const nearest = await runCli(['--format', 'csv', 'nodes', 'list', '--format', 'json'], { home });
@@ -150,7 +150,7 @@ test('an invalid command line exits with 2 and suggests a correction', async () 
     ['tasks submit /nowhere.json', /cannot read the task file/],
   ];
   for (const [line, pattern] of cases) {
-    const { code, stderr, stdout } = await askCli(line.split(' '));
+    const { code, stderr, stdout } = await runCliToCompletion(line.split(' '));
     assert.equal(code, 2, line);
     assert.match(stderr, /^ERROR: .*\nCode: INVALID_ARGUMENT\n/, line);
     assert.match(stderr, pattern, line);
@@ -190,7 +190,7 @@ test('exit codes match the error code table', async (t) => {
   let errorCode = '';
   const { home } = await setup(t, (_, response) => sendError(response, 500, errorCode));
   const seen: (number | null)[] = [];
-  for (errorCode of codes) seen.push((await askCli(['status'], { home })).code);
+  for (errorCode of codes) seen.push((await runCliToCompletion(['status'], { home })).code);
   assert.deepEqual(seen, [6, 5, 8, 1, 3, 1]);
 });
 
@@ -205,7 +205,7 @@ test('commands that need a node explain how to start one', async () => {
     'backup /x',
   ];
   for (const line of lines) {
-    const { code, stderr } = await askCli(line.split(' '));
+    const { code, stderr } = await runCliToCompletion(line.split(' '));
     assert.equal(code, 4, line);
     assert.match(
       stderr,
@@ -248,7 +248,7 @@ test('keys create --quiet prints only the key', async (t) => {
 test('a closed pipe is not an error', async (t) => {
   const many = Array.from({ length: 5000 }, (_, index) => ({ ...nas, id: `n${index}` }));
   const { home } = await setup(t, (_, response) => sendData(response, many));
-  const line = `"${musterProgram.join('" "')}" nodes list`;
+  const line = `"${musterCommand.join('" "')}" nodes list`;
   const env = { PATH: process.env['PATH'], MUSTER_HOME: home };
   const script = `${line} | head -1; echo \${PIPESTATUS[0]}`;
   const { stdout, stderr } = await promisify(execFile)('bash', ['--norc', '-c', script], { env });

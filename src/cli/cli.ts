@@ -7,7 +7,7 @@ import type { Arguments } from '../client/request-builder.ts';
 import type { DaemonCode } from '../daemon/cli/daemon-code.ts';
 import { musterHome, nodeSocketPath } from '../lib/data-directory.ts';
 import { MusterError } from '../lib/errors.ts';
-import type { CliContext, Environment, Guest } from './environment.ts';
+import type { CliContext, Environment, RemoteCaller } from './environment.ts';
 import { Output, type Paint, painter } from './output.ts';
 import type { View } from './render/column.ts';
 
@@ -33,7 +33,7 @@ export class Cli {
   readonly paint: Paint;
   readonly cluster: string | undefined;
   /** The remote caller, or null if the command runs in the user's own process. */
-  readonly guest: Guest | null;
+  readonly guest: RemoteCaller | null;
   readonly #daemonCode: DaemonCode | null;
   #remote: MusterClient | undefined;
   #local: MusterClient | undefined;
@@ -73,11 +73,11 @@ export class Cli {
   }
 
   async #defaultOptions(): Promise<ConnectOptions> {
-    const { usualOptions } = await import('../client/connect.ts');
+    const { defaultConnectOptions: usualOptions } = await import('../client/connect.ts');
     return usualOptions(this.env, process.getuid?.(), this.cluster);
   }
 
-  /** Returns the cached client for the target cluster, which `usualOptions` selects. */
+  /** Returns the cached client for the target cluster, which `defaultConnectOptions` selects. */
   async client(): Promise<MusterClient> {
     if (this.guest !== null) return this.#guestClient(this.guest);
     const options = await this.#defaultOptions();
@@ -91,7 +91,7 @@ export class Cli {
     return await (await this.client()).request(route, ...input);
   }
 
-  async #guestClient({ connect: open }: Guest): Promise<MusterClient> {
+  async #guestClient({ connect: open }: RemoteCaller): Promise<MusterClient> {
     const { connectOver } = await import('../client/connect.ts');
     this.#remote ??= connectOver(open);
     return this.#remote;

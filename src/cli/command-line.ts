@@ -2,7 +2,7 @@
 import { type Command, CommanderError } from 'commander';
 import { toMusterError } from '../lib/errors.ts';
 import { Cli, type GlobalOptions } from './cli.ts';
-import { globalOptions, keepGuestCommands, type Run } from './command.ts';
+import { globalOptions, type Run, restrictToRemoteCommands } from './command.ts';
 import type { CliContext } from './environment.ts';
 import { OutputClosed, painter } from './output.ts';
 import { buildProgram } from './program.ts';
@@ -33,7 +33,7 @@ export async function runCommandLine(
   // Build the whole tree for remote callers, so that a command they may not use is reported as
   // unknown.
   const program = await buildProgram(run, isVersionRequest ? ['version'] : isGuest ? [] : argv);
-  if (isGuest) keepGuestCommands(program);
+  if (isGuest) restrictToRemoteCommands(program);
   configureOutput(program, (text) => (help += text));
   try {
     // `__complete` is called only by shell scripts, so it is not in the command tree.

@@ -144,7 +144,7 @@ export class MusterCommand extends Command {
    * `without`. This is opt-in because commands that access files, prompt for input or manage the
    * local machine must not be available remotely.
    */
-  guestAction(action: Parameters<Command['action']>[0], ...hiddenFlags: readonly string[]): this {
+  remoteAction(action: Parameters<Command['action']>[0], ...hiddenFlags: readonly string[]): this {
     this.hiddenFromGuests = hiddenFlags;
     return this.action(action);
   }
@@ -216,7 +216,7 @@ export function durationOption(flags: string, description: string, range?: Durat
     const value = parseDuration(text);
     if (range === undefined || (value >= range.minMs && value <= range.maxMs)) return value;
     const details = `expected ${formatDuration(range.minMs)} to ${formatDuration(range.maxMs)}`;
-    throw notPossible(null, text, { details });
+    throw invalidFlagValue(null, text, { details });
   };
   return new Option(flags, description).argParser(withFlagName(flags, parse));
 }
@@ -252,7 +252,7 @@ export function parseNumber(text: string, range: NumberRange): number {
   const value = pattern.test(text) ? Number(text) : Number.NaN;
   if (value >= range.min && value <= range.max) return value;
   const kind = range.fractions ? 'number' : 'whole number';
-  throw notPossible(null, text, {
+  throw invalidFlagValue(null, text, {
     details: `expected a ${kind} from ${range.min} to ${range.max}`,
   });
 }
@@ -261,7 +261,11 @@ export function parseNumber(text: string, range: NumberRange): number {
  * Creates the error for an invalid flag value.
  * @param flag The flag's name, or null if the caller adds it.
  */
-export function notPossible(flag: string | null, text: string, extras: ErrorExtras): MusterError {
+export function invalidFlagValue(
+  flag: string | null,
+  text: string,
+  extras: ErrorExtras,
+): MusterError {
   const what = `invalid value '${text.slice(0, 64)}'`;
   return new MusterError('INVALID_ARGUMENT', flag === null ? what : `${flag}: ${what}`, extras);
 }
@@ -300,7 +304,7 @@ function repeatedChoiceOption(
 }
 
 /** Removes all commands and flags that remote callers may not use. */
-export function keepGuestCommands(program: Command): void {
+export function restrictToRemoteCommands(program: Command): void {
   prune(program);
 }
 

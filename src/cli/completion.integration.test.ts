@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
-import { musterProgram } from '../../tests/support/muster-program.ts';
+import { musterCommand } from '../../tests/support/muster-program.ts';
 import { until } from '../../tests/support/until.ts';
 import { sendData, startTestNode } from '../client/testing/fake-node.ts';
 import { shellWords } from '../lib/command-text.ts';
@@ -25,7 +25,7 @@ async function setup(t: TestContext) {
   });
   const bin = await mkdtemp(join(tmpdir(), 'cli-bin-'));
   const script = join(bin, 'muster');
-  await writeFile(script, `#!/bin/sh\nexec ${shellWords(musterProgram)} "$@"\n`);
+  await writeFile(script, `#!/bin/sh\nexec ${shellWords(musterCommand)} "$@"\n`);
   await chmod(script, 0o755);
   t.after(async () => {
     await node.close();

@@ -5,7 +5,7 @@ import { shellWords } from '../lib/command-text.ts';
 import { version } from '../lib/executable.ts';
 import { printable } from '../lib/printable.ts';
 import type { Cli } from './cli.ts';
-import { findCommand, keepGuestCommands, listedCommands } from './command.ts';
+import { findCommand, listedCommands, restrictToRemoteCommands } from './command.ts';
 
 type Arguments = readonly string[];
 /**
@@ -45,7 +45,7 @@ export async function printVersion(
  * @param argv `__complete -- WORD …`
  */
 export async function complete(cli: Cli, program: Command, argv: Arguments): Promise<void> {
-  if (cli.guest !== null) keepGuestCommands(program);
+  if (cli.guest !== null) restrictToRemoteCommands(program);
   const { words: fixed, live, files } = candidatesFor(program, argv.slice(2));
   const all = [...fixed, ...(live ? await liveNames(cli, live) : [])];
   const lines = all.map(([word, description]) =>

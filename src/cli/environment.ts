@@ -21,7 +21,7 @@ export interface OutputStream {
 }
 
 /** A remote caller whose command runs in this process, without access to the local machine. */
-export interface Guest {
+export interface RemoteCaller {
   /** Opens an API connection that is authenticated as the caller. */
   connect(): Duplex;
   /**
@@ -37,7 +37,7 @@ export interface CliContext {
   readonly stdout: OutputStream;
   readonly stderr: OutputStream;
   /** The remote caller, or null if the command runs in the user's own process. */
-  readonly guest: Guest | null;
+  readonly guest: RemoteCaller | null;
   /** Null if commands may not start, restore or inspect a local node. */
   readonly daemonCode: DaemonCode | null;
 }
@@ -48,7 +48,7 @@ const signals = ['SIGINT', 'SIGTERM'] as const;
 const cleanUpMsMax = 2000;
 
 /** Returns the context of the current process. */
-export function ownProcess(daemonCode: DaemonCode): CliContext {
+export function currentProcessContext(daemonCode: DaemonCode): CliContext {
   const stdout = directOutput('stdout', 1);
   const stderr = directOutput('stderr', 2);
   return { env: process.env, stdout, stderr, guest: null, daemonCode };
@@ -90,7 +90,7 @@ function directOutput(name: 'stdout' | 'stderr', descriptor: number): OutputStre
 
 /** Calls `interrupt` on every Ctrl-C instead of exiting. Returns an unsubscribe function. */
 export function onInterrupt(
-  guest: Guest | null,
+  guest: RemoteCaller | null,
   interrupt: (signal: NodeJS.Signals) => void,
 ): () => void {
   if (guest === null) {
@@ -106,8 +106,8 @@ export function onInterrupt(
  * Runs `work` and, on Ctrl-C, aborts its signal so that it can clean up before the process exits.
  * For a remote caller, Ctrl-C closes the connections instead, which makes `work` fail.
  */
-export function cleaningUp<T>(
-  guest: Guest | null,
+export function withInterruptCleanup<T>(
+  guest: RemoteCaller | null,
   work: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   const controller = new AbortController();

@@ -4,7 +4,7 @@ import { MusterError } from '../lib/errors.ts';
 import { elementOf, isGroupId, isTaskId } from '../lib/ids.ts';
 
 /** Returns the ID of the job array that `text` refers to (by ID, task name or `@last`), or null. */
-export async function groupMeant(client: MusterClient, text: string): Promise<string | null> {
+export async function resolveArrayId(client: MusterClient, text: string): Promise<string | null> {
   if (isGroupId(text)) return text;
   if (isTaskId(text) || elementOf(text) !== null) return null;
   try {

@@ -26,5 +26,5 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster version --licenses', 'third-party licences'],
   ])
     .option('--licenses', 'print the licences of bundled third-party software')
-    .guestAction(run(async () => (await actions()).printVersion));
+    .remoteAction(run(async () => (await actions()).printVersion));
 }

@@ -13,7 +13,7 @@ async function shown(isTTY: boolean, chunks: readonly string[]): Promise<string>
     },
   });
   const output = new Output(Object.assign(stream, { isTTY }), true);
-  for (const chunk of chunks) await output.writeOfTask(Buffer.from(chunk, 'latin1'));
+  for (const chunk of chunks) await output.writeTaskOutput(Buffer.from(chunk, 'latin1'));
   return all;
 }
 

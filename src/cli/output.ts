@@ -65,7 +65,7 @@ export class Output {
    * colours; other escape sequences are shown as `\x1b`, because they could set the clipboard or
    * inject input into the shell.
    */
-  async writeOfTask(bytes: Uint8Array): Promise<void> {
+  async writeTaskOutput(bytes: Uint8Array): Promise<void> {
     if (!this.isTty) return await this.write(bytes);
     const text = this.#pendingEscape + this.#decoder.decode(bytes, { stream: true });
     const escape = text.lastIndexOf('\x1b');

@@ -6,12 +6,12 @@ import { limits } from '../lib/limits.ts';
 import type { Cli } from './cli.ts';
 
 /** Whether the command is interactive, so that it can prompt the user. */
-export function isAttended(cli: Cli): boolean {
+export function canPrompt(cli: Cli): boolean {
   return cli.guest === null && process.stdin.isTTY && cli.err.isTty;
 }
 
 /** Prompts on stderr. Returns an empty string on Ctrl-C, end of input or abort. */
-export async function ask(question: string, signal?: AbortSignal): Promise<string> {
+export async function promptLine(question: string, signal?: AbortSignal): Promise<string> {
   // Loaded lazily because most invocations never prompt.
   const { createInterface } = await import('node:readline/promises');
   const terminal = createInterface({ input: process.stdin, output: process.stderr });
@@ -27,8 +27,8 @@ export async function ask(question: string, signal?: AbortSignal): Promise<strin
  * @param question The prompt, without `[y/N]`.
  */
 export async function confirm(cli: Cli, question: string, unattended: boolean): Promise<boolean> {
-  if (!isAttended(cli)) return unattended;
-  if (/^(y|yes)$/i.test(await ask(`${question} [y/N] `))) return true;
+  if (!canPrompt(cli)) return unattended;
+  if (/^(y|yes)$/i.test(await promptLine(`${question} [y/N] `))) return true;
   await cli.note('cancelled; no changes were made');
   return false;
 }
@@ -36,8 +36,8 @@ export async function confirm(cli: Cli, question: string, unattended: boolean): 
 /**
  * Confirms the action that was just described. Rejects with INVALID_ARGUMENT if not interactive.
  */
-export async function isWanted(cli: Cli, why: string): Promise<boolean> {
-  if (!isAttended(cli)) {
+export async function requireConfirmation(cli: Cli, why: string): Promise<boolean> {
+  if (!canPrompt(cli)) {
     throw new MusterError('INVALID_ARGUMENT', why, {
       details: 'cannot prompt for confirmation without a terminal',
       suggestion: 'pass --yes to skip the confirmation',
@@ -50,7 +50,7 @@ export async function isWanted(cli: Cli, why: string): Promise<boolean> {
  * Reads a file named on the command line. Rejects with INVALID_ARGUMENT if it cannot be read.
  * @param what How the error refers to the file.
  */
-export async function readGiven(path: string, what = path): Promise<Buffer> {
+export async function readFileArgument(path: string, what = path): Promise<Buffer> {
   return await readFile(path).catch((error: unknown) => {
     throw new MusterError('INVALID_ARGUMENT', `cannot read ${what}`, {
       details: toMusterError(error).details ?? path,
@@ -75,14 +75,14 @@ const bytesMax = 4096;
  * never taken from the command line, which other users can see. Rejects with INVALID_ARGUMENT.
  */
 export async function readNewPassword(cli: Cli): Promise<string> {
-  if (!isAttended(cli)) return (await readLines(1))[0];
+  if (!canPrompt(cli)) return (await readLines(1))[0];
   const [password = '', again = ''] = await promptHidden(['New password: ', 'Confirm password: ']);
   return requireMatch(password, again);
 }
 
 /** Like `readNewPassword`, but first reads the current password (from the first line of stdin). */
 export async function readOwnPassword(cli: Cli): Promise<{ current: string; password: string }> {
-  if (!isAttended(cli)) {
+  if (!canPrompt(cli)) {
     const [current, password = ''] = await readLines(2);
     return { current, password };
   }
@@ -96,7 +96,7 @@ export async function readOwnPassword(cli: Cli): Promise<{ current: string; pass
  * @param command The command line to show in the error's suggestion.
  */
 export async function readSecret(cli: Cli, name: string, command: string): Promise<string> {
-  const [text = ''] = isAttended(cli) ? await promptHidden([`${name}: `]) : [await readAll()];
+  const [text = ''] = canPrompt(cli) ? await promptHidden([`${name}: `]) : [await readAll()];
   const value = text.replace(/\r?\n$/, '');
   if (value !== '') return value;
   throw new MusterError('INVALID_ARGUMENT', 'no value on stdin', {

@@ -20,12 +20,18 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import { musterProgram } from '../../tests/support/muster-program.ts';
-import { whyNoSmallDisks } from '../../tests/support/small-disk.ts';
+import { musterCommand } from '../../tests/support/muster-program.ts';
+import { smallDiskSkipReason } from '../../tests/support/small-disk.ts';
 import { until } from '../../tests/support/until.ts';
-import { attemptsElsewhere } from '../platform/store/data-directory.ts';
+import { externalAttemptsDirectory } from '../platform/store/data-directory.ts';
 import type { TaskView } from '../tasks/api/tasks.ts';
-import { askCli, type CliOptions, cliEnvironment, runCli, startCli } from './testing/run-cli.ts';
+import {
+  type CliOptions,
+  cliEnvironment,
+  runCli,
+  runCliToCompletion,
+  startCli,
+} from './testing/run-cli.ts';
 
 let directory = '';
 let home = '';
@@ -34,7 +40,7 @@ const bind = `127.21.${(process.pid >> 8) % 256}.${process.pid % 256}`;
 const upFlags = ['--detach', '--bind', bind, '--name', 'real'];
 const muster = (line: string, options: CliOptions = {}) => {
   const canRunInProcess = options.cwd === undefined && options.stdin === undefined;
-  const run = canRunInProcess ? askCli : runCli;
+  const run = canRunInProcess ? runCliToCompletion : runCli;
   return run(line.split(' '), { home, cwd: directory, ...options });
 };
 const command = (flags: string, script: string) => [
@@ -80,7 +86,7 @@ async function killLeftover(pid: number): Promise<void> {
 }
 
 test('a node stops even if its disk has become read-only', {
-  skip: whyNoSmallDisks,
+  skip: smallDiskSkipReason,
 }, async (t) => {
   const lock = join(home, 'muster.pid');
   execFileSync('mount', ['--bind', lock, lock]);
@@ -111,7 +117,7 @@ test('a node shuts down cleanly with a low file descriptor limit and idle connec
   const up = ['up', '--detach', '--bind', host, '--name', 'few'];
   // Inherit a descriptor above the limit, as happens under some shells and service managers.
   const others = Array.from({ length: 150 }, (_, index) => (index < 149 ? 'ignore' : 2));
-  const shell = ['-c', 'ulimit -n 100; exec "$@"', 'sh', ...musterProgram, ...up];
+  const shell = ['-c', 'ulimit -n 100; exec "$@"', 'sh', ...musterCommand, ...up];
   const child = spawn('sh', shell, {
     env: cliEnvironment(few),
     stdio: ['ignore', 'ignore', 'ignore', ...others],
@@ -157,7 +163,7 @@ test('output, stdin and the exit code pass through unchanged', async () => {
 });
 
 test('a slow reader receives all output', async () => {
-  const line = [...musterProgram, 'run', '--', 'seq', '30000'].map((word) => `'${word}'`).join(' ');
+  const line = [...musterCommand, 'run', '--', 'seq', '30000'].map((word) => `'${word}'`).join(' ');
   // The shell reads a byte at a time.
   const reader = 'n=0; while read -r line; do n=$((n + 1)); done; echo $n';
   const piped = ['-c', `${line} | { ${reader}; }`];
@@ -296,7 +302,7 @@ test('undeclared output files can be fetched from the node and are deleted with 
     missing.stderr,
     /did not produce this file\n.*\nDetails: .*modal\.pt; found model\.pt/,
   );
-  const kept = [join(home, 'attempts'), attemptsElsewhere(home)]
+  const kept = [join(home, 'attempts'), externalAttemptsDirectory(home)]
     .map((attempts) => join(attempts, 'ended', `${id}.1`))
     .find(existsSync);
   assert.ok(kept);

@@ -3,13 +3,13 @@ import { type Duplex, Writable } from 'node:stream';
 import { StringDecoder } from 'node:string_decoder';
 import { MusterError } from '../lib/errors.ts';
 import { runCommandLine } from './command-line.ts';
-import type { Guest, OutputStream } from './environment.ts';
+import type { OutputStream, RemoteCaller } from './environment.ts';
 
 /** Time that an interrupted command has to clean up before its connections are closed. */
 const cleanUpMs = 10_000;
 
 /** A command line from a remote caller. */
-export interface GuestLine {
+export interface RemoteCommand {
   readonly argv: readonly string[];
   /** Width of the caller's terminal, or null if the output is not a terminal. */
   readonly columns: number | null;
@@ -30,13 +30,13 @@ const stopped = new MusterError('CONFLICT', 'this node is stopping', {
  * Runs the command line in this process, isolated from the local machine. Resolves with the exit
  * code.
  */
-export async function runGuestLine(line: GuestLine): Promise<number> {
+export async function runRemoteCommand(line: RemoteCommand): Promise<number> {
   const { interrupted, stopping } = line;
   const connections = new Set<Duplex>();
   const listeners = new Set<() => void>();
   /** Once set, new connections fail with this error. */
   let disconnectError: MusterError | null = null;
-  const guest: Guest = {
+  const guest: RemoteCaller = {
     connect() {
       if (disconnectError !== null) throw disconnectError;
       const connection = line.connect();
@@ -80,7 +80,7 @@ export async function runGuestLine(line: GuestLine): Promise<number> {
   }
 }
 
-function outputOf({ columns, print }: GuestLine, name: 'stdout' | 'stderr'): OutputStream {
+function outputOf({ columns, print }: RemoteCommand, name: 'stdout' | 'stderr'): OutputStream {
   // Task output can be split anywhere, even inside a UTF-8 character.
   const decoder = new StringDecoder('utf8');
   const stream = new Writable({

@@ -3,7 +3,7 @@ import type { Command, CommanderError } from 'commander';
 import { shellWords } from '../lib/command-text.ts';
 import { mostSimilar } from '../lib/compare-names.ts';
 import { errorMeanings, MusterError } from '../lib/errors.ts';
-import { commandFor } from '../lib/legacy-names.ts';
+import { replacementForLegacyCommand } from '../lib/legacy-names.ts';
 import { printable } from '../lib/printable.ts';
 import { findCommand, listedCommands } from './command.ts';
 import type { Paint } from './output.ts';
@@ -86,7 +86,9 @@ export function usageError(
   const [first = '', ...rest] = error.message.replace(/^error: /, '').split('\n');
   const word = error.code === 'commander.unknownCommand' ? unknownWord(first) : '';
   const replacement =
-    word === '' ? undefined : (commandFor(word) ?? qualifySubcommand(program, word));
+    word === ''
+      ? undefined
+      : (replacementForLegacyCommand(word) ?? qualifySubcommand(program, word));
   const suggested = replacement ?? /Did you mean (.*)\?/.exec(rest.join(' '))?.[1];
   const [message = '', ...details] = first.split(/(?<=\.) (?=[A-Z])/);
   const help = `see: ${helpCommand(program, argv)}`;

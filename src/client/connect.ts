@@ -95,7 +95,7 @@ function isWritable(socketPath: string): boolean {
  * login`.
  * @throws UNAUTHENTICATED if there is no API key, NOT_FOUND or INVALID_CONFIG.
  */
-export function usualOptions(
+export function defaultConnectOptions(
   env: Readonly<Record<string, string | undefined>>,
   uid?: number,
   cluster?: string,
@@ -144,7 +144,7 @@ export function connectOver(open: () => Duplex): MusterClient {
  */
 export async function connect(
   // oxlint-disable-next-line eslint/no-restricted-properties -- defaults come from the environment
-  options: ConnectOptions = usualOptions(process.env, process.getuid?.()),
+  options: ConnectOptions = defaultConnectOptions(process.env, process.getuid?.()),
 ): Promise<MusterClient> {
   const timeout = options.timeoutMs === undefined ? {} : { answerMs: options.timeoutMs };
   if ('socketPath' in options) {

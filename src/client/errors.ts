@@ -56,14 +56,14 @@ export function networkFailure(error: unknown, target: string): unknown {
 const timeoutCodes = ['ANSWER_TIMEOUT', 'PAUSE_TIMEOUT'];
 
 /** Returns whether the connection was lost after the request was sent. */
-export function wasCut(error: unknown): boolean {
+export function isConnectionReset(error: unknown): boolean {
   return error instanceof MusterError && ['ECONNRESET', 'EPIPE'].includes(systemCode(error.cause));
 }
 
 /** Returns whether the request was sent but no complete response arrived. */
-export function isCutOff(error: unknown): boolean {
+export function isResponseLost(error: unknown): boolean {
   const isTimeout = error instanceof MusterError && timeoutCodes.includes(systemCode(error.cause));
-  return isTimeout || wasCut(error);
+  return isTimeout || isConnectionReset(error);
 }
 
 /**
@@ -71,7 +71,7 @@ export function isCutOff(error: unknown): boolean {
  * have been applied. Other errors are returned unchanged.
  */
 export function unknownOutcome(error: unknown, what: string, suggestion: string): unknown {
-  if (!(error instanceof MusterError) || !isCutOff(error)) return error;
+  if (!(error instanceof MusterError) || !isResponseLost(error)) return error;
   return reworded(error, { message: `${error.message}: ${what}`, suggestion });
 }
 
@@ -128,7 +128,7 @@ const textOr = (value: unknown, fallback: string): string =>
  * Builds the error for an unsuccessful response, including a proxy's response with no error
  * envelope.
  */
-export function answerFailure(httpStatus: number, body: string, target: string): MusterError {
+export function errorFromResponse(httpStatus: number, body: string, target: string): MusterError {
   let envelope: Partial<Record<string, unknown>> = {};
   try {
     const parsed: unknown = JSON.parse(body);
@@ -162,11 +162,11 @@ export function fileError(error: unknown, local: string | Buffer): MusterError {
     return new MusterError('INVALID_ARGUMENT', 'too many levels of symbolic links', { details });
   }
   // Opening a socket fails with ENXIO.
-  return code === 'ENXIO' ? noFile(local) : toMusterError(error);
+  return code === 'ENXIO' ? notAFileError(local) : toMusterError(error);
 }
 
 /** Builds the error for an input that is neither a regular file nor a directory. */
-export function noFile(local: string | Buffer): MusterError {
+export function notAFileError(local: string | Buffer): MusterError {
   return new MusterError('INVALID_ARGUMENT', 'an input must be a regular file or a directory', {
     details: `${local} is another type of file`,
   });

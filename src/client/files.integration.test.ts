@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
-import { createSmallDisk, whyNoSmallDisks } from '../../tests/support/small-disk.ts';
+import { createSmallDisk, smallDiskSkipReason } from '../../tests/support/small-disk.ts';
 import { MusterError } from '../lib/errors.ts';
 import { packFiles } from '../tasks/files/collect-files.ts';
 import { connect } from './connect.ts';
@@ -107,7 +107,7 @@ test('an output is written with its mode and replaces an existing file', async (
 });
 
 test('a disk-full error names the destination directory', {
-  skip: whyNoSmallDisks,
+  skip: smallDiskSkipReason,
 }, async (t) => {
   const disk = createSmallDisk(1);
   t.after(disk.remove);

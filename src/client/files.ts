@@ -10,7 +10,7 @@ import { MusterError, toMusterError } from '../lib/errors.ts';
 import { limits } from '../lib/limits.ts';
 import { readTar } from '../lib/tar-reader.ts';
 import type { FileRef } from '../tasks/model/spec.ts';
-import { fileError, networkFailure, noFile } from './errors.ts';
+import { fileError, networkFailure, notAFileError } from './errors.ts';
 import { HttpFailure } from './http-connections.ts';
 import type { MusterClient } from './muster-client.ts';
 
@@ -30,7 +30,7 @@ export async function describeFile(local: string | Buffer, path: string): Promis
   });
   try {
     const stats = await file.stat();
-    if (!stats.isFile()) throw noFile(local);
+    if (!stats.isFile()) throw notAFileError(local);
     if (stats.size > limits.blobBytesMax) {
       throw new MusterError('PAYLOAD_TOO_LARGE', 'an input file is too large', {
         details: `${local} has ${stats.size} bytes; at most ${limits.blobBytesMax} are allowed`,
@@ -192,14 +192,16 @@ export async function saveOutput(
 
 /** Reports a stalled download as a network failure rather than an internal error. */
 function downloadError(error: unknown, root: string): unknown {
-  return error instanceof HttpFailure ? networkFailure(error, 'the file') : onDiskOf(root, error);
+  return error instanceof HttpFailure
+    ? networkFailure(error, 'the file')
+    : withDiskFullHint(root, error);
 }
 
 /**
  * For ENOSPC, suggests freeing space in `directory`, which may be on a different disk from
  * MUSTER_HOME.
  */
-export function onDiskOf(directory: string, error: unknown): MusterError {
+export function withDiskFullHint(directory: string, error: unknown): MusterError {
   const known = toMusterError(error);
   const { cause = error } = known;
   const isFull = cause instanceof Error && 'code' in cause && cause.code === 'ENOSPC';

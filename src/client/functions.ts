@@ -15,7 +15,7 @@ import type { TaskSpec } from '../tasks/model/spec.ts';
 import { isTerminal } from '../tasks/model/states.ts';
 import { functionWorkerText } from './function-worker.ts';
 import { apiPath, type Transport } from './transport.ts';
-import { opened } from './websocket.ts';
+import { waitUntilOpen } from './websocket.ts';
 
 /** Target duration of one batch of calls. The batch size adapts to it. */
 const batchMs = 100;
@@ -155,7 +155,7 @@ class Worker {
       if (this.#socket === socket) this.#socket = null;
       this.#answered?.reject(new MusterError('UNAVAILABLE', 'the connection was lost'));
     });
-    await opened(this.#transport, socket);
+    await waitUntilOpen(this.#transport, socket);
     this.#socket = socket;
     this.#attempt = attempt;
     this.#source = '';

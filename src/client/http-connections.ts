@@ -34,7 +34,7 @@ export interface HttpCall {
 }
 
 /** A fully read response. */
-export interface HttpAnswer {
+export interface HttpTextResponse {
   readonly status: number;
   readonly text: string;
 }
@@ -76,20 +76,20 @@ export class HttpConnections {
   }
 
   /** Sends a request and buffers its response as text. */
-  async exchange(call: HttpCall): Promise<HttpAnswer> {
+  async exchange(call: HttpCall): Promise<HttpTextResponse> {
     const { socketPath } = this.#target;
     if (socketPath !== undefined && fetchesOverSockets && typeof call.body !== 'object') {
       return await this.#fetch(call, socketPath);
     }
     const response = await this.request(call);
-    return { status: response.statusCode ?? 0, text: await wholeText(response) };
+    return { status: response.statusCode ?? 0, text: await readBodyText(response) };
   }
 
   /**
    * Fast path for the local socket. Most commands make one request, and loading node:http would
    * dominate their run time.
    */
-  async #fetch(call: HttpCall, socketPath: string): Promise<HttpAnswer> {
+  async #fetch(call: HttpCall, socketPath: string): Promise<HttpTextResponse> {
     const { method, path, headers, body, answerMs, pauseMs, signal } = call;
     if (this.#isClosed) throw new HttpFailure('CLIENT_CLOSED', 'the request was not sent');
     const controller = new AbortController();
@@ -108,7 +108,7 @@ export class HttpConnections {
         ...(typeof body === 'string' && { body }),
       });
       const chunks = reply.body ?? [];
-      return { status: reply.status, text: await wholeText(idleTimer.during(chunks, pauseMs)) };
+      return { status: reply.status, text: await readBodyText(idleTimer.during(chunks, pauseMs)) };
     } finally {
       idleTimer.end();
       signal?.removeEventListener('abort', endWithCaller);
@@ -248,7 +248,7 @@ class IdleTimer {
 }
 
 /** Reads a short body as text. Rejects if the stream fails or the body exceeds `textBytesMax`. */
-export async function wholeText(body: AsyncIterable<Uint8Array>): Promise<string> {
+export async function readBodyText(body: AsyncIterable<Uint8Array>): Promise<string> {
   const decoder = new TextDecoder();
   let size = 0;
   let text = '';

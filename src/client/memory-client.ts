@@ -6,7 +6,7 @@ import { type ErrorCode, MusterError, toMusterError } from '../lib/errors.ts';
 import type { MemoryAccessView } from '../memory/api.ts';
 import {
   commands,
-  decodeRefusal,
+  decodeErrorPayload,
   encodeFrame,
   type Handle,
   headerBytes,
@@ -26,12 +26,12 @@ const answerMsDefault = 60_000;
  */
 const bytesPerMsMin = 16;
 
-export interface MemoryAnswer {
+export interface MemoryClientResponse {
   readonly handle: Handle;
   readonly payload: Uint8Array;
 }
 
-interface PendingRequest extends Omit<PromiseWithResolvers<MemoryAnswer>, 'promise'> {
+interface PendingRequest extends Omit<PromiseWithResolvers<MemoryClientResponse>, 'promise'> {
   readonly sinceMs: number;
 }
 
@@ -111,17 +111,17 @@ export class MemoryClient {
     return client;
   }
 
-  /** Sends a request. Rejects with `MemoryRefusal` if the node returns an error. */
+  /** Sends a request. Rejects with `MemoryServerError` if the node returns an error. */
   async request(
     command: number,
     handle: Handle = noHandle,
     payload?: Uint8Array,
-  ): Promise<MemoryAnswer> {
+  ): Promise<MemoryClientResponse> {
     // The close event may already have fired, in which case this request would never settle.
     if (!this.isOpen) throw connectionClosed();
     this.#requestId = (this.#requestId + 1) >>> 0;
     const requestId = this.#requestId;
-    const { promise, resolve, reject } = Promise.withResolvers<MemoryAnswer>();
+    const { promise, resolve, reject } = Promise.withResolvers<MemoryClientResponse>();
     this.#pending.set(requestId, { resolve, reject, sinceMs: performance.now() });
     if (this.#timer === undefined) this.#scheduleTimeoutCheck(this.#answerMs);
     this.#socket.write(encodeFrame({ command, handle, requestId }, payload));
@@ -193,7 +193,7 @@ export class MemoryClient {
     this.#socket.destroy();
   }
 
-  #onResponse(requestId: number, command: number, response: MemoryAnswer): void {
+  #onResponse(requestId: number, command: number, response: MemoryClientResponse): void {
     const pending = this.#pending.get(requestId);
     if (pending) this.#recordProgress();
     this.#pending.delete(requestId);
@@ -234,7 +234,7 @@ const unknownError = [
 ] as const;
 
 /** An error response from a node's memory server. */
-export class MemoryRefusal extends MusterError {
+export class MemoryServerError extends MusterError {
   /** The protocol error code; see `memoryErrors`. */
   readonly number: number;
 
@@ -246,6 +246,9 @@ export class MemoryRefusal extends MusterError {
 }
 
 function decodeError(payload: Uint8Array): MusterError {
-  const { code, text } = decodeRefusal(payload) ?? { code: 0, text: 'the node gave no reason' };
-  return new MemoryRefusal(code, text);
+  const { code, text } = decodeErrorPayload(payload) ?? {
+    code: 0,
+    text: 'the node gave no reason',
+  };
+  return new MemoryServerError(code, text);
 }

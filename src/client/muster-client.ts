@@ -13,7 +13,7 @@ import type { LogLineView } from '../observability/logs/model/log-line.ts';
 import type { TaskView } from '../tasks/api/tasks.ts';
 import type { GroupView } from '../tasks/arrays/api.ts';
 import type { TaskSpec } from '../tasks/model/spec.ts';
-import { isCutOff, unknownOutcome } from './errors.ts';
+import { isResponseLost, unknownOutcome } from './errors.ts';
 import {
   type FollowedEvent,
   type FollowOptions,
@@ -26,10 +26,10 @@ import { type FollowedDevices, followDevices } from './follow-devices.ts';
 import type { CallOptions, Functions } from './functions.ts';
 import { type ReconnectOptions, reconnecting } from './reconnecting.ts';
 import { RemoteMemory } from './remote-memory.ts';
-import { type Arguments, addressed, type Loose } from './request-builder.ts';
+import { type Arguments, buildApiRequest, type Loose } from './request-builder.ts';
 import { TerminalClient } from './terminal-client.ts';
 import { apiPath, type ListPage, type Transport } from './transport.ts';
-import { carryTo } from './websocket.ts';
+import { forwardToTaskPort } from './websocket.ts';
 
 export interface LogQuery {
   readonly stream: 'stdout' | 'stderr' | 'both';
@@ -106,7 +106,7 @@ export class MusterClient {
    * node. For a paginated list, this returns one page.
    */
   async request<R extends Route>(route: R, ...[input]: Arguments<R>): Promise<OutputOf<R>> {
-    const { data, pagination } = await this.#transport.json<unknown>(addressed(route, input));
+    const { data, pagination } = await this.#transport.json<unknown>(buildApiRequest(route, input));
     const result = pagination === undefined ? data : { items: data, total: pagination.total_items };
     // The response follows the endpoint's output schema.
     return result as OutputOf<R>;
@@ -147,13 +147,13 @@ export class MusterClient {
     yield* (await this.#functions).call(...args);
   }
 
-  /** Tunnels a connection to a port of a running task. See `carryTo`. */
+  /** Tunnels a connection to a port of a running task. See `forwardToTaskPort`. */
   async forwardConnection(
     taskId: string,
     port: string | undefined,
     connection: Duplex,
   ): Promise<void> {
-    await carryTo(this.#transport, taskId, port, connection);
+    await forwardToTaskPort(this.#transport, taskId, port, connection);
   }
 
   /**
@@ -165,7 +165,7 @@ export class MusterClient {
     input: Loose<InputOf<R>> | undefined,
     limit: number,
   ): Promise<ListPage<ItemOf<R>>> {
-    const { path, query = {} } = addressed(route, input);
+    const { path, query = {} } = buildApiRequest(route, input);
     // The task list changes constantly, so it uses cursor pagination.
     const idOf = (item: unknown) =>
       typeof item === 'object' && item !== null && 'id' in item ? String(item.id) : '';
@@ -239,7 +239,7 @@ export class MusterClient {
       try {
         return (await this.#transport.json<Data>({ method: 'POST', path, json, headers })).data;
       } catch (error) {
-        if (retries === resubmissionsMax || !isCutOff(error)) throw unknownSubmission(error);
+        if (retries === resubmissionsMax || !isResponseLost(error)) throw unknownSubmission(error);
       }
     }
   }

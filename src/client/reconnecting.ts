@@ -56,7 +56,7 @@ export async function* reconnecting<Event>(
 }
 
 /** Retries a request on transient errors, such as a node restart, for at most `leftMs`. */
-export async function patiently<Result>(
+export async function retryWhileUnavailable<Result>(
   send: () => Promise<Result>,
   target: string,
   leftMs: number,

@@ -32,7 +32,7 @@ export const regionFiles = {
       const { size } = await memory.stat(handle);
       if (size > roomBytes()) throw diskFull(access, size);
       const chunks = async function* () {
-        for await (const chunk of memory.readPieces(handle, 0, size)) {
+        for await (const chunk of memory.readChunks(handle, 0, size)) {
           // Check again because other processes also write to the disk.
           if (roomBytes() < 0) throw diskFull(access, size);
           yield chunk;

@@ -12,8 +12,8 @@ import { until } from '../../tests/support/until.ts';
 import { testCertificates } from '../gateway/testing/gateways.ts';
 import {
   commands,
-  encodeFacts,
   encodeFrame,
+  encodeRegionInfo,
   headerBytes,
   readHeader,
   viewOf,
@@ -188,7 +188,7 @@ async function hostileMemory(context: TestContext, size: number, responseBytes: 
         if (isData && responseBytes === null) continue;
         const payload =
           command === commands.STAT
-            ? encodeFacts({ ...info, ...defaults })
+            ? encodeRegionInfo({ ...info, ...defaults })
             : new Uint8Array(isData ? (responseBytes ?? 0) : 0);
         socket.write(encodeFrame({ command: commands.OK, handle, requestId }, payload));
       }

@@ -7,7 +7,7 @@ import type { MemoryAccessView } from '../memory/api.ts';
 import {
   commands,
   decodeAllocation,
-  decodeFacts,
+  decodeRegionInfo,
   encodeAllocation,
   encodeGrant,
   encodeRead,
@@ -17,12 +17,12 @@ import {
   handleText,
   leases,
   parseHandle,
-  type RegionFacts,
+  type RegionInfo,
   rights,
   sameLease,
   viewOf,
 } from '../memory/model/frames.ts';
-import type { MemoryAnswer, MemoryClient } from './memory-client.ts';
+import type { MemoryClient, MemoryClientResponse } from './memory-client.ts';
 
 /** Size of one read or write request. Up to `chunksMax` requests are in flight. */
 const chunkBytes = 1 << 20;
@@ -151,15 +151,15 @@ export class RemoteMemory {
 
   /** Reads `length` bytes from `offset`, or up to the end of the region if `length` is omitted. */
   async read(handle: string, offset = 0, length?: number): Promise<Buffer> {
-    return Buffer.concat(await Array.fromAsync(this.readPieces(handle, offset, length)));
+    return Buffer.concat(await Array.fromAsync(this.readChunks(handle, offset, length)));
   }
 
   /** Like `read`, but yields the data in chunks. Use this for large regions. */
-  async *readPieces(handle: string, offset = 0, length?: number): AsyncGenerator<Uint8Array> {
+  async *readChunks(handle: string, offset = 0, length?: number): AsyncGenerator<Uint8Array> {
     const end = length === undefined ? (await this.stat(handle)).size : offset + length;
     // An empty read must still check that the region exists and that the offset is valid.
     if (offset >= end) await this.#request(commands.READ, handle, encodeRead(offset, 0));
-    const inFlight: Promise<MemoryAnswer>[] = [];
+    const inFlight: Promise<MemoryClientResponse>[] = [];
     let taken = offset;
     for (let from = offset; from < end || inFlight.length > 0; ) {
       while (from < end && inFlight.length < chunksMax) {
@@ -194,8 +194,8 @@ export class RemoteMemory {
     return viewOf((await this.#request(command, handle, words)).payload).getBigUint64(0);
   }
 
-  async stat(handle: string): Promise<RegionFacts> {
-    const [info] = decodeFacts((await this.#request(commands.STAT, handle)).payload) ?? [];
+  async stat(handle: string): Promise<RegionInfo> {
+    const [info] = decodeRegionInfo((await this.#request(commands.STAT, handle)).payload) ?? [];
     if (info) return info;
     throw new MusterError('INTERNAL', 'the node returned no metadata for this region');
   }
@@ -220,7 +220,11 @@ export class RemoteMemory {
   }
 
   /** Forwards an already encoded request: either ALLOC or a command on an existing region. */
-  async pass(command: number, handle: Handle, payload: Uint8Array): Promise<MemoryAnswer> {
+  async forwardRequest(
+    command: number,
+    handle: Handle,
+    payload: Uint8Array,
+  ): Promise<MemoryClientResponse> {
     if (command !== commands.ALLOC)
       return await this.#request(command, handleText(handle), payload);
     const { size = 0, isOnGpu = false } = decodeAllocation(payload) ?? {};
@@ -230,7 +234,11 @@ export class RemoteMemory {
     return response;
   }
 
-  async #request(command: number, text: string, payload?: Uint8Array): Promise<MemoryAnswer> {
+  async #request(
+    command: number,
+    text: string,
+    payload?: Uint8Array,
+  ): Promise<MemoryClientResponse> {
     const handle = parsedHandle(text);
     const client = await this.#clientFor(text);
     try {
@@ -280,7 +288,7 @@ export class RemoteMemory {
     if (pooled) return await pooled;
     const breaker = this.#breakers.get(key) ?? new CircuitBreaker();
     this.#breakers.set(key, breaker);
-    const shutMs = breaker.shutMs(performance.now());
+    const shutMs = breaker.remainingOpenMs(performance.now());
     if (shutMs > 0) {
       throw new MusterError(
         'UNAVAILABLE',
@@ -298,11 +306,11 @@ export class RemoteMemory {
     this.#connections.set(key, opening);
     try {
       const client = await opening;
-      breaker.worked();
+      breaker.recordSuccess();
       return client;
     } catch (error) {
       this.#connections.delete(key);
-      breaker.failed(performance.now());
+      breaker.recordFailure(performance.now());
       throw error;
     }
   }
@@ -345,15 +353,15 @@ export class CircuitBreaker {
   #openUntilMs = 0;
 
   /** Returns how long the breaker stays open, or 0 if requests are allowed. */
-  shutMs(nowMs: number): number {
+  remainingOpenMs(nowMs: number): number {
     return Math.max(0, this.#openUntilMs - nowMs);
   }
 
-  worked(): void {
+  recordSuccess(): void {
     this.#failures = 0;
   }
 
-  failed(nowMs: number): void {
+  recordFailure(nowMs: number): void {
     this.#failures += 1;
     const more = this.#failures - failuresMax;
     if (more >= 0) this.#openUntilMs = nowMs + Math.min(openMsMax, firstOpenMs * 2 ** more);

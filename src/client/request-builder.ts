@@ -14,14 +14,14 @@ export type Arguments<R extends Route> =
 /**
  * An HTTP request. Input fields fill the path parameters; the rest go in the query or JSON body.
  */
-export interface Addressed {
+export interface BuiltApiRequest {
   readonly method: 'GET' | 'POST' | 'DELETE';
   readonly path: string;
   readonly query?: Readonly<Record<string, string>>;
   readonly json?: object;
 }
 
-export function addressed(route: Route, input: object = {}): Addressed {
+export function buildApiRequest(route: Route, input: object = {}): BuiltApiRequest {
   const [method, pattern = ''] = route.split(' ');
   const remaining = new Map(Object.entries(input).filter(([, value]) => value !== undefined));
   const path = pattern.replace(/:(\w+)/g, (_, name: string) => {

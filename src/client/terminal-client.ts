@@ -8,7 +8,7 @@ import {
   type TerminalEnd,
 } from '../tasks/terminals/model/control.ts';
 import { apiPath, type Transport } from './transport.ts';
-import { opened } from './websocket.ts';
+import { waitUntilOpen } from './websocket.ts';
 
 export interface TerminalTarget {
   readonly target: { readonly task: string } | { readonly node: string };
@@ -51,7 +51,7 @@ export class TerminalClient {
       ...(command.length === 0 ? {} : { command: JSON.stringify(command) }),
     };
     const socket = await this.#transport.webSocket(apiPath('attach'), query);
-    const open = opened(this.#transport, socket);
+    const open = waitUntilOpen(this.#transport, socket);
     const ended = endOf(socket, shown);
     // If opening fails, the caller never gets `ended`, so avoid an unhandled rejection.
     ended.catch(() => undefined);

@@ -9,8 +9,13 @@ import type { WebSocket } from 'ws';
 import { MusterError } from '../lib/errors.ts';
 import { limits } from '../lib/limits.ts';
 import type { PaginationView, SuccessEnvelope } from '../platform/http/api/envelope.ts';
-import { answerFailure, localFailure, networkFailure, wasCut } from './errors.ts';
-import { type HttpCall, HttpConnections, type HttpTarget, wholeText } from './http-connections.ts';
+import { errorFromResponse, isConnectionReset, localFailure, networkFailure } from './errors.ts';
+import {
+  type HttpCall,
+  HttpConnections,
+  type HttpTarget,
+  readBodyText,
+} from './http-connections.ts';
 import { readSse, type SseEvent } from './sse.ts';
 
 type Query = Readonly<Record<string, string | number | boolean | undefined>>;
@@ -88,7 +93,7 @@ export class Transport {
   async text(call: Call): Promise<string> {
     const { status, text } = await this.#send(call, (it) => this.#connections.exchange(it));
     if (isSuccess(status)) return text;
-    throw answerFailure(status, text, this.#address);
+    throw errorFromResponse(status, text, this.#address);
   }
 
   /**
@@ -98,7 +103,7 @@ export class Transport {
   async json<Data>(call: Call): Promise<JsonResponse<Data>> {
     const text = await this.text(call).catch(async (error: unknown) => {
       const isRead = call.method === undefined || call.method === 'GET';
-      if (!isRead || !wasCut(error)) throw error;
+      if (!isRead || !isConnectionReset(error)) throw error;
       return await this.text(call);
     });
     return this.#parse(text, `${call.method ?? 'GET'} ${call.path}`);
@@ -156,10 +161,10 @@ export class Transport {
     const response = await this.#request(call);
     const { statusCode = 0 } = response;
     if (isSuccess(statusCode)) return response;
-    const text = await wholeText(response).catch((error: unknown) => {
+    const text = await readBodyText(response).catch((error: unknown) => {
       throw this.failure(error);
     });
-    throw answerFailure(statusCode, text, this.#address);
+    throw errorFromResponse(statusCode, text, this.#address);
   }
 
   /** Returns the HTTP status, including error statuses. Used for HEAD requests. */
@@ -207,8 +212,8 @@ export class Transport {
   }
 
   /** Builds the error for an unsuccessful response. */
-  refusal(status: number, body: string): MusterError {
-    return answerFailure(status, body, this.#address);
+  responseError(status: number, body: string): MusterError {
+    return errorFromResponse(status, body, this.#address);
   }
 
   /** Converts a connection or stream error to a `MusterError`. */

@@ -5,20 +5,20 @@ import type { WebSocket } from 'ws';
 import { CookieRedactor } from '../gateway/model/cookie-redactor.ts';
 import { MusterError } from '../lib/errors.ts';
 import { endOfBytes } from '../tasks/terminals/model/control.ts';
-import { wholeText } from './http-connections.ts';
+import { readBodyText } from './http-connections.ts';
 import { apiPath, type Transport } from './transport.ts';
 
 /**
  * Resolves when the socket is open. Attach message listeners first so that no early message is
  * missed. Rejects with `MusterError`.
  */
-export async function opened(transport: Transport, socket: WebSocket): Promise<WebSocket> {
+export async function waitUntilOpen(transport: Transport, socket: WebSocket): Promise<WebSocket> {
   const { promise, resolve, reject } = Promise.withResolvers<WebSocket>();
   socket.once('open', () => resolve(socket));
   socket.once('error', (error) => reject(transport.failure(error)));
   socket.once('unexpected-response', (_request: ClientRequest, response: IncomingMessage) => {
-    void wholeText(response).then(
-      (body) => reject(transport.refusal(response.statusCode ?? 0, body)),
+    void readBodyText(response).then(
+      (body) => reject(transport.responseError(response.statusCode ?? 0, body)),
       reject,
     );
   });
@@ -30,7 +30,7 @@ export async function opened(transport: Transport, socket: WebSocket): Promise<W
  * if the port cannot be reached.
  * @param port The port's name in the task spec. Defaults to the first port.
  */
-export async function carryTo(
+export async function forwardToTaskPort(
   transport: Transport,
   taskId: string,
   port: string | undefined,
@@ -51,7 +51,7 @@ export async function carryTo(
   socket.on('close', () => resolve());
   connection.on('error', () => socket.close());
   connection.on('close', () => socket.close());
-  await opened(transport, socket);
+  await waitUntilOpen(transport, socket);
   const send = (message: Buffer | string) =>
     new Promise<void>((sent) => {
       socket.send(message, { binary: typeof message !== 'string' }, () => sent());
@@ -61,7 +61,7 @@ export async function carryTo(
   try {
     // A socket without an encoding yields buffers.
     for await (const bytes of connection as AsyncIterable<Buffer>) {
-      redactor.hide(bytes);
+      redactor.redact(bytes);
       await send(bytes);
     }
     await send(endOfBytes);

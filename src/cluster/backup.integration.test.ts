@@ -9,16 +9,16 @@ import { createSystemClock } from '../lib/system/clock.ts';
 import { verifyBackup } from '../platform/store/sqlite/backup.ts';
 import { insert, newTask } from '../platform/store/testing/records.ts';
 import { storeAt, temporaryDirectory } from '../platform/store/testing/sqlite-store.ts';
-import { createBackup, refuseHalfRestored } from './backup.ts';
+import { assertNoInterruptedRestore, createBackup } from './backup.ts';
 import { openIdentity } from './identity/identity-directory.ts';
-import { readMachineMarks } from './identity/local-identity.ts';
+import { readMachineIds } from './identity/local-identity.ts';
 
 /** Backs up a controller that has one task. The returned `home` does not exist yet. */
 async function setUp(context: TestContext, { settings = '', isFromHere = true } = {}) {
   const directory = temporaryDirectory(context);
   const [old, backup, home] = ['old', 'backup', 'new'].map((name) => join(directory, name));
   assert.ok(old && backup && home);
-  const here = await readMachineMarks(process.env);
+  const here = await readMachineIds(process.env);
   const elsewhere = Object.fromEntries(Object.keys(here).map((mark) => [mark, ['another']]));
   await openIdentity(old, isFromHere ? here : elsewhere);
   await writeFile(join(old, 'muster.toml'), settings.replace('DIRECTORY', directory));
@@ -43,7 +43,7 @@ test('restore recovers all controller state, including the lending rules', async
 });
 
 test('restore reports that the backup is from another machine', async (context) => {
-  if (Object.keys(await readMachineMarks(process.env)).length === 0) {
+  if (Object.keys(await readMachineIds(process.env)).length === 0) {
     return context.skip('this machine has no machine identifiers');
   }
   const { backup, home } = await setUp(context, { isFromHere: false });
@@ -78,7 +78,7 @@ test('an interrupted restore prevents startup until it is repeated', async (cont
   const { backup, home } = await setUp(context);
   await mkdir(join(home, 'restore.partial'), { recursive: true });
   await mkdir(join(home, 'identity'));
-  await assert.rejects(refuseHalfRestored(home), { suggestion: /muster restore/ });
+  await assert.rejects(assertNoInterruptedRestore(home), { suggestion: /muster restore/ });
   await restoreBackup(backup, home);
-  await refuseHalfRestored(home);
+  await assertNoInterruptedRestore(home);
 });

@@ -18,14 +18,14 @@ import { pipeline } from 'node:stream/promises';
 import { MusterError, succeeds, toMusterError } from '../lib/errors.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import { type Static, Type } from '../lib/schema.ts';
-import { lockFileName, lockHome } from '../lib/system/directory-lock.ts';
+import { lockDataDirectory, lockFileName } from '../lib/system/directory-lock.ts';
 import { readAuthorityFiles, syncPath } from '../lib/system/private-files.ts';
 import { matches } from '../lib/validate.ts';
 import { storeFileName } from '../platform/store/data-directory.ts';
 import type { Store } from '../platform/store/ports.ts';
 import { verifyBackup } from '../platform/store/sqlite/backup.ts';
 import { identityDirectory, openIdentity } from './identity/identity-directory.ts';
-import type { MachineMarks } from './identity/model/machine-ids.ts';
+import type { MachineIds } from './identity/model/machine-ids.ts';
 
 const manifestName = 'manifest.json';
 const authorityDirectory = 'ca';
@@ -141,14 +141,14 @@ export interface RestoredBackup {
  * @param findStore Returns the store path according to the configuration in the backup.
  */
 export async function restoreBackup(
-  { directory, home, marks }: { directory: string; home: string; marks: MachineMarks },
+  { directory, home, marks }: { directory: string; home: string; marks: MachineIds },
   findStore: () => Promise<string>,
 ): Promise<RestoredBackup> {
   const manifest = await checkedManifest(directory);
   const store = await findStore();
   const files = manifest.files.map(({ path }) => path);
   await mkdir(home, { recursive: true, mode: 0o700 });
-  const unlock = await lockHome(home);
+  const unlock = await lockDataDirectory(home);
   try {
     await cleanInterruptedRestore(home);
     assertEmpty(home, await namesIn(home));
@@ -165,7 +165,7 @@ export async function restoreBackup(
 }
 
 /** Rejects with INVALID_CONFIG if a restore into this data directory was interrupted. */
-export async function refuseHalfRestored(home: string): Promise<void> {
+export async function assertNoInterruptedRestore(home: string): Promise<void> {
   if (!(await succeeds(access(join(home, partialName))))) return;
   throw new MusterError('INVALID_CONFIG', 'a restore into this data directory was interrupted', {
     details: `${home} contains only part of the backup`,
@@ -275,7 +275,7 @@ export async function stateProblem(
   roles: readonly string[] | null = null,
 ): Promise<MusterError | null> {
   try {
-    await refuseHalfRestored(home);
+    await assertNoInterruptedRestore(home);
     const hasAuthority = (await readAuthorityFiles(home)).length > 0;
     if (roles === null) {
       // An interrupted first start leaves an identity behind, and the next start resumes from it.

@@ -9,7 +9,7 @@ import type { Uploads } from '../tasks/controller/uploads.ts';
 import type { Blobs } from '../tasks/ports/blobs.ts';
 import { type ControllerView, cluster as clusterEndpoints } from './api.ts';
 import { clusterOperations } from './controller.ts';
-import type { OwnController } from './identity/ports.ts';
+import type { LocalControllerHandle } from './identity/ports.ts';
 import type { ClusterCa } from './pki/controller.ts';
 
 interface ClusterDeps {
@@ -31,18 +31,18 @@ export function clusterModule(
   const operations = clusterOperations({ ...deps, clock, cluster, node, blobs });
   const startedMs = clock.now();
   /** Used to decide which of two controllers with the same identity keeps running. */
-  const instance: OwnController = {
+  const instance: LocalControllerHandle = {
     running: () => ({ boot, uptime_ms: Math.round(clock.now() - startedMs) }),
     get isIdle() {
       const [task] = queue.dispatcher.activeTasks();
       return task === undefined;
     },
-    copyFound(at) {
+    onCloneDetected(at) {
       const { id, name } = node();
       const cause = `a copy of this controller was started and must stop; changes made on the copy remain at ${at}`;
       const subject = { node: name, nodeId: id, taskId: null, at: clock.wallNow() };
       events.record([{ kind: 'cluster', what: 'copy_found', cause, ...subject }]);
-      alerts.copyFound(at);
+      alerts.onDuplicateController(at);
     },
   };
   const module: ControllerModule = {

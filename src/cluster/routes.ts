@@ -4,11 +4,11 @@ import { Count, Type } from '../lib/schema.ts';
 import type { Caller } from '../platform/http/api/caller.ts';
 import type { App } from '../platform/http/app-types.ts';
 import { success } from '../platform/http/envelope.ts';
-import { about, answers } from '../platform/http/route-schema.ts';
+import { jsonResponses, routeMetadata } from '../platform/http/route-schema.ts';
 import { streamingRoutes } from '../platform/http/streams.ts';
-import type { OwnController } from './identity/ports.ts';
+import type { LocalControllerHandle } from './identity/ports.ts';
 
-interface MembershipRoutesDeps extends Pick<OwnController, 'running'> {
+interface MembershipRoutesDeps extends Pick<LocalControllerHandle, 'running'> {
   /** Removes the calling node from the cluster. */
   leave(caller: Caller): Promise<void>;
 }
@@ -19,8 +19,8 @@ export function membershipRoutes(app: App, { leave, running }: MembershipRoutesD
       '/internal/leave',
       {
         schema: {
-          ...about('internal', 'Leave the cluster permanently', 'node'),
-          response: answers(200, Type.Object({})),
+          ...routeMetadata('internal', 'Leave the cluster permanently', 'node'),
+          response: jsonResponses(200, Type.Object({})),
         },
       },
       async (request) => {
@@ -33,8 +33,8 @@ export function membershipRoutes(app: App, { leave, running }: MembershipRoutesD
     '/internal/controller',
     {
       schema: {
-        ...about('internal', 'Show the boot id and uptime of the controller', 'node'),
-        response: answers(200, Type.Object({ boot: Type.String(), uptime_ms: Count })),
+        ...routeMetadata('internal', 'Show the boot id and uptime of the controller', 'node'),
+        response: jsonResponses(200, Type.Object({ boot: Type.String(), uptime_ms: Count })),
       },
     },
     async (request) => success(request, running()),

@@ -8,13 +8,13 @@ import { type RestoredBackup, restoreBackup as restore, stateProblem } from '../
 import type { DiscoveryView, RunningNodeView } from '../cluster/discovery/api.ts';
 import { whyUnreachable } from '../cluster/discovery/interface-files.ts';
 import { discover as listen } from '../cluster/discovery/node/discover.ts';
-import { openPorts, readMachineFacts } from '../cluster/doctor/machine-facts.ts';
+import { probePeerPorts, readMachineFacts } from '../cluster/doctor/machine-facts.ts';
 import type { DoctorReport } from '../cluster/doctor/model/diagnose.ts';
 import { type DoctorTools, examine as examineMachine } from '../cluster/doctor/node.ts';
-import { readMachineMarks } from '../cluster/identity/local-identity.ts';
-import { readStanding, refuseMember } from '../cluster/identity/membership-file.ts';
+import { readMachineIds } from '../cluster/identity/local-identity.ts';
+import { assertNotMember, readMembershipStatus } from '../cluster/identity/membership-file.ts';
 import { hasContainerNetwork } from '../cluster/inventory/probes/machine-profile.ts';
-import { askTimeServer } from '../cluster/inventory/probes/sntp-client.ts';
+import { queryTimeServer } from '../cluster/inventory/probes/sntp-client.ts';
 import { isPortTaken } from '../drivers/network/free-port.ts';
 import { membershipPath, rootHome } from '../lib/data-directory.ts';
 import { KernelFiles } from '../lib/linux/kernel-files.ts';
@@ -27,7 +27,7 @@ export { removeState } from '../platform/store/data-directory.ts';
 
 /** Restores a backup into an empty data directory. See `restoreBackup` in cluster/backup.ts. */
 export async function restoreBackup(directory: string, home: string): Promise<RestoredBackup> {
-  const marks = await readMachineMarks(process.env);
+  const marks = await readMachineIds(process.env);
   const findStore = async () => storePath(textOf(await readConfig(directory), 'store'), home);
   return await restore({ directory, home, marks }, findStore);
 }
@@ -43,7 +43,7 @@ export async function discover(
 ): Promise<DiscoveryView> {
   const args = readArguments(argv);
   const home = ownHome();
-  if (!args.isNewIdentity) await refuseMember(home);
+  if (!args.isNewIdentity) await assertNotMember(home);
   return await listen(createNodeDeps(home, await readConfig(home, args)), onUpdate);
 }
 
@@ -61,17 +61,17 @@ export async function examine(running: RunningNodeView | null): Promise<DoctorRe
   const { config, clock, random } = machine;
   const findStore = () => storePath(textOf(config, 'store'), home);
   const tools: DoctorTools = {
-    readStanding: async () => readStanding(home, await readMachineMarks(process.env)),
+    readLocalMember: async () => readMembershipStatus(home, await readMachineIds(process.env)),
     stateProblem: (standing) => stateProblem(home, findStore, standing?.membership.node.roles),
     readMachine: async (isController) => ({
       ...(await readMachineFacts(home, process.env)),
       hostSignin: isController ? await hostSigninFacts(config, clock) : null,
     }),
     isPortTaken: (port) => isPortTaken(textOf(config, 'bind'), port),
-    askTimeServer: (host) => askTimeServer({ host }, { clock, random }),
+    queryTimeServer: (host) => queryTimeServer({ host }, { clock, random }),
     isContainerNetwork: () => hasContainerNetwork(new KernelFiles()),
     whyUnreachable,
-    openPorts: (peer, credentials) => openPorts(peer, credentials, clock),
+    openPorts: (peer, credentials) => probePeerPorts(peer, credentials, clock),
   };
   return await examineMachine(machine, tools, running);
 }

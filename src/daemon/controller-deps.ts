@@ -5,10 +5,10 @@ import { PamAccounts } from '../accounts/pam/pam-accounts.ts';
 import { ScryptPasswords } from '../accounts/scrypt-passwords.ts';
 import { secretsDirectory } from '../cluster/backup.ts';
 import { addressText } from '../cluster/gossip/model/swim/address.ts';
-import { KeptAuthorities } from '../cluster/pki/x509/authority-store.ts';
+import { AuthorityStore } from '../cluster/pki/x509/authority-store.ts';
 import { isPermittedAddress } from '../cluster/pki/x509/name-constraints.ts';
-import { whoHas } from '../gateway/mdns-lookup.ts';
-import { BuiltProgramFiles } from '../install/executables.ts';
+import { lookUpHost } from '../gateway/mdns-lookup.ts';
+import { ExecutableBuildCache } from '../install/executables.ts';
 import { version } from '../lib/executable.ts';
 import { limits } from '../lib/limits.ts';
 import type { CommandLine } from '../lib/ports/process.ts';
@@ -19,7 +19,7 @@ import { isNodeAt } from '../platform/link/tls/connection.ts';
 import { TlsListener } from '../platform/link/tls/listener.ts';
 import type { NodeContext } from '../platform/node/context.ts';
 import { openSecretBox } from '../services/secrets/secret-box.ts';
-import { filesToKeep } from '../tasks/controller/retention.ts';
+import { fileRetentionPolicy } from '../tasks/controller/retention.ts';
 import { FileBlobs } from '../tasks/files/blob-store.ts';
 import type { ControllerDeps } from './controller/controller.ts';
 
@@ -46,9 +46,9 @@ export async function openControllerDeps(
   const { config, clock, random, log, boot, nodeLog, membership, ports, place } = context;
   const { env } = process;
   const blobs = new FileBlobs(join(home, 'blobs'), clock, limits.blobsKeepFreeBytes);
-  const programs = new BuiltProgramFiles(join(home, 'programs'), clock, env);
+  const programs = new ExecutableBuildCache(join(home, 'programs'), clock, env);
   const ownProcess = new NodeProcess();
-  const authorities = new KeptAuthorities(home, clock, place.domain);
+  const authorities = new AuthorityStore(home, clock, place.domain);
   const accounts = new PamAccounts({ service: textOf(config, 'pam.service') }, clock, log);
   const roles = hostRoles(config);
   let listener: TlsListener | null = null;
@@ -67,16 +67,16 @@ export async function openControllerDeps(
     passwords: new ScryptPasswords(),
     secretBox: await openSecretBox(join(home, secretsDirectory)),
     hostAccounts: textOf(config, 'pam.enabled') === 'on' ? { accounts, roles } : null,
-    filesKept: filesToKeep(config),
+    filesKept: fileRetentionPolicy(config),
     stdinDirectory: join(home, 'stdin'),
     alertChannels: await alertChannels(config, clock, env),
     imageByDigest: async (name) =>
       (await import('../drivers/images/registry.ts')).nameByDigest(name, clock),
     neighbourhood: {
       domain: place.domain,
-      isAt: async (nodeId, to) =>
+      isNodeAt: async (nodeId, to) =>
         isPermittedAddress(to.host) && (await isNodeAt(nodeId, to, context.credentials().caPem)),
-      whoHas: (name) => whoHas(name, clock),
+      resolveName: (name) => lookUpHost(name, clock),
     },
     openAuthority: (cluster) => authorities.of(cluster),
     listener(members) {
@@ -112,5 +112,5 @@ export async function openControllerDeps(
 
 /** Loads the CLI on first use, because most controllers never run a console command. */
 export const commandLine: CommandLine = {
-  run: async (line) => (await import('../cli/remote-command.ts')).runGuestLine(line),
+  run: async (line) => (await import('../cli/remote-command.ts')).runRemoteCommand(line),
 };

@@ -4,10 +4,10 @@ import { nodeSocketPath } from '../lib/data-directory.ts';
 import { errorMeanings, MusterError, toErrorData, toMusterError } from '../lib/errors.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import {
-  endSoon,
+  forceExitAfterShutdown,
+  logUncaughtErrors,
   returnIdleMemory,
   stopOnSignals,
-  survive,
 } from '../lib/system/current-process.ts';
 import { openLog } from '../observability/logs/pino-log.ts';
 import { textOf } from '../platform/config/model/config.ts';
@@ -33,7 +33,7 @@ export async function main(
   nodeSocketPath(home);
   const config = await readConfig(home, args);
   const { log, path: logPath } = openLog(home, textOf(config, 'log.level'));
-  survive(log);
+  logUncaughtErrors(log);
   const node = await startNode({
     ...args,
     home,
@@ -46,7 +46,7 @@ export async function main(
   stopOnSignals(() => void node.stop());
   const keepMemory = returnIdleMemory(createSystemClock());
   await node.stopped.finally(keepMemory);
-  endSoon(log);
+  forceExitAfterShutdown(log);
   return 0;
 }
 

@@ -3,8 +3,8 @@ import { LanSockets } from '../cluster/discovery/lan-sockets.ts';
 import { createBeaconCrypto, createKeyRing, createNonceSource } from '../cluster/gossip/cipher.ts';
 import { snapshotPath, TextSnapshot } from '../cluster/gossip/snapshot-file.ts';
 import { nextStartTime } from '../cluster/identity/identity-directory.ts';
-import { controllerAt } from '../cluster/identity/local-identity.ts';
-import { whereaboutsOf } from '../cluster/inventory/probes/host-probe.ts';
+import { probeController } from '../cluster/identity/local-identity.ts';
+import { localAddressesOf } from '../cluster/inventory/probes/host-probe.ts';
 import { createCertificateRequest } from '../cluster/pki/x509/certificate-request.ts';
 import { freePort } from '../drivers/network/free-port.ts';
 import { resolveEndpoints } from '../lib/net/resolve-endpoint.ts';
@@ -22,7 +22,7 @@ export function createNodeDeps(home: string, config: Config): NodeDeps {
     config,
     clock,
     random: createSystemRandom(),
-    place: whereaboutsOf(config),
+    place: localAddressesOf(config),
     lan: new LanSockets({
       clock,
       bind: textOf(config, 'bind'),
@@ -39,7 +39,7 @@ export function createNodeDeps(home: string, config: Config): NodeDeps {
     resolve: resolveEndpoints,
     makeRequest: createCertificateRequest,
     joinClient: (address) => new HttpsJoinClient(address),
-    controllerAt,
+    controllerAt: probeController,
     startTime: () => nextStartTime(home, clock.wallNow()),
   };
 }

@@ -6,12 +6,12 @@ import { join, resolve } from 'node:path';
 import type { AgentRpcServer } from '../cluster/gossip/agent-rpc/server.ts';
 import type { AgentOperations } from '../cluster/gossip/node/agent.ts';
 import { forgetMembership } from '../cluster/identity/membership-file.ts';
-import { keepOwnAddress } from '../cluster/identity/node/membership.ts';
+import { saveControllerAddress } from '../cluster/identity/node/membership.ts';
 import { nodeSocketPath } from '../lib/data-directory.ts';
 import { version } from '../lib/executable.ts';
 import { startInOrder } from '../lib/lifecycle.ts';
 import { WebSocketAcceptor } from '../lib/net/websocket-channel.ts';
-import { ownSecret } from '../lib/system/private-files.ts';
+import { readOrCreateSecret } from '../lib/system/private-files.ts';
 import { groupSocketOf } from '../lib/system/unix-accounts.ts';
 import { textOf } from '../platform/config/model/config.ts';
 import type { ApiServer } from '../platform/http/server.ts';
@@ -88,7 +88,10 @@ export class RunningNode {
       await this.#apiServer.start();
       ports.https = this.#apiServer.port;
       if (this.#controllerDeps)
-        await keepOwnAddress(this.#deps.context, this.#controllerDeps.controllerDeps.address());
+        await saveControllerAddress(
+          this.#deps.context,
+          this.#controllerDeps.controllerDeps.address(),
+        );
       await startInOrder(Object.values(this.#node.modules));
       log.info('the node is up', { node: membership().node.name, id: identity.nodeId, version });
     } catch (error) {
@@ -193,7 +196,7 @@ export class RunningNode {
     const port = context.config['ports.agent_rpc'].text;
     if (port === null) return null;
     const { openAgentServer } = await import('../cluster/gossip/agent-rpc/server.ts');
-    const authKey = await ownSecret(join(home, 'agent-rpc.key'), context.random);
+    const authKey = await readOrCreateSecret(join(home, 'agent-rpc.key'), context.random);
     return await openAgentServer({ ...context, agent, port: Number(port), authKey });
   }
 
@@ -209,6 +212,6 @@ function localController({ modules }: Controller): LocalController {
     certify: modules.joining.certify,
     instance: modules.cluster.instance,
     onGossipMembers: modules.gossip.onGossipMembers,
-    onBeacons: (nodeIds) => modules.scheduler.queue.beaconsHeard(nodeIds),
+    onBeacons: (nodeIds) => modules.scheduler.queue.onBeacons(nodeIds),
   };
 }

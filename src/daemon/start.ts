@@ -3,30 +3,30 @@
  * and starts the node.
  */
 import { mkdir } from 'node:fs/promises';
-import { refuseHalfRestored } from '../cluster/backup.ts';
+import { assertNoInterruptedRestore } from '../cluster/backup.ts';
 import type { JoinAnswer } from '../cluster/enrolment/model/join-messages.ts';
 import { rpcLimits } from '../cluster/gossip/model/agent-rpc/messages.ts';
 import {
-  ownIdentity,
-  readMachineMarks,
-  refuseAuthority,
-  refuseSecond,
+  assertNoClusterCa,
+  assertNoRunningClone,
+  readMachineIds,
+  resolveLocalIdentity,
 } from '../cluster/identity/local-identity.ts';
 import { readMembership, saveMembership } from '../cluster/identity/membership-file.ts';
-import { ownMembership } from '../cluster/identity/node/membership.ts';
+import { createMembershipState } from '../cluster/identity/node/membership.ts';
 import type { NodeIdentity } from '../cluster/identity/ports.ts';
-import { checkPorts, takeBackPorts } from '../drivers/network/free-port.ts';
+import { checkPorts, reclaimPorts } from '../drivers/network/free-port.ts';
 import { toHex } from '../lib/bytes.ts';
 import type { Log } from '../lib/ports/log.ts';
-import { lockHome } from '../lib/system/directory-lock.ts';
-import { createBoundedLog, createTappedLog, OwnLog } from '../observability/logs/node-log.ts';
+import { lockDataDirectory } from '../lib/system/directory-lock.ts';
+import { createRateLimitedLog, createTappedLog, LocalLog } from '../observability/logs/node-log.ts';
 import { type Config, textOf } from '../platform/config/model/config.ts';
 import type { NodeContext, NodeDeps } from '../platform/node/context.ts';
 import {
   attemptsRoot,
-  makeRoomToStart,
+  freeSpaceForStartup,
   openStore,
-  startReserve,
+  startupBallast,
   storePath,
 } from '../platform/store/data-directory.ts';
 import type { Store } from '../platform/store/ports.ts';
@@ -55,20 +55,20 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
   const { home, config, log, join, isJoining, report } = options;
   await mkdir(home, { recursive: true, mode: 0o700 });
   const path = storePath(textOf(config, 'store'), home);
-  await makeRoomToStart(home, path);
-  const unlock = await lockHome(home);
+  await freeSpaceForStartup(home, path);
+  const unlock = await lockDataDirectory(home);
   try {
-    await refuseHalfRestored(home);
+    await assertNoInterruptedRestore(home);
     const machine = createNodeDeps(home, config);
-    const marks = await readMachineMarks(process.env);
+    const marks = await readMachineIds(process.env);
     const wallNow = machine.clock.wallNow();
-    const identity = await ownIdentity({ home, log, marks, wallNow }, options);
+    const identity = await resolveLocalIdentity({ home, log, marks, wallNow }, options);
     const readStored = () => readMembership(home, identity);
     const stored = isJoining
-      ? await (await import('../cluster/enrolment/node.ts')).refuseMember(readStored(), wallNow)
+      ? await (await import('../cluster/enrolment/node.ts')).assertNotMember(readStored(), wallNow)
       : await readStored();
     const isController = stored?.node.roles.includes('controller') ?? join === null;
-    if (stored && isController) await refuseSecond(stored);
+    if (stored && isController) await assertNoRunningClone(stored);
     const store = isController ? await openStore({ path, acceptsLoss: options.acceptsLoss }) : null;
     const membership = stored ?? (await becomeMember(options, machine, identity, store));
     const context = contextOf(options, machine, identity, membership);
@@ -80,15 +80,15 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
       ports,
       attemptsDirectory: await attemptsRoot(home),
     };
-    for (const attempt of await takeBackPorts(place, machine.clock)) {
+    for (const attempt of await reclaimPorts(place, machine.clock)) {
       log.warn('killed a task that was listening on a port of this node', { attempt });
     }
     const node = new RunningNode({ home, context, store, report, unlock });
     await node.start();
     if (!store) {
-      const reserve = startReserve(home);
-      reserve.make();
-      void node.stopped.then(() => reserve.keep());
+      const reserve = startupBallast(home);
+      reserve.ensure();
+      void node.stopped.then(() => reserve.reclaim());
     }
     report({
       ready: true,
@@ -110,17 +110,17 @@ async function becomeMember(
   identity: NodeIdentity,
   store: Store | null,
 ): Promise<JoinAnswer> {
-  if (join !== null) await refuseAuthority(home);
+  if (join !== null) await assertNoClusterCa(home);
   // Check before joining, so that a wrong address leaves no membership behind.
   const { link, https, gossip } = portsOf(config);
   await checkPorts(textOf(config, 'bind'), [https, gossip, ...(store ? [link] : [])]);
   let membership: JoinAnswer;
   if (store) {
-    const { createCluster, wantedCluster } = await import(
+    const { createCluster, clusterOptionsFromConfig: wantedCluster } = await import(
       '../cluster/enrolment/controller/create-cluster.ts'
     );
-    const { KeptAuthorities } = await import('../cluster/pki/x509/authority-store.ts');
-    const authorities = new KeptAuthorities(home, machine.clock, machine.place.domain);
+    const { AuthorityStore } = await import('../cluster/pki/x509/authority-store.ts');
+    const authorities = new AuthorityStore(home, machine.clock, machine.place.domain);
     membership = await createCluster(
       { ...machine, store, identity, makeAuthority: (...args) => authorities.first(...args) },
       wantedCluster(config, machine.place),
@@ -154,13 +154,18 @@ function contextOf(
 ): NodeContext {
   const { clock } = machine;
   const tapped = createTappedLog(log, clock, rpcLimits.logLinesMax);
-  const bounded = { ...tapped, ...createBoundedLog(tapped, clock) };
+  const bounded = { ...tapped, ...createRateLimitedLog(tapped, clock) };
   return {
     ...machine,
-    ...ownMembership(identity, joined, (next) => saveMembership(home, identity, next), bounded),
+    ...createMembershipState(
+      identity,
+      joined,
+      (next) => saveMembership(home, identity, next),
+      bounded,
+    ),
     identity,
     log: bounded,
-    nodeLog: new OwnLog({ tap: tapped, path: logPath, clock }),
+    nodeLog: new LocalLog({ tap: tapped, path: logPath, clock }),
     boot: toHex(machine.random.bytes(6)),
     ports: portsOf(config),
   };

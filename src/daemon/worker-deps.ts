@@ -11,7 +11,7 @@ import { highestLevel } from '../cluster/nodes/node/registration.ts';
 import { ContainerDriver, containerLevel } from '../drivers/container/container-driver.ts';
 import { routedDriver } from '../drivers/container/routed-driver.ts';
 import { LoopbackPorts } from '../drivers/network/loopback-ports.ts';
-import { OwnNetworks } from '../drivers/network/network-namespaces.ts';
+import { AttemptNetworks } from '../drivers/network/network-namespaces.ts';
 import { ExecDriver } from '../drivers/process/exec-driver.ts';
 import { VolumeDirectories } from '../drivers/process/volumes.ts';
 import { HelperPtys, loginCommand } from '../drivers/pty/helper-pty.ts';
@@ -22,7 +22,7 @@ import { serviceKeysIn } from '../lib/system/private-files.ts';
 import { HttpsControllerFiles } from '../platform/link/controller-client.ts';
 import { createTlsDialer } from '../platform/link/tls/connection.ts';
 import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
-import { attemptsRoot, pathOfTasks } from '../platform/store/data-directory.ts';
+import { attemptsRoot, taskSearchPath } from '../platform/store/data-directory.ts';
 import { FileAttemptDirectories } from '../tasks/files/attempt-directories.ts';
 import { FileBlobs } from '../tasks/files/blob-store.ts';
 import { defaultTiming } from '../tasks/model/timing.ts';
@@ -38,7 +38,7 @@ export async function createWorkerDeps(
   const cache = new FileBlobs(join(home, 'cache'), clock);
   const ptys = new HelperPtys({ clock, newMark: randomUUID });
   const levelMax = highestLevel(config);
-  const networks = new OwnNetworks(home);
+  const networks = new AttemptNetworks(home);
   const volumes = new VolumeDirectories(attemptsDirectory);
   const shared = { clock, log, volumes };
   const hiddenDirectories = [home];
@@ -70,13 +70,15 @@ export async function createWorkerDeps(
     controllerServer: (target) => new HttpsControllerFiles({ clock, credentials, target, cache }),
     loginCommand,
     async askTimeServer(host, signal) {
-      const { askTimeServer } = await import('../cluster/inventory/probes/sntp-client.ts');
+      const { queryTimeServer: askTimeServer } = await import(
+        '../cluster/inventory/probes/sntp-client.ts'
+      );
       return askTimeServer({ host }, { clock, random, signal });
     },
     capacity: () => ({ cpus: usableCpus(), memoryBytes: usableMemoryBytes() }),
     isTermux: isTermux(env),
     baseEnv: {
-      PATH: await pathOfTasks(env['PATH']),
+      PATH: await taskSearchPath(env['PATH']),
       LANG: env['LANG'] ?? 'C.UTF-8',
     },
   };

@@ -89,7 +89,7 @@ export interface Launch {
   readonly command: readonly string[];
   /** Overrides the image's entrypoint. */
   readonly entrypoint?: readonly string[];
-  /** The image id returned by `Driver.bring`. Absent: the attempt uses the host file system. */
+  /** The image id returned by `Driver.pullImage`. Absent: the attempt uses the host file system. */
   readonly image?: string;
   readonly env: Readonly<Record<string, string>>;
   /**
@@ -218,7 +218,7 @@ export interface Driver {
    *
    * @param onProgress Receives human-readable progress messages.
    */
-  bring(image: ImageSource, onProgress: (progress: string) => void): Promise<string>;
+  pullImage(image: ImageSource, onProgress: (progress: string) => void): Promise<string>;
   /** Looks up a local image that can be verified against its digest. Null if there is none. */
   findImage(name: string): Promise<HeldImage | null>;
   /** Streams a local image in `docker save` format. Rejects with NOT_FOUND. */

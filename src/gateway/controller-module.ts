@@ -3,7 +3,7 @@
 import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
 import type { SecretBox } from '../cluster/identity/ports.ts';
 import type { ClusterCa } from '../cluster/pki/controller.ts';
-import type { Neighbourhood } from '../lib/ports/network.ts';
+import type { LanProbe } from '../lib/ports/network.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
 import type { Services } from '../services/controller/services.ts';
 import type { Queue } from '../tasks/controller/queue.ts';
@@ -13,7 +13,7 @@ import { Gateways } from './controller/reports.ts';
 
 export interface GatewayAdapters {
   readonly secretBox: SecretBox;
-  readonly neighbourhood: Neighbourhood;
+  readonly neighbourhood: LanProbe;
 }
 
 interface GatewayModuleDeps {
@@ -49,7 +49,7 @@ export function gatewayModule(
     start: () => certificates.start(),
     addEndpoints: (endpoints) => endpoints.add(certificateEndpoints, certificates.endpoints),
     linkHandlers: { certify_service: (request) => serviceCertificates.certify(request) },
-    onRegister: () => [{ message_type: 'custom_certificates', data: certificates.shown }],
+    onRegister: () => [{ message_type: 'custom_certificates', data: certificates.forGateways }],
   };
   return { ...module, certificates, gateways };
 }

@@ -2,17 +2,21 @@
 import type { Socket } from 'node:net';
 import { MachineLoopback } from '../drivers/network/connect-loopback.ts';
 import { isPortTaken } from '../drivers/network/free-port.ts';
-import { OwnNetworks } from '../drivers/network/network-namespaces.ts';
+import { AttemptNetworks } from '../drivers/network/network-namespaces.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
 import { version } from '../lib/executable.ts';
-import { passPortsOn } from '../lib/net/reuse-port.ts';
+import { handOverPorts } from '../lib/net/reuse-port.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { returnIdleMemory } from '../lib/system/current-process.ts';
-import { outliveDaemon, readJsonLines, writeJsonLine } from '../lib/system/detached-processes.ts';
+import {
+  readJsonLines,
+  serveDaemonConnections,
+  writeJsonLine,
+} from '../lib/system/detached-processes.ts';
 import { MdnsResponder } from './mdns-responder.ts';
-import type { OwnCertificates } from './model/custom-certificates.ts';
+import type { CustomCertificates } from './model/custom-certificates.ts';
 import type { ServiceRoutes } from './model/routes.ts';
-import type { FromGateway, GatewayPlace, ServiceCertificate, ToGateway } from './ports.ts';
+import type { FromGateway, GatewayListenAddress, ServiceCertificate, ToGateway } from './ports.ts';
 import { Gateway } from './proxy/gateway.ts';
 
 /** The HTTP port, which redirects to HTTPS. */
@@ -27,12 +31,12 @@ const defaultPorts = [443, 8443, 0] as const;
 export async function runGateway(home: string): Promise<void> {
   const clock = createSystemClock();
   returnIdleMemory(clock);
-  await outliveDaemon(home, 'gw', clock, new RunningGateway(new OwnNetworks(home)));
+  await serveDaemonConnections(home, 'gw', clock, new RunningGateway(new AttemptNetworks(home)));
   process.exit(0);
 }
 
 class RunningGateway {
-  readonly #networks: OwnNetworks;
+  readonly #networks: AttemptNetworks;
   readonly #ended = Promise.withResolvers<void>();
   readonly #daemons = new Set<Socket>();
   readonly #pendingCertificates = new Map<
@@ -41,12 +45,12 @@ class RunningGateway {
   >();
   #gateway: Gateway | null = null;
   #mdns: MdnsResponder | null = null;
-  #listenAddress: GatewayPlace | null = null;
+  #listenAddress: GatewayListenAddress | null = null;
   #routes: ServiceRoutes | null = null;
-  #customCertificates: OwnCertificates = { certificates: [] };
+  #customCertificates: CustomCertificates = { certificates: [] };
   #isRetired = false;
 
-  constructor(networks: OwnNetworks) {
+  constructor(networks: AttemptNetworks) {
     this.#networks = networks;
   }
 
@@ -93,7 +97,7 @@ class RunningGateway {
         break;
       case 'own_certificates':
         this.#customCertificates = message.own;
-        this.#gateway?.show(message.own);
+        this.#gateway?.setCustomCertificates(message.own);
         break;
       case 'certificate':
         this.#resolveCertificate(message.service, message.certificate);
@@ -125,12 +129,12 @@ class RunningGateway {
       loopback: new MachineLoopback(this.#networks),
       networks: this.#networks,
       isPortTaken,
-      passPortsOn: (servers) => passPortsOn(createSystemClock(), servers),
+      passPortsOn: (servers) => handOverPorts(createSystemClock(), servers),
       certificateFor: (service) => this.#certificateFor(service),
       publishFailed: (port, problem) => this.#send({ kind: 'port_taken', port, problem }),
     });
     this.#routes = routes;
-    gateway.follow(routes);
+    gateway.setRoutes(routes);
     try {
       await listenHttps(gateway, message);
     } catch (error) {
@@ -154,7 +158,7 @@ class RunningGateway {
 
   #updateRoutes(routes: ServiceRoutes): void {
     this.#routes = routes;
-    this.#gateway?.follow(routes);
+    this.#gateway?.setRoutes(routes);
     this.#mdns?.probe([...new Set(routes.services.map(({ name }) => name))]);
   }
 

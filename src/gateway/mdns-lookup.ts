@@ -15,7 +15,7 @@ const headerBytes = 12;
  * Returns the addresses that a name resolves to. A `.local` name is also queried over mDNS, because
  * the resolvers of most servers do not support it. Never rejects.
  */
-export async function whoHas(name: string, clock: Clock): Promise<readonly string[]> {
+export async function lookUpHost(name: string, clock: Clock): Promise<readonly string[]> {
   const { promise: timedOut, resolve: giveUp } = Promise.withResolvers<readonly string[]>();
   const cancel = clock.after(lookupTimeoutMs, () => giveUp([]));
   const [resolved, responders] = await Promise.all([

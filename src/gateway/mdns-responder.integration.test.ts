@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { until } from '../../tests/support/until.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { MdnsResponder } from './mdns-responder.ts';
-import { mdnsAnswer, mdnsQuery, readMdns } from './model/mdns.ts';
+import { mdnsQuery, mdnsResponse, readMdns } from './model/mdns.ts';
 
 const host = '127.0.2.21';
 
@@ -38,7 +38,7 @@ async function startPrinter(name: string) {
   socket.addMembership('224.0.0.251', host);
   socket.setMulticastInterface(host);
   // Use a gateway's response, but overwrite the marker that identifies gateways.
-  const response = Buffer.from(mdnsAnswer(name, host));
+  const response = Buffer.from(mdnsResponse(name, host));
   response.write('canon!', response.indexOf('muster'));
   socket.on('message', (bytes) => {
     const isQueried = readMdns(bytes)?.questions.some((each) => each.name === name);

@@ -5,7 +5,7 @@ import { BlockList } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { listInterfaces } from '../cluster/discovery/lan-sockets.ts';
 import type { Clock } from '../lib/ports/clock.ts';
-import { mdnsAnswer, mdnsQuery, readMdns } from './model/mdns.ts';
+import { mdnsQuery, mdnsResponse, readMdns } from './model/mdns.ts';
 
 const mdns = { address: '224.0.0.251', port: 5353 } as const;
 /**
@@ -138,7 +138,7 @@ export class MdnsResponder {
     for (const { name, type, isUnicast } of message.questions) {
       if (!this.#options.isService(serviceOf(name)) || !this.#isFree(name)) continue;
       if (from.port !== mdns.port) {
-        const response = mdnsAnswer(name, iface.host, { id: message.id, type });
+        const response = mdnsResponse(name, iface.host, { id: message.id, type });
         iface.socket.send(response, from.port, from.address, () => {});
       } else this.#respondLater(iface, name, isUnicast ? from.address : mdns.address);
     }
@@ -152,7 +152,7 @@ export class MdnsResponder {
       const count = this.#waiting.get(name) ?? 0;
       this.#waiting.delete(name);
       if (count >= responsesMax || !this.#isFree(name)) return;
-      socket.send(mdnsAnswer(name, host), mdns.port, to, () => {});
+      socket.send(mdnsResponse(name, host), mdns.port, to, () => {});
     });
   }
 

@@ -1,7 +1,7 @@
 /** Node module that supervises the gateway process and passes it routes and certificates. */
 
 import { version } from '../lib/executable.ts';
-import { usualMemoryPort } from '../memory/ports.ts';
+import { defaultMemoryPort } from '../memory/ports.ts';
 import { type Config, textOf } from '../platform/config/model/config.ts';
 import type { LinkClient } from '../platform/link/node.ts';
 import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
@@ -37,8 +37,8 @@ export function gatewayModule(
     start: () => gateway.start(),
     stop: () => gateway.stop(),
     linkHandlers: {
-      service_routes: (routes) => gateway.follow(routes),
-      custom_certificates: (certificates) => gateway.show(certificates),
+      service_routes: (routes) => gateway.setRoutes(routes),
+      custom_certificates: (certificates) => gateway.setCustomCertificates(certificates),
       async access_log_request({ lines: count, service }) {
         const report = await gateway.report();
         if (report === null) return { connections: 0, services: {}, lines: [] };
@@ -58,5 +58,5 @@ function reservedPorts(config: Config): readonly number[] {
   const always = (['ports.https', 'ports.link', 'ports.gossip'] as const).map((key) =>
     Number(textOf(config, key)),
   );
-  return [...always, memory === null ? usualMemoryPort : Number(memory)];
+  return [...always, memory === null ? defaultMemoryPort : Number(memory)];
 }

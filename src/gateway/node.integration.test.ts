@@ -103,23 +103,23 @@ const log: Log = { debug() {}, info() {}, warn() {}, error() {} };
 test('the gateway runs only while services exist, and its control socket is private', async (context) => {
   const { home, routes, ask, daemon } = await testHome(context);
   const gateway = await daemon();
-  gateway.follow({ services: [] });
+  gateway.setRoutes({ services: [] });
   await gateway.idle();
   assert.deepEqual(await running(home), []);
-  gateway.follow(routes);
+  gateway.setRoutes(routes);
   assert.equal(await until('the service responds', ask), 'hello');
   const [pid] = await running(home);
   const { mode } = await stat(join(home, `gw-${pid}`));
   assert.equal(mode & 0o777, 0o600);
   assert.equal((await gateway.report())?.services['web']?.answers[1], 1);
-  gateway.follow({ services: [] });
+  gateway.setRoutes({ services: [] });
   await until('the gateway has exited', async () => (await running(home)).length === 0);
 });
 
 test('ending the gateway terminates it even after SIGSTOP', async (context) => {
   const { home, routes, ask, daemon } = await testHome(context);
   const gateway = await daemon();
-  gateway.follow(routes);
+  gateway.setRoutes(routes);
   await until('the service responds', ask);
   const [pid = 0] = await running(home);
   process.kill(pid, 'SIGSTOP');
@@ -130,7 +130,7 @@ test('ending the gateway terminates it even after SIGSTOP', async (context) => {
 
 test('connections survive a daemon restart, and the new daemon adopts the gateway', async (context) => {
   const { home, routes, ask, talk, daemon } = await testHome(context);
-  (await daemon()).follow(routes);
+  (await daemon()).setRoutes(routes);
   await until('the service responds', ask);
   const before = await running(home);
   const { socket, say } = await talk();
@@ -138,14 +138,14 @@ test('connections survive a daemon restart, and the new daemon adopts the gatewa
   assert.equal(await say('still there?'), 'still there?');
   assert.deepEqual(await running(home), before);
   assert.ok(next.port > 0);
-  next.follow(routes);
+  next.setRoutes(routes);
   assert.equal(await ask(), 'hello');
   socket.close();
 });
 
 test('a new version takes over the port without dropping connections', async (context) => {
   const { home, routes, ask, talk, daemon } = await testHome(context);
-  (await daemon()).follow(routes);
+  (await daemon()).setRoutes(routes);
   await until('the service responds', ask);
   const [old] = await running(home);
   const { socket, say } = await talk();
@@ -161,7 +161,7 @@ test('a new version takes over the port without dropping connections', async (co
 
 test('a crashed gateway is restarted', async (context) => {
   const { home, routes, ask, daemon } = await testHome(context);
-  (await daemon()).follow(routes);
+  (await daemon()).setRoutes(routes);
   await until('the service responds', ask);
   const [pid = 0] = await running(home);
   process.kill(pid, 'SIGKILL');

@@ -11,11 +11,11 @@ import type { Clock } from '../lib/ports/clock.ts';
 import type { Log } from '../lib/ports/log.ts';
 import type { NodeContext } from '../platform/node/context.ts';
 import type { GatewayReport } from './model/access-log.ts';
-import type { OwnCertificates } from './model/custom-certificates.ts';
+import type { CustomCertificates } from './model/custom-certificates.ts';
 import type { ServiceRoutes } from './model/routes.ts';
 import type {
   FromGateway,
-  GatewayPlace,
+  GatewayListenAddress,
   GatewayProcess,
   GatewayProcesses,
   ServiceCertificate,
@@ -35,7 +35,7 @@ export interface NodeGatewayDeps {
   readonly log: Log;
   readonly nodeId: string;
   readonly version: string;
-  readonly place: GatewayPlace;
+  readonly place: GatewayListenAddress;
   credentials(): TlsCredentials;
   /** Returns the certificate for a service. Rejects if none is available at the moment. */
   certify(service: string): Promise<ServiceCertificate>;
@@ -52,7 +52,7 @@ type Hello = Extract<FromGateway, { kind: 'here' }>;
 export class NodeGateway {
   readonly #deps: NodeGatewayDeps;
   #routes: ServiceRoutes | null = null;
-  #customCertificates: OwnCertificates | null = null;
+  #customCertificates: CustomCertificates | null = null;
   #current: GatewayProcess | null = null;
   /** All connected gateway processes, including those that are draining. */
   readonly #all = new Set<GatewayProcess>();
@@ -80,14 +80,14 @@ export class NodeGateway {
       for (const gateway of await this.#deps.processes.find()) {
         const hello = await this.#attach(gateway);
         // An unresponsive gateway must release the port once it recovers.
-        if (hello === null) gateway.tell({ kind: 'retire', isReplaced: false });
-        gateway.tell({ kind: 'credentials', credentials: this.#deps.credentials() });
+        if (hello === null) gateway.send({ kind: 'retire', isReplaced: false });
+        gateway.send({ kind: 'credentials', credentials: this.#deps.credentials() });
         if (hello === null || hello.isRetired) continue;
         this.#routes ??= hello.routes;
         this.#customCertificates ??= hello.own;
         if (this.#current === null && hello.port > 0)
           [this.#current, this.#port] = [gateway, hello.port];
-        else gateway.tell({ kind: 'retire', isReplaced: true });
+        else gateway.send({ kind: 'retire', isReplaced: true });
         if (this.#current === gateway && !this.#isUpToDate(hello))
           await this.#replace(gateway, hello);
       }
@@ -116,25 +116,25 @@ export class NodeGateway {
   }
 
   /** Updates the routes, and starts or retires the gateway as needed. */
-  follow(routes: ServiceRoutes): void {
+  setRoutes(routes: ServiceRoutes): void {
     this.#routes = routes;
     void this.#enqueue(async () => {
-      if (this.#current !== null) this.#current.tell({ kind: 'routes', routes });
+      if (this.#current !== null) this.#current.send({ kind: 'routes', routes });
       if (routes.services.length === 0 && !routes.links?.length) this.#retire();
       else if (this.#current === null) await this.#launch(null);
     });
   }
 
   /** Sets the certificates that users uploaded for their own domains. */
-  show(own: OwnCertificates): void {
+  setCustomCertificates(own: CustomCertificates): void {
     this.#customCertificates = own;
-    void this.#enqueue(async () => this.#current?.tell({ kind: 'own_certificates', own }));
+    void this.#enqueue(async () => this.#current?.send({ kind: 'own_certificates', own }));
   }
 
   credentialsChanged(): void {
     const credentials = this.#deps.credentials();
     // Include draining gateways: they may still have a connection from a node that was removed.
-    for (const gateway of this.#all) gateway.tell({ kind: 'credentials', credentials });
+    for (const gateway of this.#all) gateway.send({ kind: 'credentials', credentials });
   }
 
   /**
@@ -146,7 +146,7 @@ export class NodeGateway {
     const { promise, resolve } = Promise.withResolvers<GatewayReport | null>();
     const cancel = this.#deps.clock.after(reportTimeoutMs, () => resolve(null));
     this.#reports.push(resolve);
-    this.#current.tell({ kind: 'report' });
+    this.#current.send({ kind: 'report' });
     const report = await promise;
     cancel();
     return report;
@@ -159,7 +159,7 @@ export class NodeGateway {
 
   /** Drains the gateway, so that a cluster without services spends no resources on it. */
   #retire(): void {
-    this.#current?.tell({ kind: 'retire', isReplaced: false });
+    this.#current?.send({ kind: 'retire', isReplaced: false });
     this.#current = null;
     this.#port = 0;
   }
@@ -168,7 +168,7 @@ export class NodeGateway {
     const { host, port: configuredPort } = this.#deps.place;
     const isSameAddress = hello.place?.host === host && hello.place.port === configuredPort;
     await this.#launch(isSameAddress ? hello : null);
-    if (this.#current !== old) old.tell({ kind: 'retire', isReplaced: true });
+    if (this.#current !== old) old.send({ kind: 'retire', isReplaced: true });
   }
 
   /**
@@ -189,7 +189,7 @@ export class NodeGateway {
         if (message.kind === 'failed') reject(new Error(`${message.problem} ${message.details}`));
       });
       const routes = this.#routes ?? { services: [] };
-      gateway.tell({
+      gateway.send({
         kind: 'listen',
         nodeId,
         place,
@@ -204,7 +204,7 @@ export class NodeGateway {
       const port = await promise.finally(cancel);
       this.#current = gateway;
       if (this.#customCertificates !== null)
-        gateway.tell({ kind: 'own_certificates', own: this.#customCertificates });
+        gateway.send({ kind: 'own_certificates', own: this.#customCertificates });
       log.info('gateway listening', { port });
       if (port === this.#port) return;
       this.#port = port;
@@ -229,7 +229,7 @@ export class NodeGateway {
   #retryLater(): void {
     this.#cancelRetry();
     this.#cancelRetry = this.#deps.clock.after(retryMs, () => {
-      if (this.#routes !== null && !this.#isStopped) this.follow(this.#routes);
+      if (this.#routes !== null && !this.#isStopped) this.setRoutes(this.#routes);
     });
   }
 
@@ -267,7 +267,7 @@ export class NodeGateway {
         if (this.#current !== gateway || this.#isStopped) return;
         this.#deps.log.warn('gateway process exited; restarting it');
         this.#current = null;
-        if (this.#routes !== null) this.follow(this.#routes);
+        if (this.#routes !== null) this.setRoutes(this.#routes);
       },
     );
     const cancel = this.#deps.clock.after(responseTimeoutMs, () => resolve(null));
@@ -278,11 +278,11 @@ export class NodeGateway {
   async #certify(gateway: GatewayProcess, service: string): Promise<void> {
     try {
       const certificate = await this.#deps.certify(service);
-      gateway.tell({ kind: 'certificate', service, certificate });
+      gateway.send({ kind: 'certificate', service, certificate });
     } catch (error) {
       const { message: problem, details } = toMusterError(error);
       this.#deps.log.warn('failed to obtain service certificate', { service, problem, details });
-      gateway.tell({ kind: 'certificate', service, certificate: null });
+      gateway.send({ kind: 'certificate', service, certificate: null });
     }
   }
 

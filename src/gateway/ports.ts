@@ -8,7 +8,7 @@ import type {
   UncaughtErrorReport,
 } from '../lib/ports/process.ts';
 import type { GatewayReport } from './model/access-log.ts';
-import type { OwnCertificates } from './model/custom-certificates.ts';
+import type { CustomCertificates } from './model/custom-certificates.ts';
 import type { ServiceRoutes } from './model/routes.ts';
 
 /** A private key and its certificate chain, as PEM. */
@@ -18,7 +18,7 @@ export interface ServiceCertificate {
 }
 
 /** The address that a gateway listens on. */
-export interface GatewayPlace {
+export interface GatewayListenAddress {
   readonly host: string;
   /** Null selects 443, or a fallback if that port is in use. */
   readonly port: number | null;
@@ -35,7 +35,7 @@ export type ToGateway =
   | {
       readonly kind: 'listen';
       readonly nodeId: string;
-      readonly place: GatewayPlace;
+      readonly place: GatewayListenAddress;
       /** The port of the gateway that this one replaces, or null. */
       readonly takesOver: number | null;
       /**
@@ -49,7 +49,7 @@ export type ToGateway =
   | { readonly kind: 'credentials'; readonly credentials: TlsCredentials }
   | { readonly kind: 'routes'; readonly routes: ServiceRoutes }
   /** Custom certificates, served instead of cluster-issued ones for the names that they cover. */
-  | { readonly kind: 'own_certificates'; readonly own: OwnCertificates }
+  | { readonly kind: 'own_certificates'; readonly own: CustomCertificates }
   /** The response to `certificate_wanted`. The certificate is null if none is available. */
   | {
       readonly kind: 'certificate';
@@ -73,7 +73,7 @@ export type FromGateway =
       readonly kind: 'here';
       readonly version: string;
       /** Null until the gateway has handled `listen`. */
-      readonly place: GatewayPlace | null;
+      readonly place: GatewayListenAddress | null;
       /** 0 if the gateway is not listening. */
       readonly port: number;
       readonly isRetired: boolean;
@@ -82,7 +82,7 @@ export type FromGateway =
       /** The last routes received, so that they can be passed to a replacement. */
       readonly routes: ServiceRoutes | null;
       /** The last custom certificates received, for the same purpose. */
-      readonly own: OwnCertificates;
+      readonly own: CustomCertificates;
     }
   | { readonly kind: 'listening'; readonly port: number }
   /** The gateway cannot listen and is exiting. */

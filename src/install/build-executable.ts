@@ -20,11 +20,11 @@ import { pipeline } from 'node:stream/promises';
 import { fileURLToPath } from 'node:url';
 import { MusterError, toErrorData, toMusterError } from '../lib/errors.ts';
 import {
+  checksumTrailer,
+  checksumTrailerBytes,
   isSingleExecutable,
   moduleAddress,
   type Platform,
-  programSeal,
-  programSealBytes,
 } from '../lib/executable.ts';
 import { builtConsoleDirectory } from '../web/console-files.ts';
 
@@ -51,7 +51,7 @@ const targets: Readonly<Record<Platform, string>> = {
  * @param path Destination. The file appears there only when it is complete.
  * @throws MusterError UNAVAILABLE if the runtime for the platform cannot be downloaded.
  */
-export async function buildProgram(platform: Platform, path: string): Promise<void> {
+export async function buildExecutable(platform: Platform, path: string): Promise<void> {
   const directory = await mkdtemp(join(dirname(path), '.build-'));
   try {
     const program = join(directory, 'program');
@@ -81,7 +81,7 @@ export async function buildProgram(platform: Platform, path: string): Promise<vo
 export async function buildAsProcess([platform, path = '']: readonly string[]): Promise<void> {
   try {
     // The arguments come from `executables.ts`, which passes a valid platform.
-    await buildProgram(platform as Platform, path);
+    await buildExecutable(platform as Platform, path);
   } catch (error) {
     process.stdout.write(JSON.stringify(toErrorData(toMusterError(error))));
     process.exitCode = 1;
@@ -170,13 +170,13 @@ function reasonOf(error: unknown): string {
 }
 
 async function appendChecksum(path: string): Promise<void> {
-  const end = (await stat(path)).size - programSealBytes;
+  const end = (await stat(path)).size - checksumTrailerBytes;
   // When the executable is the builder, the output inherits its runtime and its checksum trailer.
   const last = await text(createReadStream(path, { start: end }));
-  if (last.startsWith(programSeal('').trimEnd())) await truncate(path, end);
+  if (last.startsWith(checksumTrailer('').trimEnd())) await truncate(path, end);
   const hash = createHash('sha256');
   await pipeline(createReadStream(path), hash);
-  await appendFile(path, programSeal(hash.digest('hex')));
+  await appendFile(path, checksumTrailer(hash.digest('hex')));
 }
 
 /**

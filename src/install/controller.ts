@@ -3,9 +3,9 @@
  * nodes.
  */
 import { createHash } from 'node:crypto';
-import { type Platform, programName, version } from '../lib/executable.ts';
+import { executableFileName, type Platform, version } from '../lib/executable.ts';
 import type { Clock } from '../lib/ports/clock.ts';
-import type { ProgramFile, ProgramFiles } from '../lib/ports/process.ts';
+import type { ExecutableFile, ExecutableFiles } from '../lib/ports/process.ts';
 import type { Operations } from '../platform/http/api/endpoint.ts';
 import type { programs as endpoints } from './api.ts';
 import script from './install.sh' with { type: 'text' };
@@ -14,11 +14,11 @@ import script from './install.sh' with { type: 'text' };
 const waitMs = 20_000;
 
 /** Serves the Muster executable to the cluster's other machines. */
-export class ProgramOperations {
-  readonly #files: ProgramFiles;
+export class ExecutableOperations {
+  readonly #files: ExecutableFiles;
   readonly #clock: Clock;
 
-  constructor(files: ProgramFiles, clock: Clock) {
+  constructor(files: ExecutableFiles, clock: Clock) {
     this.#files = files;
     this.#clock = clock;
   }
@@ -28,7 +28,7 @@ export class ProgramOperations {
     show: async ({ platform }) => {
       const file = await this.within(platform);
       return {
-        name: programName(platform),
+        name: executableFileName(platform),
         version,
         sha256: file?.sha256 ?? null,
         size_bytes: file?.sizeBytes ?? null,
@@ -36,12 +36,12 @@ export class ProgramOperations {
     },
   };
 
-  file(platform: Platform): Promise<ProgramFile> {
+  file(platform: Platform): Promise<ExecutableFile> {
     return this.#files.get(platform);
   }
 
   /** Waits up to `waitMs` for the executable. Returns null if the build is still in progress. */
-  async within(platform: Platform): Promise<ProgramFile | null> {
+  async within(platform: Platform): Promise<ExecutableFile | null> {
     const { promise: timeout, resolve } = Promise.withResolvers<null>();
     const cancel = this.#clock.after(waitMs, () => resolve(null));
     try {
@@ -71,7 +71,7 @@ const scriptHash = createHash('sha256').update(script.trimEnd()).digest('hex');
  * @param node HTTPS address of the API server, `https://host:port`.
  * @param invitation ID of the join code.
  */
-export function installLine(node: string, invitation: string, code: string): string {
+export function buildInstallCommand(node: string, invitation: string, code: string): string {
   return [
     `echo ${code} | sh -c 'n=${node}/api/v1/join; x() { echo "muster: not installed: $1" >&2; exit 1; };`,
     'g="curl -fsSk --noproxy *"; set -f; command -v curl >/dev/null || g="wget -qO- -Y off --no-check-certificate";',

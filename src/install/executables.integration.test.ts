@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
 import { createSystemClock } from '../lib/system/clock.ts';
-import { BuiltProgramFiles } from './executables.ts';
+import { ExecutableBuildCache } from './executables.ts';
 
 const home = mkdtempSync(join(tmpdir(), 'muster-programs-'));
 const clock = createSystemClock();
@@ -17,7 +17,7 @@ describe('executables built by a controller', () => {
     const directory = join(home, 'programs');
     mkdirSync(directory);
     writeFileSync(join(directory, 'muster-linux-x64'), 'left by a killed process');
-    const files = new BuiltProgramFiles(directory, clock, {});
+    const files = new ExecutableBuildCache(directory, clock, {});
     await files.start();
     assert.ok(!existsSync(directory));
     const building = files.get('linux-x64');
@@ -29,7 +29,7 @@ describe('executables built by a controller', () => {
 
   test('report why a build failed, and are rebuilt on the next request', async () => {
     const nowhere = { https_proxy: 'http://127.0.0.1:9' };
-    const files = new BuiltProgramFiles(join(home, 'unreachable'), clock, nowhere);
+    const files = new ExecutableBuildCache(join(home, 'unreachable'), clock, nowhere);
     for (const _ of ['once', 'again']) {
       await assert.rejects(files.get('linux-arm64'), {
         code: 'UNAVAILABLE',
@@ -43,7 +43,7 @@ describe('executables built by a controller', () => {
 
   test('are built one at a time to limit memory use', async () => {
     const directory = join(home, 'in-turn');
-    const files = new BuiltProgramFiles(directory, clock, { https_proxy: 'http://127.0.0.1:9' });
+    const files = new ExecutableBuildCache(directory, clock, { https_proxy: 'http://127.0.0.1:9' });
     const building = Promise.allSettled([files.get('linux-arm64'), files.get('android-arm64')]);
     const over = building.then(() => true);
     const tick = () => new Promise<false>((resolve) => setImmediate(resolve, false));
@@ -58,7 +58,7 @@ describe('executables built by a controller', () => {
 
   test('are not built when disk space is low', async () => {
     const directory = join(home, 'small-disk');
-    const files = new BuiltProgramFiles(directory, clock, {}, Number.MAX_SAFE_INTEGER);
+    const files = new ExecutableBuildCache(directory, clock, {}, Number.MAX_SAFE_INTEGER);
     await assert.rejects(files.get('linux-x64'), { code: 'UNAVAILABLE', details: /disk/ });
     await files.stop();
   });

@@ -9,14 +9,14 @@ import { text } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import { type ErrorData, fromErrorData, MusterError } from '../lib/errors.ts';
 import {
+  executableFileName,
   isSingleExecutable,
   type Platform,
-  programName,
   subprocessArguments,
 } from '../lib/executable.ts';
 import { limits } from '../lib/limits.ts';
 import type { Clock } from '../lib/ports/clock.ts';
-import type { ProgramFile, ProgramFiles } from '../lib/ports/process.ts';
+import type { ExecutableFile, ExecutableFiles } from '../lib/ports/process.ts';
 import { formatSize } from '../lib/size.ts';
 
 /**
@@ -28,7 +28,7 @@ const idleMs = 60 * 60_000;
 type Environment = Readonly<Record<string, string | undefined>>;
 
 interface CacheEntry {
-  readonly file: Promise<ProgramFile>;
+  readonly file: Promise<ExecutableFile>;
   cancelRemoval(): void;
 }
 
@@ -39,7 +39,7 @@ interface CacheEntry {
 const proxyVariables = /^(?:https?_proxy|no_proxy)$/i;
 
 /** Builds each executable in a short-lived subprocess and caches it while it is in use. */
-export class BuiltProgramFiles implements ProgramFiles {
+export class ExecutableBuildCache implements ExecutableFiles {
   readonly #directory: string;
   readonly #clock: Clock;
   readonly #proxyEnv: readonly (readonly [string, string | undefined])[];
@@ -68,7 +68,7 @@ export class BuiltProgramFiles implements ProgramFiles {
     this.#proxyEnv = Object.entries(env).filter(([name]) => proxyVariables.test(name));
   }
 
-  async get(platform: Platform): Promise<ProgramFile> {
+  async get(platform: Platform): Promise<ExecutableFile> {
     const cached = this.#cache.get(platform);
     cached?.cancelRemoval();
     const file = cached?.file ?? this.#make(platform);
@@ -96,7 +96,7 @@ export class BuiltProgramFiles implements ProgramFiles {
     await rm(this.#directory, { recursive: true, force: true });
   }
 
-  async #make(platform: Platform): Promise<ProgramFile> {
+  async #make(platform: Platform): Promise<ExecutableFile> {
     await mkdir(this.#directory, { recursive: true, mode: 0o700 });
     const path = this.#pathOf(platform);
     const built = this.#buildQueue.then(() => this.#build(platform, path));
@@ -117,7 +117,7 @@ export class BuiltProgramFiles implements ProgramFiles {
   }
 
   #pathOf(platform: Platform): string {
-    return join(this.#directory, programName(platform));
+    return join(this.#directory, executableFileName(platform));
   }
 
   /**

@@ -194,7 +194,9 @@ export function reworded(
 }
 
 /** Returns the log message and fields, including the stack trace, for an uncaught error. */
-export function defectOf(error: unknown): [message: string, fields: { readonly error: string }] {
+export function uncaughtErrorLogEntry(
+  error: unknown,
+): [message: string, fields: { readonly error: string }] {
   const stack = error instanceof Error ? (error.stack ?? String(error)) : String(error);
   return ['uncaught error; the node keeps running', { error: stack }];
 }
@@ -205,7 +207,7 @@ export type Parsed<Value> =
   | { readonly ok: false; readonly problem: string };
 
 /** Returns a failed `Parsed` result. `problem` is a phrase that is shown to users. */
-export function wrong(problem: string): { readonly ok: false; readonly problem: string } {
+export function parseFailure(problem: string): { readonly ok: false; readonly problem: string } {
   return { ok: false, problem };
 }
 

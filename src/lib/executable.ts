@@ -22,14 +22,14 @@ export type Platform = (typeof platforms)[number];
  * Returns the executable's checksum trailer: the SHA-256 of all preceding bytes. It lets a manually
  * copied file be verified.
  */
-export function programSeal(sha256: string): string {
+export function checksumTrailer(sha256: string): string {
   return `\nsha256:${sha256}\n`;
 }
 
-export const programSealBytes = programSeal('0'.repeat(64)).length;
+export const checksumTrailerBytes = checksumTrailer('0'.repeat(64)).length;
 
 /** Returns the file name of a platform's executable. */
-export function programName(platform: Platform): string {
+export function executableFileName(platform: Platform): string {
   return `muster-${platform}`;
 }
 

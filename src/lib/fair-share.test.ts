@@ -30,8 +30,8 @@ test('released items no longer count, and releasing is idempotent', () => {
   const share = new FairShare<string>(2);
   share.take('a', 'a1');
   share.take('a', 'a2');
-  share.giveBack('a1');
-  share.giveBack('a1');
+  share.release('a1');
+  share.release('a1');
   assert.deepEqual(share.take('b', 'b1'), []);
 });
 
@@ -56,7 +56,7 @@ test('IPv6 addresses are grouped by /64, and groups by network', () => {
 test('a returning owner counts as the latest arrival', () => {
   const share = new FairShare<string>(1);
   share.take('a', 'a1');
-  share.giveBack('a1');
+  share.release('a1');
   share.take('b', 'b1');
   assert.deepEqual(share.take('a', 'a2'), ['a2']);
 });

@@ -48,14 +48,14 @@ export class FairShare<Item> {
     while (this.#amount > this.#max || share.amount > this.#ownerMax) {
       const [oldest] = (share.amount > this.#ownerMax ? share : this.#largest()).items.keys();
       if (oldest === undefined) break;
-      this.giveBack(oldest);
+      this.release(oldest);
       excess.push(oldest);
     }
     return excess;
   }
 
   /** Releases an item. Idempotent. */
-  giveBack(item: Item): void {
+  release(item: Item): void {
     const owner = this.#owners.get(item);
     const share = owner === undefined ? undefined : this.#shares.get(owner);
     if (owner === undefined || share === undefined) return;

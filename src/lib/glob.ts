@@ -20,7 +20,7 @@ interface Glob {
 type Segment = string | Glob;
 
 /** The match state of one pattern during a directory walk. */
-export interface PatternPlace {
+export interface PatternState {
   readonly parts: readonly Segment[];
   /** Indexes of the segments that the next name may match, in order and without duplicates. */
   readonly at: readonly number[];
@@ -34,7 +34,7 @@ export function exactPattern(path: string): string {
 /**
  * Returns the initial match states. Absolute patterns and patterns that contain `..` are dropped.
  */
-export function startPatterns(patterns: readonly string[]): readonly PatternPlace[] {
+export function startPatterns(patterns: readonly string[]): readonly PatternState[] {
   return patterns.flatMap((pattern) => {
     const names = pattern.split('/').filter((name) => name !== '' && name !== '.');
     if (pattern.startsWith('/') || names.includes('..')) return [];
@@ -46,12 +46,12 @@ export function startPatterns(patterns: readonly string[]): readonly PatternPlac
 }
 
 /** Returns whether the pattern is fully matched, so that everything under this path is included. */
-export function isReached({ parts, at }: PatternPlace): boolean {
+export function isFullyMatched({ parts, at }: PatternState): boolean {
   return at.includes(parts.length);
 }
 
 /** Returns the literal names that can match next, or undefined if a wildcard could match others. */
-export function plainNames(states: readonly PatternPlace[]): ReadonlySet<string> | undefined {
+export function literalNames(states: readonly PatternState[]): ReadonlySet<string> | undefined {
   const names = new Set<string>();
   for (const { parts, at } of states) {
     for (const index of at) {
@@ -65,11 +65,11 @@ export function plainNames(states: readonly PatternPlace[]): ReadonlySet<string>
 
 /** Advances the match states past one name and drops the patterns that do not match it. */
 export function followPatterns(
-  states: readonly PatternPlace[],
+  states: readonly PatternState[],
   name: string,
   effort: Effort,
-): readonly PatternPlace[] {
-  const next: PatternPlace[] = [];
+): readonly PatternState[] {
+  const next: PatternState[] = [];
   const codes = Array.from(name, codeOf);
   for (const { parts, at } of states) {
     const reached: number[] = [];
@@ -94,10 +94,10 @@ export function matchesPatterns(patterns: readonly string[], path: string): bool
   const effort = { steps: 0 };
   let states = startPatterns(patterns);
   for (const name of path.split('/')) {
-    if (states.some(isReached)) return true;
+    if (states.some(isFullyMatched)) return true;
     states = followPatterns(states, name, effort);
   }
-  return states.some(isReached);
+  return states.some(isFullyMatched);
 }
 
 /** Adds the positions after each `**`, which can also match zero directories. */

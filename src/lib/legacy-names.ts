@@ -23,17 +23,17 @@ const legacyFields: Readonly<Record<string, string>> = {
 };
 
 /** Returns the replacement for a legacy command. */
-export function commandFor(word: string): string | undefined {
+export function replacementForLegacyCommand(word: string): string | undefined {
   return lookUp(legacyCommands, word);
 }
 
 /** Returns the replacement for a legacy URL path. */
-export function requestFor(path: string): string | undefined {
+export function replacementForLegacyPath(path: string): string | undefined {
   return legacyPaths.find(([start]) => path.startsWith(start))?.[1];
 }
 
 /** Returns the replacement for a legacy task field. */
-export function fieldFor(name: string): string | undefined {
+export function replacementForLegacyField(name: string): string | undefined {
   return lookUp(legacyFields, name);
 }
 

@@ -6,7 +6,7 @@ import { PortableNames } from './zip.ts';
 
 function assigned(...paths: readonly string[]): readonly string[] {
   const names = new PortableNames();
-  return paths.map((path) => names.place(path));
+  return paths.map((path) => names.assign(path));
 }
 
 test('portable names are unchanged', () => {

@@ -168,7 +168,7 @@ export class PortableNames {
   readonly #taken = new Map<string, Taken>();
 
   /** Returns a unique, portable path for a file. */
-  place(path: string): string {
+  assign(path: string): string {
     const segments = path.split('/').filter((segment) => segment !== '' && segment !== '.');
     let directory = '';
     for (const segment of segments.slice(0, -1))

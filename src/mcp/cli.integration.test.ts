@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { Client } from '@modelcontextprotocol/client';
 import { StdioClientTransport } from '@modelcontextprotocol/client/stdio';
-import { musterProgram } from '../../tests/support/muster-program.ts';
+import { musterCommand } from '../../tests/support/muster-program.ts';
 import { cliEnvironment, runCli } from '../cli/testing/run-cli.ts';
 import { type TestCluster, testCluster } from '../daemon/testing/cluster.ts';
 import { outputTail, TestWorker } from '../daemon/testing/worker.ts';
@@ -22,7 +22,7 @@ after(async () => {
 
 /** Connects the official MCP client to a real `muster mcp` process, as an assistant would. */
 async function assistant(mode: 'auto' | 'legacy', ...flags: readonly string[]) {
-  const [command, ...entry] = musterProgram;
+  const [command, ...entry] = musterCommand;
   const transport = new StdioClientTransport({
     command,
     args: [...entry, 'mcp', ...flags],

@@ -29,20 +29,24 @@ export async function serveMcp(
 ): Promise<void> {
   const client = await cli.client();
   const role = readOnly ? 'viewer' : 'operator';
-  const send: Ask = (method, params, signal) =>
+  const send: McpRequester = (method, params, signal) =>
     client.mcp.request(method, params, { role, ...(signal !== undefined && { signal }) });
   // Query the node before serving, so that a missing node or invalid key fails immediately.
-  const offer = await readOffer(send);
+  const offer = await readMcpCatalog(send);
   const server = serveStdio(() => createRelay(offer, send));
   await finished(process.stdin, { writable: false }).catch(() => undefined);
   await server.close();
 }
 
 /** Sends one MCP request to the node and resolves with its result. */
-export type Ask = (method: string, params: object, signal?: AbortSignal) => Promise<unknown>;
+export type McpRequester = (
+  method: string,
+  params: object,
+  signal?: AbortSignal,
+) => Promise<unknown>;
 
 /** The server information, tools and resources that the node offers to this caller. */
-export interface Offer {
+export interface McpCatalog {
   readonly about: InitializeResult;
   readonly tools: ListToolsResult['tools'];
   readonly resources: ListResourcesResult['resources'];
@@ -52,7 +56,7 @@ export interface Offer {
 const protocolVersion = '2025-06-18';
 
 /** Fetches the node's tools and resources. Rejects if a request fails. */
-export async function readOffer(send: Ask): Promise<Offer> {
+export async function readMcpCatalog(send: McpRequester): Promise<McpCatalog> {
   const hello = {
     protocolVersion,
     capabilities: {},
@@ -68,7 +72,10 @@ export async function readOffer(send: Ask): Promise<Offer> {
 }
 
 /** Creates a server that exposes the node's tools and resources and forwards every call. */
-export function createRelay({ about, tools, resources, templates }: Offer, send: Ask): McpServer {
+export function createRelay(
+  { about, tools, resources, templates }: McpCatalog,
+  send: McpRequester,
+): McpServer {
   const { serverInfo, instructions } = about;
   const server = new McpServer(serverInfo, instructions === undefined ? {} : { instructions });
   for (const { name, title = name, description = '', annotations = {}, ...tool } of tools) {

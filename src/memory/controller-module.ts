@@ -38,7 +38,7 @@ export function memoryModule(
     addEndpoints: (endpoints) => endpoints.add(memoryEndpoints, memory.operations()),
     linkHandlers: {
       auth_request: async (request, nodeId) => memory.callerOf(request, nodeId),
-      memory_route_request: (request) => memory.placeFor(request),
+      memory_route_request: (request) => memory.routeFor(request),
       replica_claim_request: (request, nodeId) => memory.claim(request, nodeId),
       replica_placement_request: (request, nodeId) => memory.backupFor(request, nodeId),
       region_access_request: (request, nodeId) => memory.accessFor(request, nodeId),

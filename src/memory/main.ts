@@ -12,7 +12,11 @@ import { limits } from '../lib/limits.ts';
 import type { RandomSource } from '../lib/ports/random.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { openFilesMax, returnIdleMemory } from '../lib/system/current-process.ts';
-import { outliveDaemon, readJsonLines, writeJsonLine } from '../lib/system/detached-processes.ts';
+import {
+  readJsonLines,
+  serveDaemonConnections,
+  writeJsonLine,
+} from '../lib/system/detached-processes.ts';
 import { createSystemRandom } from '../lib/system/random.ts';
 import type { CudaMemory } from './gpu/cuda-memory.ts';
 import { gpuKeyMin, type Header, handleText, memoryErrors, parseHandle } from './model/frames.ts';
@@ -21,20 +25,20 @@ import type { ReplicaRecord } from './model/replica-record.ts';
 import {
   type BackedRegion,
   type BackupEvents,
-  type BackupWire,
+  type BackupTransport,
   Replication,
 } from './model/replication.ts';
-import type { GuideAnswer } from './model/session-state.ts';
+import type { ForwardedResponse } from './model/session-state.ts';
 import { RegionStore } from './persistence/region-store.ts';
 import {
+  defaultMemoryPort,
   type FromMemory,
-  type MemoryPlace,
-  type MemoryQuestion,
-  type MemoryUse,
-  type RegionHolding,
+  type MemoryClusterRequest,
+  type MemoryListenAddress,
+  type MemoryUsage,
+  type RegionRole,
   type ToMemory,
-  ticketMark,
-  usualMemoryPort,
+  ticketPrefix,
 } from './ports.ts';
 import { connectBackup } from './server/backup-connection.ts';
 import type { RemoteProcesses } from './server/remote-processes.ts';
@@ -61,7 +65,7 @@ const listedMax = 1000;
 export async function runMemory(home: string, kind: 'mem' | 'gpu'): Promise<void> {
   const clock = createSystemClock();
   returnIdleMemory(clock);
-  await outliveDaemon(home, kind, clock, new RunningMemory(home));
+  await serveDaemonConnections(home, kind, clock, new RunningMemory(home));
   process.exit(0);
 }
 
@@ -81,7 +85,7 @@ class RunningMemory {
   #gpu: CudaMemory | null = null;
   /** How many seconds the GPU process has had no regions and no connections. */
   #idleSeconds = 0;
-  #listenAddress: MemoryPlace | null = null;
+  #listenAddress: MemoryListenAddress | null = null;
   #requestCount = 0;
   #reportedUsage = '';
   /** Loaded when a client first starts a remote process. */
@@ -118,7 +122,7 @@ class RunningMemory {
     for (const daemon of this.#daemons) writeJsonLine(daemon, message);
   }
 
-  #usage(): MemoryUse {
+  #usage(): MemoryUsage {
     const { lentBytes = 0, usedBytes = 0, count = 0 } = this.#regions ?? {};
     return {
       lentBytes,
@@ -199,8 +203,8 @@ class RunningMemory {
       regions,
       clock: this.#clock,
       socketsMax: openFilesMax() - otherFilesMax,
-      ask: (question, done) => this.#requestCluster(question, done),
-      askOthers: (key, head, payload, done) =>
+      requestCluster: (question, done) => this.#requestCluster(question, done),
+      forward: (key, head, payload, done) =>
         void this.#handleProcessCommand(key, head, payload).then(done),
     });
     try {
@@ -219,7 +223,7 @@ class RunningMemory {
     this.#reportUsage();
   }
 
-  #openBackup({ handle, owner, sizeBytes }: BackedRegion, events: BackupEvents): BackupWire {
+  #openBackup({ handle, owner, sizeBytes }: BackedRegion, events: BackupEvents): BackupTransport {
     const { promise, resolve } = Promise.withResolvers<string | number>();
     this.#requestCluster(
       { kind: 'backup', handle: handleText(handle), owner, size: sizeBytes },
@@ -228,12 +232,12 @@ class RunningMemory {
     return connectBackup(handle, promise, events);
   }
 
-  #holdingOf(text: string): RegionHolding {
+  #holdingOf(text: string): RegionRole {
     const handle = parseHandle(text);
     const { replicas = null } = this.#regions ?? {};
     if (handle === undefined || replicas === null) return 'none';
-    if (replicas.isLed(handle)) return 'primary';
-    return replicas.isFollowed(handle) ? 'backup' : 'none';
+    if (replicas.isPrimary(handle)) return 'primary';
+    return replicas.isBackup(handle) ? 'backup' : 'none';
   }
 
   #hostRegions({ nodeId }: Listen): Regions {
@@ -298,14 +302,14 @@ class RunningMemory {
     key: string,
     { command, handle }: Header,
     payload: Uint8Array,
-  ): Promise<GuideAnswer> {
+  ): Promise<ForwardedResponse> {
     try {
       this.#processes ??= import('./server/remote-processes.ts').then(
         ({ RemoteProcesses: Processes }) => new Processes(),
       );
       const processes = await this.#processes;
       processes.server = this.#server;
-      return await processes.answer(key, command, handle, payload);
+      return await processes.execute(key, command, handle, payload);
     } catch {
       return memoryErrors.TIMEOUT;
     }
@@ -336,7 +340,7 @@ class RunningMemory {
     this.#clock.after(usagePollMs, () => this.#reportUsage());
   }
 
-  #requestCluster(question: MemoryQuestion, done: (answer: string | number) => void): void {
+  #requestCluster(question: MemoryClusterRequest, done: (answer: string | number) => void): void {
     const digest = createHash('sha256').update(JSON.stringify(question)).digest('base64');
     this.#requestCount += 1;
     const id = this.#requestCount;
@@ -344,7 +348,7 @@ class RunningMemory {
       cancel();
       this.#pending.delete(id);
       // Tickets are never cached: they expire after a minute and may be limited to one region.
-      const isTicket = question.kind === 'key' && question.key.startsWith(ticketMark);
+      const isTicket = question.kind === 'key' && question.key.startsWith(ticketPrefix);
       const isCacheable = (question.kind === 'key' && !isTicket) || question.kind === 'node';
       const isUnverified = answer === memoryErrors.TIMEOUT && isCacheable;
       done(isUnverified ? this.#cachedName(digest) : answer);
@@ -383,9 +387,9 @@ class RunningMemory {
     const { slots = [], next = 0 } = regions?.list(cursor, null, listedMax) ?? {};
     const found = slots.flatMap((slot) => {
       if (!regions) return [];
-      const { handle, size, ...info } = regions.factsOf(slot, null, now);
+      const { handle, size, ...info } = regions.infoOf(slot, null, now);
       const { label, lease, seconds, isPersistent, replicas, replicasNow } = info;
-      const isBackup = regions.replicas?.isFollowed(handle) ?? false;
+      const isBackup = regions.replicas?.isBackup(handle) ?? false;
       const owner = regions.ownerNameOf(slot);
       return [
         {
@@ -416,8 +420,8 @@ function newKey(random: RandomSource): number {
 }
 
 /** Selects the port to listen on. Rejects with UNAVAILABLE if the configured port is in use. */
-async function portFor({ host, port }: MemoryPlace): Promise<number> {
-  const candidate = port ?? usualMemoryPort;
+async function portFor({ host, port }: MemoryListenAddress): Promise<number> {
+  const candidate = port ?? defaultMemoryPort;
   // The server uses SO_REUSEPORT, so it would silently share the port with the same user's other
   // programs.
   const isTaken = candidate !== 0 && (await isPortTaken(host, candidate));

@@ -1,21 +1,21 @@
 /** Node module that supervises the memory servers for RAM and GPU memory. */
 
 import { addressText } from '../cluster/gossip/model/swim/address.ts';
-import type { Measuring } from '../cluster/inventory/node.ts';
+import type { MetricsSampler } from '../cluster/inventory/node.ts';
 import type { Lending } from '../cluster/lending/node.ts';
 import { toHex } from '../lib/bytes.ts';
 import { MusterError } from '../lib/errors.ts';
 import { version } from '../lib/executable.ts';
 import { parseSize } from '../lib/size.ts';
 import { textOf } from '../platform/config/model/config.ts';
-import type { AnswerTo } from '../platform/link/api.ts';
+import type { LinkResponse } from '../platform/link/api.ts';
 import type { DataOf } from '../platform/link/model/messages.ts';
 import type { LinkClient } from '../platform/link/node.ts';
 import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
 import type { Worker } from '../tasks/node/worker.ts';
 import { NodeMemory, type NodeMemoryDeps } from './node.ts';
-import type { MemoryProcesses, MemoryQuestion } from './ports.ts';
+import type { MemoryClusterRequest, MemoryProcesses } from './ports.ts';
 
 /** The fraction of memory that is lent unless the owner configures an amount. */
 const defaultLentFraction = 0.25;
@@ -25,7 +25,7 @@ const heldStepBytes = 64 << 20;
 interface MemoryModuleDeps {
   readonly link: LinkClient;
   readonly lending: Lending;
-  readonly measuring: Measuring;
+  readonly measuring: MetricsSampler;
   readonly worker: Worker;
 }
 
@@ -51,7 +51,7 @@ export function memoryModule(
       lentBytes: lentBytes(context, 'memory.lend', adapters.capacity().memoryBytes),
       server: `https://${addressText({ host: place.self, port: ports.https })}`,
       newTicket: () => toHex(random.bytes(16)),
-      ask: (request) => forwardToController(link, request),
+      requestCluster: (request) => forwardToController(link, request),
       changed() {
         if (!gpu) void lending.hold(Math.round(ram.use.usedBytes / heldStepBytes) * heldStepBytes);
       },
@@ -88,7 +88,7 @@ export function memoryModule(
         const { port, use } = memory;
         if (port === 0) throw notLent();
         const ticket = memory.ticketFor(principal);
-        const holding = handle === undefined ? {} : { holding: await memory.holdingOf(handle) };
+        const holding = handle === undefined ? {} : { holding: await memory.roleOf(handle) };
         return { port, ticket, lent_bytes: use.lentBytes, used_bytes: use.usedBytes, ...holding };
       },
       region_list_request: ({ is_gpu: isGpu = false }) => listRegions(isGpu ? vram : ram),
@@ -115,7 +115,7 @@ function lentBytes(
   return ram !== null && parseSize(ram) === 0 ? 0 : Math.floor(totalBytes * defaultLentFraction);
 }
 
-async function listRegions(memory: NodeMemory): Promise<AnswerTo<'region_list_request'>> {
+async function listRegions(memory: NodeMemory): Promise<LinkResponse<'region_list_request'>> {
   const regions = await memory.list();
   return {
     lent_bytes: memory.use.lentBytes,
@@ -136,7 +136,10 @@ async function listRegions(memory: NodeMemory): Promise<AnswerTo<'region_list_re
 }
 
 /** Sends a memory server's request to the controller, and returns the response as text. */
-async function forwardToController(link: LinkClient, request: MemoryQuestion): Promise<string> {
+async function forwardToController(
+  link: LinkClient,
+  request: MemoryClusterRequest,
+): Promise<string> {
   if (request.kind === 'route') {
     const { node, size, handle, isGpu } = request;
     const optional = { ...(handle !== '' && { handle }), ...(isGpu && { is_gpu: true }) };
@@ -157,7 +160,7 @@ async function forwardToController(link: LinkClient, request: MemoryQuestion): P
 }
 
 function authRequest(
-  request: Extract<MemoryQuestion, { readonly kind: 'key' | 'node' | 'still' }>,
+  request: Extract<MemoryClusterRequest, { readonly kind: 'key' | 'node' | 'still' }>,
 ): DataOf<'auth_request'> {
   if (request.kind === 'node') return { node_id: request.nodeId };
   return request.kind === 'key' ? { key: request.key } : { name: request.name };

@@ -6,7 +6,7 @@ import { connect, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { buildCudaStandIn } from '../../tests/support/cuda-stand-in.ts';
+import { buildFakeCuda } from '../../tests/support/cuda-stand-in.ts';
 import { until } from '../../tests/support/until.ts';
 import { MemoryClient } from '../client/memory-client.ts';
 import { testCertificates } from '../gateway/testing/gateways.ts';
@@ -71,7 +71,7 @@ async function testHome(context: TestContext) {
         credentials: () => credentials,
         server: 'https://127.0.0.1:1',
         newTicket: () => `${version}-${++tickets}`,
-        ask: async (question) => {
+        requestCluster: async (question) => {
           const isGood = question.kind === 'key' && question.key === 'good';
           if (isGood && !removed.has('key:good')) return 'key:good';
           if (question.kind === 'still' && !removed.has(question.name)) return question.name;
@@ -255,7 +255,7 @@ for (const kind of ['mem', 'gpu'] as const) {
   test(`regions of a killed process are reported as lost: ${kind}`, async (context) => {
     const home = await testHome(context);
     const isForGpu = kind === 'gpu';
-    if (isForGpu && (await buildCudaStandIn(home.home)) === null) return context.skip('needs gcc');
+    if (isForGpu && (await buildFakeCuda(home.home)) === null) return context.skip('needs gcc');
     const memory = await home.daemon(ownVersion, 64 * megabyte, isForGpu);
     await memory.ready();
     const client = await home.client(memory);
@@ -279,7 +279,7 @@ for (const kind of ['mem', 'gpu'] as const) {
 
 test('GPU memory supports the same commands, starts on demand, and is lost when the GPU fails', async (context) => {
   const home = await testHome(context);
-  const fails = await buildCudaStandIn(home.home);
+  const fails = await buildFakeCuda(home.home);
   if (fails === null) return context.skip('needs gcc');
   const memory = await home.daemon(ownVersion, 64 * megabyte, true);
   assert.equal(memory.port, 0);

@@ -10,15 +10,15 @@ import type { Log } from '../lib/ports/log.ts';
 import { memoryErrors } from './model/frames.ts';
 import {
   type FromMemory,
-  type MemoryPlace,
+  type MemoryClusterRequest,
+  type MemoryListenAddress,
   type MemoryProcess,
   type MemoryProcesses,
-  type MemoryQuestion,
   type MemoryRegion,
-  type MemoryUse,
-  type RegionHolding,
+  type MemoryUsage,
+  type RegionRole,
   type ToMemory,
-  ticketMark,
+  ticketPrefix,
 } from './ports.ts';
 
 /** Delay between attempts to start the memory process. */
@@ -39,7 +39,7 @@ export interface NodeMemoryDeps {
   readonly log: Log;
   readonly nodeId: string;
   readonly version: string;
-  readonly place: MemoryPlace;
+  readonly place: MemoryListenAddress;
   /** 0 disables lending. */
   readonly lentBytes: number;
   /**
@@ -53,7 +53,7 @@ export interface NodeMemoryDeps {
   /** Returns 32 random hexadecimal digits. */
   newTicket(): string;
   /** Sends a request to the cluster. Rejects if the request is denied or fails. */
-  ask(question: MemoryQuestion): Promise<string>;
+  requestCluster(question: MemoryClusterRequest): Promise<string>;
   /** Called when the port or the memory usage changes. */
   changed(): void;
 }
@@ -61,7 +61,7 @@ export interface NodeMemoryDeps {
 type Hello = Extract<FromMemory, { kind: 'here' }>;
 /** A response from the memory process to a request of the daemon. */
 type ProcessResponse = Extract<FromMemory, { kind: 'regions' | 'holding' }>;
-const unused: MemoryUse = { lentBytes: 0, usedBytes: 0, regions: 0, connections: 0 };
+const unused: MemoryUsage = { lentBytes: 0, usedBytes: 0, regions: 0, connections: 0 };
 
 /**
  * Manages the process that holds the memory which this node lends. The process outlives the daemon.
@@ -93,7 +93,7 @@ export class NodeMemory {
     return this.#port;
   }
 
-  get use(): MemoryUse {
+  get use(): MemoryUsage {
     return this.#use;
   }
 
@@ -118,8 +118,8 @@ export class NodeMemory {
       this.#current = memory;
       this.#port = hello.port;
       this.#use = { ...hello.use, lentBytes };
-      memory.tell({ kind: 'lend', lentBytes, server });
-      memory.tell({ kind: 'credentials', credentials: credentials() });
+      memory.send({ kind: 'lend', lentBytes, server });
+      memory.send({ kind: 'credentials', credentials: credentials() });
       if (!isSame) {
         const { regions, connections } = hello.use;
         log.info('keeping the existing memory process because it is in use', {
@@ -150,7 +150,7 @@ export class NodeMemory {
   stop(): void {
     this.#isStopped = true;
     this.#cancelRetry();
-    this.#current?.tell({ kind: 'retire' });
+    this.#current?.send({ kind: 'retire' });
     this.#current?.release();
   }
 
@@ -165,7 +165,7 @@ export class NodeMemory {
   }
 
   credentialsChanged(): void {
-    this.#current?.tell({ kind: 'credentials', credentials: this.#deps.credentials() });
+    this.#current?.send({ kind: 'credentials', credentials: this.#deps.credentials() });
   }
 
   /** Issues a ticket that authenticates `name` to this node's memory server for one minute. */
@@ -176,7 +176,7 @@ export class NodeMemory {
       if (untilMs > nowMs && this.#tickets.size < limits.memoryTicketsMax) break;
       this.#tickets.delete(ticket);
     }
-    const ticket = `${ticketMark}${newTicket()}`;
+    const ticket = `${ticketPrefix}${newTicket()}`;
     this.#tickets.set(ticket, { name, untilMs: nowMs + ticketMs });
     return ticket;
   }
@@ -185,7 +185,7 @@ export class NodeMemory {
    * Returns this node's role for a replicated region. Rejects with UNAVAILABLE if the process does
    * not respond.
    */
-  async holdingOf(handle: string): Promise<RegionHolding> {
+  async roleOf(handle: string): Promise<RegionRole> {
     const found = await this.#request((id) => ({ kind: 'holds', id, handle }));
     if (found?.kind === 'holding') return found.holding;
     throw new MusterError('UNAVAILABLE', "the node's memory process is not responding");
@@ -216,7 +216,7 @@ export class NodeMemory {
     const id = this.#requestCount;
     this.#requests.set(id, resolve);
     const cancel = this.#deps.clock.after(responseTimeoutMs, () => resolve(null));
-    this.#current.tell(question(id));
+    this.#current.send(question(id));
     return await promise.finally(() => {
       cancel();
       this.#requests.delete(id);
@@ -245,7 +245,7 @@ export class NodeMemory {
       });
       const settings = { nodeId, place, lentBytes, server, credentials: credentials() };
       const hasLost = this.#hasLost;
-      memory.tell({ kind: 'listen', ...settings, gpuBus: device?.bus ?? null, hasLost });
+      memory.send({ kind: 'listen', ...settings, gpuBus: device?.bus ?? null, hasLost });
       const cancel = clock.after(responseTimeoutMs, () =>
         reject(new Error('the memory process did not respond')),
       );
@@ -335,17 +335,17 @@ export class NodeMemory {
     memory: MemoryProcess,
     { id, question }: Extract<FromMemory, { kind: 'asked' }>,
   ): Promise<void> {
-    memory.tell({ kind: 'answer', id, answer: await this.#responseFor(question) });
+    memory.send({ kind: 'answer', id, answer: await this.#responseFor(question) });
   }
 
-  async #responseFor(question: MemoryQuestion): Promise<string | number> {
-    if (question.kind === 'key' && question.key.startsWith(ticketMark)) {
+  async #responseFor(question: MemoryClusterRequest): Promise<string | number> {
+    if (question.kind === 'key' && question.key.startsWith(ticketPrefix)) {
       const ticket = this.#tickets.get(question.key);
       const isValid = ticket !== undefined && this.#deps.clock.now() < ticket.untilMs;
       return isValid ? ticket.name : memoryErrors.DENIED;
     }
     try {
-      return await this.#deps.ask(question);
+      return await this.#deps.requestCluster(question);
     } catch (error) {
       return codes[toMusterError(error).code] ?? memoryErrors.TIMEOUT;
     }

@@ -8,20 +8,20 @@ import type {
   DetachedProcesses,
   UncaughtErrorReport,
 } from '../lib/ports/process.ts';
-import type { RegionFacts } from './model/frames.ts';
+import type { RegionInfo } from './model/frames.ts';
 import type { ReplicaClaim } from './model/replica-record.ts';
 
 /** The default port of the memory server. */
-export const usualMemoryPort = 9999;
+export const defaultMemoryPort = 9999;
 
 /**
  * Prefix of a ticket, a short-lived credential that a controller hands out for use in place of an
  * API key.
  */
-export const ticketMark = 'ticket:';
+export const ticketPrefix = 'ticket:';
 
 /** The address that a node's memory server listens on. */
-export interface MemoryPlace {
+export interface MemoryListenAddress {
   readonly host: string;
   /** Null selects 9999, or any free port if that one is in use. */
   readonly port: number | null;
@@ -31,7 +31,7 @@ export interface MemoryPlace {
  * A request from the memory process to the cluster. The response is a string or a code from
  * `memoryErrors`.
  */
-export type MemoryQuestion =
+export type MemoryClusterRequest =
   /** Authenticates an API key. Returns the owner name, such as `key:ci`. */
   | { readonly kind: 'key'; readonly key: string }
   /**
@@ -57,7 +57,7 @@ export type MemoryQuestion =
    * `null`.
    */
   | { readonly kind: 'claim'; readonly handle: string; readonly claim: ReplicaClaim }
-  /** Finds another node with capacity for a backup. Returns a `RegionWay` as JSON. */
+  /** Finds another node with capacity for a backup. Returns a `RegionAccess` as JSON. */
   | {
       readonly kind: 'backup';
       readonly handle: string;
@@ -66,7 +66,7 @@ export type MemoryQuestion =
     };
 
 /** A region as shown in listings. */
-export interface MemoryRegion extends Omit<RegionFacts, 'handle' | 'size' | 'rights'> {
+export interface MemoryRegion extends Omit<RegionInfo, 'handle' | 'size' | 'rights'> {
   /** Sixteen hexadecimal digits. */
   readonly handle: string;
   /** Null if the region belongs to an unauthenticated connection. */
@@ -80,10 +80,10 @@ export interface MemoryRegion extends Omit<RegionFacts, 'handle' | 'size' | 'rig
  * A node's role for a replicated region. The primary serves requests, and the backup takes over if
  * it fails.
  */
-export type RegionHolding = 'primary' | 'backup' | 'none';
+export type RegionRole = 'primary' | 'backup' | 'none';
 
 /** The address and credentials for connecting to a node's memory server. */
-export interface RegionWay {
+export interface RegionAccess {
   readonly node: string;
   readonly node_id: string;
   readonly host: string;
@@ -93,7 +93,7 @@ export interface RegionWay {
 }
 
 /** Where to download a region as a file. */
-export interface RegionPlace {
+export interface RegionFileTarget {
   readonly directory: string;
   readonly signal: AbortSignal;
   /**
@@ -112,14 +112,14 @@ export interface RegionFiles {
    * the download is limited by `roomBytes` and stops when the signal aborts.
    */
   fetch(
-    way: RegionWay,
+    way: RegionAccess,
     handle: string,
-    place: RegionPlace,
+    place: RegionFileTarget,
     use: (path: string) => Promise<void>,
   ): Promise<void>;
   /** Uploads a local file as a new region, unless the signal aborts first. */
   store(
-    way: RegionWay,
+    way: RegionAccess,
     file: { readonly path: string | Buffer; readonly sizeBytes: number },
     label: string,
     signal: AbortSignal,
@@ -127,7 +127,7 @@ export interface RegionFiles {
 }
 
 /** How much memory a node lends, and how much of it is in use. */
-export interface MemoryUse {
+export interface MemoryUsage {
   readonly lentBytes: number;
   readonly usedBytes: number;
   readonly regions: number;
@@ -140,7 +140,7 @@ export type ToMemory =
   | {
       readonly kind: 'listen';
       readonly nodeId: string;
-      readonly place: MemoryPlace;
+      readonly place: MemoryListenAddress;
       readonly lentBytes: number;
       /**
        * PCI bus id of the GPU whose memory is lent, such as `0000:01:00.0`. Null for host memory.
@@ -173,19 +173,19 @@ export type FromMemory =
       readonly kind: 'here';
       readonly version: string;
       /** Null until the process has handled `listen`. */
-      readonly place: MemoryPlace | null;
+      readonly place: MemoryListenAddress | null;
       /** 0 if the process is not listening. */
       readonly port: number;
-      readonly use: MemoryUse;
+      readonly use: MemoryUsage;
     }
   | { readonly kind: 'listening'; readonly port: number }
   /** The process cannot listen and is exiting. */
   | { readonly kind: 'failed'; readonly problem: string; readonly details: string }
   /** An error in the storage of persistent regions, for the daemon to log. */
   | { readonly kind: 'problem'; readonly problem: string; readonly details: string }
-  | { readonly kind: 'asked'; readonly id: number; readonly question: MemoryQuestion }
-  | { readonly kind: 'use'; readonly use: MemoryUse }
-  | { readonly kind: 'holding'; readonly id: number; readonly holding: RegionHolding }
+  | { readonly kind: 'asked'; readonly id: number; readonly question: MemoryClusterRequest }
+  | { readonly kind: 'use'; readonly use: MemoryUsage }
+  | { readonly kind: 'holding'; readonly id: number; readonly holding: RegionRole }
   | {
       readonly kind: 'regions';
       readonly id: number;

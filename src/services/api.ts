@@ -2,7 +2,7 @@
 import { limits } from '../lib/limits.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../lib/schema.ts';
 import {
-  changesOf,
+  actionEndpointsFor,
   closed,
   defineEndpoints,
   endpoint,
@@ -100,7 +100,7 @@ const adopt = Type.Boolean({
 const { command, ...optionalFields } = TaskSpec.properties;
 const SpecChange = Type.Object({ ...optionalFields, command: Type.Optional(command) }, closed);
 
-const change = changesOf('service', refTo(Service));
+const change = actionEndpointsFor('service', refTo(Service));
 
 export const services = defineEndpoints('services', {
   list: listEndpoint({

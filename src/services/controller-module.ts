@@ -29,7 +29,8 @@ export function servicesModule(
     random,
     wake: () => later().queue.wake(),
     addressOf: (nodeId) => later().queue.addressOf(nodeId),
-    tellRoutes: (data) => later().queue.links.broadcast({ message_type: 'service_routes', data }),
+    publishRoutes: (data) =>
+      later().queue.links.broadcast({ message_type: 'service_routes', data }),
   });
   const module: ControllerModule = {
     start: () => services.start(),

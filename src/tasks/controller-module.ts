@@ -8,9 +8,9 @@ import type { Identities } from '../accounts/controller/identities.ts';
 import type { Keys } from '../accounts/controller/keys.ts';
 import type { Users } from '../accounts/controller/users.ts';
 import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
-import { defectOf } from '../lib/errors.ts';
+import { uncaughtErrorLogEntry } from '../lib/errors.ts';
 import { limits } from '../lib/limits.ts';
-import type { OwnProcess } from '../lib/ports/process.ts';
+import type { ProcessMonitor } from '../lib/ports/process.ts';
 import type { Alerts } from '../observability/alerts/controller/alerts.ts';
 import type { AlertChannel } from '../observability/alerts/ports.ts';
 import type { Events } from '../observability/events/controller.ts';
@@ -26,10 +26,10 @@ import { FileOperations } from './controller/files.ts';
 import { Images } from './controller/images.ts';
 import { LiveTaskOperations } from './controller/live-tasks.ts';
 import { LogOperations, Logs } from './controller/logs/logs.ts';
-import { browserChannel, Notices } from './controller/notifications.ts';
+import { browserChannel, TaskNotifications } from './controller/notifications.ts';
 import { Queue } from './controller/queue.ts';
 import type { Reconciler } from './controller/reconciler.ts';
-import { type FilesKept, Retention } from './controller/retention.ts';
+import { type FileRetentionPolicy, Retention } from './controller/retention.ts';
 import { StdinSpool } from './controller/stdin-spool.ts';
 import { TaskOperations } from './controller/tasks.ts';
 import { Uploads } from './controller/uploads.ts';
@@ -39,11 +39,11 @@ import type { Schedules } from './schedules/controller.ts';
 
 export interface TasksAdapters {
   readonly blobs: Blobs;
-  readonly filesKept: FilesKept;
+  readonly filesKept: FileRetentionPolicy;
   /** Absolute path of the directory that buffers the standard input of tasks. */
   readonly stdinDirectory: string;
   readonly alertChannels: readonly AlertChannel[];
-  readonly ownProcess: OwnProcess;
+  readonly ownProcess: ProcessMonitor;
 }
 
 type Context = ControllerContext & TasksAdapters;
@@ -51,7 +51,7 @@ type Context = ControllerContext & TasksAdapters;
 /** Sends notifications when tasks and job arrays finish. */
 export function notificationsModule(context: Context, { events }: { readonly events: Events }) {
   const { store, clock, log, cluster, alertChannels, consoleOrigin } = context;
-  const notices = new Notices({
+  const notices = new TaskNotifications({
     store,
     clock,
     log,
@@ -70,7 +70,7 @@ interface QueueDeps {
   readonly users: Users;
   readonly accountOf: AccountOf;
   readonly events: Events;
-  readonly notices: Notices;
+  readonly notices: TaskNotifications;
   later(): { readonly alerts: Alerts };
 }
 
@@ -89,16 +89,16 @@ export function queueModule(context: Context, deps: QueueDeps) {
     memoryBytes: ownProcess.memoryBytesMax,
     happened(all) {
       events.record(all);
-      later().alerts.heard(all);
+      later().alerts.onClusterEvents(all);
       notices.wake();
     },
-    failed: (error) => log.error(...defectOf(error)),
+    failed: (error) => log.error(...uncaughtErrorLogEntry(error)),
     onDropped: (dropped) =>
       log.warn('dropped invalid entries from the response of a node', { ...dropped }),
   });
   const module: ControllerModule = {
     async start() {
-      queue.limit(users.limits());
+      queue.setAccountLimits(users.limits());
       await queue.start();
     },
     stop: () => queue.stop(),
@@ -122,7 +122,7 @@ interface TasksDeps {
   };
   readonly secrets: Secrets;
   readonly volumes: Volumes;
-  readonly notices: Notices;
+  readonly notices: TaskNotifications;
 }
 
 /** Serves tasks with their files, logs, images and standard input, and prunes their history. */

@@ -1,6 +1,6 @@
 /** Node module that runs attempts and manages their retained files and the input cache. */
 
-import type { Measuring } from '../cluster/inventory/node.ts';
+import type { MetricsSampler } from '../cluster/inventory/node.ts';
 import type { LendingState } from '../cluster/lending/model/rules.ts';
 import type { Lending } from '../cluster/lending/node.ts';
 import { allowedLevels } from '../cluster/nodes/node/registration.ts';
@@ -11,8 +11,8 @@ import { textOf } from '../platform/config/model/config.ts';
 import type { LinkClient } from '../platform/link/node.ts';
 import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
-import type { LentNow } from './model/executor.ts';
-import { KeptFileSender } from './node/collect-outcome.ts';
+import type { CurrentLending } from './model/executor.ts';
+import { RetainedFileSender } from './node/collect-outcome.ts';
 import { cacheOf } from './node/prepare-attempt.ts';
 import { Worker } from './node/worker.ts';
 import type { ControllerClient } from './ports/controller-client.ts';
@@ -27,7 +27,7 @@ interface TasksDeps {
   readonly link: LinkClient;
   readonly client: ControllerClient;
   readonly lending: Lending;
-  readonly measuring: Measuring;
+  readonly measuring: MetricsSampler;
 }
 
 export function tasksModule(
@@ -36,7 +36,7 @@ export function tasksModule(
   { link, client, lending, measuring }: TasksDeps,
 ) {
   const { driver, gpus, directories, cache } = adapters;
-  const retained = new KeptFileSender({ directories, files: client, log });
+  const retained = new RetainedFileSender({ directories, files: client, log });
   const worker = new Worker({
     driver,
     gpus,
@@ -55,11 +55,11 @@ export function tasksModule(
       graceMsMax: parseDuration(textOf(config, 'worker.grace_max')),
     }),
     secretsOf: (key) => fetchSecrets(link, key),
-    wayToRegion: ({ taskId: task_id, attempt }, region) =>
+    requestRegionAccess: ({ taskId: task_id, attempt }, region) =>
       link.request('region_access_request', { task_id, attempt, ...region }),
     sharedDirectory: (path, isWhole) =>
       adapters.sharedDirectories.find(path, lending.state.rules.directories ?? [], isWhole),
-    cannotWrite: () => void measuring.tell(),
+    cannotWrite: () => void measuring.reportNow(),
     register: () => link.renew(),
     send: (message) => link.send(message),
   });
@@ -76,7 +76,7 @@ export function tasksModule(
   /** Deletes retained and cached files if low disk space would keep tasks away. Never rejects. */
   async function freeDiskSpace(): Promise<void> {
     try {
-      if (await directories.makeRoom()) return;
+      if (await directories.reclaimSpace()) return;
       await cache.sweep(clock.wallNow() - lowDiskCacheMs, () => false);
     } catch (error) {
       log.debug('disk cleanup failed', { problem: toMusterError(error).message });
@@ -124,7 +124,13 @@ async function fetchSecrets(
 }
 
 /** Converts the lending state to the form that the executor uses. */
-function lentNow({ is_open: isOpen, reasons, cpus, memory_bytes, rules }: LendingState): LentNow {
+function lentNow({
+  is_open: isOpen,
+  reasons,
+  cpus,
+  memory_bytes,
+  rules,
+}: LendingState): CurrentLending {
   return {
     capacity: { milliCpus: Math.floor(cpus * 1000), memoryBytes: memory_bytes },
     closedBecause: isOpen ? null : reasons.join('; '),

@@ -4,11 +4,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type { TerminalCommand } from '../../src/drivers/pty/ports.ts';
-import { onlyAsks, typeHere } from '../support/command-line.ts';
-import { musterProgram } from '../support/muster-program.ts';
+import { canRunInProcess, runCliInProcess } from '../support/command-line.ts';
+import { musterCommand } from '../support/muster-program.ts';
 import { timeoutMs } from '../support/until.ts';
 
-const [program, ...entry] = musterProgram;
+const [program, ...entry] = musterCommand;
 const execute = promisify(execFile);
 
 /** A real node of its own, on a loopback address. */
@@ -37,8 +37,8 @@ export async function startMuster(bind: string, controller?: string): Promise<Mu
     MUSTER_WORKER_ISOLATION_MAX: 'sandbox',
   };
   const muster = async (...args: readonly string[]) => {
-    if (onlyAsks(args)) {
-      const { exitCode, stdout, stderr } = await typeHere(args, env);
+    if (canRunInProcess(args)) {
+      const { exitCode, stdout, stderr } = await runCliInProcess(args, env);
       if (exitCode === 0) return stdout;
       throw new Error(`muster ${args.join(' ')} ended with ${exitCode}: ${stderr}`);
     }
@@ -57,7 +57,7 @@ export async function startMuster(bind: string, controller?: string): Promise<Mu
     started: async () => void (await started),
     muster,
     atTerminal: (...args) => ({
-      argv: [...musterProgram, ...args],
+      argv: [...musterCommand, ...args],
       env: { ...env, TERM: 'xterm' },
       directory: home,
     }),

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { after } from 'node:test';
 import { type Browser, type BrowserContextOptions, chromium, type Page } from 'playwright-core';
-import { builtProgram } from '../support/muster-program.ts';
+import { builtExecutable } from '../support/muster-program.ts';
 import { timeoutMs } from '../support/until.ts';
 import { type MusterHome, startMuster } from './muster-home.ts';
 
@@ -41,7 +41,7 @@ export async function launchBrowser(
   program: 'whole' | 'headless' = 'headless',
 ): Promise<Browser> {
   // With its program, `npm test` has built it once for all.
-  if (builtProgram === undefined) {
+  if (builtExecutable === undefined) {
     const { buildConsole } = await import('../../tools/console/build-console.ts');
     await buildConsole(join(import.meta.dirname, '..', '..', 'dist', 'console'));
   }

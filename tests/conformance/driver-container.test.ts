@@ -12,7 +12,7 @@ import { after, before, describe, type TestContext, test } from 'node:test';
 import { ContainerDriver } from '../../src/drivers/container/container-driver.ts';
 import { ImageStore } from '../../src/drivers/images/image-store.ts';
 import { LoopbackPorts } from '../../src/drivers/network/loopback-ports.ts';
-import { OwnNetworks } from '../../src/drivers/network/network-namespaces.ts';
+import { AttemptNetworks } from '../../src/drivers/network/network-namespaces.ts';
 import type { DriverCapabilities, Launch } from '../../src/drivers/ports.ts';
 import { VolumeDirectories } from '../../src/drivers/process/volumes.ts';
 import { limits } from '../../src/lib/limits.ts';
@@ -20,7 +20,7 @@ import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSystemRandom } from '../../src/lib/system/random.ts';
 import { collectFiles } from '../../src/tasks/files/collect-files.ts';
 import { makeImage, needsBusybox, type TestImage } from '../support/images.ts';
-import { noEngineBecause, startEngine, type TestEngine } from '../support/test-engine.ts';
+import { engineSkipReason, startEngine, type TestEngine } from '../support/test-engine.ts';
 import { startRegistry } from '../support/test-registry.ts';
 import { timeoutMs, until } from '../support/until.ts';
 import { DriverWorld, endSharedWorlds, makeWorld, sharedWorld } from './driver-world.ts';
@@ -28,14 +28,14 @@ import { openScreen } from './screen.ts';
 
 const silent = () => undefined;
 const log = { debug: silent, info: silent, warn: console.warn, error: console.error };
-const missing = noEngineBecause();
+const missing = engineSkipReason();
 let engine: TestEngine;
 
 const subjectWith = (env: () => NodeJS.ProcessEnv, clock = createSystemClock()) => ({
   name: 'container',
   create: (attemptsDirectory: string) =>
     new ContainerDriver({
-      networks: new OwnNetworks(attemptsDirectory),
+      networks: new AttemptNetworks(attemptsDirectory),
       directory: join(attemptsDirectory, 'containers'),
       env: env(),
       volumes: new VolumeDirectories(attemptsDirectory),
@@ -77,7 +77,7 @@ async function start(
   const sha256 = createHash('sha256').update(readFileSync(path)).digest('hex');
   const archive = { sha256, fetch: async () => path };
   const source = { name: './image.tar', isolationLevel: 3, archive };
-  const id = await world.driver.bring(source, () => undefined);
+  const id = await world.driver.pullImage(source, () => undefined);
   const base: Partial<Launch> = { image: id, isolationLevel: 3, env: {} };
   return { world, at: base };
 }
@@ -128,20 +128,20 @@ describe('a container image', { skip: missing ?? false }, () => {
     });
     const fromMember = async () => ({ ...(await sent()), body: Readable.from([body]) });
     const source = { name: '127.0.0.1:9/own/app:1', fromMember };
-    const image = await driver.bring({ ...source, isolationLevel: 3 }, () => undefined);
+    const image = await driver.pullImage({ ...source, isolationLevel: 3 }, () => undefined);
     assert.equal(image, base?.image);
     const { stdout } = await world.run([], { ...base, image });
     assert.equal(stdout, 'its own\n');
     // The driver remembers the image even when no other node has it.
     const alone = { name: source.name, isolationLevel: 3, fromMember: async () => 'nobody has it' };
-    assert.equal(await driver.bring(alone, () => undefined), image);
+    assert.equal(await driver.pullImage(alone, () => undefined), image);
     const evil = Buffer.from(body).fill(7, 5000, 6000);
     const forged = async () => ({
       ...(await sent()),
       digest: `sha256:${'0'.repeat(64)}`,
       body: Readable.from([evil]),
     });
-    const forgedPull = driver.bring(
+    const forgedPull = driver.pullImage(
       { ...source, isolationLevel: 3, fromMember: forged },
       () => undefined,
     );
@@ -150,7 +150,7 @@ describe('a container image', { skip: missing ?? false }, () => {
     const attemptsDirectory = await mkdtemp(join(tmpdir(), 'muster-own-'));
     t.after(() => rm(attemptsDirectory, { recursive: true, force: true }));
     const store = new ImageStore(attemptsDirectory, createSystemClock());
-    await store.bring({ ...source, isolationLevel: 2 }, () => undefined);
+    await store.pullImage({ ...source, isolationLevel: 2 }, () => undefined);
     assert.equal((await store.find(`${source.name}@${base?.image}`))?.digest, base?.image);
     // Another node resolved this name for one account, so the store must not serve the image by
     // name.
@@ -168,9 +168,9 @@ describe('a container image', { skip: missing ?? false }, () => {
     const screen = await openScreen(t, command);
     stdin.write('\n');
     screen.type('trap "echo sa""ved; exit 7" TERM; echo re""ady; while :; do sleep 0.1; done\r');
-    await screen.see(/ready/);
+    await screen.waitFor(/ready/);
     await world.driver.signal(attempt.key, 'SIGTERM');
-    await screen.see(/saved/);
+    await screen.waitFor(/saved/);
     stdin.end(`${(await screen.ended).exitCode}\n`);
     assert.equal((await attempt.exited).exitCode, 7);
   });
@@ -209,7 +209,7 @@ describe('a container image', { skip: missing ?? false }, () => {
     assert.equal(await probe('true'), null);
     assert.match((await probe('echo no luck; exit 3')) ?? '', /status 3: no luck/);
     // Listen inside the attempt's network, as the gateway does.
-    const networks = new OwnNetworks(world.root);
+    const networks = new AttemptNetworks(world.root);
     const server = createServer((socket) => socket.end('found\n'));
     t.after(() => server.close());
     await until('the attempt registers its links', () => networks.linkedNetworks().length > 0);
@@ -372,10 +372,10 @@ describe('a container image', { skip: missing ?? false }, () => {
     const ports = [{ host: 23_456, container: 80 }];
     const server = ['httpd', '-f', '-p', '80', '-h', '/www'];
     const attempt = await world.launch(server, { ...base, network: true, ports });
-    const ownPorts = new LoopbackPorts(createSystemRandom(), new OwnNetworks(world.root));
+    const ownPorts = new LoopbackPorts(createSystemRandom(), new AttemptNetworks(world.root));
     await until(
       'the server responds',
-      async () => (await ownPorts.ask(23_456, timeoutMs, '/a')) === null,
+      async () => (await ownPorts.probe(23_456, timeoutMs, '/a')) === null,
     );
 
     // Neither other programs on the host nor other containers can connect.
@@ -533,8 +533,8 @@ test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodma
   const server = 'hostname -i > address; exec httpd -f -p 80 -h /work';
   const ports = [{ host: 23_457, container: 80 }];
   const served = await world.launch(['sh', '-c', server], { ...base, network: true, ports });
-  const ownPorts = new LoopbackPorts(createSystemRandom(), new OwnNetworks(world.root));
-  const responds = async () => (await ownPorts.ask(23_457, timeoutMs, '/address')) === null;
+  const ownPorts = new LoopbackPorts(createSystemRandom(), new AttemptNetworks(world.root));
+  const responds = async () => (await ownPorts.probe(23_457, timeoutMs, '/address')) === null;
   await until('the server responds', responds);
   const address = readFileSync(join(served.directory, 'work', 'address'), 'utf8').trim();
   const probe = `busybox nc -w 2 ${address} 80 < /dev/null && echo reached || echo nobody`;
@@ -546,7 +546,10 @@ test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodma
   // As with Docker, registries on localhost are accessed without TLS.
   const registry = await startRegistry(t, await makeImage(t, { isOci: true }));
   const bring = (name: string) =>
-    world.driver.bring({ name, isolationLevel: 3, fromMember: async () => '' }, () => undefined);
+    world.driver.pullImage(
+      { name, isolationLevel: 3, fromMember: async () => '' },
+      () => undefined,
+    );
   await assert.rejects(bring(registry.name.replace(':1', ':2')), { code: 'NOT_FOUND' });
 
   // A locally built image can be transferred to another node that uses Podman.
@@ -559,6 +562,6 @@ test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodma
   execFileSync('podman', ['rmi', '--force', id], { env });
   const fromMember = async () => ({ digest, sizeBytes, node: 'nas', body: Readable.from([body]) });
   const source = { name: '127.0.0.1:9/own/app:1', isolationLevel: 3, fromMember };
-  const image = await world.driver.bring(source, () => undefined);
+  const image = await world.driver.pullImage(source, () => undefined);
   assert.equal((await world.run([], { ...base, image })).stdout, 'its own\n');
 });

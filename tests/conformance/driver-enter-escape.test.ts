@@ -28,7 +28,7 @@ async function withImage(t: TestContext, { driver }: DriverWorld, image: TestIma
   return {
     ...sandboxed,
     env: {},
-    image: await driver.bring({ ...source, ...sandboxed }, () => {}),
+    image: await driver.pullImage({ ...source, ...sandboxed }, () => {}),
   };
 }
 

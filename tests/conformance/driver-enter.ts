@@ -100,7 +100,7 @@ export function enterTests(subject: DriverSubject, level: number): void {
       });
       assert.doesNotMatch(command.argv.join(' '), /LD_PRELOAD|evil/);
       const screen = await openScreen(t, command);
-      await screen.see(/in2/);
+      await screen.waitFor(/in2/);
       await screen.ended;
       assert.doesNotMatch(screen.text, /^evil/m);
       await world.driver.signal(attempt.key, 'SIGKILL');
@@ -125,7 +125,7 @@ export function enterTests(subject: DriverSubject, level: number): void {
     await until('the file is mounted', async () => (await attempt.stdout()) === 'mounted\n');
     const command = await world.driver.enter(attempt.key, ['/bin/sh', '-c', 'echo in$((1+1))']);
     const screen = await openScreen(t, command);
-    const [shown] = await screen.see(/evil|in2/);
+    const [shown] = await screen.waitFor(/evil|in2/);
     assert.equal(shown, 'in2');
     await world.driver.signal(attempt.key, 'SIGKILL');
     await attempt.exited;
@@ -176,11 +176,11 @@ export function enterTests(subject: DriverSubject, level: number): void {
       const stdin = await world.driver.stdin(attempt.key);
       const screen = await openScreen(t, command);
       stdin.write('\n');
-      await screen.see(/begun/);
+      await screen.waitFor(/begun/);
       screen.type('\x03');
-      await screen.see(/interrupted/);
+      await screen.waitFor(/interrupted/);
       await world.driver.signal(attempt.key, 'SIGTERM');
-      await screen.see(/saved/);
+      await screen.waitFor(/saved/);
       const { exitCode } = await screen.ended;
       assert.equal(exitCode, 7);
       stdin.end(`${exitCode}\n`);

@@ -4,11 +4,11 @@ import { callTests, commandTests, stdinTests } from './driver-basics.ts';
 import { enterTests } from './driver-enter.ts';
 import { execDriver } from './driver-exec.ts';
 import {
+  defaultLimitTests,
   forgeryTests,
-  nameTests,
   ownUidTests,
   sandboxTests,
-  unlimitedTests,
+  symlinkAttackTests,
 } from './driver-hostile.ts';
 import { leaseTests } from './driver-leases.ts';
 import { limitTests } from './driver-limits.ts';
@@ -36,7 +36,7 @@ describe('the exec driver', () => {
   callTests(execDriver);
   for (const level of levels) {
     processTests(execDriver, level);
-    unlimitedTests(execDriver, level);
+    defaultLimitTests(execDriver, level);
     enterTests(execDriver, level);
   }
   for (const level of levelsForUser(levels)) {
@@ -52,7 +52,7 @@ describe('the exec driver', () => {
   for (const level of limitedLevels) {
     limitTests(execDriver, level);
     ownUidTests(execDriver, level);
-    nameTests(execDriver, level);
+    symlinkAttackTests(execDriver, level);
   }
   adoptionTests(execDriver);
   forgeryTests(execDriver);

@@ -4,7 +4,7 @@ import { type TestContext, test } from 'node:test';
 import { ExecDriver } from '../../src/drivers/process/exec-driver.ts';
 import { toMusterError } from '../../src/lib/errors.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
-import { createSmallDisk, whyNoSmallDisks } from '../support/small-disk.ts';
+import { createSmallDisk, smallDiskSkipReason } from '../support/small-disk.ts';
 import { DriverWorld } from './driver-world.ts';
 
 const silent = () => undefined;
@@ -25,7 +25,7 @@ function worldOn(t: TestContext, disk: ReturnType<typeof createSmallDisk>): Driv
 }
 
 test('a nearly full disk never marks a command as failed before it runs', {
-  skip: whyNoSmallDisks,
+  skip: smallDiskSkipReason,
 }, async (t) => {
   const disk = createSmallDisk(16);
   const world = worldOn(t, disk);
@@ -53,7 +53,7 @@ test('a nearly full disk never marks a command as failed before it runs', {
 });
 
 test("an attempt that exhausts the disk's inodes is killed", {
-  skip: whyNoSmallDisks,
+  skip: smallDiskSkipReason,
 }, async (t) => {
   const disk = createSmallDisk(64, 12_000);
   const world = worldOn(t, disk);

@@ -117,7 +117,7 @@ export function ownUidTests(subject: DriverSubject, level: number): void {
  * Registers tests of the defaults that protect the daemon and the node from attempts without
  * limits.
  */
-export function unlimitedTests(subject: DriverSubject, level: number): void {
+export function defaultLimitTests(subject: DriverSubject, level: number): void {
   const title = (text: string) => `${subject.name}, level ${level}: ${text}`;
   const atLevel: Partial<Launch> = { isolationLevel: level };
 
@@ -152,7 +152,7 @@ export function unlimitedTests(subject: DriverSubject, level: number): void {
  * daemon reads and writes the attempt directory as root, both while the attempt runs and
  * afterwards.
  */
-export function nameTests(subject: DriverSubject, level: number): void {
+export function symlinkAttackTests(subject: DriverSubject, level: number): void {
   const atLevel = launchAt(level);
   const title = (text: string) => `${subject.name}, level ${level}: ${text}`;
 

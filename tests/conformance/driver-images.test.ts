@@ -46,7 +46,7 @@ function bring(
   source: Source,
   onProgress: (progress: string) => void = () => {},
 ) {
-  return driver.bring({ ...source, isolationLevel: 2 }, onProgress);
+  return driver.pullImage({ ...source, isolationLevel: 2 }, onProgress);
 }
 
 /** Starts a driver. A test that inspects the image store or its downloads must pass `makeWorld`. */
@@ -320,7 +320,7 @@ describe('an image in a sandbox', () => {
     const other = storeOf('other');
     const registry = await startRegistry(t, await makeImage(t, { isOci: true }));
     const name = `${registry.name}@${registry.digest}`;
-    await nas.bring({ name, isolationLevel: 2 }, silent);
+    await nas.pullImage({ name, isolationLevel: 2 }, silent);
     registry.fault = 'busy';
     await assert.rejects(bring(world, { name, fromMember: async () => 'nobody has it' }), {
       details: /nobody has it$/,
@@ -356,7 +356,7 @@ describe('an image in a sandbox', () => {
       find: (it: string) => driver.findImage(it),
       pack: (it: string) => driver.packImage(it),
     };
-    await other.bring({ name, isolationLevel: 2, fromMember: () => from(second) }, silent);
+    await other.pullImage({ name, isolationLevel: 2, fromMember: () => from(second) }, silent);
     assert.equal(await other.find(name.replace(/\w{4}$/, '0000')), null);
   });
 
@@ -367,7 +367,7 @@ describe('an image in a sandbox', () => {
     t.after(() => rm(directory, { recursive: true, force: true }));
     const machine = new ImageStore(directory, createSystemClock());
     const registry = await startRegistry(t, await makeImage(t, { isOci: true }));
-    await machine.bring({ name: registry.name, isolationLevel: 2 }, silent);
+    await machine.pullImage({ name: registry.name, isolationLevel: 2 }, silent);
     const found = await machine.find(registry.name);
     assert.equal(found?.digest, registry.digest);
     const fromMember = async () => ({

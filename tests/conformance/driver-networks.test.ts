@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { LoopbackPorts } from '../../src/drivers/network/loopback-ports.ts';
-import { OwnNetworks } from '../../src/drivers/network/network-namespaces.ts';
+import { AttemptNetworks } from '../../src/drivers/network/network-namespaces.ts';
 import { ExecDriver } from '../../src/drivers/process/exec-driver.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSystemRandom } from '../../src/lib/system/random.ts';
@@ -36,7 +36,7 @@ async function rig(t: TestContext) {
   t.after(() => removeRoot(root));
   const silent = () => undefined;
   const log = { debug: silent, info: silent, warn: silent, error: silent };
-  const networks = new OwnNetworks(join(root, 'home'));
+  const networks = new AttemptNetworks(join(root, 'home'));
   const driver = new ExecDriver({
     attemptsDirectory: root,
     clock: createSystemClock(),
@@ -46,7 +46,7 @@ async function rig(t: TestContext) {
   const world = new DriverWorld(root, driver);
   const capabilities = await world.start();
   t.after(() => world.end());
-  const ports = new LoopbackPorts(createSystemRandom(), new OwnNetworks(join(root, 'home')));
+  const ports = new LoopbackPorts(createSystemRandom(), new AttemptNetworks(join(root, 'home')));
   const serve = async (address: string, network = false) => {
     const { http: host = 0 } = await ports.choose({ http: {} });
     const attempt = await world.launch(['python3', '-c', server, address], {
@@ -56,7 +56,7 @@ async function rig(t: TestContext) {
     });
     await until(
       `the server responds on ${address}`,
-      async () => (await ports.ask(host, 5000, '/')) === null,
+      async () => (await ports.probe(host, 5000, '/')) === null,
     );
     return { host, attempt };
   };
@@ -101,7 +101,7 @@ test('a server on any address is reachable only through its node', options, asyn
     await world.driver.signal(attempt.key, 'SIGKILL');
     await attempt.exited;
   }
-  assert.match((await ports.ask(first.host, 5000)) ?? '', /ECONNREFUSED|nothing is listening/);
+  assert.match((await ports.probe(first.host, 5000)) ?? '', /ECONNREFUSED|nothing is listening/);
 });
 
 test('network access allows outbound connections but no inbound ones', options, async (t) => {

@@ -10,9 +10,9 @@ import { until } from '../support/until.ts';
 import { DaemonProcess } from './driver-daemon-process.ts';
 import { memoryEater } from './driver-limits.ts';
 import {
+  addSharedCleanup,
   type DriverSubject,
   DriverWorld,
-  endWithSharedWorlds,
   type LaunchedAttempt,
   launchAt,
   makeRoot,
@@ -100,10 +100,7 @@ function registerRestartCases(
 }
 
 async function restartDaemon(subject: DriverSubject, level: number, all: readonly RestartCase[]) {
-  const { daemon, successor } = await makeDaemonAndSuccessor(
-    { after: endWithSharedWorlds },
-    subject,
-  );
+  const { daemon, successor } = await makeDaemonAndSuccessor({ after: addSharedCleanup }, subject);
   const levels = await daemon.waitForEvent('ready');
   if (!Array.isArray(levels) || !levels.includes(level)) return null;
   const prepared = await Promise.all(

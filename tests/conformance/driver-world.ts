@@ -211,7 +211,7 @@ async function startWorld(subject: DriverSubject): Promise<DriverWorld> {
 
 const cleaners: (() => Promise<void>)[] = [];
 /** Registers cleanup of another shared resource, to be run by `endSharedWorlds`. */
-export const endWithSharedWorlds = (clean: () => Promise<void>) => void cleaners.push(clean);
+export const addSharedCleanup = (clean: () => Promise<void>) => void cleaners.push(clean);
 
 export async function endSharedWorlds(): Promise<void> {
   for (const clean of cleaners.splice(0)) await clean();

@@ -73,7 +73,7 @@ async function listen(port: number): Promise<void> {
     clock,
     log: silent,
     handlers: { renew: async ({ csr_pem: csr }) => ({ certificate_pem: `renewed ${csr}` }) },
-    measured: (nodeId) => measurements.push(nodeId),
+    onMetrics: (nodeId) => measurements.push(nodeId),
     registered: () => [],
   });
   await server.start();

@@ -19,9 +19,9 @@ test('a shell gets its own terminal of the requested size', async (t) => {
 test('resizing takes effect immediately and sends SIGWINCH to the foreground program', async (t) => {
   const waiting = 'trap "stty size" WINCH; echo ready; while :; do sleep 0.2; done';
   const screen = await openScreen(t, { argv: ['/bin/sh', '-c', waiting] });
-  await screen.see(/ready/);
+  await screen.waitFor(/ready/);
   screen.pty.resize({ columns: 133, rows: 41 });
-  await screen.see(/41 133/);
+  await screen.waitFor(/41 133/);
 });
 
 test('Ctrl-C interrupts the foreground job but not the shell, and job control works', async (t) => {
@@ -30,22 +30,22 @@ test('Ctrl-C interrupts the foreground job but not the shell, and job control wo
   screen.type(`sleep ${seconds}\r`);
   await until('sleep is running', async () => (await pidsWith(seconds)).length === 1);
   screen.type('\x03');
-  await screen.see(/\^C\s+\$ $/);
+  await screen.waitFor(/\^C\s+\$ $/);
   screen.type('echo status $?\r');
-  await screen.see(/status 130/);
+  await screen.waitFor(/status 130/);
   screen.type("sh -c 'echo on; exec cat'\r");
-  await screen.see(/\non\r/);
+  await screen.waitFor(/\non\r/);
   screen.type('hello\r');
-  await screen.see(/hello[^]*hello/);
+  await screen.waitFor(/hello[^]*hello/);
   screen.type('\x1a');
-  await screen.see(/Stopped[^]*\$ $/);
+  await screen.waitFor(/Stopped[^]*\$ $/);
   assert.match(await screen.run('jobs'), /Stopped +sh/);
   screen.type('fg\r');
-  await screen.see(/\nsh -c/);
+  await screen.waitFor(/\nsh -c/);
   screen.type('again\r');
-  await screen.see(/again[^]*again/);
+  await screen.waitFor(/again[^]*again/);
   screen.type('\x04');
-  await screen.see(/\$ $/);
+  await screen.waitFor(/\$ $/);
   assert.equal(await screen.run('echo back'), 'back');
 });
 
@@ -65,7 +65,7 @@ test('text passed on an extra descriptor is readable and does not leak to childr
     argv: ['/bin/sh', '-c', 'cat <&3; exec 3<&-; exec sh -i'],
     descriptors: [{ kind: 'text', text: "it's here\n" }],
   });
-  await screen.see(/it's here/);
+  await screen.waitFor(/it's here/);
   assert.doesNotMatch(await screen.run('ls -l /proc/self/fd'), /3 -> [^/]/);
 });
 
@@ -81,7 +81,7 @@ test('the exit code or signal is reported', async (t) => {
 test('all output is delivered when a command exits', async (t) => {
   const screen = await openScreen(t, { argv: ['/bin/sh', '-c', 'seq 1 20000; echo end'] });
   await screen.ended;
-  await screen.see(/\n20000\r\nend\r\n/);
+  await screen.waitFor(/\n20000\r\nend\r\n/);
 });
 
 test('closing kills all processes, even those that ignore signals or left the session', async (t) => {
@@ -107,7 +107,7 @@ test('a terminal and its processes end when the daemon dies', async (t) => {
 
 test('unread output blocks the program instead of growing a buffer', async (t) => {
   const screen = await openScreen(t, { argv: ['/bin/sh', '-c', 'echo pid $$; exec yes'] });
-  const [, pid = ''] = await screen.see(/pid (\d+)/);
+  const [, pid = ''] = await screen.waitFor(/pid (\d+)/);
   screen.pty.output.pause();
   // Fields 14 and 15 of /proc/PID/stat are CPU times, which stop increasing while the process is
   // blocked.
@@ -134,10 +134,10 @@ test('input that arrives faster than it is read is not lost and does not block o
       'stty raw -echo; echo ready; sleep 0.3; head -c 1000000 | sha256sum; exec cat',
     ],
   });
-  await screen.see(/ready/);
+  await screen.waitFor(/ready/);
   const typed = 'x'.repeat(1_000_000);
   screen.type(typed);
-  await screen.see(new RegExp(createHash('sha256').update(typed).digest('hex')));
+  await screen.waitFor(new RegExp(createHash('sha256').update(typed).digest('hex')));
 });
 
 test('a missing program exits with status 127', async (t) => {

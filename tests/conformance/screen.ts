@@ -42,7 +42,7 @@ export class Screen {
   async run(command: string): Promise<string> {
     const marker = randomUUID().slice(0, 8);
     this.type(`echo "$((40+2))${marker}"; ${command}; echo "$((1+1))${marker}"\r`);
-    const [, printed = ''] = await this.see(
+    const [, printed = ''] = await this.waitFor(
       new RegExp(`42${marker}\\r?\\n([^]*?)2${marker}\\r?\\n`),
     );
     return printed.replaceAll('\r', '').trimEnd();
@@ -53,7 +53,7 @@ export class Screen {
    * a response, and matching it would let a test type while the shell is still configuring its
    * terminal.
    */
-  async see(pattern: RegExp): Promise<RegExpExecArray> {
+  async waitFor(pattern: RegExp): Promise<RegExpExecArray> {
     const timeout = Promise.withResolvers<never>();
     const timer = setTimeout(
       () =>

@@ -5,7 +5,7 @@ import { mkdir, readdir, utimes, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { LoopbackPorts } from '../../src/drivers/network/loopback-ports.ts';
-import { OwnNetworks } from '../../src/drivers/network/network-namespaces.ts';
+import { AttemptNetworks } from '../../src/drivers/network/network-namespaces.ts';
 import { ExecDriver } from '../../src/drivers/process/exec-driver.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSystemRandom } from '../../src/lib/system/random.ts';
@@ -16,7 +16,7 @@ import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 import { Worker } from '../../src/tasks/node/worker.ts';
 import type { WorkerDeps } from '../../src/tasks/node/worker-deps.ts';
 import { makeImage, needsBusybox } from '../support/images.ts';
-import { createSmallDisk, whyNoSmallDisks } from '../support/small-disk.ts';
+import { createSmallDisk, smallDiskSkipReason } from '../support/small-disk.ts';
 import { startRegistry } from '../support/test-registry.ts';
 import { until } from '../support/until.ts';
 import { makeRoot, removeRoot } from './driver-world.ts';
@@ -50,7 +50,7 @@ class Rig {
       driver,
       directories: new FileAttemptDirectories({ root, clock }),
       gpus: { access: () => ({ devices: [], env: {} }) },
-      ports: new LoopbackPorts(createSystemRandom(), new OwnNetworks(root)),
+      ports: new LoopbackPorts(createSystemRandom(), new AttemptNetworks(root)),
       // No task in these tests transfers files to or from a controller.
       files: {} as WorkerDeps['files'],
       clock,
@@ -63,7 +63,7 @@ class Rig {
         fetch: async () => {},
         store: (...args) => this.store(...args),
       }),
-      wayToRegion: async () => ({
+      requestRegionAccess: async () => ({
         node: 'nas',
         node_id: 'nas',
         host: 'nas',
@@ -278,7 +278,7 @@ describe('a worker', () => {
   });
 
   test('reports a full disk immediately and marks the attempt lost', {
-    skip: whyNoSmallDisks,
+    skip: smallDiskSkipReason,
   }, async (t) => {
     const disk = createSmallDisk(16);
     const rig = new Rig(disk.directory);

@@ -350,7 +350,7 @@ describe('a LAN that blocks all multicast', () => {
     const { exitCode, stderr } = await node.muster(['join', '--yes']);
     assert.equal(exitCode, 6);
     assert.match(stderr, /listened on eth0 \(10\.77\.0\.\d+\)/);
-    assert.match(stderr, /muster join ADDRESS\|CODE/);
+    assert.match(stderr, /muster join ADDRESS or muster join CODE/);
   });
 
   test('joining by address works: the controller prints the request, and beacons use unicast', async () => {

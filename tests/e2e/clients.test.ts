@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import { buildCudaStandIn } from '../support/cuda-stand-in.ts';
+import { buildFakeCuda } from '../support/cuda-stand-in.ts';
 import { rustEnvironment } from '../support/rust-environment.ts';
 import { until } from '../support/until.ts';
 import type { Running } from './support/execute.ts';
@@ -202,7 +202,7 @@ describe('client libraries', () => {
   useTestBed(async (bed) => {
     first = await bed.node('first');
     const gpus = await FakeGpus.plugIn(first.machine);
-    cudaFails = await buildCudaStandIn(first.machine.directory);
+    cudaFails = await buildFakeCuda(first.machine.directory);
     const driver = { PATH: gpus.path, LD_LIBRARY_PATH: first.machine.directory };
     await first.up({ env: { ...lend.env, ...driver } });
     nas = await bed.node('nas');

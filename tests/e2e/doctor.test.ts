@@ -170,7 +170,7 @@ describe('muster doctor', () => {
     await blocker(
       lone,
       'interfaces',
-      /known? .*172\.17\.0\.1.* cannot reach: the address is on docker0/,
+      /advertises 172\.17\.0\.1.* cannot reach: the address is on docker0/,
     );
     await lone.stop();
   });

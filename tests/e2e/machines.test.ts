@@ -117,7 +117,7 @@ describe('machines and their GPUs', () => {
       'the PID is written',
       async () => Number(await readFile(pidFile, 'utf8')) || undefined,
     );
-    await gpus.runs([pid]);
+    await gpus.setProcesses([pid]);
     await untilGpus(
       'the process is attributed to the task',
       ([gpu]) => gpu?.processes?.[0]?.task_id === first,
@@ -125,17 +125,17 @@ describe('machines and their GPUs', () => {
     const [gpu] = await table();
     assert.deepEqual(gpu?.reserved_by.map(({ task_id: id }) => id).sort(), [first, second].sort());
     assert.equal((await rig.task(third)).state, 'queued');
-    await gpus.runs([]);
+    await gpus.setProcesses([]);
     await Promise.all([first, second].map(cancel));
     await rig.untilTask(third, 'has run', ({ state }) => state === 'completed');
   });
 
   test('GPU memory used by another program is not allocated until it is freed', async () => {
-    await gpus.show(['3090', '1070'], 2000);
+    await gpus.setGpus(['3090', '1070'], 2000);
     await untilGpus('the GPU memory is full', ([gpu]) => (gpu?.memory_free_bytes ?? 0) < 2 ** 31);
     const waiting = await rig.submit(['--gpu-memory', '12g'], 'true');
     assert.equal((await rig.task(waiting)).state, 'queued');
-    await gpus.show(['3090', '1070']);
+    await gpus.setGpus(['3090', '1070']);
     await rig.untilTask(waiting, 'has run', ({ state }) => state === 'completed');
   });
 
@@ -150,13 +150,13 @@ describe('machines and their GPUs', () => {
   });
 
   test('a GPU that falls off the bus is shown as lost and gets no work', async () => {
-    await gpus.show(['3090']);
+    await gpus.setGpus(['3090']);
     await untilGpus('the GPU is lost', ([, gpu]) => gpu?.state === 'lost');
     assert.match(await rig.expect('status'), /^GPUS +0 of 1 reserved$/m);
     const { exitCode, stderr } = await rig.muster(['run', '--gpus', '2', '--', 'true']);
     assert.equal(exitCode, 1);
     assert.match(stderr, /gpu-kind – needs 2 GPUs alone; usable GPUs on the node: 1/);
-    await gpus.show(['3090', '1070']);
+    await gpus.setGpus(['3090', '1070']);
     await untilGpus('the GPU is back', ([, gpu]) => gpu?.state === 'ok');
   });
 });

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import type { StatusView } from '../../src/cluster/api.ts';
 import type { NodeView } from '../../src/cluster/nodes/api.ts';
-import { attemptsElsewhere } from '../../src/platform/store/data-directory.ts';
+import { externalAttemptsDirectory } from '../../src/platform/store/data-directory.ts';
 import type { TaskView } from '../../src/tasks/api/tasks.ts';
 import { until } from '../support/until.ts';
 import { cloneMuster } from './support/clone.ts';
@@ -278,7 +278,11 @@ describe('a new user with a fresh clone', () => {
     assert.equal((await muster(['down'], { env: localNodeEnv })).exitCode, 0);
     await untilNothingRuns();
     await assert.rejects(readFile(join(home, 'muster.pid')), { code: 'ENOENT' });
-    assert.equal(existsSync(attemptsElsewhere(home)), false, 'no attempt directories remain');
+    assert.equal(
+      existsSync(externalAttemptsDirectory(home)),
+      false,
+      'no attempt directories remain',
+    );
   });
 
   test('two nodes run on the default ports when bound to different addresses', async () => {

@@ -55,17 +55,17 @@ async function runningTask(command: string): Promise<string> {
 test('muster attach to a remote attempt forwards resizes, Ctrl-C and the exit code', async (t) => {
   const id = await runningTask('echo mine >file; sleep 600');
   const screen = await runInTerminal(t, controller, 'attach', id);
-  await screen.see(/\$ $/);
+  await screen.waitFor(/\$ $/);
   screen.type('tty; stty size; cat file; test -w "$(tty)" && echo its own\r');
-  await screen.see(/\/dev\/pts\/\d+\s+30 90\s+mine\s+its own/);
+  await screen.waitFor(/\/dev\/pts\/\d+\s+30 90\s+mine\s+its own/);
   screen.pty.resize({ columns: 111, rows: 33 });
   // Wait for output from the foreground process. An earlier Ctrl-C would go to the shell.
   screen.type('sh -c "echo up$((40+2)); exec sleep 100"\r');
-  await screen.see(/up42/);
+  await screen.waitFor(/up42/);
   screen.type('\x03');
-  await screen.see(/\^C/);
+  await screen.waitFor(/\^C/);
   screen.type('stty size; exit 9\r');
-  await screen.see(/33 111/);
+  await screen.waitFor(/33 111/);
   assert.equal((await screen.ended).exitCode, 9);
 });
 
@@ -74,13 +74,13 @@ test('muster run -it keeps the program running when the connection is lost', asy
   const script = 'while read -r line; do echo "$((++n)) $line"; stty size; done; exit 6';
   const first = await runInTerminal(t, controller, ...run, 'bash', '-c', script);
   first.type('one\r');
-  await first.see(/1 one\s+30 90/);
+  await first.waitFor(/1 one\s+30 90/);
   await first.pty.close();
   const again = await runInTerminal(t, controller, 'attach', 'talk');
-  await again.see(/1 one/);
+  await again.waitFor(/1 one/);
   again.pty.resize({ columns: 111, rows: 33 });
   again.type('two\r');
-  await again.see(/2 two/);
+  await again.waitFor(/2 two/);
   again.type('\x04');
   assert.equal((await again.ended).exitCode, 6);
   // The client exits with the task's exit code.
@@ -96,9 +96,9 @@ test('muster run -it keeps the program running when the connection is lost', asy
 test('Ctrl-C on a job array asks for confirmation, and declining leaves it running', async (t) => {
   const array = ['run', '--array', '1-2', '--', 'sh', '-c', 'echo go; sleep 600'] as const;
   const screen = await runInTerminal(t, controller, ...array);
-  await screen.see(/has 2 tasks/);
+  await screen.waitFor(/has 2 tasks/);
   screen.type('\x03');
-  await screen.see(/cancel all tasks of g\d+\?/);
+  await screen.waitFor(/cancel all tasks of g\d+\?/);
   screen.type('n\r');
   await screen.ended;
   const [, id = ''] = /detached; the job array keeps running.* (g\d+)/.exec(screen.text) ?? [];

@@ -11,7 +11,7 @@ import {
 import { encode, type WireType } from '../../src/cluster/gossip/model/wire/struct.ts';
 import { concatBytes, copyOf } from '../../src/lib/bytes.ts';
 import { SeededRandom } from '../sim/membership-network.ts';
-import { effort, seed } from '../support/soak.ts';
+import { iterationMultiplier, seed } from '../support/soak.ts';
 
 /** One empty but well-formed request for each command. */
 const samples = Object.entries(requestBodies).map(([command, body]) => {
@@ -24,7 +24,7 @@ const samples = Object.entries(requestBodies).map(([command, body]) => {
 test(`mutated requests are decoded, rejected or left incomplete (MUSTER_TEST_SEED=${seed})`, () => {
   const random = new SeededRandom(seed);
   const seen = { request: 0, unknown: 0, problem: 0 };
-  for (let round = 0; round < 20_000 * effort; round++) {
+  for (let round = 0; round < 20_000 * iterationMultiplier; round++) {
     const bytes = copyOf(samples[random.uint32() % samples.length] ?? new Uint8Array(0));
     for (let edits = random.uint32() % 4; edits > 0; edits--) {
       const value = [0xc0, 0xdb, 0xdd, 0xdf, 0x91, random.uint32()][random.uint32() % 6] ?? 0;
@@ -69,7 +69,7 @@ test('an endless request is rejected at the size limit', () => {
 test(`event filters tolerate arbitrary text (MUSTER_TEST_SEED=${seed})`, () => {
   const random = new SeededRandom(seed);
   const tokens = ['*', 'user', ':', ',', 'member-join', 'query', ' ', '\0', 'x'];
-  for (let round = 0; round < 5000 * effort; round++) {
+  for (let round = 0; round < 5000 * iterationMultiplier; round++) {
     const count = random.uint32() % 12;
     const text = Array.from({ length: count }, () => tokens[random.uint32() % tokens.length]).join(
       '',

@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import { Beacon } from '../../src/cluster/discovery/model/beacon.ts';
 import {
   type BeaconCrypto,
-  type BeaconSeal,
+  type BeaconSigner,
   encodeBeacon,
   openBeacon,
 } from '../../src/cluster/discovery/model/codec.ts';
@@ -20,7 +20,7 @@ const permissiveCrypto: BeaconCrypto = {
   hmacSha256: () => new Uint8Array(32),
   verify: () => true,
 };
-const seal: BeaconSeal = {
+const seal: BeaconSigner = {
   crypto: permissiveCrypto,
   sign: () => new Uint8Array(64),
   proofKeys: [new Uint8Array(32)],
@@ -85,7 +85,7 @@ export function checkBeacon(input: Uint8Array): boolean {
         nodeId: 'd'.repeat(32),
         publicKey,
         cluster: () => cluster,
-        seal: () => seal,
+        signer: () => seal,
         facts: () => record,
         card: () => null,
       },
@@ -106,6 +106,6 @@ export function checkBeacon(input: Uint8Array): boolean {
   beacon.tick({ now: 20_000, wallNow });
   beacon.receive({ now: 20_000, wallNow }, { host: '10.0.0.9', port: 47_101 }, 'unicast', input);
   for (const { bytes } of beacon.drain()) assert.ok(bytes.length <= limits.beaconBytesMax);
-  assert.ok(beacon.neighbours(20_000).length + beacon.strangers(20_000).length <= 1);
+  assert.ok(beacon.neighbours(20_000).length + beacon.unknownPeers(20_000).length <= 1);
   return opened.kind !== 'dropped';
 }

@@ -1,6 +1,6 @@
 /**
  * Seed corpora for the fuzz targets: small, valid inputs for each parser. Regression inputs are in
- * `found`.
+ * `regressionInputs`.
  */
 import { formatApiKey } from '../../src/accounts/model/api-key.ts';
 import { encodeJoinCode } from '../../src/cluster/enrolment/model/join-code.ts';
@@ -225,7 +225,7 @@ export const archives: readonly string[] = [
 export const texts: readonly string[] = ['nas', 'a b', 'ä€😀'];
 
 /** Inputs that once exposed a bug, by target name. Each must be rejected. */
-export const found: readonly (readonly [target: string, input: string])[] = [
+export const regressionInputs: readonly (readonly [target: string, input: string])[] = [
   ['task specs', JSON.stringify({ command: ['x'], outputs: ['a\n/../../etc/passwd'] })],
   ['control link messages', `{"message_type":${'['.repeat(50_000)}${']'.repeat(50_000)}}`],
   [

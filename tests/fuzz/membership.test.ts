@@ -20,7 +20,7 @@ import { StreamDecoder, type StreamMessage } from '../../src/cluster/gossip/mode
 import { encodeMessage } from '../../src/cluster/gossip/model/wire/struct.ts';
 import { copyOf } from '../../src/lib/bytes.ts';
 import { SeededRandom } from '../sim/membership-network.ts';
-import { effort, seed } from '../support/soak.ts';
+import { iterationMultiplier, seed } from '../support/soak.ts';
 
 const captured: Record<
   'plain' | 'compressed',
@@ -91,7 +91,7 @@ test(`mutated Serf packets neither crash a node nor exhaust its memory (MUSTER_T
   const serf = newSerf(open, random);
   const packets = [...captured.plain.packets, ...captured.compressed.packets].map(bytesOf);
   let now = 0;
-  for (let i = 0; i < 30_000 * effort; i++) {
+  for (let i = 0; i < 30_000 * iterationMultiplier; i++) {
     const packet = packets[random.uint32() % packets.length] ?? new Uint8Array(0);
     now += random.uint32() % 5;
     const bytes = random.uint32() % 5 === 0 ? packet : mutate(packet, random);
@@ -167,7 +167,7 @@ test(`mutated streams are decoded, rejected or left incomplete (MUSTER_TEST_SEED
   const streams = [...captured.plain.streams, ...captured.compressed.streams].map(bytesOf);
   const serf = newSerf(open, random);
   let problems = 0;
-  for (let i = 0; i < 3000 * effort; i++) {
+  for (let i = 0; i < 3000 * iterationMultiplier; i++) {
     const bytes = mutate(streams[random.uint32() % streams.length] ?? new Uint8Array(0), random);
     const decoder = new StreamDecoder(open);
     let message: StreamMessage | undefined;
@@ -195,7 +195,7 @@ test('a stream that declares gigabytes is rejected at its header', () => {
 
 test(`tags, snapshots and expressions tolerate arbitrary text (MUSTER_TEST_SEED=${seed})`, () => {
   const random = new SeededRandom(seed);
-  for (let i = 0; i < 5000 * effort; i++) {
+  for (let i = 0; i < 5000 * iterationMultiplier; i++) {
     const bytes = garbage(random);
     decodeTags(bytes);
     decodeTags(Uint8Array.of(255, ...bytes));

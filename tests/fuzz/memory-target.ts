@@ -10,7 +10,7 @@ import {
   readHeader,
   viewOf,
 } from '../../src/memory/model/frames.ts';
-import { Answers } from '../../src/memory/model/outgoing.ts';
+import { ResponseBuffer } from '../../src/memory/model/outgoing.ts';
 import { Regions } from '../../src/memory/model/regions.ts';
 import { MemorySession } from '../../src/memory/model/session.ts';
 
@@ -28,7 +28,7 @@ export const memorySamples: readonly string[] = [
 ];
 
 const lentBytes = 64 << 20;
-const answers = new Answers();
+const answers = new ResponseBuffer();
 
 /** Feeds the chunks to a new session and returns its concatenated responses. */
 function responsesTo(chunks: readonly Uint8Array[]): Buffer {
@@ -50,13 +50,13 @@ function responsesTo(chunks: readonly Uint8Array[]): Buffer {
     identify: (_: string, done: (code: number) => void) => done(memoryErrors.DENIED),
     route: (_: unknown, done: (code: number) => void) => done(memoryErrors.NOTFOUND),
     canAsk: true,
-    askOthers: (_head: unknown, _payload: unknown, done: (code: number) => void) =>
+    forward: (_head: unknown, _payload: unknown, done: (code: number) => void) =>
       done(memoryErrors.NOTFOUND),
   };
   const session = new MemorySession({ regions, guide, answers, wire }, 'key:ci', true);
   for (const chunk of chunks) {
     if (!isEnded) session.received(chunk, 0);
-    assert.ok(regions.usedBytes <= lentBytes && session.keptBytes <= 1 << 20);
+    assert.ok(regions.usedBytes <= lentBytes && session.bufferedBytes <= 1 << 20);
   }
   session.closed();
   return Buffer.concat(output);

@@ -3,12 +3,12 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import { Worker } from 'node:worker_threads';
-import { effort, seed } from '../support/soak.ts';
-import { found } from './corpora.ts';
+import { iterationMultiplier, seed } from '../support/soak.ts';
+import { regressionInputs } from './corpora.ts';
 import { targets } from './targets.ts';
 
 /** Number of inputs per target. */
-const inputCount = 300 * effort;
+const inputCount = 300 * iterationMultiplier;
 /** An input that takes longer than this counts as a hang, even on a busy host. */
 const hangMs = 60_000;
 /** Heap limit of the worker thread. A parser that exceeds it does not bound its input. */
@@ -53,7 +53,7 @@ for (const target of targets) {
 }
 
 test('regression inputs are rejected', async () => {
-  for (const [name, input] of found) {
+  for (const [name, input] of regressionInputs) {
     const target = targets.find((each) => each.name === name);
     assert.equal(await target?.check(encode(input)), false, name);
   }

@@ -17,9 +17,9 @@ import { readPeerCertificate } from '../../src/cluster/pki/model/certificates.ts
 import { parseRunnerClaim, parseRunnerReport } from '../../src/drivers/process/runner.ts';
 import { BodyReader } from '../../src/gateway/model/body-reader.ts';
 import { ClientHelloReader } from '../../src/gateway/model/client-hello.ts';
-import { HeadProblem, readRequest } from '../../src/gateway/model/http1.ts';
+import { HeadError, readRequest } from '../../src/gateway/model/http1.ts';
 import { readMdns } from '../../src/gateway/model/mdns.ts';
-import { forReplica } from '../../src/gateway/model/upstream-request.ts';
+import { upstreamRequestHead } from '../../src/gateway/model/upstream-request.ts';
 import { parseDuration } from '../../src/lib/duration.ts';
 import { MusterError } from '../../src/lib/errors.ts';
 import { limits } from '../../src/lib/limits.ts';
@@ -224,11 +224,11 @@ function checkPrintable(input: Uint8Array): boolean {
  */
 function checkRequest(input: Uint8Array): boolean {
   const request = readRequest(Buffer.from(input).toString('latin1'));
-  if (request instanceof HeadProblem) return false;
-  const passed = forReplica(request, { address: '10.0.0.1' });
+  if (request instanceof HeadError) return false;
+  const passed = upstreamRequestHead(request, { address: '10.0.0.1' });
   assert.equal(passed.indexOf('\r\n\r\n'), passed.length - 4);
   const again = readRequest(passed.slice(0, -4));
-  assert.ok(!(again instanceof HeadProblem), passed);
+  assert.ok(!(again instanceof HeadError), passed);
   const { method, target, framing } = request;
   assert.deepEqual(
     { method, target, framing },

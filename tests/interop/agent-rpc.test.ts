@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
 import { type ClusterNode, startNode } from '../../src/cluster/gossip/memberlist.ts';
-import { musterProgram } from '../support/muster-program.ts';
+import { musterCommand } from '../support/muster-program.ts';
 import { timeoutMs, until } from '../support/until.ts';
 
 const run = promisify(execFile);
@@ -187,7 +187,7 @@ describe('the serf CLI against the daemon', () => {
   before(async () => {
     const ports = ['--http-port', '0', '--link-port', '0', '--gossip-port', '0'];
     const flags = ['--bind', '127.0.3.4', '--name', 'nas', '--agent-rpc', '0'];
-    const [program, ...entry] = musterProgram;
+    const [program, ...entry] = musterCommand;
     const args = [...entry, '__daemon', ...flags, ...ports];
     const env = {
       ...process.env,

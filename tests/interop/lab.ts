@@ -8,7 +8,7 @@ import type { NodeOptions } from '../../src/cluster/gossip/memberlist.ts';
 import type { Machine } from '../e2e/support/machine.ts';
 import { TestBed } from '../e2e/support/test-bed.ts';
 import { until } from '../support/until.ts';
-import type { Call, Told } from './node-process.ts';
+import type { Call, NodeProcessMessage } from './node-process.ts';
 
 const run = promisify(execFile);
 /** Timeout for the `serf` CLI, which hangs forever if its agent has just exited. */
@@ -20,7 +20,7 @@ const isInstalled = (program: string) =>
   );
 
 /** Returns the reason to skip the tests on this machine, or false if they can run. */
-export function whyNoLab(): string | false {
+export function labSkipReason(): string | false {
   if (process.getuid?.() !== 0) return 'needs root, for network namespaces';
   if (!['ip', 'nft', 'nsenter'].every(isInstalled))
     return 'needs iproute2, nftables and util-linux';
@@ -39,7 +39,7 @@ export interface LabMember {
   setTag(name: string, value: string): Promise<void>;
   sendEvent(name: string, payload: string): Promise<void>;
   /** Sends a query and returns the acks and responses by node name. */
-  query(name: string, payload: string, extra?: QueryExtra): Promise<QueryAnswers>;
+  query(name: string, payload: string, extra?: QueryExtra): Promise<LabQueryResult>;
   leave(): Promise<void>;
   signal(signal: 'SIGKILL' | 'SIGSTOP' | 'SIGCONT'): Promise<void>;
   readonly ended: Promise<void>;
@@ -51,7 +51,7 @@ export interface QueryExtra {
   readonly relayFactor?: number;
 }
 
-export interface QueryAnswers {
+export interface LabQueryResult {
   readonly acks: readonly string[];
   readonly responses: ReadonlyMap<string, string>;
 }
@@ -94,7 +94,9 @@ export class Lab {
   /** Partitions these hosts from the rest, or heals that partition. */
   async separate(hosts: readonly number[], isPartitioned: boolean): Promise<void> {
     const machines = hosts.map((host) => this.#host(host));
-    await (isPartitioned ? this.#bed.lan.separate(machines) : this.#bed.lan.reunite(machines));
+    await (isPartitioned
+      ? this.#bed.lan.separate(machines)
+      : this.#bed.lan.healSeparation(machines));
   }
 
   /**
@@ -123,7 +125,7 @@ export class Lab {
     );
     const member = new OurMember(child, name, address);
     child.send({ ...options, name, host: address });
-    await member.happening(`${name} starts`, ([label]) => label === 'started');
+    await member.untilEvent(`${name} starts`, ([label]) => label === 'started');
     return member;
   }
 
@@ -197,7 +199,7 @@ export class OurMember implements LabMember {
     this.name = name;
     this.address = address;
     this.ended = exited(child);
-    child.on('message', (message: Told) => {
+    child.on('message', (message: NodeProcessMessage) => {
       if ('happened' in message) this.happened.push([message.happened, ...message.args]);
       else this.#calls.get(message.id)?.(message);
     });
@@ -216,7 +218,7 @@ export class OurMember implements LabMember {
     });
   }
 
-  async happening(
+  async untilEvent(
     label: string,
     matches: (happened: readonly unknown[]) => boolean,
   ): Promise<void> {
@@ -241,7 +243,7 @@ export class OurMember implements LabMember {
     await this.call('sendEvent', name, payload);
   }
 
-  async query(name: string, payload: string, extra: QueryExtra = {}): Promise<QueryAnswers> {
+  async query(name: string, payload: string, extra: QueryExtra = {}): Promise<LabQueryResult> {
     const { nodes = [], tags = {}, relayFactor = 0 } = extra;
     const request = { name, payload, requestAck: true, timeoutMs: 2000, relayFactor };
     const { acks, responses } = await this.call<{
@@ -303,7 +305,7 @@ export class RealMember implements LabMember {
     await this.serf('event', name, payload);
   }
 
-  async query(name: string, payload: string, extra: QueryExtra = {}): Promise<QueryAnswers> {
+  async query(name: string, payload: string, extra: QueryExtra = {}): Promise<LabQueryResult> {
     const args = ['-format=json', '-timeout=2s', `-relay-factor=${extra.relayFactor ?? 0}`];
     for (const node of extra.nodes ?? []) args.push(`-node=${node}`);
     for (const [tag, expression] of Object.entries(extra.tags ?? {})) {

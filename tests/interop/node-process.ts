@@ -12,11 +12,11 @@ export interface Call {
 }
 
 /** A message to the parent process: either the response to a call or an event. */
-export type Told =
+export type NodeProcessMessage =
   | { readonly id: number; readonly value?: unknown; readonly problem?: string }
   | { readonly happened: string; readonly args: readonly unknown[] };
 
-const sendToParent = (message: Told): void => {
+const sendToParent = (message: NodeProcessMessage): void => {
   process.send?.(message);
 };
 const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString();

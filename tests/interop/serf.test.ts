@@ -10,14 +10,14 @@ import { until } from '../support/until.ts';
 import {
   Lab,
   type LabMember,
+  type LabQueryResult,
+  labSkipReason,
   type OurMember,
-  type QueryAnswers,
   type QueryExtra,
   type RealMember,
-  whyNoLab,
 } from './lab.ts';
 
-const skip = whyNoLab();
+const skip = labSkipReason();
 const queryTries = 3;
 /** Longer than a probe and shorter than the suspicion timeout of the `lan` gossip profile. */
 const pauseMs = 3500;
@@ -101,7 +101,7 @@ for (const key of [undefined, randomBytes(32).toString('base64')]) {
           ['from-real', 'one'],
           ['from-ours', 'two'],
         ]) {
-          await member.happening(`${member.name} receives ${name}`, (happened) =>
+          await member.untilEvent(`${member.name} receives ${name}`, (happened) =>
             ['event', name, payload].every((part, i) => happened[i] === part),
           );
         }
@@ -212,7 +212,7 @@ for (const key of [undefined, randomBytes(32).toString('base64')]) {
     it('a name conflict is resolved by majority vote, and the loser shuts down', async () => {
       const impostor = await lab.ours(1, { ...keys, name: 'our7', port: 7950 });
       await impostor.join(nth(real, 0).address);
-      await impostor.happening('the impostor loses the name', ([type]) => type === 'nameLost');
+      await impostor.untilEvent('the impostor loses the name', ([type]) => type === 'nameLost');
       await untilSeen('our7', 'alive');
       assert.ok(!nth(ours, 1).happened.some(([type]) => type === 'nameLost'));
       await impostor.signal('SIGKILL');
@@ -263,7 +263,7 @@ async function queryWithRetries(
   payload: string,
   extra: QueryExtra,
   by: readonly string[],
-): Promise<QueryAnswers> {
+): Promise<LabQueryResult> {
   for (let tries = 1; ; tries++) {
     const result = await sender.query('question', payload, extra);
     const { acks, responses } = result;

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 
-export interface Answer {
+export interface ShellResult {
   readonly status: number;
   /** Interleaved stdout and stderr. */
   readonly output: string;
@@ -56,7 +56,7 @@ export class BootedMachine {
   }
 
   /** Runs a script as root. All calls share one shell, so shell state persists. */
-  async run(script: string): Promise<Answer> {
+  async run(script: string): Promise<ShellResult> {
     this.#count += 1;
     const marker = `status-${this.#count}`;
     // Redirect through a file so that programs do not treat the console as an interactive terminal.

@@ -18,12 +18,12 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { promisify } from 'node:util';
-import { builtProgram } from '../support/muster-program.ts';
+import { builtExecutable } from '../support/muster-program.ts';
 import { timeoutMs } from '../support/until.ts';
 
 const root = join(import.meta.dirname, '..', '..');
 const directory = mkdtempSync(join(tmpdir(), 'muster-one-file-'));
-const program = builtProgram ?? join(directory, 'muster');
+const program = builtExecutable ?? join(directory, 'muster');
 /** Dedicated loopback addresses, so that the default ports are free. */
 const first = '127.0.78.1';
 const second = '127.0.78.2';
@@ -82,7 +82,7 @@ async function runInSandbox(options: readonly string[], script: string): Promise
 
 describe('the single executable', () => {
   before(async () => {
-    if (builtProgram !== undefined) return;
+    if (builtExecutable !== undefined) return;
     const entry = join(root, 'src', 'main.ts');
     await execute(process.execPath, [join(root, 'tools', 'console.ts')]);
     await execute(process.execPath, [entry, '__program', 'linux-x64', program]);

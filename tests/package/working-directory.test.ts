@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
 import { subprocessArguments } from '../../src/lib/executable.ts';
-import { musterProgram } from '../support/muster-program.ts';
+import { musterCommand } from '../support/muster-program.ts';
 
 const root = join(import.meta.dirname, '..', '..');
 const directory = mkdtempSync(join(tmpdir(), 'muster-planted-'));
@@ -27,7 +27,7 @@ const starts: Readonly<Record<string, readonly [readonly string[], RegExp]>> = {
     /sqlite/,
   ],
   'the launcher script of a clone': [[join(root, 'muster'), 'config', 'show'], /sqlite/],
-  'the single executable': [[...musterProgram, 'config', 'show'], /sqlite/],
+  'the single executable': [[...musterCommand, 'config', 'show'], /sqlite/],
   'a daemon run from source': [
     [
       process.execPath,

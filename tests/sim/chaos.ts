@@ -2,7 +2,7 @@
 import type { GossipVerdict } from '../../src/cluster/nodes/model/liveness.ts';
 import type { Controller } from './controller.ts';
 import { type Faults, noFaults } from './faults.ts';
-import { type Machine, type Surroundings } from './machine.ts';
+import { type Machine, type SimEnvironment } from './machine.ts';
 import type { SimStore } from './store.ts';
 import type { World } from './world.ts';
 
@@ -16,7 +16,7 @@ export class Chaos {
   /** The machine that is lost permanently, if any. */
   gone: Machine | null = null;
   readonly #world: World;
-  readonly #surroundings: Surroundings;
+  readonly #surroundings: SimEnvironment;
   readonly #controller: Controller;
   readonly #store: SimStore;
   readonly #newMachine: (index: number) => Machine;
@@ -26,7 +26,7 @@ export class Chaos {
   readonly #verdicts = new Map<string, GossipVerdict>();
 
   constructor(deps: {
-    surroundings: Surroundings;
+    surroundings: SimEnvironment;
     store: SimStore;
     newMachine: (index: number) => Machine;
   }) {

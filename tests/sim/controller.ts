@@ -160,13 +160,13 @@ export class Controller {
       { type: 'submit', tasks: records },
       {
         stored: () => this.#oracle.submissionAcknowledged(ids),
-        refused: () => this.#oracle.submissionRefused(ids),
+        refused: () => this.#oracle.submissionRejected(ids),
       },
     );
   }
 
   cancel(taskId: string): void {
-    this.#oracle.cancelAsked(taskId);
+    this.#oracle.cancelRequested(taskId);
     const stored = () => this.#oracle.cancelAcknowledged(taskId);
     this.#inputAndAwaitCommit(
       { type: 'cancel', taskId, reason: 'by a client' },

@@ -372,7 +372,7 @@ export class Daemon {
       }
     }
     if (message.message_type === 'task_cancel') {
-      this.machine.surroundings.oracle.cancelReaches(this, message.data);
+      this.machine.surroundings.oracle.cancelDelivered(this, message.data);
     }
     this.#handle({ type: 'message', message });
   }

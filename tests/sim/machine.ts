@@ -19,7 +19,7 @@ export interface Directory {
   process: Process | null;
 }
 
-export interface Surroundings {
+export interface SimEnvironment {
   readonly world: World;
   readonly oracle: Oracle;
   readonly controller: Controller;
@@ -36,7 +36,7 @@ export class Machine {
   readonly up: Lane;
   readonly down: Lane;
   readonly directories = new Map<string, Directory>();
-  readonly surroundings: Surroundings;
+  readonly surroundings: SimEnvironment;
   kernel: Host;
   daemon: Daemon | null = null;
   isOn = true;
@@ -45,7 +45,7 @@ export class Machine {
   readonly #processes = new Set<Process>();
 
   constructor(
-    surroundings: Surroundings,
+    surroundings: SimEnvironment,
     id: string,
     shape: { capacity: Resources; tags: string[] },
   ) {

@@ -43,7 +43,7 @@ export class SeededRandom implements SwimRandom {
 }
 
 /** A membership change that the node `by` reported for the member `about`. */
-export interface Sighting {
+export interface ObservedChange {
   readonly at: number;
   readonly by: string;
   readonly change: MemberChange;
@@ -76,7 +76,7 @@ interface ScheduledEvent {
 export class MembershipNetwork {
   readonly seed: number;
   readonly nodes = new Map<string, SimNode>();
-  readonly sightings: Sighting[] = [];
+  readonly sightings: ObservedChange[] = [];
   /** Delivered user events, each as "NODE received EVENT". */
   readonly events: string[] = [];
   /** Fraction of packets that are lost, from 0 to 1. */

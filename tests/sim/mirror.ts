@@ -8,7 +8,7 @@ import type { Timing } from '../../src/tasks/model/timing.ts';
  * What one controller process can know about a node, tracked separately from the dispatcher's
  * state.
  */
-export interface Sight {
+export interface NodeObservation {
   session: number | null;
   draining: boolean;
   removed: boolean;
@@ -46,7 +46,7 @@ const roundingMs = 0.001;
  * dispatcher's decisions can be checked.
  */
 export class Mirror {
-  readonly sights = new Map<string, Sight>();
+  readonly sights = new Map<string, NodeObservation>();
   readonly #timing: Timing;
 
   constructor(timing: Timing) {
@@ -91,7 +91,7 @@ export class Mirror {
    * Returns the time at which gossip and link silence mark the node dead, or Infinity if they do
    * not.
    */
-  #deadMs({ session, stopping, gossip, gossipMs, heardMs }: Sight): number {
+  #deadMs({ session, stopping, gossip, gossipMs, heardMs }: NodeObservation): number {
     if (session !== null) {
       if (gossip !== 'failed') return Number.POSITIVE_INFINITY;
       return Math.max(gossipMs, heardMs + this.#timing.silentMs);
@@ -153,7 +153,7 @@ export class Mirror {
   /**
    * Returns the time by which an attempt on this node must be marked lost if the node stays silent.
    */
-  dueMs(sight: Sight, { spec, cancelReason }: Readonly<TaskRecord>): number {
+  dueMs(sight: NodeObservation, { spec, cancelReason }: Readonly<TaskRecord>): number {
     const { leaseMs, reconnectMs, exclusiveMarginMs, stoppingMs } = this.#timing;
     const leaseEndMs = sight.heardMs + (sight.wasHeard ? leaseMs : reconnectMs);
     if (spec.on_disconnect === 'exclusive') return leaseEndMs + exclusiveMarginMs;

@@ -55,14 +55,14 @@ export class Oracle {
     }
   }
 
-  submissionRefused(ids: readonly string[]): void {
+  submissionRejected(ids: readonly string[]): void {
     for (const id of ids) {
       if (this.#store.tasks.has(id)) this.#world.fail(`${id} was rejected but is stored`);
       this.#rejected.add(id);
     }
   }
 
-  cancelAsked(id: string): void {
+  cancelRequested(id: string): void {
     this.#cancelRequested.add(id);
   }
 
@@ -226,7 +226,7 @@ export class Oracle {
   }
 
   /** Checks that every task with a stored cancellation has ended. */
-  cancelsAreDone(): void {
+  checkCancelsDone(): void {
     for (const task of this.#store.activeTasks()) {
       if (task.cancelReason === null) continue;
       this.#world.fail(`${task.id} was cancelled and is still ${task.state} on ${task.nodeId}`);
@@ -245,7 +245,7 @@ export class Oracle {
   }
 
   /** Checks that these stray processes have exited, except on nodes that were removed. */
-  straysAreGone(strays: readonly Process[]): void {
+  checkStraysExited(strays: readonly Process[]): void {
     for (const { key, machine, isAlive } of strays) {
       if (!isAlive || !this.#store.members.has(machine.id)) continue;
       this.#world.fail(`stray attempt ${key} is still running on ${machine.id}`);
@@ -256,7 +256,7 @@ export class Oracle {
     this.#live.get(process.assignment.taskId)?.delete(process);
   }
 
-  cancelReaches(daemon: Daemon, { task_id, attempt }: DataOf<'task_cancel'>): void {
+  cancelDelivered(daemon: Daemon, { task_id, attempt }: DataOf<'task_cancel'>): void {
     const keys = this.#cancelled.get(daemon) ?? new Set();
     this.#cancelled.set(daemon, keys.add(`${task_id}/${attempt}`));
   }

@@ -6,7 +6,7 @@ import { defaultTiming, type Timing } from '../../src/tasks/model/timing.ts';
 import { Chaos } from './chaos.ts';
 import { Controller } from './controller.ts';
 import { type Faults, randomFaults } from './faults.ts';
-import { Machine, type Surroundings } from './machine.ts';
+import { Machine, type SimEnvironment } from './machine.ts';
 import { Oracle } from './oracle.ts';
 import { SimStore } from './store.ts';
 import { Workload } from './workload.ts';
@@ -76,7 +76,7 @@ function runScenario(world: World, seed: number, faults: Faults): Summary {
   const store = new SimStore(world);
   const oracle = new Oracle(world, store);
   const controller = new Controller({ world, oracle, store, timing, faults });
-  const surroundings: Surroundings = { world, oracle, controller, timing, faults };
+  const surroundings: SimEnvironment = { world, oracle, controller, timing, faults };
   const newMachine = (index: number) => {
     const milliCpus = index === 0 ? 4000 : random.pick([500, 1000, 2000, 8000]);
     const memoryBytes = index === 0 ? 2 ** 32 : random.pick([1, 2, 8]) * 2 ** 30;
@@ -96,13 +96,13 @@ function runScenario(world: World, seed: number, faults: Faults): Summary {
   world.runUntil(world.nowMs + reconnectMs);
   const strays = oracle.strays();
   world.runUntil(world.nowMs + strayMsMax);
-  oracle.straysAreGone(strays);
+  oracle.checkStraysExited(strays);
   world.runUntil(world.nowMs + cancelMsMax);
-  oracle.cancelsAreDone();
+  oracle.checkCancelsDone();
   workload.end();
   // A commit in progress may still add a task.
   world.runUntil(world.nowMs + 10_000);
-  workload.cancelTheHopeless(chaos.gone?.id ?? null);
+  workload.cancelStuckTasks(chaos.gone?.id ?? null);
   world.runUntil(world.nowMs + endMsMax, () => store.activeCount === 0);
   world.runUntil(world.nowMs + cleanMs + delaysMax * faults.delayMs);
   oracle.finish();

@@ -51,7 +51,7 @@ export class Workload {
    * Cancels tasks that can never end: those that match no node, and those waiting for a permanently
    * lost node.
    */
-  cancelTheHopeless(goneNodeId: string | null): void {
+  cancelStuckTasks(goneNodeId: string | null): void {
     for (const { id, spec, nodeId } of this.#store.activeTasks()) {
       const isWaiting = spec.on_disconnect === 'wait' && nodeId === goneNodeId;
       if (isWaiting || spec.requirements?.tags?.includes(noTag)) this.#controller.cancel(id);

@@ -6,7 +6,7 @@ import type { Environment, OutputStream } from '../../src/cli/environment.ts';
 const machineCommands = ['up', 'down', 'join', 'leave', 'restore', 'doctor', 'config', 'mem'];
 
 /** Returns whether a command only calls the API and prints, and can therefore run in-process. */
-export function onlyAsks([word = '', ...rest]: readonly string[]): boolean {
+export function canRunInProcess([word = '', ...rest]: readonly string[]): boolean {
   const isInteractiveFlag = (flag: string) => ['-', '-t', '-it'].includes(flag);
   return !machineCommands.includes(word) && !rest.some(isInteractiveFlag);
 }
@@ -15,7 +15,7 @@ export function onlyAsks([word = '', ...rest]: readonly string[]): boolean {
  * Runs a CLI command in this process, without standard input. This skips process start-up, which
  * takes ten times as long as most commands.
  */
-export async function typeHere(argv: readonly string[], env: Environment) {
+export async function runCliInProcess(argv: readonly string[], env: Environment) {
   const stdout = new BufferedOutput();
   const stderr = new BufferedOutput();
   // Keep the command from reading the test process's standard input.

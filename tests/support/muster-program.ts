@@ -3,11 +3,11 @@ import { fileURLToPath } from 'node:url';
 import { runtimeFlags } from '../../src/lib/executable.ts';
 
 /** The executable built by `npm test`. Undefined when a test file is run directly. */
-export const builtProgram = process.env['MUSTER_TEST_PROGRAM'];
+export const builtExecutable = process.env['MUSTER_TEST_PROGRAM'];
 const sources = fileURLToPath(new URL('../../src/main.ts', import.meta.url));
 
 /**
  * The command that starts Muster. It prefers the executable, which starts a daemon twice as fast.
  */
-export const musterProgram: readonly [program: string, ...args: string[]] =
-  builtProgram === undefined ? [process.execPath, ...runtimeFlags, sources] : [builtProgram];
+export const musterCommand: readonly [program: string, ...args: string[]] =
+  builtExecutable === undefined ? [process.execPath, ...runtimeFlags, sources] : [builtExecutable];

@@ -3,7 +3,7 @@
  * the soak run, which uses a fresh seed and many more inputs.
  */
 import * as fc from 'fast-check';
-import { effort, isSoak, seed } from './soak.ts';
+import { isSoak, iterationMultiplier, seed } from './soak.ts';
 
 export * from 'fast-check';
 
@@ -54,6 +54,6 @@ export function assert<Ts>(
       return property.isAsync() ? Promise.resolve(isOver) : isOver;
     },
   });
-  const numRuns = effort * (parameters.numRuns ?? 100);
+  const numRuns = iterationMultiplier * (parameters.numRuns ?? 100);
   return fc.assert(property, { ...parameters, numRuns, plugins: [inTime] });
 }

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
 /** The `skip` option for such tests: a reason, or false if small disks can be mounted. */
-export const whyNoSmallDisks: string | false =
+export const smallDiskSkipReason: string | false =
   process.platform === 'linux' && process.getuid?.() === 0 ? false : 'mounting needs root on Linux';
 
 /**

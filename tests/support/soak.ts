@@ -8,7 +8,7 @@
 export const isSoak = process.env['MUSTER_TEST_SOAK'] === 'yes';
 
 /** Multiplier for iteration counts. */
-export const effort = isSoak ? 100 : 1;
+export const iterationMultiplier = isSoak ? 100 : 1;
 
 /** A fresh seed in the soak run, or a seed to replay. */
 const seedOverride = process.env['MUSTER_TEST_SEED'];

@@ -20,7 +20,7 @@ export interface TestEngine {
 }
 
 /** Returns why Docker cannot be started here, or null if it can. */
-export function noEngineBecause(): string | null {
+export function engineSkipReason(): string | null {
   if (process.getuid?.() !== 0) return 'needs root';
   return existsSync('/usr/sbin/dockerd') ? null : 'docker.io is not installed';
 }

@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { before, test } from 'node:test';
 import { openScreen } from '../../../tests/conformance/screen.ts';
-import { musterProgram } from '../../../tests/support/muster-program.ts';
-import { askCli, cliEnvironment, runCli } from '../../cli/testing/run-cli.ts';
+import { musterCommand } from '../../../tests/support/muster-program.ts';
+import { cliEnvironment, runCli, runCliToCompletion } from '../../cli/testing/run-cli.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import type { CreatedKeyView } from '../api/keys.ts';
 
@@ -49,28 +49,31 @@ test('changing your own password reads the current one from the first line of st
 });
 
 test('a terminal prompts for the current password first and does not echo input', async (t) => {
-  const argv = [...musterProgram, 'users', 'passwd', 'alice'] as const;
+  const argv = [...musterCommand, 'users', 'passwd', 'alice'] as const;
   const env = { ...cliEnvironment({ env: alice }), TERM: 'dumb' };
   const interrupted = await openScreen(t, { argv, env });
-  await interrupted.see(/Current password: /);
+  await interrupted.waitFor(/Current password: /);
   interrupted.type('\x03');
   assert.deepEqual(await interrupted.pty.ended, { exitCode: null, signal: 'SIGINT' });
   const screen = await openScreen(t, { argv, env });
-  await screen.see(/Current password: /);
+  await screen.waitFor(/Current password: /);
   screen.type(`${passwords[1]}\r`);
-  await screen.see(/New password: /);
+  await screen.waitFor(/New password: /);
   screen.type(`${passwords[2]}\r`);
-  await screen.see(/Confirm password: /);
+  await screen.waitFor(/Confirm password: /);
   screen.type(`${passwords[2]}\r`);
-  await screen.see(/alice/);
+  await screen.waitFor(/alice/);
   assert.doesNotMatch(screen.text, /(second|third) password/);
   assert.equal((await signIn(passwords[2])).status, 201);
 });
 
 test('an admin sets a user’s fair-share weight and task limit', async () => {
-  const limit = (...args: string[]) => askCli(['users', 'limit', 'alice', ...args], { env: alice });
+  const limit = (...args: string[]) =>
+    runCliToCompletion(['users', 'limit', 'alice', ...args], { env: alice });
   const shown = async () => {
-    const { stdout } = await askCli(['users', 'list', '--format', 'json'], { env: alice });
+    const { stdout } = await runCliToCompletion(['users', 'list', '--format', 'json'], {
+      env: alice,
+    });
     const [{ weight, max_running: maxRunning }] = JSON.parse(stdout);
     return [weight, maxRunning];
   };

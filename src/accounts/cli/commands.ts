@@ -28,29 +28,29 @@ export function define(program: MusterCommand, run: Run): void {
     .addOption(choiceOption('--role <role>', 'role of the key', apiRoles).makeOptionMandatory())
     .choices('--scope <scope>', 'restrict the key to this API scope (default: all)', [...scopes])
     .duration('--expires <duration>', 'time until the key expires (default: never)')
-    .guestAction(run(async () => (await actions()).createKey));
+    .remoteAction(run(async () => (await actions()).createKey));
 
   leaf(keys, 'list', 'list API keys', [
     ['muster keys list', 'secret values are not shown'],
-  ]).guestAction(run(async () => (await actions()).listKeys));
+  ]).remoteAction(run(async () => (await actions()).listKeys));
 
   leaf(keys, 'remove <key>', 'revoke an API key', [
     ['muster keys remove ci', 'by name or ID'],
-  ]).guestAction(run(async () => (await actions()).removeKey));
+  ]).remoteAction(run(async () => (await actions()).removeKey));
 
   leaf(program, 'signin-link', 'create a single-use sign-in link for the console', [
     ['muster signin-link', 'open the link in a browser'],
     ['muster signin-link --role viewer', 'for read-only access'],
   ])
     .choice('--role <role>', 'role of the session (default: admin)', apiRoles)
-    .guestAction(run(async () => (await actions()).createSigninLink));
+    .remoteAction(run(async () => (await actions()).createSigninLink));
 
   leaf(program, 'audit', 'show the audit log, newest first', [
     ['muster audit', 'the last 50 changes'],
     ['muster audit --limit 1000 --format csv', 'export for a spreadsheet'],
   ])
     .number('-n, --limit <n>', 'maximum number of entries (default: 50)', { min: 1, max: 1e6 })
-    .guestAction(run(async () => (await actions()).showAudit));
+    .remoteAction(run(async () => (await actions()).showAudit));
 
   defineAccounts(program, run);
 }
@@ -67,7 +67,7 @@ function defineAccounts(program: MusterCommand, run: Run): void {
     .addOption(choiceOption('--role <role>', 'role of the user', apiRoles).makeOptionMandatory())
     .action(run(async () => (await actions()).createUser));
 
-  leaf(users, 'list', 'list users', [['muster users list', 'with their roles']]).guestAction(
+  leaf(users, 'list', 'list users', [['muster users list', 'with their roles']]).remoteAction(
     run(async () => (await actions()).listUsers),
   );
 
@@ -77,15 +77,15 @@ function defineAccounts(program: MusterCommand, run: Run): void {
 
   leaf(users, 'role <name> <role>', "change a user's role, with immediate effect", [
     ['muster users role bob operator', 'viewer, submitter, operator or admin'],
-  ]).guestAction(run(async () => (await actions()).setRole));
+  ]).remoteAction(run(async () => (await actions()).setRole));
 
   leaf(users, 'disable <name>', 'disable a user and end their sessions', [
     ['muster users disable bob', 'undo with: muster users enable bob'],
-  ]).guestAction(run(async () => (await actions()).setDisabled(true)));
+  ]).remoteAction(run(async () => (await actions()).setDisabled(true)));
 
   leaf(users, 'enable <name>', 'enable a disabled user', [
     ['muster users enable bob', 'the existing password and API keys work again'],
-  ]).guestAction(run(async () => (await actions()).setDisabled(false)));
+  ]).remoteAction(run(async () => (await actions()).setDisabled(false)));
 
   leaf(users, 'limit <name>', "set a user's fair-share weight and task limit", [
     ['muster users limit ann --weight 2', 'twice the default share when the cluster is busy'],
@@ -103,17 +103,17 @@ function defineAccounts(program: MusterCommand, run: Run): void {
 
   leaf(users, 'remove <name>', 'remove a user with their sessions and API keys', [
     ['muster users remove bob', "the user's tasks keep running"],
-  ]).guestAction(run(async () => (await actions()).removeUser));
+  ]).remoteAction(run(async () => (await actions()).removeUser));
 
   const sessions = group(program, 'sessions', 'manage console sessions');
 
   leaf(sessions, 'list', 'list active sessions', [
     ['muster sessions list', 'newest first'],
-  ]).guestAction(run(async () => (await actions()).listSessions));
+  ]).remoteAction(run(async () => (await actions()).listSessions));
 
   leaf(sessions, 'remove <session>', 'end a session', [
     ['muster sessions remove 0123456789abcdef', 'use the ID from: muster sessions list'],
   ])
     .alias('revoke')
-    .guestAction(run(async () => (await actions()).endSession));
+    .remoteAction(run(async () => (await actions()).endSession));
 }

@@ -7,17 +7,17 @@ import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import {
+  type AuthenticatedCaller,
   type Caller,
-  type KnownCaller,
   requireRole,
   requireSignedIn,
-  requireStill,
+  requireStillAuthorised,
 } from '../../platform/http/api/caller.ts';
 import { type AuditLine, type Operations, sliceOf } from '../../platform/http/api/endpoint.ts';
 import {
-  type Asked,
-  conductAlone,
+  type EndpointContext,
   type EndpointMiddleware,
+  roleCheckMiddleware,
   roleFor,
 } from '../../platform/http/api/handlers.ts';
 import { AuditedCommit, commitWith } from '../../platform/store/controller/collection.ts';
@@ -39,7 +39,7 @@ export class Audit {
    * One limiter per result, action and actor, so that a flood of one kind cannot suppress another
    * kind.
    */
-  readonly #limiters = new Map<string, AuditLines>();
+  readonly #limiters = new Map<string, AuditRateLimiter>();
 
   constructor(store: Store, clock: Clock) {
     this.#store = store;
@@ -57,12 +57,12 @@ export class Audit {
     caller: Caller,
     needed: ApiRole | null,
     change: AuditLine,
-    work: (commit: AuditedCommit, caller: KnownCaller) => Promise<Result>,
+    work: (commit: AuditedCommit, caller: AuthenticatedCaller) => Promise<Result>,
   ): Promise<Result> {
     await this.require(caller, needed, change);
     requireSignedIn(caller);
     try {
-      requireStill(caller);
+      requireStillAuthorised(caller);
       const commit = this.#commitBy(caller, change);
       const result = await work(commit, caller);
       if (!commit.isDone) await this.#limiterFor(caller, change, 'ok').add(caller, change);
@@ -105,15 +105,19 @@ export class Audit {
   }
 
   /** Records a denied request from a client that is expected to keep retrying. */
-  async deniedAgain(caller: Caller, change: AuditLine): Promise<void> {
+  async deniedRepeatedly(caller: Caller, change: AuditLine): Promise<void> {
     await this.#limiterFor(caller, change, 'denied').addOnce(caller, change);
   }
 
-  #limiterFor(caller: Caller, { action }: AuditLine, result: AuditRecord['result']): AuditLines {
+  #limiterFor(
+    caller: Caller,
+    { action }: AuditLine,
+    result: AuditRecord['result'],
+  ): AuditRateLimiter {
     const kind = `${result} ${action} ${actorOf(caller)}`;
     const known = this.#limiters.get(kind);
     if (known !== undefined) return known;
-    const lines = new AuditLines(this.#clock, (actor, change) =>
+    const lines = new AuditRateLimiter(this.#clock, (actor, change) =>
       this.#append(actor, change, result),
     );
     this.#limiters.set(kind, lines);
@@ -123,7 +127,9 @@ export class Audit {
   }
 
   #commitBy(caller: Caller, change: AuditLine): AuditedCommit {
-    return new AuditedCommit([this.#line(caller, change, 'ok')], () => requireStill(caller));
+    return new AuditedCommit([this.#line(caller, change, 'ok')], () =>
+      requireStillAuthorised(caller),
+    );
   }
 
   /** Ignores write errors, so that they do not mask the error that is being recorded. */
@@ -159,7 +165,7 @@ const minuteMs = 60_000;
  * other entries out of the log. Entries above the per-minute limit are counted, and the count is
  * written before the first entry of a later minute.
  */
-export class AuditLines {
+export class AuditRateLimiter {
   readonly #clock: Clock;
   readonly #write: (caller: Caller, change: AuditLine) => Promise<void>;
   #minute = newMinute(-minuteMs);
@@ -222,8 +228,8 @@ export function auditView(line: AuditRecord): AuditView {
 }
 
 /** The context that a controller operation receives in addition to its input. */
-export interface Call extends Asked {
-  readonly caller: KnownCaller;
+export interface Call extends EndpointContext {
+  readonly caller: AuthenticatedCaller;
   /**
    * Commits the operation's change with its audit entry, provided that the caller is still
    * authorised.
@@ -232,13 +238,13 @@ export interface Call extends Asked {
 }
 
 /** Returns middleware that enforces an endpoint's required role and audits its changes. */
-export function conductWith(audit: Audit): EndpointMiddleware<Call> {
+export function auditMiddleware(audit: Audit): EndpointMiddleware<Call> {
   return async (it, input, context, work) => {
     const { caller, life } = context;
     // The input has already been validated against the endpoint's schema.
     const line = it.audit?.(input as never);
     if (line === undefined) {
-      return await conductAlone(it, input, context, (call) =>
+      return await roleCheckMiddleware(it, input, context, (call) =>
         work({ ...call, commit: commitWith() }),
       );
     }

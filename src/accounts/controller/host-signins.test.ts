@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import { MusterError } from '../../lib/errors.ts';
-import type { HostAccounts, HostVerdict } from '../ports.ts';
+import type { HostAccounts, HostAuthResult } from '../ports.ts';
 import { HostSignins } from './host-signins.ts';
 
 /** A host with the accounts alice (in the group sudo) and bob. Every password is `right`. */
@@ -16,8 +16,8 @@ function machine() {
   const attempts: string[] = [];
   const accounts: HostAccounts = {
     groupsOf: async (name) => groups.get(name),
-    isClosed: async (name) => closed.has(name),
-    verify: async (name, password, remoteHost): Promise<HostVerdict> => {
+    isLockedOrExpired: async (name) => closed.has(name),
+    verify: async (name, password, remoteHost): Promise<HostAuthResult> => {
       attempts.push(`${name} from ${remoteHost}`);
       return password === 'right' ? { kind: 'good' } : { kind: 'wrong' };
     },

@@ -125,7 +125,7 @@ export class HostSignins {
     const names = [...this.#signedIn()];
     for (let at = 0; at < names.length; at += concurrentLookups) {
       const refreshRole = async (name: string) => {
-        const isClosed = await this.#deps.accounts.isClosed(name);
+        const isClosed = await this.#deps.accounts.isLockedOrExpired(name);
         const role = isClosed ? undefined : await this.#lookUpRole(name);
         if (role === undefined) this.#roles.delete(name);
         else this.#roles.set(name, role);

@@ -3,7 +3,7 @@
  */
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import type { Step } from '../../platform/store/controller/collection.ts';
-import { type ApiRole, type Creator, isMadeBy, lesserRole } from '../model/roles.ts';
+import { type ApiRole, type Creator, isCreatedBy, lesserRole } from '../model/roles.ts';
 import type { Identity, IdentitySource, KeyIdentity, SessionIdentity } from '../ports.ts';
 import type { HostSignins } from './host-signins.ts';
 import type { Keys } from './keys.ts';
@@ -28,7 +28,7 @@ export class Identities implements IdentitySource {
     this.#hosts = hosts;
   }
 
-  ofKey(text: string): KeyIdentity | undefined {
+  findByKey(text: string): KeyIdentity | undefined {
     const key = this.#keys.find(text);
     if (key === undefined) return undefined;
     const { id: keyId, name, user = null, scopes } = key;
@@ -36,7 +36,7 @@ export class Identities implements IdentitySource {
     return role && { name, user, role, keyId, scopes };
   }
 
-  ofSession(secret: string): SessionIdentity | undefined {
+  findBySession(secret: string): SessionIdentity | undefined {
     const session = this.#sessions.find(secret);
     if (session === undefined) return undefined;
     const { name, user, maker = null } = session.record;
@@ -88,20 +88,25 @@ export class Identities implements IdentitySource {
   }
 
   /** Whether `maker` is the given key, or a key created with it directly or indirectly. */
-  isMadeWith(maker: Creator | null, keyId: string): boolean {
+  isDerivedFromKey(maker: Creator | null, keyId: string): boolean {
     if (maker?.kind !== 'key') return false;
-    return maker.id === keyId || this.isMadeWith(this.#keys.byId(maker.id)?.maker ?? null, keyId);
+    return (
+      maker.id === keyId || this.isDerivedFromKey(this.#keys.byId(maker.id)?.maker ?? null, keyId)
+    );
   }
 
   /**
    * Returns the steps that revoke all keys, sessions and sign-in links that `maker` created,
    * recursively.
    */
-  endAllOf(maker: Creator, exceptSession?: string): readonly Step[] {
-    const keys = this.#keys.list().filter((key) => isMadeBy(key, maker));
+  revokeCreatedBy(maker: Creator, exceptSession?: string): readonly Step[] {
+    const keys = this.#keys.list().filter((key) => isCreatedBy(key, maker));
     return [
-      ...this.#sessions.endAllOf(maker, exceptSession),
-      ...keys.flatMap(({ id }) => [this.#keys.end(id), ...this.endAllOf({ kind: 'key', id })]),
+      ...this.#sessions.revokeCreatedBy(maker, exceptSession),
+      ...keys.flatMap(({ id }) => [
+        this.#keys.end(id),
+        ...this.revokeCreatedBy({ kind: 'key', id }),
+      ]),
     ];
   }
 

@@ -1,13 +1,13 @@
 /** Handlers for the API key endpoints. */
 import { MusterError } from '../../lib/errors.ts';
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
-import { makerOf, userOf } from '../../platform/http/api/caller.ts';
+import { creatorOfCaller, userOf } from '../../platform/http/api/caller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { keys as endpoints, KeyView } from '../api/keys.ts';
 import type { ApiKeyRecord } from '../model/api-key.ts';
 import type { Call } from './audit.ts';
 import type { Identities } from './identities.ts';
-import { Keys } from './keys.ts';
+import type { Keys } from './keys.ts';
 
 export function keyOperations({
   keys,
@@ -19,7 +19,12 @@ export function keyOperations({
   return {
     list: () => keys.list().map(keyView),
     async create({ expires_in_ms: expiresInMs = null, ...request }, { caller, commit }) {
-      const newKey = { ...request, expiresInMs, user: userOf(caller), maker: makerOf(caller) };
+      const newKey = {
+        ...request,
+        expiresInMs,
+        user: userOf(caller),
+        maker: creatorOfCaller(caller),
+      };
       const { record, key } = await keys.create(newKey, commit);
       return { ...keyView(record), key };
     },
@@ -30,9 +35,9 @@ export function keyOperations({
     async remove({ id }, { caller, commit }) {
       const key = keys.get(id);
       const isItself = caller.principal.kind === 'key' && caller.principal.keyId === key.id;
-      if (!isItself && identities.isMadeWith(makerOf(caller), key.id))
+      if (!isItself && identities.isDerivedFromKey(creatorOfCaller(caller), key.id))
         throw selfRevocationError(key);
-      const revocations = () => identities.endAllOf({ kind: 'key', id: key.id });
+      const revocations = () => identities.revokeCreatedBy({ kind: 'key', id: key.id });
       return keyView(await keys.remove(key.id, commit.with(revocations)));
     },
   };

@@ -1,10 +1,10 @@
 /** Handlers for the session endpoints. */
 import { isoTime } from '../../lib/wall-time.ts';
 import {
+  type AuthenticatedCaller,
   type Caller,
-  isPerson,
-  type KnownCaller,
-  makerOf,
+  creatorOfCaller,
+  isPasswordSession,
   userOf,
 } from '../../platform/http/api/caller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
@@ -13,7 +13,8 @@ import type { sessions as endpoints, SessionView } from '../api/sessions.ts';
 import { hasRole } from '../model/roles.ts';
 import type { Call } from './audit.ts';
 import type { Identities } from './identities.ts';
-import { type ListedSession, Sessions, sessionIdOf } from './sessions.ts';
+import type { Sessions } from './sessions.ts';
+import { type ListedSession, sessionIdOf } from './sessions.ts';
 
 interface SessionDeps {
   readonly sessions: Sessions;
@@ -31,10 +32,10 @@ export function sessionOperations({
   identities,
   consoleOrigin,
 }: SessionDeps): Operations<typeof endpoints, Call> {
-  const visible = (caller: KnownCaller): readonly ListedSession[] => {
+  const visible = (caller: AuthenticatedCaller): readonly ListedSession[] => {
     const all = sessions.list();
     if (hasRole(caller.principal.role, 'admin')) return all;
-    const user = isPerson(caller.principal) ? userOf(caller) : null;
+    const user = isPasswordSession(caller.principal) ? userOf(caller) : null;
     const currentId = sessionIdOf(caller);
     return all.filter(
       ({ id, record }) => id === currentId || (user !== null && record.user === user),
@@ -66,14 +67,14 @@ export function sessionOperations({
     async end({ id }, { caller, commit }) {
       const session = visible(caller).find((each) => each.id === id);
       if (session === undefined) throw noSuch('session', id, []);
-      const auditedCommit = commit.saying({ subject: session.record.name, details: id });
+      const auditedCommit = commit.withAuditFields({ subject: session.record.name, details: id });
       if ((await sessions.end(id, auditedCommit)) === undefined) throw noSuch('session', id, []);
       return viewOf(session, caller);
     },
     /** Creates a single-use link that signs a browser in with the given role. */
     async createLink({ role = 'admin' }, { caller, commit }) {
       const { actor: name } = caller.principal;
-      const holder = { name, user: userOf(caller), role, maker: makerOf(caller) };
+      const holder = { name, user: userOf(caller), role, maker: creatorOfCaller(caller) };
       const link = await sessions.createLink(holder, commit);
       return {
         url: `${consoleOrigin()}/signin?token=${link.secret}`,

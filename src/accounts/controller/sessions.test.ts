@@ -4,7 +4,13 @@ import { test } from 'node:test';
 import { audit, ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
-import { linkMs, rememberedSessionMs, type Secret, Sessions, sessionMs } from './sessions.ts';
+import {
+  rememberedSessionMs,
+  type Secret,
+  Sessions,
+  sessionMs,
+  signinLinkLifetimeMs,
+} from './sessions.ts';
 
 const origin = { source: '192.0.2.7', agent: 'a browser' };
 const auditOf = () => audit;
@@ -42,9 +48,9 @@ test('links last ten minutes, sessions eight hours', async () => {
   const used = await sessions.createLink({ name: 'local', user: null, role: 'admin' }, audit);
   const session = await sessions.redeem(used.secret, origin, auditOf);
   assert.ok(session);
-  clock.advance(linkMs);
+  clock.advance(signinLinkLifetimeMs);
   assert.equal(await sessions.redeem(late.secret, origin, auditOf), undefined);
-  clock.advance(sessionMs - linkMs - 1);
+  clock.advance(sessionMs - signinLinkLifetimeMs - 1);
   assert.ok(sessions.find(session.secret));
   clock.advance(1);
   assert.equal(sessions.find(session.secret), undefined);
@@ -70,7 +76,7 @@ test('sessions and unused links survive a restart, and secrets are not stored', 
 test('creating a link deletes expired links', async () => {
   const { store, clock, sessions } = await setup();
   await sessions.createLink({ name: 'local', user: null, role: 'admin' }, audit);
-  clock.advance(linkMs);
+  clock.advance(signinLinkLifetimeMs);
   await sessions.createLink({ name: 'local', user: null, role: 'admin' }, audit);
   assert.equal((await store.documents('signin_links')).length, 1);
 });
@@ -119,7 +125,7 @@ test('all sessions and links of an account are revoked, except the excluded sess
   );
   const bob = await sessions.begin({ ...alice, user: 'bob' }, sessionMs, origin, audit);
   const keptId = sessions.find(all[1]?.secret ?? '')?.id;
-  await audit.commit(store, [], sessions.endAllOf({ kind: 'user', id: 'alice' }, keptId));
+  await audit.commit(store, [], sessions.revokeCreatedBy({ kind: 'user', id: 'alice' }, keptId));
   for (const instance of [sessions, await open()]) {
     const found = all.map(({ secret }) => instance.find(secret) !== undefined);
     assert.deepEqual(found, [false, true, false]);

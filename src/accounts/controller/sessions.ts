@@ -10,10 +10,10 @@ import {
   type Step,
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
-import { type ApiRole, type Creator, isMadeBy } from '../model/roles.ts';
+import { type ApiRole, type Creator, isCreatedBy } from '../model/roles.ts';
 
 /** Lifetime of a single-use sign-in link. */
-export const linkMs = 10 * 60_000;
+export const signinLinkLifetimeMs = 10 * 60_000;
 /** Default lifetime of a session. */
 export const sessionMs = 8 * 3600_000;
 /** Lifetime of a session when the user chooses to stay signed in. */
@@ -90,7 +90,7 @@ export class Sessions {
   }
 
   async createLink(holder: Holder, audit: AuditedCommit): Promise<Secret> {
-    const link = this.#newSecret(holder, linkMs, null);
+    const link = this.#newSecret(holder, signinLinkLifetimeMs, null);
     const steps = this.#links.add(hash('sha256', link.secret), link.record);
     await audit.commit(this.#deps.store, [], steps);
     return link;
@@ -149,11 +149,11 @@ export class Sessions {
    * Returns the steps that revoke all sessions and sign-in links created by `maker`.
    * @param except The id of a session to keep.
    */
-  endAllOf(maker: Creator, except?: string): Step[] {
+  revokeCreatedBy(maker: Creator, except?: string): Step[] {
     return [this.#sessions, this.#links].flatMap((secrets) =>
       secrets
         .live()
-        .filter(([id, record]) => isMadeBy(record, maker) && shortId(id) !== except)
+        .filter(([id, record]) => isCreatedBy(record, maker) && shortId(id) !== except)
         .map(([id]) => secrets.end(id)),
     );
   }

@@ -36,10 +36,10 @@ export class SigninOperations {
   }
 
   /** Records that the client at `source` presented an invalid API key or session. */
-  async refused(source: string, what: 'key' | 'session'): Promise<void> {
+  async recordInvalidCredential(source: string, what: 'key' | 'session'): Promise<void> {
     const caller: Caller = { principal: null, source };
     const change = { action: `${what}.use`, subject: `an unknown ${what}` };
-    await this.#deps.audit.deniedAgain(caller, change);
+    await this.#deps.audit.deniedRepeatedly(caller, change);
   }
 
   /** Exchanges a sign-in link's token for a session. Rejects with UNAUTHENTICATED. */

@@ -9,7 +9,7 @@ import type { UserRecord } from '../model/roles.ts';
 import type { Call } from './audit.ts';
 import type { Identities } from './identities.ts';
 import type { Sessions } from './sessions.ts';
-import { Users } from './users.ts';
+import type { Users } from './users.ts';
 
 export interface UserDeps {
   readonly users: Users;
@@ -47,7 +47,8 @@ export function userOperations({
       }
       const { principal } = caller;
       const currentSessionId = principal.kind === 'session' ? principal.sessionId : undefined;
-      const revocations = () => sessions.endAllOf({ kind: 'user', id: name }, currentSessionId);
+      const revocations = () =>
+        sessions.revokeCreatedBy({ kind: 'user', id: name }, currentSessionId);
       return viewOf(await users.setPassword(name, password, commit.with(revocations)));
     },
     /**
@@ -61,7 +62,8 @@ export function userOperations({
           suggestion: 'ask another admin to disable it',
         });
       }
-      const revocations = () => (disabled ? sessions.endAllOf({ kind: 'user', id: name }) : []);
+      const revocations = () =>
+        disabled ? sessions.revokeCreatedBy({ kind: 'user', id: name }) : [];
       return viewOf(await users.change(name, { disabled }, commit.with(revocations)));
     },
     async setLimits({ name, weight, max_running: maxRunning }, { commit }) {
@@ -70,7 +72,7 @@ export function userOperations({
         ...(maxRunning !== undefined && { maxRunning }),
       };
       const user = await users.change(name, fields, commit);
-      queue.limit(users.limits());
+      queue.setAccountLimits(users.limits());
       return viewOf(user);
     },
     /**
@@ -78,9 +80,9 @@ export function userOperations({
      * them.
      */
     async remove({ name }, { commit }) {
-      const revocations = () => identities.endAllOf({ kind: 'user', id: name });
+      const revocations = () => identities.revokeCreatedBy({ kind: 'user', id: name });
       const user = await users.remove(name, commit.with(revocations));
-      queue.limit(users.limits());
+      queue.setAccountLimits(users.limits());
       return viewOf(user);
     },
   };

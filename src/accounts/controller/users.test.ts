@@ -9,8 +9,8 @@ import { Users } from './users.ts';
 
 /** A fast fake. ScryptPasswords has its own tests. */
 const passwords: Passwords = {
-  seal: async (password) => ({ n: 1, r: 1, p: 1, salt: '', hash: password }),
-  isRight: async (password, stored: StoredPassword | undefined) => stored?.hash === password,
+  hashPassword: async (password) => ({ n: 1, r: 1, p: 1, salt: '', hash: password }),
+  verifyPassword: async (password, stored: StoredPassword | undefined) => stored?.hash === password,
 };
 const password = 'a long password';
 const alice = { name: 'alice', role: 'operator', password } as const;

@@ -53,7 +53,7 @@ export class Users {
   /** Returns the account if the password is correct. Takes just as long for an unknown account. */
   async verify(name: string, password: string): Promise<UserRecord | undefined> {
     const record = this.#records.get(name);
-    if (!(await this.#deps.passwords.isRight(password, record?.password))) return undefined;
+    if (!(await this.#deps.passwords.verifyPassword(password, record?.password))) return undefined;
     if (record?.disabled === true) return undefined;
     // The account may have been removed or changed while the password was being checked.
     return this.#records.get(name) === record ? record : undefined;
@@ -75,7 +75,7 @@ export class Users {
         suggestion: 'remove unused accounts; list them with: muster users list',
       });
     }
-    const stored = await this.#deps.passwords.seal(password);
+    const stored = await this.#deps.passwords.hashPassword(password);
     this.#requireNameAvailable(name);
     const now = this.#deps.clock.wallNow();
     const record = { name, role, password: stored, createdAt: now, passwordChangedAt: now };
@@ -86,7 +86,7 @@ export class Users {
   async setPassword(name: string, password: string, audit: AuditedCommit): Promise<UserRecord> {
     this.#existing(name);
     checkPassword(name, password);
-    const stored = await this.#deps.passwords.seal(password);
+    const stored = await this.#deps.passwords.hashPassword(password);
     const passwordChangedAt = this.#deps.clock.wallNow();
     const record = { ...this.#existing(name), password: stored, passwordChangedAt };
     await this.#put(record, audit);

@@ -1,7 +1,7 @@
 /** The format, parsing and validation of API keys. */
 import { caFingerprintBytes } from '../../cluster/enrolment/model/join-code.ts';
 import { decodeBase32, encodeBase32, equalBytes, fromHex } from '../../lib/bytes.ts';
-import { type Parsed, wrong } from '../../lib/errors.ts';
+import { type Parsed, parseFailure } from '../../lib/errors.ts';
 import type { ApiRole, Creator, Scope } from './roles.ts';
 
 /**
@@ -53,10 +53,10 @@ export function formatApiKey(key: ApiKey): string {
  */
 export function parseApiKey(text: string): Parsed<ApiKey> {
   const parts = text.length > 256 ? null : pattern.exec(text.trim().toLowerCase());
-  if (!parts) return wrong('invalid API key: expected the form mk1_…_…_…');
+  if (!parts) return parseFailure('invalid API key: expected the form mk1_…_…_…');
   const [fingerprint, keyId, secret] = parts.slice(1).map(decodeBase32);
   if (fingerprint?.length !== caFingerprintBytes || !keyId || !secret) {
-    return wrong('invalid API key: check it for typing mistakes');
+    return parseFailure('invalid API key: check it for typing mistakes');
   }
   return { ok: true, value: { caFingerprint: fingerprint, keyId: encodeBase32(keyId), secret } };
 }

@@ -56,7 +56,7 @@ interface CreatedCredential {
 }
 
 /** Whether the credential must be revoked when this creator is removed. */
-export function isMadeBy({ maker, user }: CreatedCredential, { kind, id }: Creator): boolean {
+export function isCreatedBy({ maker, user }: CreatedCredential, { kind, id }: Creator): boolean {
   return (kind === 'user' && user === id) || (maker?.kind === kind && maker.id === id);
 }
 

@@ -5,7 +5,7 @@ import { CString, dlopen, JSCallback, type Pointer, read, toArrayBuffer } from '
 import { writeSync } from 'node:fs';
 import { json } from 'node:stream/consumers';
 import { openCLibrary } from '../../lib/system/libc.ts';
-import { type PamAnswer, type PamRequest, pamCodes } from './protocol.ts';
+import { type PamRequest, type PamResponse, pamCodes } from './protocol.ts';
 
 /** Message styles and item types from security/_pam_types.h. */
 const promptHidden = 1;
@@ -23,14 +23,14 @@ const setDumpable = 4;
 const sigkill = 9;
 
 type Account = NonNullable<PamRequest['account']>;
-type Checked = Extract<PamAnswer, { kind: 'checked' }>;
+type Checked = Extract<PamResponse, { kind: 'checked' }>;
 type Libraries = ReturnType<typeof openLibraries>;
 
 /**
  * Authenticates the account with PAM and checks that the account can be used. This blocks, and a
  * PAM module can crash or hang, so it must run only in the helper process.
  */
-export function askPam(request: PamRequest): PamAnswer {
+export function runPamRequest(request: PamRequest): PamResponse {
   let libraries: Libraries;
   try {
     libraries = openLibraries();
@@ -80,7 +80,7 @@ function check(
   libraries: Libraries,
   { service, serviceDirectory, remoteHost }: PamRequest,
   account: Account,
-): PamAnswer {
+): PamResponse {
   const { pam } = libraries;
   const conversationCallback = new JSCallback(conversation(libraries, account.password), {
     args: ['int', 'ptr', 'ptr', 'ptr'],
@@ -163,4 +163,4 @@ const responseFd = 3;
 // Read one request from standard input and write one line of response. The daemon wrote the
 // request, so it needs no validation.
 const request = (await json(process.stdin)) as PamRequest;
-writeSync(responseFd, `${JSON.stringify(askPam(request))}\n`);
+writeSync(responseFd, `${JSON.stringify(runPamRequest(request))}\n`);

@@ -145,7 +145,7 @@ test('groups come from the host, and unknown names have no groups and are not lo
   assert.ok((await accounts.groupsOf('root'))?.includes('root'));
   assert.equal(await accounts.groupsOf('no-such-account'), undefined);
   assert.equal(await accounts.groupsOf('--help'), undefined);
-  assert.equal(await accounts.isClosed('no-such-account'), false);
+  assert.equal(await accounts.isLockedOrExpired('no-such-account'), false);
   assert.deepEqual(warned, []);
 });
 
@@ -185,13 +185,13 @@ test('a real account signs in with its real password until it is locked or expir
     assert.deepEqual(await check('correct horse battery'), { kind: 'good' });
     assert.deepEqual(await check('correct horse'), { kind: 'wrong' });
     assert.ok((await accounts.groupsOf(name))?.includes(name));
-    assert.equal(await accounts.isClosed(name), false);
+    assert.equal(await accounts.isLockedOrExpired(name), false);
     execFileSync('usermod', ['--lock', name]);
-    assert.equal(await accounts.isClosed(name), true);
+    assert.equal(await accounts.isLockedOrExpired(name), true);
     execFileSync('usermod', ['--unlock', name]);
-    assert.equal(await accounts.isClosed(name), false);
+    assert.equal(await accounts.isLockedOrExpired(name), false);
     execFileSync('chage', ['--expiredate', '1', name]);
-    assert.equal(await accounts.isClosed(name), true);
+    assert.equal(await accounts.isLockedOrExpired(name), true);
     assert.deepEqual(await check('correct horse battery'), {
       kind: 'unusable',
       reason: 'the account has expired',

@@ -16,9 +16,9 @@ import type { Log } from '../../lib/ports/log.ts';
 import { printable } from '../../lib/printable.ts';
 import { descendants, readProcessTable, sendSignal } from '../../lib/system/process-table.ts';
 import { type Config, listOf, textOf } from '../../platform/config/model/config.ts';
-import type { HostAccounts, HostVerdict } from '../ports.ts';
-import { Turns } from '../scrypt-passwords.ts';
-import { type PamAnswer, type PamRequest, pamCodes } from './protocol.ts';
+import type { HostAccounts, HostAuthResult } from '../ports.ts';
+import { PasswordCheckLimiter } from '../scrypt-passwords.ts';
+import { type PamRequest, type PamResponse, pamCodes } from './protocol.ts';
 
 const run = promisify(execFile);
 /**
@@ -37,14 +37,14 @@ interface PamOptions {
   readonly serviceDirectory?: string;
 }
 
-type Checked = Extract<PamAnswer, { kind: 'checked' }>;
+type Checked = Extract<PamResponse, { kind: 'checked' }>;
 
 /** This host's accounts. A crashing or hanging PAM module affects only one helper process. */
 export class PamAccounts implements HostAccounts {
   readonly #options: PamOptions;
   readonly #clock: Clock;
   readonly #log: Log;
-  readonly #limiter = new Turns(concurrentHelpersMax);
+  readonly #limiter = new PasswordCheckLimiter(concurrentHelpersMax);
 
   constructor(options: PamOptions, clock: Clock, log: Log) {
     this.#options = options;
@@ -70,7 +70,7 @@ export class PamAccounts implements HostAccounts {
     }
   }
 
-  async isClosed(name: string): Promise<boolean> {
+  async isLockedOrExpired(name: string): Promise<boolean> {
     const options = { timeout: lookupTimeoutMs, env: hostEnvironment };
     // Directory accounts (LDAP, SSSD) have no shadow entry. Only PAM can reject them.
     const { stdout } = await run('getent', ['shadow', name], options).catch(() => ({ stdout: '' }));
@@ -83,7 +83,7 @@ export class PamAccounts implements HostAccounts {
     return isLocked || (expiresDay !== '' && Number(expiresDay) <= today);
   }
 
-  async verify(name: string, password: string, remoteHost: string): Promise<HostVerdict> {
+  async verify(name: string, password: string, remoteHost: string): Promise<HostAuthResult> {
     // A C string ends at NUL, so PAM would ignore the rest of the password.
     if (password.includes('\0')) return { kind: 'wrong' };
     try {
@@ -99,13 +99,13 @@ export class PamAccounts implements HostAccounts {
     }
   }
 
-  async #request(account: PamRequest['account'], remoteHost: string): Promise<PamAnswer> {
+  async #request(account: PamRequest['account'], remoteHost: string): Promise<PamResponse> {
     const { service, serviceDirectory = null } = this.#options;
     const request = { service, serviceDirectory, remoteHost, account };
     return await runHelper(request, this.#clock);
   }
 
-  #verdictOf(name: string, { step, code, text }: Checked): HostVerdict {
+  #verdictOf(name: string, { step, code, text }: Checked): HostAuthResult {
     if (code === pamCodes.success) return { kind: 'good' };
     const { service } = this.#options;
     if (step === 'start') throw unavailable(`PAM service ${service}: ${printable(text)}`);
@@ -180,7 +180,7 @@ const hostEnvironment = { PATH: '/usr/sbin:/usr/bin:/sbin:/bin', LC_ALL: 'C' };
  * Runs one PAM request in a helper process. At the deadline, the helper and its descendants are
  * killed. Rejects with TIMEOUT, or with UNAVAILABLE if the helper crashes.
  */
-async function runHelper(request: PamRequest, clock: Clock): Promise<PamAnswer> {
+async function runHelper(request: PamRequest, clock: Clock): Promise<PamResponse> {
   const child = spawn(process.execPath, subprocessArguments('__accounts', import.meta.url), {
     cwd: '/',
     env: hostEnvironment,
@@ -204,7 +204,7 @@ async function runHelper(request: PamRequest, clock: Clock): Promise<PamAnswer> 
   createInterface(responsePipe).once('line', resolve);
   try {
     // The helper's output is trusted.
-    return JSON.parse(await line) as PamAnswer;
+    return JSON.parse(await line) as PamResponse;
   } finally {
     cancel();
     responsePipe.destroy();

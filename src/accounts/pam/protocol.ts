@@ -15,7 +15,7 @@ export interface PamRequest {
 }
 
 /** The helper's response, sent as one line of JSON. */
-export type PamAnswer =
+export type PamResponse =
   | {
       readonly kind: 'checked';
       /** The Linux-PAM return code. 0 means success. */

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
-import { type TestAnswer, TestClient } from '../../platform/http/testing/client.ts';
+import { TestClient, type TestResponse } from '../../platform/http/testing/client.ts';
 import type { IdentityView, SessionView } from '../api/sessions.ts';
 import type { UserView } from '../api/users.ts';
 
@@ -23,7 +23,7 @@ async function createUser(name: string, role = 'operator'): Promise<void> {
 const signIn = (json: unknown, headers: Record<string, string> = {}) =>
   client.call('POST', '/api/v1/session', { json, headers });
 
-const cookieOf = ({ headers }: TestAnswer) => String(headers['set-cookie']).split(';')[0] ?? '';
+const cookieOf = ({ headers }: TestResponse) => String(headers['set-cookie']).split(';')[0] ?? '';
 
 async function cookieFor(name: string): Promise<string> {
   const response = await signIn({ name, password });

@@ -7,7 +7,7 @@ import { after, test } from 'node:test';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
-import { type TestAnswer, TestClient } from '../../platform/http/testing/client.ts';
+import { TestClient, type TestResponse } from '../../platform/http/testing/client.ts';
 import type { AuditView } from '../api/audit.ts';
 import type { IdentityView } from '../api/sessions.ts';
 import { PamAccounts } from '../pam/pam-accounts.ts';
@@ -34,7 +34,7 @@ after(() => {
 
 const signIn = (password: string, name = username) =>
   client.call('POST', '/api/v1/session', { json: { name, password } });
-const cookieOf = ({ headers }: TestAnswer) => String(headers['set-cookie']).split(';')[0] ?? '';
+const cookieOf = ({ headers }: TestResponse) => String(headers['set-cookie']).split(';')[0] ?? '';
 const audited = async () =>
   (await local.call('GET', '/api/v1/audit')).json.data as readonly AuditView[];
 

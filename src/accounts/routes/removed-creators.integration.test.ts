@@ -11,7 +11,7 @@ import { testApplicant } from '../../cluster/enrolment/testing/cluster.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Caller } from '../../platform/http/api/caller.ts';
-import { askedBy } from '../../platform/http/api/handlers.ts';
+import { contextForCaller } from '../../platform/http/api/handlers.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
 import { HttpsJoinClient } from '../../platform/link/controller-client.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
@@ -98,8 +98,12 @@ test('a pending operation fails if the caller loses its role in the meantime', a
   // Both operations wait before they commit: one hashes the password, one queues behind joins and
   // leaves.
   const changes = [
-    answers.ask('POST /users', { name: 'evil', role: 'admin', password }, askedBy(caller)),
-    answers.ask('POST /join/codes', {}, askedBy(caller)),
+    answers.invoke(
+      'POST /users',
+      { name: 'evil', role: 'admin', password },
+      contextForCaller(caller),
+    ),
+    answers.invoke('POST /join/codes', {}, contextForCaller(caller)),
   ];
   isAdmin = false;
   for (const change of await Promise.allSettled(changes)) {

@@ -6,14 +6,14 @@ import { nullable, Time, Type } from '../../lib/schema.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { ControllerEndpoints } from '../../platform/controller/module.ts';
 import { closed, refTo } from '../../platform/http/api/endpoint.ts';
-import { askedBy } from '../../platform/http/api/handlers.ts';
+import { contextForCaller } from '../../platform/http/api/handlers.ts';
 import type { App } from '../../platform/http/app-types.ts';
-import { pageHeaders, refuseOtherOrigin } from '../../platform/http/browser-security.ts';
+import { pageHeaders, rejectCrossOrigin } from '../../platform/http/browser-security.ts';
 import { success } from '../../platform/http/envelope.ts';
 import { errorHandler } from '../../platform/http/error-handler.ts';
 import { localPath, signinPage } from '../../platform/http/page.ts';
 import { acceptForms } from '../../platform/http/read-body.ts';
-import { about, answers } from '../../platform/http/route-schema.ts';
+import { jsonResponses, routeMetadata } from '../../platform/http/route-schema.ts';
 import type { FailedSignins, SigninGuard } from '../../platform/http/signin-throttle.ts';
 import { Session } from '../api/sessions.ts';
 import { sessionIdOf } from '../controller/sessions.ts';
@@ -46,18 +46,18 @@ export function sessionRoutes(app: App, operations: SessionOperations, guard: Si
     {
       config: { open: true },
       schema: {
-        ...about(
+        ...routeMetadata(
           'sessions',
           'Sign in with name and password',
           'public',
           'Sets the session cookie.',
         ),
         body: SigninBody,
-        response: answers(201, SignedIn),
+        response: jsonResponses(201, SignedIn),
       },
     },
     async (request, reply) => {
-      refuseOtherOrigin(request.raw);
+      rejectCrossOrigin(request.raw);
       const { name, password, remember = false } = request.body;
       const submitted = { name, password, remember };
       const signedIn = await signIn(request, operations, guard, submitted);
@@ -71,8 +71,13 @@ export function sessionRoutes(app: App, operations: SessionOperations, guard: Si
     '/session',
     {
       schema: {
-        ...about('sessions', 'Sign out', 'viewer', 'Ends the session identified by the cookie.'),
-        response: answers(200, refTo(Session)),
+        ...routeMetadata(
+          'sessions',
+          'Sign out',
+          'viewer',
+          'Ends the session identified by the cookie.',
+        ),
+        response: jsonResponses(200, refTo(Session)),
       },
     },
     async (request, reply) => {
@@ -144,7 +149,7 @@ export function signinPages(app: App, deps: SigninPageDeps): void {
       },
     },
     async (request, reply) => {
-      refuseOtherOrigin(request.raw);
+      rejectCrossOrigin(request.raw);
       const { name, password, remember, next } = request.body;
       const submitted = { name: name.trim().toLowerCase(), password, remember: remember === 'yes' };
       const session = await signIn(request, operations, signinGuard, submitted);
@@ -199,5 +204,9 @@ async function signIn(
 /** Ends the caller's session. Rejects with NOT_FOUND if the caller did not use a session. */
 async function signOut({ caller }: FastifyRequest, operations: SessionOperations) {
   const id = sessionIdOf(caller) ?? 'current';
-  return await operations.endpoints.ask('DELETE /sessions/:id', { id }, askedBy(caller));
+  return await operations.endpoints.invoke(
+    'DELETE /sessions/:id',
+    { id },
+    contextForCaller(caller),
+  );
 }

@@ -2,8 +2,8 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { buffer } from 'node:stream/consumers';
-import { onlyAsks, typeHere } from '../../../tests/support/command-line.ts';
-import { musterProgram } from '../../../tests/support/muster-program.ts';
+import { canRunInProcess, runCliInProcess } from '../../../tests/support/command-line.ts';
+import { musterCommand } from '../../../tests/support/muster-program.ts';
 
 export interface CliResult {
   readonly code: number | null;
@@ -22,7 +22,7 @@ export interface CliOptions {
    */
   readonly stdin?: string | { readonly open: true } | { readonly fd: number };
   readonly cwd?: string;
-  /** Executable and leading arguments. Defaults to `musterProgram`. */
+  /** Executable and leading arguments. Defaults to `musterCommand`. */
   readonly program?: readonly [string, ...string[]];
 }
 
@@ -37,7 +37,7 @@ export function cliEnvironment({ home, env }: CliOptions): Record<string, string
 /** Starts the CLI as a child process. */
 export function startCli(args: readonly string[], options: CliOptions = {}) {
   const { stdin } = options;
-  const [program, ...entry] = options.program ?? musterProgram;
+  const [program, ...entry] = options.program ?? musterCommand;
   const child = spawn(program, [...entry, ...args], {
     env: cliEnvironment(options),
     stdio: [stdinOf(stdin), 'pipe', 'pipe'],
@@ -74,11 +74,11 @@ export async function runCli(
  * Like `runCli`, but runs commands that only call the API in this process, which saves the start-up
  * time. The command must not depend on the working directory.
  */
-export async function askCli(
+export async function runCliToCompletion(
   args: readonly string[],
   options: Pick<CliOptions, 'home' | 'env'> = {},
 ): Promise<CliResult> {
-  if (!onlyAsks(args)) return await runCli(args, options);
-  const { exitCode, ...output } = await typeHere(args, cliEnvironment(options));
+  if (!canRunInProcess(args)) return await runCli(args, options);
+  const { exitCode, ...output } = await runCliInProcess(args, cliEnvironment(options));
   return { code: exitCode, ...output };
 }

@@ -8,7 +8,7 @@ import { formatDuration } from '../../lib/duration.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { StatusView } from '../api.ts';
 import type { NetworkView, UnknownPeerView } from '../discovery/api.ts';
-import { whyNothing } from '../enrolment/cli/join.ts';
+import { describeDiscovery } from '../enrolment/cli/join.ts';
 import type { MemberView } from '../gossip/api.ts';
 
 type Arguments = readonly string[];
@@ -83,7 +83,7 @@ export async function showNetwork(cli: Cli): Promise<void> {
   }
   await cli.showList(networkView, rows, 'no nodes discovered on this network');
   if (cli.format !== 'table') return;
-  await cli.note(whyNothing({ ...network, clusters: [] }));
+  await cli.note(describeDiscovery({ ...network, clusters: [] }));
   if (network.duplicate_address !== null) {
     await cli.note(`another machine is using this node's identity: ${network.duplicate_address}`);
   }

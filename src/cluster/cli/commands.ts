@@ -10,7 +10,7 @@ export function define(program: MusterCommand, run: Run): void {
   leaf(program, 'status', 'show the cluster status', [
     ['muster status', 'nodes, tasks and resource usage'],
     ['muster status --format json', 'machine-readable output'],
-  ]).guestAction(run(async () => (await actions()).showStatus));
+  ]).remoteAction(run(async () => (await actions()).showStatus));
 
   const network = group(program, 'network', 'inspect peer discovery and gossip membership');
   leaf(
@@ -22,7 +22,7 @@ export function define(program: MusterCommand, run: Run): void {
       ['muster network show --format json', 'includes interfaces and counters'],
     ],
     { isDefault: true },
-  ).guestAction(run(async () => (await import('./actions.ts')).showNetwork));
+  ).remoteAction(run(async () => (await import('./actions.ts')).showNetwork));
   defineMembers(network, run);
   defineMembers(program, run, { isHidden: true });
 
@@ -37,14 +37,14 @@ export function define(program: MusterCommand, run: Run): void {
       max: 10_000,
     })
     .choice('--kind <kind>', 'show only events of this kind', ['node', 'task', 'alert', 'cluster'])
-    .guestAction(run(async () => (await import('../../observability/events/cli.ts')).showEvents));
+    .remoteAction(run(async () => (await import('../../observability/events/cli.ts')).showEvents));
 
   defineLogs(program, run);
 
   leaf(program, 'doctor', 'diagnose problems with this machine and its network', [
     ['muster doctor', 'works while the node is down; exits with 1 if it finds a blocker'],
     ['muster doctor --format json', 'machine-readable output'],
-  ]).action(run(async () => (await import('../doctor/cli.ts')).examine));
+  ]).action(run(async () => (await import('../doctor/cli.ts')).runDoctorCommand));
 
   leaf(program, 'backup <directory>', 'write a consistent backup of the cluster state', [
     ['muster backup /mnt/usb/muster-today', 'runs online; the directory must not exist'],
@@ -76,7 +76,7 @@ function defineMembers(parent: MusterCommand, run: Run, options?: LeafOptions): 
       ['muster network members --format json', 'includes all tags'],
     ],
     options,
-  ).guestAction(run(async () => (await import('./actions.ts')).listMembers));
+  ).remoteAction(run(async () => (await import('./actions.ts')).listMembers));
 }
 
 function defineLogs(program: MusterCommand, run: Run): void {
@@ -96,5 +96,5 @@ function defineLogs(program: MusterCommand, run: Run): void {
     .option('--stdout', 'show only the task’s stdout')
     .option('--stderr', 'show only the task’s stderr')
     .number('--attempt <n>', 'show the output of this attempt of the task', { min: 1, max: 1e6 })
-    .guestAction(run(async () => (await import('../../tasks/cli/logs.ts')).showLogsOf));
+    .remoteAction(run(async () => (await import('../../tasks/cli/logs.ts')).showLogsOf));
 }

@@ -4,7 +4,7 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { whyNotReal } from './interface-files.ts';
+import { whyNotLanInterface } from './interface-files.ts';
 
 const mac = '02:00:00:00:00:01';
 let directory = '';
@@ -26,7 +26,7 @@ async function createInterface(
   }
   return name;
 }
-const why = (name: string, address = mac) => whyNotReal(name, address, directory);
+const why = (name: string, address = mac) => whyNotLanInterface(name, address, directory);
 
 test('NICs, VLANs, bonds and the container end of a veth are LAN interfaces', async () => {
   assert.equal(await why(await createInterface('eth0', { 'device/vendor': '' })), null);

@@ -13,7 +13,7 @@ const tunnelTypes = /^DEVTYPE=(vxlan|wireguard|gre|ipip|geneve|wwan)$/m;
 /**
  * Name prefixes used by container engines and tunnels. Fallback for when sysfs has no information.
  */
-export const innerNames =
+export const virtualInterfaceNames =
   /^(docker|br-|veth|virbr|vmnet|vboxnet|cni|flannel|cali|lxc|lxd|podman|tun|tap|utun|wg|tailscale|zt|awdl|llw)/;
 
 /**
@@ -23,7 +23,7 @@ export const innerNames =
  * @param mac The interface's MAC address, used to detect that sysfs shows another network
  *   namespace.
  */
-export async function whyNotReal(
+export async function whyNotLanInterface(
   name: string,
   mac: string,
   directory = interfaceDirectory,
@@ -33,7 +33,7 @@ export async function whyNotReal(
 
   const address = await read('address');
   if (address?.trim() !== mac)
-    return innerNames.test(name) ? 'the interface name suggests a virtual device' : null;
+    return virtualInterfaceNames.test(name) ? 'the interface name suggests a virtual device' : null;
   const flags = Number.parseInt((await read('flags')) ?? '', 16);
   if ((flags & pointToPointFlag) !== 0) return 'the interface is a tunnel';
   if ((flags & multicastFlag) === 0) return 'the interface does not support multicast';
@@ -58,7 +58,7 @@ export async function whyUnreachable(address: string): Promise<string | null> {
   for (const [name, found = []] of Object.entries(networkInterfaces())) {
     const match = found.find((each) => each.address === address);
     if (match === undefined) continue;
-    const reason = await whyNotReal(name, match.mac);
+    const reason = await whyNotLanInterface(name, match.mac);
     return reason === null ? null : `the address is on ${name}, and ${reason}`;
   }
   return 'the address does not belong to this machine';

@@ -7,7 +7,7 @@ import { type NetworkInterfaceInfo, networkInterfaces } from 'node:os';
 import { toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Endpoint, Lan, LanHandlers, LanInterface } from '../../lib/ports/network.ts';
-import { whyNotReal } from './interface-files.ts';
+import { whyNotLanInterface } from './interface-files.ts';
 
 /**
  * Multicast groups. IPv4 is CoreLink's. IPv6 is Muster's own: link-local, transient, "Must" in
@@ -332,7 +332,7 @@ async function whySkipped(
   }
   const [first] = infos;
   if (first === undefined || first.internal) return 'the interface is a loopback device';
-  return await whyNotReal(name, first.mac);
+  return await whyNotLanInterface(name, first.mac);
 }
 
 function sourceAddresses(

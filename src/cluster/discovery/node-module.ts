@@ -3,17 +3,17 @@ import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import type { ControllerAddress } from '../enrolment/model/join-messages.ts';
 import type { Gossip } from '../gossip/node/gossip.ts';
-import type { CopiedController } from '../identity/node/cloned-controller.ts';
-import { controllersNow } from '../identity/node/membership.ts';
+import type { ClonedControllerGuard } from '../identity/node/cloned-controller.ts';
+import { controllerCandidates } from '../identity/node/membership.ts';
 import type { MeasuredMachine } from './model/descriptor.ts';
-import { OwnBeacon } from './node/local-beacon.ts';
+import { LocalBeacon } from './node/local-beacon.ts';
 
 interface DiscoveryDeps {
   readonly gossip: Gossip;
   measured(): MeasuredMachine | null;
   /** Called when the set of members whose beacons arrive has changed. */
   onBeacons(nodeIds: ReadonlySet<string>): void;
-  later(): { readonly cloneGuard: CopiedController };
+  later(): { readonly cloneGuard: ClonedControllerGuard };
 }
 
 export function discoveryModule(
@@ -21,15 +21,15 @@ export function discoveryModule(
   { gossip, measured, onBeacons, later }: DiscoveryDeps,
 ) {
   const { membership } = context;
-  const beacon = new OwnBeacon(context, {
+  const beacon = new LocalBeacon(context, {
     members() {
       const { name: localName } = membership().node;
       const others = gossip.members().filter(({ name }) => name !== localName);
       return others.map(({ address }) => address);
     },
     measured,
-    heard: onBeacons,
-    heardOwn: (server) => void later().cloneGuard.heard(server),
+    onNeighboursChanged: onBeacons,
+    onOwnIdentitySeen: (server) => void later().cloneGuard.checkForClone(server),
   });
 
   /** Prefers gossip, which probes its members. Beacons still arrive when gossip has lost a node. */
@@ -42,7 +42,7 @@ export function discoveryModule(
     ...module,
     beacon,
     /** The current addresses of the controllers, most likely first. */
-    controllers: () => controllersNow(membership().controllers, locate),
+    controllers: () => controllerCandidates(membership().controllers, locate),
     isControllerVisible: () =>
       membership().controllers.some(({ node_id: id }) => locate(id) !== undefined),
   };

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { TLSSocket } from 'node:tls';
 import { promisify } from 'node:util';
 import { findEngine } from '../../drivers/container/engine.ts';
-import { usualDirectories } from '../../drivers/process/host.ts';
+import { defaultProgramDirectories } from '../../drivers/process/host.ts';
 import { succeeds, toMusterError } from '../../lib/errors.ts';
 import { KernelFiles } from '../../lib/linux/kernel-files.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -108,7 +108,9 @@ async function blockingSysctls(): Promise<readonly string[]> {
 async function findPrograms(names: readonly string[]): Promise<Readonly<Record<string, boolean>>> {
   const found = await Promise.all(
     names.map(async (name): Promise<[string, boolean]> => {
-      const checks = usualDirectories.map((directory) => isExecutable(join(directory, name)));
+      const checks = defaultProgramDirectories.map((directory) =>
+        isExecutable(join(directory, name)),
+      );
       return [name, (await Promise.all(checks)).includes(true)];
     }),
   );
@@ -208,7 +210,7 @@ const rejectionWaitMs = 250;
  * Probes a member's TCP ports and returns the results by port name. Without credentials, only the
  * gossip port is probed.
  */
-export async function openPorts(
+export async function probePeerPorts(
   peer: {
     readonly host: string;
     readonly gossipPort: number;

@@ -7,7 +7,7 @@ import { type MusterError, toMusterError } from '../../lib/errors.ts';
 import { gossipKeys, listOf, textOf } from '../../platform/config/model/config.ts';
 import type { NodeDeps } from '../../platform/node/context.ts';
 import type { NetworkView, RunningNodeView } from '../discovery/api.ts';
-import { overhear } from '../discovery/node/discover.ts';
+import { listenPassively } from '../discovery/node/discover.ts';
 import type { JoinAnswer } from '../enrolment/model/join-messages.ts';
 import type { MemberView } from '../gossip/api.ts';
 import { Snapshot } from '../gossip/model/serf/snapshot.ts';
@@ -17,7 +17,7 @@ import { GossipProbe, type ProbeResult } from '../gossip/node/gossip-probe.ts';
 import { credentialsOf, validityOf } from '../identity/node/membership.ts';
 import type { NodeIdentity, TlsCredentials } from '../identity/ports.ts';
 import { decodeNodeTags } from '../nodes/model/node-tags.ts';
-import { lanNames, mayVouchFor } from '../pki/model/certificates.ts';
+import { caPermitsName, lanNames } from '../pki/model/certificates.ts';
 import { type DoctorReport, diagnose } from './model/diagnose.ts';
 import type {
   ClockFacts,
@@ -63,14 +63,16 @@ interface KnownPeer {
  */
 export interface DoctorTools {
   /** Reads the identity and membership. `problem` holds the error if they cannot be read. */
-  readStanding(): Promise<{ readonly standing: LocalMember | null; readonly problem: unknown }>;
+  readLocalMember(): Promise<{ readonly standing: LocalMember | null; readonly problem: unknown }>;
   /** Returns the error that would prevent a start from this data directory, or null. */
   stateProblem(localMember: LocalMember | null): Promise<MusterError | null>;
   readMachine(
     isController: boolean,
   ): Promise<Omit<MachineFacts, 'daemonRuns' | 'identityProblem' | 'takenPorts'>>;
   isPortTaken(port: number): Promise<boolean>;
-  askTimeServer(host: string): Promise<{ readonly offsetMs: number; readonly roundTripMs: number }>;
+  queryTimeServer(
+    host: string,
+  ): Promise<{ readonly offsetMs: number; readonly roundTripMs: number }>;
   isContainerNetwork(): Promise<boolean>;
   /**
    * Returns the reason why other machines cannot reach this local address, or null if they should.
@@ -92,7 +94,7 @@ export async function examine(
   tools: DoctorTools,
   live: RunningNodeView | null,
 ): Promise<DoctorReport> {
-  const { standing: localMember, problem: readError } = await tools.readStanding();
+  const { standing: localMember, problem: readError } = await tools.readLocalMember();
   const found = readError ?? (live ? live.refusal : await tools.stateProblem(localMember));
   const problem = found && identityProblem(found);
   const [machineFacts, clock, network] = await Promise.all([
@@ -143,7 +145,7 @@ async function gatherClock(
   await Promise.all(
     listOf(config, 'ntp.servers').map(async (server) => {
       try {
-        answers.push({ server, ...(await tools.askTimeServer(server)) });
+        answers.push({ server, ...(await tools.queryTimeServer(server)) });
       } catch (error) {
         silent.push(`${server}: ${toMusterError(error).message}`);
       }
@@ -156,7 +158,7 @@ async function gatherClock(
     answers,
     silent,
     certificate: pem === undefined ? null : validityOf(pem),
-    forbiddenName: names.find((name) => !mayVouchFor(ca ?? '', name)),
+    forbiddenName: names.find((name) => !caPermitsName(ca ?? '', name)),
   };
 }
 
@@ -181,7 +183,7 @@ async function gatherNetwork(
   const credentials = localMember && credentialsOf(localMember.identity, localMember.membership);
   const [{ network, clusters }, answers, servers] = await Promise.all([
     live === null
-      ? overhear(machine, localMember, peers.length)
+      ? listenPassively(machine, localMember, peers.length)
       : { network: live.network, clusters: [] },
     localMember === null || advertised === null
       ? new Map<string, ProbeResult>()

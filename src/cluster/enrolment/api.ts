@@ -48,7 +48,7 @@ export const JoinRequest = namedObject('JoinRequest', {
 export type JoinRequestView = Wire<typeof JoinRequest>;
 
 /** Responses to a machine that is not yet a member. See `model/join-messages.ts`. */
-export const JoinAnswerSchema = named('JoinResponse', JoinAnswer);
+export const JoinResponseSchema = named('JoinResponse', JoinAnswer);
 export const JoinOfferSchema = named('JoinOffer', JoinOffer);
 export const JoinProgressSchema = named('JoinProgress', JoinProgress);
 

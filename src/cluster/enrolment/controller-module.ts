@@ -1,9 +1,9 @@
 /** Controller module for enrolment: join codes, join requests and node certificates. */
 
 import type { Identities } from '../../accounts/controller/identities.ts';
-import type { ProgramOperations } from '../../install/controller.ts';
+import type { ExecutableOperations } from '../../install/controller.ts';
 import { toMusterError } from '../../lib/errors.ts';
-import type { Neighbourhood } from '../../lib/ports/network.ts';
+import type { LanProbe } from '../../lib/ports/network.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import type { Services } from '../../services/controller/services.ts';
 import type { ControllerView } from '../api.ts';
@@ -16,14 +16,14 @@ import { JoinOperations, joiningOperations } from './controller/operations.ts';
 import type { ClusterFacts } from './model/join-messages.ts';
 
 export interface EnrolmentAdapters {
-  readonly neighbourhood: Neighbourhood;
+  readonly neighbourhood: LanProbe;
   /** Called when a machine is waiting for approval to join. */
   onJoinRequest(request: JoinRequestInfo): void;
 }
 
 interface EnrolmentDeps {
   readonly ca: ClusterCa;
-  readonly programs: ProgramOperations;
+  readonly programs: ExecutableOperations;
   onMemberChanged(node: NodeRecord): void;
   later(): {
     readonly identities: Identities;
@@ -81,7 +81,7 @@ export function enrolmentModule(
     },
     onRegister(nodeId, { name }) {
       if (name === undefined) return [];
-      enrolment.nodeNamesItself(nodeId, name).catch((error: unknown) => {
+      enrolment.applyConfiguredName(nodeId, name).catch((error: unknown) => {
         const problem = toMusterError(error).message;
         log.warn('could not apply the configured name of a node', { nodeId, name, problem });
       });

@@ -3,24 +3,24 @@
  */
 import type { FastifyReply } from 'fastify';
 import { PlatformField } from '../../install/api.ts';
-import { installScript, type ProgramOperations } from '../../install/controller.ts';
+import { type ExecutableOperations, installScript } from '../../install/controller.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { programName } from '../../lib/executable.ts';
-import type { ProgramFile } from '../../lib/ports/process.ts';
+import { executableFileName } from '../../lib/executable.ts';
+import type { ExecutableFile } from '../../lib/ports/process.ts';
 import { Type } from '../../lib/schema.ts';
 import { closed, refTo } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import { success } from '../../platform/http/envelope.ts';
 import {
-  about,
-  answers,
-  answersContent,
+  contentResponses,
   IdParams,
-  octets,
+  jsonResponses,
+  octetStreamType,
+  routeMetadata,
 } from '../../platform/http/route-schema.ts';
 import type { FailedSignins } from '../../platform/http/signin-throttle.ts';
-import { cutWithoutRights } from '../../platform/http/streams.ts';
-import { JoinAnswerSchema, JoinOfferSchema, JoinProgressSchema } from './api.ts';
+import { abortOnPermissionLoss } from '../../platform/http/streams.ts';
+import { JoinOfferSchema, JoinProgressSchema, JoinResponseSchema } from './api.ts';
 import type { JoinOperations } from './controller/operations.ts';
 import {
   JoinByApproval,
@@ -41,9 +41,9 @@ export function joinRoutes(app: App, join: JoinOperations, failedSignins: Failed
     {
       config: { open: true },
       schema: {
-        ...about('joining', 'Join with a join code', 'public'),
+        ...routeMetadata('joining', 'Join with a join code', 'public'),
         body: JoinByCode,
-        response: answers(200, refTo(JoinAnswerSchema)),
+        response: jsonResponses(200, refTo(JoinResponseSchema)),
       },
     },
     async (request) => {
@@ -57,9 +57,9 @@ export function joinRoutes(app: App, join: JoinOperations, failedSignins: Failed
     {
       config: { open: true },
       schema: {
-        ...about('joining', 'Request to join by approval', 'public'),
+        ...routeMetadata('joining', 'Request to join by approval', 'public'),
         body: JoinByApproval,
-        response: answers(201, refTo(JoinOfferSchema)),
+        response: jsonResponses(201, refTo(JoinOfferSchema)),
       },
     },
     async (request, reply) => {
@@ -72,10 +72,10 @@ export function joinRoutes(app: App, join: JoinOperations, failedSignins: Failed
     {
       config: { open: true },
       schema: {
-        ...about('joining', 'Reveal the committed value of a join request', 'public'),
+        ...routeMetadata('joining', 'Reveal the committed value of a join request', 'public'),
         params: IdParams,
         body: JoinReveal,
-        response: answers(200, Type.Object({})),
+        response: jsonResponses(200, Type.Object({})),
       },
     },
     async (request) => {
@@ -88,7 +88,7 @@ export function joinRoutes(app: App, join: JoinOperations, failedSignins: Failed
     {
       config: { open: true },
       schema: {
-        ...about(
+        ...routeMetadata(
           'joining',
           'Poll a join request',
           'public',
@@ -96,7 +96,7 @@ export function joinRoutes(app: App, join: JoinOperations, failedSignins: Failed
         ),
         params: IdParams,
         body: JoinPoll,
-        response: answers(200, refTo(JoinProgressSchema)),
+        response: jsonResponses(200, refTo(JoinProgressSchema)),
       },
     },
     async (request) => success(request, await join.poll(request.params.id, request.body)),
@@ -109,14 +109,14 @@ function renewalRoute(app: App, join: JoinOperations, failedSignins: FailedSigni
     {
       config: { open: true },
       schema: {
-        ...about(
+        ...routeMetadata(
           'joining',
           'Renew a node certificate',
           'public',
           'For a node that cannot connect because its certificate is invalid. Authenticates by identity key.',
         ),
         body: MemberRenewal,
-        response: answers(200, MemberRenewed),
+        response: jsonResponses(200, MemberRenewed),
       },
     },
     async (request) => {
@@ -141,26 +141,30 @@ const Invitation = Type.Object(
 /**
  * Registers the routes that serve the Muster executable to cluster members and to invited machines.
  */
-export function programRoutes(app: App, programs: ProgramOperations, join: JoinOperations): void {
+export function executableRoutes(
+  app: App,
+  programs: ExecutableOperations,
+  join: JoinOperations,
+): void {
   routesForMembers(app, programs);
   routesForInvited(app, join);
 }
 
-function routesForMembers(app: App, programs: ProgramOperations): void {
+function routesForMembers(app: App, programs: ExecutableOperations): void {
   app.get(
     '/executables/:platform/file',
     {
       schema: {
-        ...about('nodes', 'Download the Muster executable for a platform', 'viewer'),
+        ...routeMetadata('nodes', 'Download the Muster executable for a platform', 'viewer'),
         params: PlatformParams,
-        response: answersContent('The executable', octets),
+        response: contentResponses('The executable', octetStreamType),
       },
     },
     async (request, reply) => {
       const { platform } = request.params;
       const file = await programs.file(platform);
-      cutWithoutRights(reply);
-      return sendFile(reply, file, programName(platform));
+      abortOnPermissionLoss(reply);
+      return sendFile(reply, file, executableFileName(platform));
     },
   );
 }
@@ -171,8 +175,12 @@ function routesForInvited(app: App, join: JoinOperations): void {
     {
       config: { open: true },
       schema: {
-        ...about('joining', 'Get the install script that an invitation command runs', 'public'),
-        response: answersContent('A POSIX shell script', plainText),
+        ...routeMetadata(
+          'joining',
+          'Get the install script that an invitation command runs',
+          'public',
+        ),
+        response: contentResponses('A POSIX shell script', plainText),
       },
     },
     async (_request, reply) => reply.type(plainText).send(installScript),
@@ -182,7 +190,7 @@ function routesForInvited(app: App, join: JoinOperations): void {
     {
       config: { open: true },
       schema: {
-        ...about(
+        ...routeMetadata(
           'joining',
           'Get the checksum of the executable for a joining machine',
           'public',
@@ -191,7 +199,7 @@ function routesForInvited(app: App, join: JoinOperations): void {
         ),
         params: PlatformParams,
         querystring: Invitation,
-        response: answersContent('One line of text', plainText),
+        response: contentResponses('One line of text', plainText),
       },
     },
     async (request, reply) => {
@@ -212,24 +220,24 @@ function routesForInvited(app: App, join: JoinOperations): void {
     {
       config: { open: true },
       schema: {
-        ...about('joining', 'Download the executable for a joining machine', 'public'),
+        ...routeMetadata('joining', 'Download the executable for a joining machine', 'public'),
         params: PlatformParams,
         querystring: Invitation,
-        response: answersContent('The executable', octets),
+        response: contentResponses('The executable', octetStreamType),
       },
     },
     async (request, reply) => {
       const { params, query } = request;
       const file = await join.openProgram(query.invitation, params.platform);
-      return sendFile(reply, file, programName(params.platform));
+      return sendFile(reply, file, executableFileName(params.platform));
     },
   );
 }
 
-function sendFile(reply: FastifyReply, file: ProgramFile, name: string): FastifyReply {
+function sendFile(reply: FastifyReply, file: ExecutableFile, name: string): FastifyReply {
   return reply
     .header('content-length', file.sizeBytes)
     .header('content-disposition', `attachment; filename="${name}"`)
-    .type(octets)
+    .type(octetStreamType)
     .send(file.open());
 }

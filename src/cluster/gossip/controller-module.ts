@@ -4,7 +4,7 @@ import type { Queue } from '../../tasks/controller/queue.ts';
 import { newGossipKey } from '../enrolment/controller/create-cluster.ts';
 import type { Enrolment } from '../enrolment/controller/enrolment.ts';
 import { decodeNodeTags } from '../nodes/model/node-tags.ts';
-import { GossipKeyChange } from './controller/key-rotation.ts';
+import { GossipKeyRotation } from './controller/key-rotation.ts';
 import type { Member } from './model/serf/serf-types.ts';
 
 export interface GossipAdapters {
@@ -29,19 +29,19 @@ export function gossipModule(
   { enrolment, queue, broadcastClusterInfo }: GossipModuleDeps,
 ) {
   const { store, clock, log, random, gossipKeys, isGossipKeyPinned } = context;
-  const keyRotation = new GossipKeyChange({
+  const keyRotation = new GossipKeyRotation({
     store,
     clock,
     log,
     keys: () => (isGossipKeyPinned || gossipKeys().length === 0 ? null : gossipKeys()),
     newKey: () => newGossipKey(random),
     use: context.useGossipKeys,
-    tell: broadcastClusterInfo,
+    notifyNodes: broadcastClusterInfo,
   });
 
   /** Passes the member list to the scheduler, and prunes nodes that were removed or renamed. */
   function onGossipMembers(members: readonly Member[]): void {
-    queue.gossipHeard(members, context.node().name);
+    queue.onGossipMembers(members, context.node().name);
     for (const { name, tags, status } of members) {
       const id = decodeNodeTags(tags)?.id;
       const isDown = status === 'failed' || status === 'left';

@@ -5,7 +5,7 @@ import { throttle } from '../../lib/throttle.ts';
 import { isKeyPinned } from '../../platform/config/model/config.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
-import type { OwnBeacon } from '../discovery/node/local-beacon.ts';
+import type { LocalBeacon } from '../discovery/node/local-beacon.ts';
 import { nodeTagNames } from '../nodes/model/node-tags.ts';
 import type { Member } from './model/serf/serf-types.ts';
 import { AgentOperations } from './node/agent.ts';
@@ -21,7 +21,7 @@ interface GossipModuleDeps {
   /** Called after the members have changed, at most once per `membersIntervalMs`. */
   onMembers(members: () => readonly Member[]): void;
   stopDaemon(): void;
-  later(): { readonly beacon: OwnBeacon };
+  later(): { readonly beacon: LocalBeacon };
 }
 
 export function gossipModule(
@@ -46,8 +46,8 @@ export function gossipModule(
       membersChanged();
     },
     heard: agent.handlers,
-    hears: (nodeId) => later().beacon.hears(nodeId),
-    alsoAt: () => later().beacon.gossipAddresses(),
+    beaconChannelOf: (nodeId) => later().beacon.beaconChannelOf(nodeId),
+    extraSeeds: () => later().beacon.gossipAddresses(),
     keysChanged: (keys) => void saveKeys(keys),
   });
 
@@ -78,7 +78,7 @@ export function gossipModule(
       beginLeave();
       await leaving;
     },
-    onConnected: () => gossip.seek(),
+    onConnected: () => gossip.joinIfAloneNow(),
   };
   return { ...module, gossip, agent, useKeys, beginLeave };
 }

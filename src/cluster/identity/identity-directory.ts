@@ -15,7 +15,7 @@ import { MusterError, succeeds } from '../../lib/errors.ts';
 import { Type } from '../../lib/schema.ts';
 import { readPrivateFile, syncPath, writePrivateFile } from '../../lib/system/private-files.ts';
 import { matches } from '../../lib/validate.ts';
-import { isSameMachine, type MachineMarks } from './model/machine-ids.ts';
+import { isSameMachine, type MachineIds } from './model/machine-ids.ts';
 import { nodeIdOfKey } from './model/node-id.ts';
 import type { NodeIdentity } from './ports.ts';
 
@@ -41,10 +41,7 @@ export function identityDirectory(home: string): string {
  * `replaceIdentity` and `keepMovedIdentity`.
  * @throws INVALID_CONFIG if a key is corrupt or missing.
  */
-export async function openIdentity(
-  home: string,
-  machineIds: MachineMarks,
-): Promise<OpenedIdentity> {
+export async function openIdentity(home: string, machineIds: MachineIds): Promise<OpenedIdentity> {
   const directory = identityDirectory(home);
   const created = !(await succeeds(access(directory))) && (await createIdentity(home, machineIds));
   const identity = await readIdentity(directory);
@@ -59,7 +56,7 @@ export async function openIdentity(
  */
 export async function replaceIdentity(
   home: string,
-  machineIds: MachineMarks,
+  machineIds: MachineIds,
   wallNow: number,
 ): Promise<NodeIdentity> {
   const time = new Date(wallNow).toISOString().replace(/[:.]/g, '-');
@@ -73,12 +70,12 @@ export async function replaceIdentity(
 /**
  * Binds a moved identity to this machine. Use it only if the previous machine is permanently gone.
  */
-export async function keepMovedIdentity(home: string, machineIds: MachineMarks): Promise<void> {
+export async function keepMovedIdentity(home: string, machineIds: MachineIds): Promise<void> {
   await writeMachineFile(identityDirectory(home), machineIds);
 }
 
 /** Creates the directory atomically. Returns false if another process created it first. */
-async function createIdentity(home: string, machineIds: MachineMarks): Promise<boolean> {
+async function createIdentity(home: string, machineIds: MachineIds): Promise<boolean> {
   await mkdir(home, { recursive: true, mode: 0o700 });
   const temporary = await mkdtemp(join(home, `${directoryName}.new-`));
   try {
@@ -146,7 +143,7 @@ const MachineFile = Type.Object({
 const fileName = 'machine';
 
 /** Records this machine's hashed identifiers in the identity directory. */
-async function writeMachineFile(directory: string, machineIds: MachineMarks): Promise<void> {
+async function writeMachineFile(directory: string, machineIds: MachineIds): Promise<void> {
   const salt = randomBytes(16).toString('hex');
   const file = { salt, marks: hashed(machineIds, salt) };
   await writePrivateFile(join(directory, fileName), `${JSON.stringify(file, null, 1)}\n`);
@@ -155,7 +152,7 @@ async function writeMachineFile(directory: string, machineIds: MachineMarks): Pr
 /** Whether the identity directory belongs to this machine. Null if that cannot be determined. */
 async function belongsToThisMachine(
   directory: string,
-  machineIds: MachineMarks,
+  machineIds: MachineIds,
 ): Promise<boolean | null> {
   const text = await readPrivateFile(join(directory, fileName));
   const file = parse(text ?? '');
@@ -173,7 +170,7 @@ function parse(text: string): unknown {
   }
 }
 
-function hashed(marks: MachineMarks, salt: string): MachineMarks {
+function hashed(marks: MachineIds, salt: string): MachineIds {
   const hash = (mark: string, value: string) =>
     createHash('sha256').update(`${salt}\0${mark}\0${value}`).digest('hex');
   return Object.fromEntries(

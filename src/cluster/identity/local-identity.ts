@@ -19,10 +19,10 @@ import type { JoinAnswer } from '../enrolment/model/join-messages.ts';
 import { splitHostPort } from '../gossip/model/swim/address.ts';
 import { checkNodeIdentity } from '../pki/model/certificates.ts';
 import { keepMovedIdentity, openIdentity, replaceIdentity } from './identity-directory.ts';
-import type { MachineMarks } from './model/machine-ids.ts';
+import type { MachineIds } from './model/machine-ids.ts';
 import type { NodeIdentity, TlsCredentials } from './ports.ts';
 
-export interface IdentityWishes {
+export interface IdentityOptions {
   /** The data directory was deliberately moved here from another machine. */
   readonly isMoved: boolean;
   /** Replace the identity, for a node that was removed from its cluster. */
@@ -33,13 +33,13 @@ export interface IdentityWishes {
  * Returns the identity for this data directory. A copy from another machine gets a new identity.
  * @throws INVALID_CONFIG if the copy is a controller's and `isMoved` is not set.
  */
-export async function ownIdentity(
-  { home, marks, wallNow, log }: { home: string; marks: MachineMarks; wallNow: number; log: Log },
-  options: IdentityWishes,
+export async function resolveLocalIdentity(
+  { home, marks, wallNow, log }: { home: string; marks: MachineIds; wallNow: number; log: Log },
+  options: IdentityOptions,
 ): Promise<NodeIdentity> {
   const opened = await openIdentity(home, marks);
   if (options.isNewIdentity && opened.kind !== 'created') {
-    await refuseAuthority(home);
+    await assertNoClusterCa(home);
     return replaceIdentity(home, marks, wallNow);
   }
   if (opened.kind !== 'moved') return opened.identity;
@@ -64,7 +64,7 @@ export async function ownIdentity(
  * Rejects with CONFLICT if the data directory holds a CA, so that it is not reused for another
  * cluster.
  */
-export async function refuseAuthority(home: string): Promise<void> {
+export async function assertNoClusterCa(home: string): Promise<void> {
   if ((await readAuthorityFiles(home)).length === 0) return;
   throw new MusterError('CONFLICT', 'this data directory holds the CA of another cluster', {
     details: `${home}/ca`,
@@ -77,7 +77,7 @@ export async function refuseAuthority(home: string): Promise<void> {
  * started from a copy of the data would run the same tasks again. Cloned workers are rejected by
  * their controller instead.
  */
-export async function refuseSecond({
+export async function assertNoRunningClone({
   controllers,
   node,
   ca_pem: caPem,
@@ -96,9 +96,9 @@ export async function refuseSecond({
  * Reads this machine's identifiers. They are not secret, but should not leave the machine.
  * @param env Environment variables. `PREFIX` locates a Termux installation.
  */
-export async function readMachineMarks(
+export async function readMachineIds(
   env: Readonly<Record<string, string | undefined>>,
-): Promise<MachineMarks> {
+): Promise<MachineIds> {
   const marks: [string, string[]][] = [
     ['machine-id', await machineId()],
     ['product-uuid', await firstLine('/sys/class/dmi/id/product_uuid')],
@@ -157,7 +157,7 @@ const ControllerResponse = Type.Object({
  * Returns the boot id and uptime of the controller with this identity at `to`, or null. Never
  * rejects.
  */
-export async function controllerAt(
+export async function probeController(
   nodeId: string,
   to: Endpoint,
   { keyPem, certificatePem, caPem }: TlsCredentials,

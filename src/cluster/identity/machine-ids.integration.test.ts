@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { after, before } from 'node:test';
 import { promisify } from 'node:util';
-import { readMachineMarks } from './local-identity.ts';
+import { readMachineIds } from './local-identity.ts';
 
 const run = promisify(execFile);
 /** Arguments for a private mount namespace. Non-root users also need a user namespace. */
@@ -47,12 +47,12 @@ test('a data directory is detected as moved when /etc/machine-id changes', {
 });
 
 test('machine identifiers are stable between reads', async () => {
-  assert.deepEqual(await readMachineMarks(process.env), await readMachineMarks(process.env));
+  assert.deepEqual(await readMachineIds(process.env), await readMachineIds(process.env));
 });
 
 test('the Termux prefix directory identifies an Android device', async () => {
-  assert.equal((await readMachineMarks({ PREFIX: '/usr' }))['termux'], undefined);
+  assert.equal((await readMachineIds({ PREFIX: '/usr' }))['termux'], undefined);
   const prefix = join(directory, 'com.termux', 'usr');
   await run('mkdir', ['-p', join(prefix, 'bin')]);
-  assert.equal((await readMachineMarks({ PREFIX: prefix }))['termux']?.length, 1);
+  assert.equal((await readMachineIds({ PREFIX: prefix }))['termux']?.length, 1);
 });

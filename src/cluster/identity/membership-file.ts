@@ -11,7 +11,7 @@ import { snapshotPath } from '../gossip/snapshot-file.ts';
 import { trustedCas } from '../pki/model/ca-rotation.ts';
 import { readPeerCertificate } from '../pki/model/certificates.ts';
 import { identityDirectory, openIdentity } from './identity-directory.ts';
-import type { MachineMarks } from './model/machine-ids.ts';
+import type { MachineIds } from './model/machine-ids.ts';
 import type { NodeIdentity } from './ports.ts';
 
 /**
@@ -60,7 +60,7 @@ export async function readMembership(
  * Reads the identity and membership without changing anything. `standing` is null if the machine is
  * not in a cluster or the files cannot be read. In the latter case, `problem` holds the error.
  */
-export async function readStanding(home: string, marks: MachineMarks) {
+export async function readMembershipStatus(home: string, marks: MachineIds) {
   const none = { standing: null, problem: null };
   try {
     // `openIdentity` would create a missing identity.
@@ -96,7 +96,7 @@ export async function forgetMembership(home: string): Promise<void> {
 }
 
 /** Rejects with CONFLICT if the data directory already belongs to a cluster member. */
-export async function refuseMember(home: string): Promise<void> {
+export async function assertNotMember(home: string): Promise<void> {
   if (!(await exists(membershipPath(home)))) return;
   throw new MusterError('CONFLICT', 'this node is already a member of a cluster', {
     suggestion: 'start the node with `muster up`, or give the new node another MUSTER_HOME',

@@ -1,21 +1,21 @@
 /** Node module that keeps the stored membership up to date and detects a cloned controller. */
 
 import { isDeepStrictEqual } from 'node:util';
-import { defectOf } from '../../lib/errors.ts';
+import { uncaughtErrorLogEntry } from '../../lib/errors.ts';
 import { gossipKeys } from '../../platform/config/model/config.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import type { Gossip } from '../gossip/node/gossip.ts';
-import type { OwnCertificate } from '../pki/node.ts';
-import { CopiedController } from './node/cloned-controller.ts';
-import type { OwnController } from './ports.ts';
+import type { NodeCertificate } from '../pki/node.ts';
+import { ClonedControllerGuard } from './node/cloned-controller.ts';
+import type { LocalControllerHandle } from './ports.ts';
 
 interface IdentityDeps {
   readonly gossip: Gossip;
-  readonly certificate: OwnCertificate;
+  readonly certificate: NodeCertificate;
   /** Null if the controller runs on another machine. */
-  controller(): OwnController | null;
+  controller(): LocalControllerHandle | null;
   /** Called when the list of removed nodes has changed. */
   onNodesRemoved(): void;
   stopDaemon(): void;
@@ -24,9 +24,9 @@ interface IdentityDeps {
 export function identityModule(context: NodeContext, deps: IdentityDeps) {
   const { config, log, identity, membership, changeMembership } = context;
   const { gossip, certificate, controller } = deps;
-  const cloneGuard = new CopiedController(context, {
+  const cloneGuard = new ClonedControllerGuard(context, {
     controller,
-    own: () => membership().controllers.find(({ node_id: id }) => id === identity.nodeId),
+    localAddress: () => membership().controllers.find(({ node_id: id }) => id === identity.nodeId),
     stop: deps.stopDaemon,
   });
 
@@ -60,15 +60,17 @@ export function identityModule(context: NodeContext, deps: IdentityDeps) {
     if (name === former) return;
     await changeMembership((current) => ({ ...current, node: { ...current.node, name } }));
     log.info('node renamed', { name, former });
-    gossip.renamed();
+    gossip.rejoinAfterRename();
     await certificate.renamed();
   }
 
   const module: NodeModule = {
-    start: () => cloneGuard.settle(),
+    start: () => cloneGuard.waitForCloneCheck(),
     linkHandlers: {
       cluster_info(info) {
-        void applyClusterInfo(info).catch((error: unknown) => log.error(...defectOf(error)));
+        void applyClusterInfo(info).catch((error: unknown) =>
+          log.error(...uncaughtErrorLogEntry(error)),
+        );
       },
     },
   };

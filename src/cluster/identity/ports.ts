@@ -87,7 +87,7 @@ export interface SigningAuthority extends Authority {
    * Cross-signs another CA's certificate (PEM), so that peers that trust only this CA accept the
    * other.
    */
-  vouchFor(certificatePem: string): Promise<string>;
+  crossSign(certificatePem: string): Promise<string>;
 }
 
 /** The CA keys on this controller. The store records which CA is active. */
@@ -114,11 +114,11 @@ export interface SecretBox {
 }
 
 /** A running controller, as seen by the detection of clones. */
-export interface OwnController {
+export interface LocalControllerHandle {
   /** The controller's boot id and uptime. */
   running(): { readonly boot: string; readonly uptime_ms: number };
   /** True if the controller has no task that it could start a second time. */
   readonly isIdle: boolean;
   /** Reports that a newer clone is running at this address and must stop. */
-  copyFound(at: string): void;
+  onCloneDetected(at: string): void;
 }

@@ -67,10 +67,10 @@ export function gpuView(gpu: Gpu, holders: readonly GpuUserView[]): DeviceGpuVie
     state,
     bottleneck: pcie?.bottleneck ?? null,
     memory_total_bytes: gpu.memory_total_bytes ?? null,
-    memory_used_bytes: inSteps(gpu.memory_used_bytes, memoryStepBytes),
-    utilization: inSteps(gpu.utilization, 1),
-    temperature: inSteps(gpu.temperature, 1),
-    power_watts: inSteps(gpu.power_watts, 1),
+    memory_used_bytes: roundToStep(gpu.memory_used_bytes, memoryStepBytes),
+    utilization: roundToStep(gpu.utilization, 1),
+    temperature: roundToStep(gpu.temperature, 1),
+    power_watts: roundToStep(gpu.power_watts, 1),
     tasks: holders.length,
     used_by: [...holders, ...externalProcesses(gpu)],
   };
@@ -88,6 +88,6 @@ export function liveGpus({ id, gpus }: DeviceView): readonly LiveGpuView[] {
 }
 
 /** Rounds to the nearest multiple of `step`. Returns null for a missing value. */
-export function inSteps(value: number | null | undefined, step: number): number | null {
+export function roundToStep(value: number | null | undefined, step: number): number | null {
   return value === null || value === undefined ? null : Math.round(value / step) * step;
 }

@@ -3,7 +3,7 @@ import { compareNames } from '../../lib/compare-names.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTimeOrNull } from '../../lib/wall-time.ts';
-import type { KnownCaller } from '../../platform/http/api/caller.ts';
+import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import { feedTable, type LiveCounts, LiveFeed } from '../../platform/http/controller/live-feed.ts';
 import { type FrameFollower, LiveTable } from '../../platform/http/model/live-table.ts';
@@ -17,9 +17,9 @@ import {
   type GpuUserView,
   gpuColumns,
   gpuView,
-  inSteps,
   type LiveGpuView,
   liveGpus,
+  roundToStep,
 } from './api.ts';
 
 export interface DeviceOperationsDeps {
@@ -76,12 +76,12 @@ export class DeviceOperations {
    * metrics more often while any client is subscribed.
    */
   async follow(
-    caller: KnownCaller,
+    caller: AuthenticatedCaller,
     lastId: string | undefined,
     follower: FrameFollower,
     signal: AbortSignal,
   ): Promise<void> {
-    await this.#subscriberQuota.during(caller, () => this.#feed.follow(lastId, follower, signal));
+    await this.#subscriberQuota.withSlot(caller, () => this.#feed.follow(lastId, follower, signal));
   }
 
   /** Returns all devices. The same objects are returned while the cache is valid. */
@@ -121,10 +121,10 @@ export function deviceView(node: NodeStatus, userOf: (taskId: string) => GpuUser
   const view = nodeView(node);
   return {
     ...view,
-    cpu_usage: inSteps(view.cpu_usage, 1),
-    memory_usage: inSteps(view.memory_usage, 1),
-    disk_usage: inSteps(view.disk_usage, 1),
-    temperature: inSteps(view.temperature, 1),
+    cpu_usage: roundToStep(view.cpu_usage, 1),
+    memory_usage: roundToStep(view.memory_usage, 1),
+    disk_usage: roundToStep(view.disk_usage, 1),
+    temperature: roundToStep(view.temperature, 1),
     clock_drift_s: view.clock_drift_s === null ? null : Math.round(view.clock_drift_s * 10) / 10,
     muster_network_bytes_per_s: twoDigits(view.muster_network_bytes_per_s),
     last_seen_at: isoTimeOrNull(

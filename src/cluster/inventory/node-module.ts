@@ -7,7 +7,7 @@ import type { NodeModule } from '../../platform/node/module.ts';
 import { defaultTiming } from '../../tasks/model/timing.ts';
 import type { Worker } from '../../tasks/node/worker.ts';
 import type { MeasuredMachine } from '../discovery/model/descriptor.ts';
-import { ClockDrift, Measuring } from './node.ts';
+import { ClockDrift, MetricsSampler } from './node.ts';
 
 /** Runs the hardware probes, which the other worker modules read from their start on. */
 export function probesModule({ probe, gpus }: NodeWorkerDeps): NodeModule {
@@ -37,9 +37,9 @@ export function inventoryModule(
   const drift = new ClockDrift({
     clock,
     servers: listOf(config, 'ntp.servers'),
-    ask: askTimeServer,
+    queryServer: askTimeServer,
   });
-  const measuring = new Measuring({
+  const measuring = new MetricsSampler({
     probe,
     gpus,
     driver,
@@ -71,7 +71,7 @@ export function inventoryModule(
       measuring.stop();
       drift.stop();
     },
-    linkHandlers: { metrics_request: (request) => measuring.requested(request) },
+    linkHandlers: { metrics_request: (request) => measuring.onMetricsRequest(request) },
     // Users see the node's metrics without waiting for the first heartbeat.
     onConnected: () => void link.send({ message_type: 'metrics', data: measuring.latest }),
   };

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import type { DriverLoad } from '../../drivers/ports.ts';
 import type { DataOf, OutgoingMessage } from '../../platform/link/model/messages.ts';
 import type { Gpu } from './model/schemas.ts';
-import { ClockDrift, Measuring } from './node.ts';
+import { ClockDrift, MetricsSampler } from './node.ts';
 
 const silent = { debug() {}, info() {}, warn() {}, error() {} };
 
@@ -18,11 +18,11 @@ class TestNode {
   canWrite = true;
   readonly paces: number[] = [];
   readonly sent: DataOf<'metrics'>[] = [];
-  readonly measuring: Measuring;
+  readonly measuring: MetricsSampler;
   #timers: { readonly atMs: number; readonly callback: () => void }[] = [];
 
   constructor() {
-    this.measuring = new Measuring({
+    this.measuring = new MetricsSampler({
       probe: {
         start: async () => {},
         stop() {},
@@ -35,7 +35,7 @@ class TestNode {
         start: async () => {},
         stop: async () => {},
         gpus: async () => this.gpus,
-        setPace: (ms) => this.paces.push(ms),
+        setSampleInterval: (ms) => this.paces.push(ms),
         access: () => ({ devices: [], env: {} }),
       },
       clock: {
@@ -79,7 +79,7 @@ class TestNode {
 
 test('a node reports metrics at the requested interval until the request expires', async () => {
   const node = new TestNode();
-  node.measuring.requested({ interval_ms: 1000, for_ms: 3000 });
+  node.measuring.onMetricsRequest({ interval_ms: 1000, for_ms: 3000 });
   await node.advance(10);
   assert.equal(node.sent.length, 3);
   assert.deepEqual(node.paces, [1000, 5000]);
@@ -87,7 +87,7 @@ test('a node reports metrics at the requested interval until the request expires
 
 test('concurrent immediate reports share one sample and one message', async () => {
   const node = new TestNode();
-  await Promise.all([node.measuring.tell(), node.measuring.tell()]);
+  await Promise.all([node.measuring.reportNow(), node.measuring.reportNow()]);
   assert.deepEqual([node.sent.length, node.looks], [1, 1]);
 });
 
@@ -100,9 +100,9 @@ test('a node that cannot create directories reports no free disk space', async (
 
 test('a repeated request extends the period without starting a second timer', async () => {
   const node = new TestNode();
-  node.measuring.requested({ interval_ms: 1000, for_ms: 3000 });
+  node.measuring.onMetricsRequest({ interval_ms: 1000, for_ms: 3000 });
   await node.advance(2);
-  node.measuring.requested({ interval_ms: 1000, for_ms: 3000 });
+  node.measuring.onMetricsRequest({ interval_ms: 1000, for_ms: 3000 });
   await node.advance(3);
   assert.equal(node.sent.length, 5);
   node.measuring.stop();
@@ -181,7 +181,7 @@ test('the first responding server is used, and a fast local clock has a positive
     if (server === 'silent') throw new Error('no answer');
     return { offsetMs: -1234.6 };
   };
-  const drift = new ClockDrift({ clock, servers: ['silent', 'good', 'spare'], ask });
+  const drift = new ClockDrift({ clock, servers: ['silent', 'good', 'spare'], queryServer: ask });
   drift.start();
   assert.equal(drift.seconds, undefined);
   await clock.run();
@@ -197,7 +197,7 @@ test('the drift becomes unknown when no server responds', async () => {
     if (!isReachable) throw new Error('no answer');
     return { offsetMs: 5 };
   };
-  const drift = new ClockDrift({ clock, servers: ['one'], ask });
+  const drift = new ClockDrift({ clock, servers: ['one'], queryServer: ask });
   drift.start();
   await clock.run();
   assert.equal(drift.seconds, -0.005);
@@ -210,7 +210,7 @@ test('the drift becomes unknown when no server responds', async () => {
 
 test('no query is sent when no servers are configured', async () => {
   const clock = new SteppedClock();
-  const drift = new ClockDrift({ clock, servers: [], ask: () => assert.fail('queried') });
+  const drift = new ClockDrift({ clock, servers: [], queryServer: () => assert.fail('queried') });
   drift.start();
   assert.equal(await clock.run(), false);
   drift.stop();

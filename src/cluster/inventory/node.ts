@@ -30,7 +30,7 @@ type Measurement = DataOf<'metrics'>;
  * Samples this node's metrics once per heartbeat, and more often while a controller requests live
  * updates. Nothing is persisted.
  */
-export class Measuring {
+export class MetricsSampler {
   readonly #deps: MeasuringDeps;
   #latest: Measurement = { system_metrics: {} };
   #sampling: Promise<void> | null = null;
@@ -63,7 +63,7 @@ export class Measuring {
   }
 
   /** Samples and sends metrics now, for changes that affect scheduling. Never rejects. */
-  tell(): Promise<void> {
+  reportNow(): Promise<void> {
     this.#reporting ??= this.measure().then(() => {
       this.#reporting = null;
       if (!this.#isStopped) this.#deps.send({ message_type: 'metrics', data: this.#latest });
@@ -72,12 +72,12 @@ export class Measuring {
   }
 
   /** Handles a controller's request for more frequent metrics for a limited time. */
-  requested({ interval_ms: intervalMs, for_ms: forMs }: DataOf<'metrics_request'>): void {
+  onMetricsRequest({ interval_ms: intervalMs, for_ms: forMs }: DataOf<'metrics_request'>): void {
     if (this.#isStopped) return;
     this.#watchedUntilMs = this.#deps.clock.now() + forMs;
     if (this.#cancelTimer && intervalMs === this.#intervalMs) return;
     this.#intervalMs = intervalMs;
-    this.#deps.gpus.setPace(intervalMs);
+    this.#deps.gpus.setSampleInterval(intervalMs);
     this.#cancelTimer?.();
     this.#tickLater();
   }
@@ -97,9 +97,9 @@ export class Measuring {
   async #tick(): Promise<void> {
     const { clock, gpus, heartbeatMs } = this.#deps;
     this.#cancelTimer = null;
-    if (clock.now() > this.#watchedUntilMs) return gpus.setPace(heartbeatMs);
+    if (clock.now() > this.#watchedUntilMs) return gpus.setSampleInterval(heartbeatMs);
     this.#tickLater();
-    await this.tell();
+    await this.reportNow();
   }
 
   async #sample(): Promise<void> {
@@ -183,7 +183,7 @@ interface ClockDriftDeps {
   /** NTP servers, tried in order until one responds. If empty, no queries are sent. */
   readonly servers: readonly string[];
   /** Returns how far the server's clock is ahead of the local clock, in ms. */
-  ask(server: string, signal: AbortSignal): Promise<{ readonly offsetMs: number }>;
+  queryServer(server: string, signal: AbortSignal): Promise<{ readonly offsetMs: number }>;
 }
 
 /** Periodically measures the offset of the local clock from NTP servers. */
@@ -230,7 +230,7 @@ export class ClockDrift {
     for (const server of this.#deps.servers) {
       if (signal.aborted) break;
       try {
-        const { offsetMs } = await this.#deps.ask(server, signal);
+        const { offsetMs } = await this.#deps.queryServer(server, signal);
         return -Math.round(offsetMs) / 1000;
       } catch {
         // Try the next server. Machines without internet access are common, and `muster doctor`

@@ -70,7 +70,7 @@ export interface GpuProbe {
   /** Returns the latest sample of every GPU, including lost ones, sorted by index. */
   gpus(): Promise<readonly Gpu[]>;
   /** Sets the sampling interval. */
-  setPace(intervalMs: number): void;
+  setSampleInterval(intervalMs: number): void;
   /**
    * Returns the access settings for the GPUs with these UUIDs. An empty list hides all GPUs.
    * @param isSandboxed Whether the process can see only the device files that it is given.

@@ -1,7 +1,7 @@
 /** HTTP routes for the device inventory: nodes and their GPUs, as a list and as a live stream. */
 import { limits } from '../../lib/limits.ts';
 import { Type } from '../../lib/schema.ts';
-import { knownCaller } from '../../platform/http/api/caller.ts';
+import { authenticatedCaller } from '../../platform/http/api/caller.ts';
 import { closed, refTo } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import { successPage } from '../../platform/http/envelope.ts';
@@ -12,10 +12,10 @@ import {
   sendLive,
 } from '../../platform/http/live-stream.ts';
 import {
-  about,
-  answersContent,
-  answersPage,
+  contentResponses,
+  pagedResponses,
   pageFields,
+  routeMetadata,
 } from '../../platform/http/route-schema.ts';
 import { nodeFilter } from '../nodes/api.ts';
 import { Device, type DeviceView } from './api.ts';
@@ -43,14 +43,14 @@ export function deviceRoutes(app: App, devices: DeviceOperations): void {
     '/devices',
     {
       schema: {
-        ...about(
+        ...routeMetadata(
           'nodes',
           'List nodes with their GPUs',
           'viewer',
           'Values are rounded. See `/nodes` and `/gpus` for details, `/stream/devices` for updates.',
         ),
         querystring: DevicesQuery,
-        response: answersPage(refTo(Device)),
+        response: pagedResponses(refTo(Device)),
       },
     },
     async (request, reply) => {
@@ -70,7 +70,7 @@ export function deviceStream(app: App, devices: DeviceOperations, stopping: Abor
     deviceStreamPath,
     {
       schema: {
-        ...about(
+        ...routeMetadata(
           'nodes',
           'Stream changes to nodes and GPUs',
           'viewer',
@@ -79,13 +79,13 @@ export function deviceStream(app: App, devices: DeviceOperations, stopping: Abor
             `sends \`gap\` and a new snapshot. At most ${limits.liveFollowersMax} concurrent readers.`,
         ),
         querystring: LiveQuery,
-        response: answersContent('Server-sent events', 'text/event-stream'),
+        response: contentResponses('Server-sent events', 'text/event-stream'),
       },
     },
     async (request, reply) => {
       const { limit: framesMax = Number.POSITIVE_INFINITY } = request.query;
       return await sendLive({ request, reply, stopping, framesMax }, (follower, signal) =>
-        devices.follow(knownCaller(request.caller), lastIdOf(request), follower, signal),
+        devices.follow(authenticatedCaller(request.caller), lastIdOf(request), follower, signal),
       );
     },
   );

@@ -5,14 +5,14 @@ import type { Config } from '../../platform/config/model/config.ts';
 import type { LinkClient } from '../../platform/link/node.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
-import type { Measuring } from '../inventory/node.ts';
+import type { MetricsSampler } from '../inventory/node.ts';
 import type { LendingRules, LendingState } from './model/rules.ts';
-import { freelyLent } from './model/rules.ts';
+import { unrestrictedLending } from './model/rules.ts';
 import { Lending } from './node.ts';
 
 interface LendingModuleDeps {
   readonly link: LinkClient;
-  readonly measuring: Measuring;
+  readonly measuring: MetricsSampler;
   /** Called after the lending state has changed. */
   onChanged(): void;
 }
@@ -79,7 +79,7 @@ function defaultRules(config: Config, isController: boolean): LendingRules {
   const { text: cpus } = config['worker.cpus'];
   const { text: memory } = config['worker.memory'];
   return {
-    ...freelyLent,
+    ...unrestrictedLending,
     cpus: cpus === null ? null : Number(cpus),
     memory_bytes: memory === null ? null : parseSize(memory),
     admins: isController,

@@ -4,8 +4,8 @@ import { afterEach, test } from 'node:test';
 import { MusterError } from '../../lib/errors.ts';
 import { ManualClock } from '../enrolment/testing/cluster.ts';
 import type { SystemMetrics } from '../inventory/model/schemas.ts';
-import { freelyLent, type LendingRules, type LendingState } from './model/rules.ts';
-import { Lending, type LendingDeps, lookMs } from './node.ts';
+import { type LendingRules, type LendingState, unrestrictedLending } from './model/rules.ts';
+import { Lending, type LendingDeps, lendingIntervalMs } from './node.ts';
 
 const owner = { isOwner: true, actor: 'local' };
 const admin = { isOwner: false, actor: 'key:ci' };
@@ -32,7 +32,7 @@ function setUp(deps: Partial<LendingDeps> = {}) {
     folders: { shareable: async (path) => path },
     presence: { idleMs: async () => conditions.idleMs },
     machine: { milliCpus: 4000, memoryBytes: 2 ** 33 },
-    defaults: freelyLent,
+    defaults: unrestrictedLending,
     isPhone: false,
     measure: async () => conditions.metrics,
     changed: (state) => void reported.push(state),
@@ -43,7 +43,7 @@ function setUp(deps: Partial<LendingDeps> = {}) {
 }
 
 test('only overrides are stored, so that other rules follow the defaults', async () => {
-  const { lending, kept: written } = setUp({ defaults: { ...freelyLent, cpus: 2 } });
+  const { lending, kept: written } = setUp({ defaults: { ...unrestrictedLending, cpus: 2 } });
   await lending.start();
   assert.equal(lending.state.cpus, 2);
   await lending.change({ hours: '19:00-07:00' }, owner);
@@ -85,7 +85,7 @@ test('rules are re-evaluated periodically, and state changes are reported', asyn
   await lending.change({ mains_only: true }, owner);
   assert.equal(lending.state.is_open, true);
   conditions.metrics = { mains: false, battery: 90 };
-  clock.advance(lookMs);
+  clock.advance(lendingIntervalMs);
   await closed.promise;
   assert.match(lending.state.reasons.join(), /on battery/);
 });

@@ -19,7 +19,7 @@ import {
 } from './model/rules.ts';
 
 /** Interval at which the rules are re-evaluated while any of them depends on time or sensors. */
-export const lookMs = 5000;
+export const lendingIntervalMs = 5000;
 
 export interface LendingDeps {
   readonly clock: Clock;
@@ -106,7 +106,7 @@ export class Lending {
       log.info('lending rules changed', { actor, ...change });
       this.#rules = rules;
       this.#isUnreadable = false;
-      this.#gate.forget();
+      this.#gate.resetViolations();
       return await this.#evaluate();
     });
   }
@@ -141,7 +141,7 @@ export class Lending {
     const { clock, zone, changed } = this.#deps;
     const conditions = await this.#readConditions();
     const at = { nowMs: clock.now(), wallMs: clock.wallNow(), zone };
-    const evaluated = this.#gate.look(at, this.#rules, conditions, this.#heldBytes);
+    const evaluated = this.#gate.evaluate(at, this.#rules, conditions, this.#heldBytes);
     const state = this.#isUnreadable ? { ...evaluated, ...withheld } : evaluated;
     this.#rules = state.rules;
     const isNew = !isDeepStrictEqual(state, this.#state);
@@ -164,7 +164,7 @@ export class Lending {
     this.#cancelTimer();
     const mayChange = next !== null || rules.idle_ms !== null || isMeasured(rules);
     if (this.#isStopped || !mayChange) return;
-    this.#cancelTimer = this.#deps.clock.after(lookMs, () => {
+    this.#cancelTimer = this.#deps.clock.after(lendingIntervalMs, () => {
       // If sampling fails, retry after the next interval.
       this.#serialise(() => this.#evaluate()).catch(() => this.#scheduleEvaluation(this.state));
     });

@@ -41,7 +41,7 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
       controllers: [context.address()],
       gossip_key: key,
       other_gossip_keys: others,
-      removed_nodes: enrolment.revocations.told(),
+      removed_nodes: enrolment.revocations.removedNodeIds(),
       ...ca.facts,
     };
   }

@@ -15,16 +15,16 @@ import type { Links } from '../../platform/link/controller/links.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import { type AuditedCommit, noSuch } from '../../platform/store/controller/collection.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
-import { whereOf } from '../../tasks/model/placement/selector.ts';
+import { parseNodeSelector } from '../../tasks/model/placement/selector.ts';
 import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
 import type { Enrolment } from '../enrolment/controller/enrolment.ts';
 import { cleanNodeName } from '../identity/model/node-id.ts';
 import type { NodeRecord } from '../identity/model/node-record.ts';
 import {
+  downsampleStepMs,
   type HistoryPart,
   type MetricName,
   NodeHistory,
-  thinnedStepMs,
 } from '../inventory/model/node-history.ts';
 import {
   type nodes as endpoints,
@@ -60,7 +60,7 @@ export interface NodeFilter {
 /** Returns a predicate for the nodes that match an `--on` selector. Throws INVALID_ARGUMENT. */
 function selectorPredicate(queue: Queue, text: string | undefined): (node: NodeStatus) => boolean {
   if (text === undefined) return () => true;
-  const { problem, missing } = whereOf(text);
+  const { problem, missing } = parseNodeSelector(text);
   if (problem !== null) {
     throw new MusterError('INVALID_ARGUMENT', 'invalid node selector in the field where', {
       details: problem,
@@ -197,7 +197,7 @@ function withCredentialRevocation(
   id: string,
   commit: AuditedCommit,
 ): AuditedCommit {
-  return commit.with(() => identities.endAllOf({ kind: 'node', id }));
+  return commit.with(() => identities.revokeCreatedBy({ kind: 'node', id }));
 }
 
 /** The last 15 minutes of every node, in one response that is small enough to poll. */
@@ -246,7 +246,7 @@ function metricsView(
     loads: node.loads,
     recent: historyView(history?.recent(nowMs)),
     downsampled: {
-      step_ms: thinnedStepMs,
+      step_ms: downsampleStepMs,
       mean: historyView(history?.means(nowMs)),
       max: historyView(history?.maxima(nowMs)),
     },

@@ -6,13 +6,13 @@ import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import type { Worker } from '../../tasks/node/worker.ts';
-import type { Measuring } from '../inventory/node.ts';
+import type { MetricsSampler } from '../inventory/node.ts';
 import type { LendingState } from '../lending/model/rules.ts';
 import { allowedLevels, exposureOf, registration } from './node/registration.ts';
 
 interface StatusDeps {
   readonly worker: Worker;
-  readonly measuring: Measuring;
+  readonly measuring: MetricsSampler;
   readonly gateway: NodeGateway;
   /** Free disk space at startup. Null before that. */
   diskBytes(): number | null;

@@ -5,7 +5,7 @@ import type { Events } from '../../observability/events/controller.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
 import type { Enrolment } from '../enrolment/controller/enrolment.ts';
-import type { GossipKeyChange } from '../gossip/controller/key-rotation.ts';
+import type { GossipKeyRotation } from '../gossip/controller/key-rotation.ts';
 import type { AuthorityKeys, SigningAuthority } from '../identity/ports.ts';
 import { ca as caEndpoints } from './api.ts';
 import { ClusterCa, caOperations } from './controller.ts';
@@ -25,7 +25,7 @@ interface PkiDeps {
     readonly enrolment: Enrolment;
     readonly keys: Keys;
     readonly queue: Queue;
-    readonly keyRotation: GossipKeyChange;
+    readonly keyRotation: GossipKeyRotation;
     broadcastClusterInfo(): void;
   };
 }
@@ -41,17 +41,17 @@ export function pkiModule(context: ControllerContext, deps: PkiDeps) {
     signing: authority.signing,
     keys: authority.keys,
     replaceAuthority: (replace) => later().enrolment.replaceAuthority(replace),
-    isAnyoneBehind() {
+    hasUnmigratedNodes() {
       const { queue, enrolment } = later();
       return queue.nodes().some(({ id, state }) => {
         const isExpected = state !== 'offline' && state !== 'left';
-        return isExpected && id !== node().id && !enrolment.hasMoved(id);
+        return isExpected && id !== node().id && !enrolment.usesCurrentCa(id);
       });
     },
     follow: followCa,
-    tell: () => later().broadcastClusterInfo(),
+    notifyNodes: () => later().broadcastClusterInfo(),
     changeGossipKey: () => later().keyRotation.begin(),
-    happened: (all) => events.record(all),
+    emitEvents: (all) => events.record(all),
   });
   const module: ControllerModule = {
     start: () => ca.start(),

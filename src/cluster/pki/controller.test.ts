@@ -75,15 +75,15 @@ class CrashingController {
           await replace(alongside);
           this.#step();
         }),
-      isAnyoneBehind: () => this.isAnyoneBehind,
+      hasUnmigratedNodes: () => this.isAnyoneBehind,
       follow: async () => this.#step(),
-      tell: () => {
+      notifyNodes: () => {
         this.notified += 1;
       },
       changeGossipKey: () => {
         this.gossipKeyChanges += 1;
       },
-      happened: (events) => this.events.push(...events),
+      emitEvents: (events) => this.events.push(...events),
     });
     const facts = () => ({ ...membership, ...ca.facts });
     const enrolment = new Enrolment({ store, clock, random, authority: ca, cluster, facts });

@@ -18,7 +18,7 @@ import type { Queue } from '../../tasks/controller/queue.ts';
 import type { AuditRecord } from '../../tasks/model/records.ts';
 import type { Enrolment } from '../enrolment/controller/enrolment.ts';
 import type { ClusterFacts } from '../enrolment/model/join-messages.ts';
-import { keyChangeDue } from '../gossip/controller/key-rotation.ts';
+import { keyRotationDue } from '../gossip/controller/key-rotation.ts';
 import type { ClusterRecord } from '../identity/model/node-record.ts';
 import type {
   Authority,
@@ -43,7 +43,7 @@ import {
   resumeCa,
   settleCa,
 } from './model/ca-rotation.ts';
-import { mayVouchFor } from './model/certificates.ts';
+import { caPermitsName } from './model/certificates.ts';
 
 /** Interval for checking whether all nodes have migrated during a handover. */
 const handoverCheckMs = 500;
@@ -63,17 +63,17 @@ export interface ClusterCaDeps {
   /** See `Enrolment.replaceAuthority`. */
   replaceAuthority(replace: (alongside: readonly Write[]) => Promise<void>): Promise<void>;
   /** Whether any connected or reconnecting node still uses a certificate from a previous CA. */
-  isAnyoneBehind(): boolean;
+  hasUnmigratedNodes(): boolean;
   /** Updates the local node's certificate and trusted CAs. */
   follow(): Promise<void>;
   /** Sends the current CA state to all connected nodes. */
-  tell(): void;
+  notifyNodes(): void;
   /** Rotates the gossip key, which an attacker with the CA key could also have obtained. */
   changeGossipKey(): void;
-  happened(events: readonly ClusterEvent[]): void;
+  emitEvents(events: readonly ClusterEvent[]): void;
 }
 
-export interface CaWish {
+export interface CaRotationOptions {
   /** True if the CA key is compromised. */
   readonly isCompromised: boolean;
   /** Defaults to `caOverlapMsDefault`. Ignored if the key is compromised. */
@@ -132,9 +132,9 @@ export class ClusterCa implements Authority {
    */
   async issue(requestPem: string, subject: CertificateSubject): Promise<IssuedCertificate> {
     const previous = this.state.formerCas.filter((ca) => ca.isTrusted && ca.linkPem !== null);
-    const names = (subject.names ?? []).filter((name) => mayVouchFor(this.certificatePem, name));
+    const names = (subject.names ?? []).filter((name) => caPermitsName(this.certificatePem, name));
     const known = names.filter((name) =>
-      previous.every(({ certificatePem }) => mayVouchFor(certificatePem, name)),
+      previous.every(({ certificatePem }) => caPermitsName(certificatePem, name)),
     );
     const issued = await this.#signing.issue(requestPem, { ...subject, names: known });
     const second =
@@ -166,7 +166,10 @@ export class ClusterCa implements Authority {
    * Rotates to a new CA. Resolves when the change is durable and the old key is destroyed. Rejects
    * with CONFLICT if a rotation is in progress, or with INVALID_ARGUMENT.
    */
-  async replace({ isCompromised, overlapMs = caOverlapMsDefault }: CaWish, audit: AuditedCommit) {
+  async replace(
+    { isCompromised, overlapMs = caOverlapMsDefault }: CaRotationOptions,
+    audit: AuditedCommit,
+  ) {
     const { keys, store, clock, replaceAuthority, log } = this.#deps;
     if (!(overlapMs >= caOverlapMsMin && overlapMs <= caOverlapMsMax)) {
       throw badOverlap(overlapMs);
@@ -174,7 +177,7 @@ export class ClusterCa implements Authority {
     const change = async (alongside: readonly Write[]) => {
       if (!mayReplaceCa(this.state, isCompromised)) throw rotationInProgressError(this.state);
       const next = await keys.create();
-      const linkPem = isCompromised ? null : await this.#signing.vouchFor(next.certificatePem);
+      const linkPem = isCompromised ? null : await this.#signing.crossSign(next.certificatePem);
       const { certificatePem } = this;
       const replacement = { fingerprint: next.fingerprint, certificatePem, linkPem, overlapMs };
       const state = replaceCa(this.state, replacement, clock.wallNow());
@@ -198,7 +201,7 @@ export class ClusterCa implements Authority {
       if (this.state.caPhase === 'settled') throw nothingToSettle();
       const isStolen = this.state.caPhase === 'handover';
       const cluster = { ...this.#cluster, ...settleCa(this.state) };
-      await audit.commit(store, [put(cluster), ...(isStolen ? [keyChangeDue] : [])]);
+      await audit.commit(store, [put(cluster), ...(isStolen ? [keyRotationDue] : [])]);
       this.#cluster = cluster;
       return isStolen;
     });
@@ -213,7 +216,7 @@ export class ClusterCa implements Authority {
    * present.
    */
   async #propagate(): Promise<void> {
-    this.#deps.tell();
+    this.#deps.notifyNodes();
     await this.#deps.follow();
     this.#scheduleCheck();
   }
@@ -246,7 +249,7 @@ export class ClusterCa implements Authority {
   }
 
   async #settleIfOver(): Promise<void> {
-    const { clock, isAnyoneBehind } = this.#deps;
+    const { clock, hasUnmigratedNodes: isAnyoneBehind } = this.#deps;
     const endMs = this.#readEnd();
     if (!isCaChangeOver(this.state, !isAnyoneBehind(), clock.now(), endMs))
       return this.#scheduleCheck();
@@ -265,7 +268,7 @@ export class ClusterCa implements Authority {
   #emitEvent(what: 'ca_replaced' | 'ca_settled', cause: string | null): void {
     const at = this.#deps.clock.wallNow();
     const nothing = { node: null, nodeId: null, taskId: null };
-    this.#deps.happened([{ kind: 'cluster', what, ...nothing, cause, at }]);
+    this.#deps.emitEvents([{ kind: 'cluster', what, ...nothing, cause, at }]);
   }
 }
 
@@ -310,13 +313,13 @@ export function caOperations(deps: CaOperationsDeps): Operations<typeof endpoint
     show: () => caView(deps),
     /** Rotates the CA. Rejects with CONFLICT if a rotation is in progress. */
     async replace({ compromised: isCompromised = false, overlap_ms: overlapMs }, { commit }) {
-      const audited = commit.saying({ subject: ca.fingerprint });
+      const audited = commit.withAuditFields({ subject: ca.fingerprint });
       await ca.replace({ isCompromised, ...(overlapMs !== undefined && { overlapMs }) }, audited);
       return caView(deps);
     },
     /** Stops trusting the previous CAs. Rejects with CONFLICT if none is trusted. */
     async settle(_input, { commit }) {
-      await ca.settle(commit.saying({ subject: ca.fingerprint }));
+      await ca.settle(commit.withAuditFields({ subject: ca.fingerprint }));
       return caView(deps);
     },
   };
@@ -325,7 +328,7 @@ export function caOperations(deps: CaOperationsDeps): Operations<typeof endpoint
 function caView({ ca, enrolment, queue, keys }: CaOperationsDeps) {
   const { caFingerprint, caPhase, caSince, caUntil, formerCas, keysVoidBefore } = ca.state;
   const nodes = queue.nodes().filter(({ state }) => state !== 'removed');
-  const behind = nodes.filter(({ id }) => caSince !== null && !enrolment.hasMoved(id));
+  const behind = nodes.filter(({ id }) => caSince !== null && !enrolment.usesCurrentCa(id));
   const facts = {
     fingerprint: caFingerprint,
     phase: caPhase,

@@ -4,7 +4,7 @@ import type { LinkClient } from '../../platform/link/node.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import type { ControllerAddress } from '../enrolment/model/join-messages.ts';
-import { type Certifier, OwnCertificate } from './node.ts';
+import { type Certifier, NodeCertificate } from './node.ts';
 
 interface PkiDeps {
   /** Null if the controller runs on another machine. */
@@ -17,7 +17,7 @@ interface PkiDeps {
 }
 
 export function pkiModule(context: NodeContext, deps: PkiDeps) {
-  const certificate = new OwnCertificate(context, {
+  const certificate = new NodeCertificate(context, {
     ...deps,
     link() {
       const current = deps.link();

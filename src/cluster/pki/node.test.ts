@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { NodeContext } from '../../platform/node/context.ts';
 import { ManualClock, testIdentity } from '../enrolment/testing/cluster.ts';
-import { OwnCertificate } from './node.ts';
+import { NodeCertificate } from './node.ts';
 import { testAuthority } from './testing/certificates.ts';
 import { createCertificateRequest } from './x509/certificate-request.ts';
 
@@ -38,8 +38,8 @@ test('no second renewal is requested for names that a pending renewal covers', a
   };
   let renewals = 0;
   const changed = Promise.withResolvers<void>();
-  // The fake has only the parts of the context that `OwnCertificate` uses.
-  const certificate = new OwnCertificate(context as unknown as NodeContext, {
+  // The fake has only the parts of the context that `NodeCertificate` uses.
+  const certificate = new NodeCertificate(context as unknown as NodeContext, {
     controller: () => ({
       async certify({ csr_pem: request }, addresses, names) {
         renewals += 1;

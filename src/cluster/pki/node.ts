@@ -15,7 +15,7 @@ import { canonicalAddress } from '../gossip/model/swim/address.ts';
 import { cleanNodeName } from '../identity/model/node-id.ts';
 import { certificatesOf, isSignedBy, validityOf } from '../identity/node/membership.ts';
 import { trustedCas } from './model/ca-rotation.ts';
-import { isValidAt, lanNames, mayVouchFor, renewalDue } from './model/certificates.ts';
+import { caPermitsName, isValidAt, lanNames, renewalDue } from './model/certificates.ts';
 
 /**
  * Interval for checking validity. The clock may be corrected at any time after a certificate is
@@ -56,7 +56,7 @@ interface CertificateCallbacks {
  * This node's certificate. It is renewed before it expires, and when the CA, name or addresses
  * change.
  */
-export class OwnCertificate {
+export class NodeCertificate {
   readonly #context: NodeContext;
   readonly #callbacks: CertificateCallbacks;
   /** The latest CA information from the controller, or null if none has arrived since startup. */
@@ -102,7 +102,7 @@ export class OwnCertificate {
       this.#addressKey = '';
       return;
     }
-    const place = [...this.#context.place.vouchable(), ...namesOf(this.#context)].join();
+    const place = [...this.#context.place.certifiable(), ...namesOf(this.#context)].join();
     this.#checkCount = place === this.#addressKey ? this.#checkCount + 1 : 1;
     this.#addressKey = place;
     const isBackoffOver = (this.#checkCount & (this.#checkCount - 1)) === 0;
@@ -125,7 +125,7 @@ export class OwnCertificate {
    */
   #namesAll(): boolean {
     const { place, membership } = this.#context;
-    const addresses = place.vouchable();
+    const addresses = place.certifiable();
     return addresses.length === 0 || namesAll(membership(), addresses, namesOf(this.#context));
   }
 
@@ -199,7 +199,7 @@ export class OwnCertificate {
   async #certify(request: DataOf<'renew'>): Promise<string> {
     const { place, ports, membership, clock } = this.#context;
     const controller = this.#callbacks.controller();
-    const addresses = place.vouchable();
+    const addresses = place.certifiable();
     if (controller) return await controller.certify(request, addresses, namesOf(this.#context));
     // A control link requires a valid certificate.
     if (!isValidAt(validityOf(membership().certificate_pem), clock.wallNow())) {
@@ -274,6 +274,6 @@ function namesAll(
   return (
     named.every((address) => address !== undefined && addresses.includes(address)) &&
     addresses.every((address) => certificate.checkIP(address) !== undefined) &&
-    names.every((name) => !mayVouchFor(caPem, name) || certificate.checkHost(name) !== undefined)
+    names.every((name) => !caPermitsName(caPem, name) || certificate.checkHost(name) !== undefined)
   );
 }

@@ -17,8 +17,8 @@ import type { EventView } from '../../observability/events/api.ts';
 import type { ControllerEndpoints } from '../../platform/controller/module.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';
-import type { ShowError } from '../../platform/http/error-handler.ts';
-import { about, answersContent, pageFields } from '../../platform/http/route-schema.ts';
+import type { ErrorSender } from '../../platform/http/error-handler.ts';
+import { contentResponses, pageFields, routeMetadata } from '../../platform/http/route-schema.ts';
 import { State, type TaskView } from '../../tasks/api/tasks.ts';
 
 const DeviceQuery = Type.Object({ status: Type.Optional(Type.Enum([...nodeStates])) }, closed);
@@ -32,16 +32,16 @@ const LogQuery = Type.Object(
 const unpaged = { page_size: Number.MAX_SAFE_INTEGER };
 
 /** Sends an error as plain text, for shell clients. */
-export const showErrorLines: ShowError = (reply, error) =>
+export const sendPlainTextError: ErrorSender = (reply, error) =>
   void reply.type(textFormats.text).send(errorLines(error));
 
 /** Registers `/text/*`, for shell scripts and text browsers. */
 export function textRoutes(app: App, endpoints: ControllerEndpoints, stopping: AbortSignal): void {
   const call = <Where extends Route>(request: FastifyRequest, at: Where, input: InputOf<Where>) =>
-    endpoints.ask(at, input, { caller: request.caller, life: () => stopping });
+    endpoints.invoke(at, input, { caller: request.caller, life: () => stopping });
   const schemaOf = (summary: string) => ({
-    ...about('text', summary, 'viewer', 'Use the Accept header to request CSV or TSV.'),
-    response: answersContent('lines', ...Object.values(textFormats)),
+    ...routeMetadata('text', summary, 'viewer', 'Use the Accept header to request CSV or TSV.'),
+    response: contentResponses('lines', ...Object.values(textFormats)),
   });
   app.get(
     '/status',

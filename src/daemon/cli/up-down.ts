@@ -27,7 +27,7 @@ type StartOptions = Readonly<Record<string, unknown>> & {
 const upTimeoutMs = 120_000;
 const downTimeoutMs = 30_000;
 const pollMs = 50;
-/** Lock file that identifies the daemon using the data directory; see `lockHome`. */
+/** Lock file that identifies the daemon using the data directory; see `lockDataDirectory`. */
 const lockName = 'muster.pid';
 
 export async function up(cli: Cli, _: Arguments, options: StartOptions): Promise<number> {
@@ -59,7 +59,7 @@ async function succeedIfRunning(cli: Cli, error: unknown): Promise<number> {
   const client = await cli.localClient();
   // The local node serves this endpoint without the controller.
   const isUp = await succeeds(client.request('GET /members'));
-  const membership = await ownMembership(cli);
+  const membership = await readLocalMembership(cli);
   // The conflict has another cause.
   if (!isUp || membership === null) throw error;
   const hint = `to apply different flags, first run: ${commandName()} down`;
@@ -74,7 +74,7 @@ export interface Membership {
 }
 
 /** Reads the local node's membership file. Returns null if there is none. */
-export async function ownMembership({ home }: Cli): Promise<Membership | null> {
+export async function readLocalMembership({ home }: Cli): Promise<Membership | null> {
   const text = await readFile(membershipPath(home), 'utf8').catch(() => null);
   // The daemon wrote this file, in a directory that only this user can write to.
   return text === null ? null : (JSON.parse(text) as Membership);

@@ -1,6 +1,6 @@
 /** Opens and closes a controller: constructs its modules, starts them and stops them. */
 
-import { conductWith } from '../../accounts/controller/audit.ts';
+import { auditMiddleware } from '../../accounts/controller/audit.ts';
 import { readCluster } from '../../cluster/enrolment/controller/create-cluster.ts';
 import type { ClusterRecord } from '../../cluster/identity/model/node-record.ts';
 import type { OpenAuthority } from '../../cluster/pki/controller-module.ts';
@@ -58,7 +58,7 @@ export async function openController(store: Store, deps: ControllerDeps): Promis
   const context = { ...deps, store, cluster, consoleOrigin };
   const modules = createControllerModules(context, authority, () => deps.followCa(controller));
   const list: readonly ControllerModule[] = Object.values(modules);
-  const endpoints = new EndpointHandlers(conductWith(modules.accounts.audit));
+  const endpoints = new EndpointHandlers(auditMiddleware(modules.accounts.audit));
   for (const module of list) module.addEndpoints?.(endpoints);
   const controller: Controller = { modules, endpoints, close: () => stopInReverse(list) };
   try {

@@ -62,7 +62,7 @@ class FakeListener implements LineListener {
     this.#open.add(handlers);
     const envelope = new LinkEnvelope({ senderId: nodeId, boot: 'b0' });
     handlers.lines([
-      envelope.seal({ message_type: 'register', data: registration }, nodeId, 0).line,
+      envelope.wrap({ message_type: 'register', data: registration }, nodeId, 0).line,
     ]);
     return received;
   }

@@ -1,11 +1,11 @@
 /** Tests for the local-socket endpoints. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Audit, conductWith } from '../../accounts/controller/audit.ts';
+import { Audit, auditMiddleware } from '../../accounts/controller/audit.ts';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Caller } from '../../platform/http/api/caller.ts';
-import { askedBy, EndpointHandlers } from '../../platform/http/api/handlers.ts';
+import { contextForCaller, EndpointHandlers } from '../../platform/http/api/handlers.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
 import { host } from '../api.ts';
 import { type Host, hostOperations } from './host.ts';
@@ -17,11 +17,11 @@ test('a node can be stopped when the disk is too full for the audit log', async 
   // The test calls only `shutdown`.
   const daemon = { shutdown: async () => ({ tasks_left_running: 2 }) } as unknown as Host;
   const audit = new Audit(store, new ManualClock());
-  const endpoints = new EndpointHandlers(conductWith(audit)).add(host, hostOperations(daemon));
+  const endpoints = new EndpointHandlers(auditMiddleware(audit)).add(host, hostOperations(daemon));
   const caller: Caller = {
     principal: { kind: 'local', actor: 'local', role: 'admin' },
     source: 'local',
   };
-  const response = await endpoints.ask('POST /node/shutdown', {}, askedBy(caller));
+  const response = await endpoints.invoke('POST /node/shutdown', {}, contextForCaller(caller));
   assert.deepEqual(response, { tasks_left_running: 2 });
 });

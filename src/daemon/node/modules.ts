@@ -5,7 +5,7 @@ import type { Member } from '../../cluster/gossip/model/serf/serf-types.ts';
 import type { AgentOperations } from '../../cluster/gossip/node/agent.ts';
 import { gossipModule } from '../../cluster/gossip/node-module.ts';
 import { identityModule } from '../../cluster/identity/node-module.ts';
-import type { OwnController } from '../../cluster/identity/ports.ts';
+import type { LocalControllerHandle } from '../../cluster/identity/ports.ts';
 import type { Certifier } from '../../cluster/pki/node.ts';
 import { pkiModule } from '../../cluster/pki/node-module.ts';
 import { startInOrder, stopInReverse } from '../../lib/lifecycle.ts';
@@ -15,7 +15,7 @@ import { createWorkerModules, type WorkerModules } from './worker-modules.ts';
 
 /** The controller, as seen by the node that it runs on. */
 export interface LocalController extends Certifier {
-  readonly instance: OwnController;
+  readonly instance: LocalControllerHandle;
   onGossipMembers(members: readonly Member[]): void;
   onBeacons(nodeIds: ReadonlySet<string>): void;
 }

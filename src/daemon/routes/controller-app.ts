@@ -2,11 +2,11 @@
  * The controller's API server: the declared endpoints of all modules, and the hand-written routes.
  */
 import { sessionRoutes, signinPages } from '../../accounts/routes/sessions.ts';
-import { joinRoutes, programRoutes } from '../../cluster/enrolment/routes.ts';
+import { executableRoutes, joinRoutes } from '../../cluster/enrolment/routes.ts';
 import { deviceRoutes, deviceStream } from '../../cluster/inventory/routes.ts';
 import { membershipRoutes } from '../../cluster/routes.ts';
 import { hypercoreRoutes } from '../../compat/hypercore/routes/spawn.ts';
-import { showErrorLines, textRoutes } from '../../compat/retire-cluster/routes.ts';
+import { sendPlainTextError, textRoutes } from '../../compat/retire-cluster/routes.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { ChannelAcceptor } from '../../lib/ports/network.ts';
 import type { ConsoleFiles } from '../../lib/ports/process.ts';
@@ -18,12 +18,12 @@ import { type AppDeps, createApp } from '../../platform/http/app.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import { Authenticator, Peers } from '../../platform/http/authenticate.ts';
 import { BodyDeadline } from '../../platform/http/body-deadline.ts';
-import { type Around, endpointRoutes } from '../../platform/http/endpoint-routes.ts';
+import { type EndpointMiddleware, endpointRoutes } from '../../platform/http/endpoint-routes.ts';
 import { errorHandler } from '../../platform/http/error-handler.ts';
 import { describeApi } from '../../platform/http/openapi.ts';
 import {
-  authorityRoutes,
   type ClusterAuthorities,
+  caCertificateRoutes,
   healthRoutes,
 } from '../../platform/http/public-routes.ts';
 import { ApiServer, type ApiServerOptions } from '../../platform/http/server.ts';
@@ -34,14 +34,14 @@ import { logRoutes, nodeLogRoutes } from '../../tasks/routes/logs.ts';
 import {
   blobRoutes,
   groupArchiveRoutes,
-  keptRoutes,
   outputRoutes,
+  retainedFileRoutes,
 } from '../../tasks/routes/outputs.ts';
 import { stdinRoutes, taskRoutes, taskStream } from '../../tasks/routes/tasks.ts';
 import { connectionRoutes, terminalRoutes } from '../../tasks/terminals/routes.ts';
 import { commandRoutes } from '../../web/routes/commands.ts';
 import { consoleRoutes } from '../../web/routes/console.ts';
-import { pageRoutes, showErrorPage } from '../../web/routes/pages.ts';
+import { pageRoutes, sendErrorPage } from '../../web/routes/pages.ts';
 import type { Controller } from '../controller/controller.ts';
 
 export interface ControllerAppDeps extends AppDeps {
@@ -66,7 +66,7 @@ export function createControllerApp(deps: ControllerAppDeps): App {
   const metrics = { prometheus: modules.metrics.operations, requests };
   const apiDocument = describeApi(app, deps.version);
   healthRoutes(app, () => modules.scheduler.queue.storeHealth());
-  authorityRoutes(app, deps.authorities);
+  caCertificateRoutes(app, deps.authorities);
   app.register(async (api: App) => apiRoutes(api, deps, signinGuard), { prefix: '/api/v1' });
   app.get('/api/v1/openapi.json', { schema: { hide: true, needs: 'viewer' } }, async () =>
     apiDocument(),
@@ -79,7 +79,7 @@ export function createControllerApp(deps: ControllerAppDeps): App {
   hypercoreRoutes(app, { ...deps, operations: { endpoints, logs } });
   app.register(
     async (text: App) => {
-      text.setErrorHandler(errorHandler(showErrorLines));
+      text.setErrorHandler(errorHandler(sendPlainTextError));
       textRoutes(text, endpoints, stopping);
       metricsRoutes(text, metrics);
     },
@@ -91,7 +91,7 @@ export function createControllerApp(deps: ControllerAppDeps): App {
   terminalRoutes(app, { ...deps, operations: modules.terminals.operations });
   consoleRoutes(app, deps.console);
   app.register(async (pages: App) => {
-    pages.setErrorHandler(errorHandler(showErrorPage));
+    pages.setErrorHandler(errorHandler(sendErrorPage));
     pageRoutes(pages, apiDocument);
     signinPages(pages, {
       ...deps,
@@ -113,14 +113,14 @@ function apiRoutes(api: App, deps: ControllerAppDeps, signinGuard: SigninGuard):
   taskRoutes(api, tasks);
   logRoutes(api, logs, stopping);
   outputRoutes(api, files);
-  keptRoutes(api, files, stopping);
+  retainedFileRoutes(api, files, stopping);
   groupArchiveRoutes(api, modules.arrays.operations(), stopping);
   nodeLogRoutes(api, modules.nodeLogs.operations, stopping);
   deviceRoutes(api, modules.inventory.operations);
   commandRoutes(api, modules.web.operations, stopping);
   sessionRoutes(api, { signin: modules.accounts.signin, endpoints }, signinGuard);
   joinRoutes(api, modules.joining.join, deps.failedSignins);
-  programRoutes(api, modules.install.operations, modules.joining.join);
+  executableRoutes(api, modules.install.operations, modules.joining.join);
   blobRoutes(api, files);
   stdinRoutes(api, files);
 }
@@ -129,7 +129,7 @@ function apiRoutes(api: App, deps: ControllerAppDeps, signinGuard: SigninGuard):
  * Throttles changes of one's own password like sign-ins, because they can be used to guess the
  * current password.
  */
-function countFailures(guard: SigninGuard): NonNullable<Around[string]> {
+function countFailures(guard: SigninGuard): NonNullable<EndpointMiddleware[string]> {
   return async ({ caller }, input, handle) => {
     const user = userOf(caller);
     if (user === null || !('name' in input) || input.name !== user) return await handle();
@@ -157,7 +157,7 @@ export function createControllerServer(options: ControllerServerOptions): ApiSer
       failedSignins,
       peers: new Peers((certificate) => joining.enrolment.memberOf(certificate)),
       identities: accounts.identities,
-      refused: (source, what) => void accounts.signin.refused(source, what),
+      refused: (source, what) => void accounts.signin.recordInvalidCredential(source, what),
     }),
     bodies,
     failedSignins,

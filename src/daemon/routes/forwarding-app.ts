@@ -11,26 +11,26 @@ import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { ConsoleFiles } from '../../lib/ports/process.ts';
-import type { OwnLogOperations } from '../../observability/logs/controller.ts';
-import { askedBy } from '../../platform/http/api/handlers.ts';
+import type { LocalLogOperations } from '../../observability/logs/controller.ts';
+import { contextForCaller } from '../../platform/http/api/handlers.ts';
 import { type AppDeps, createApp } from '../../platform/http/app.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import { sessionOf } from '../../platform/http/authenticate.ts';
-import { type Answerer, endpointRoutes } from '../../platform/http/endpoint-routes.ts';
+import { type EndpointDispatcher, endpointRoutes } from '../../platform/http/endpoint-routes.ts';
 import { success } from '../../platform/http/envelope.ts';
 import {
   type Forwarder,
   joinSockets,
   localRoleHeader,
-  passBack,
+  relayResponse,
 } from '../../platform/http/forwarder.ts';
 import { deviceStreamPath } from '../../platform/http/live-stream.ts';
 import {
-  authorityRoutes,
   type ClusterAuthorities,
+  caCertificateRoutes,
   healthRoutes,
 } from '../../platform/http/public-routes.ts';
-import { lifeOf, streamingRoutes } from '../../platform/http/streams.ts';
+import { requestAbortSignal, streamingRoutes } from '../../platform/http/streams.ts';
 import { isUpgrade, upgradeOf } from '../../platform/http/upgrade.ts';
 import { ownLogPath, ownLogSchema, sendOwnLog } from '../../tasks/routes/logs.ts';
 import { consoleRoutes } from '../../web/routes/console.ts';
@@ -40,10 +40,10 @@ interface ForwardingAppDeps extends AppDeps {
   /** The id of the local node. */
   readonly nodeId: string;
   /** Endpoints that concern only this machine. */
-  readonly own: Answerer;
+  readonly own: EndpointDispatcher;
   /** Endpoints that this node serves to local callers, so that they work without a controller. */
-  readonly seenHere: Answerer;
-  readonly ownLog: OwnLogOperations;
+  readonly seenHere: EndpointDispatcher;
+  readonly ownLog: LocalLogOperations;
   /** The devices to show while no controller is reachable. */
   readonly fleet: KnownFleet;
   readonly console: ConsoleFiles;
@@ -57,7 +57,7 @@ export function createForwardingApp(deps: ForwardingAppDeps): App {
     prefix: '/api/v1',
   });
   healthRoutes(app, () => ({ healthy: true, message: null }));
-  authorityRoutes(app, deps.authorities);
+  caCertificateRoutes(app, deps.authorities);
   consoleRoutes(app, deps.console);
   streamingRoutes(app, (scope) => forwardRest(scope, deps));
   return app;
@@ -92,8 +92,8 @@ function forwardRest(app: App, deps: ForwardingAppDeps): void {
         await forward(deps, request, reply);
         return reply;
       }
-      const call = askedBy(deps.authenticator.caller(request.raw));
-      return success(request, await deps.seenHere.answer(at, {}, call));
+      const call = contextForCaller(deps.authenticator.caller(request.raw));
+      return success(request, await deps.seenHere.invokeUntyped(at, {}, call));
     });
   }
 }
@@ -104,12 +104,12 @@ async function forward(
   reply: FastifyReply,
 ): Promise<number | undefined> {
   const { source } = request.caller;
-  const signal = lifeOf(reply, stopping);
+  const signal = requestAbortSignal(reply, stopping);
   const response = await forwarder.send(request.raw, source, localRoleHeaders(source), signal);
   reply.hijack();
   // If the controller responded early, it does not need the rest of the body.
   bodies.discard(request.raw);
-  await passBack(response, reply.raw).catch(() => reply.raw.destroy());
+  await relayResponse(response, reply.raw).catch(() => reply.raw.destroy());
   return response.statusCode;
 }
 

@@ -5,8 +5,8 @@ import { type MemberView, members } from '../../cluster/gossip/api.ts';
 import { KnownFleet } from '../../cluster/nodes/node/known-nodes.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { NodeLog } from '../../lib/ports/log.ts';
-import { OwnLogOperations } from '../../observability/logs/controller.ts';
-import { conductAlone, EndpointHandlers } from '../../platform/http/api/handlers.ts';
+import { LocalLogOperations } from '../../observability/logs/controller.ts';
+import { EndpointHandlers, roleCheckMiddleware } from '../../platform/http/api/handlers.ts';
 import { Authenticator, Peers } from '../../platform/http/authenticate.ts';
 import { BodyDeadline } from '../../platform/http/body-deadline.ts';
 import { Forwarder, type ForwardTarget } from '../../platform/http/forwarder.ts';
@@ -47,17 +47,17 @@ export function createForwardingServer(options: ForwardingServerOptions): ApiSer
         clock,
         failedSignins: new FailedSignins(clock),
         peers: new Peers(rejectNodes),
-        identities: { ofKey: rejectCredentials, ofSession: rejectCredentials },
+        identities: { findByKey: rejectCredentials, findBySession: rejectCredentials },
         refused: () => {},
       }),
       bodies,
       forwarder,
       nodeId: options.self().id,
-      own: new EndpointHandlers(conductAlone).add(host, hostOperations(options.daemon)),
-      seenHere: new EndpointHandlers(conductAlone)
+      own: new EndpointHandlers(roleCheckMiddleware).add(host, hostOperations(options.daemon)),
+      seenHere: new EndpointHandlers(roleCheckMiddleware)
         .add(members, memberOperations(options))
         .add(network, networkOperations(options)),
-      ownLog: new OwnLogOperations(options.nodeLog),
+      ownLog: new LocalLogOperations(options.nodeLog),
       fleet: new KnownFleet(options),
       console: options.console,
       authorities: () => options.authorities(),

@@ -13,7 +13,7 @@ import { audit, testApplicant, testServer } from '../../cluster/enrolment/testin
 import type { MemberView } from '../../cluster/gossip/api.ts';
 import type { LocalRole } from '../../cluster/identity/model/node-roles.ts';
 import type { Authority, TlsCredentials } from '../../cluster/identity/ports.ts';
-import { freelyLent, type LendingChange } from '../../cluster/lending/model/rules.ts';
+import { type LendingChange, unrestrictedLending } from '../../cluster/lending/model/rules.ts';
 import type { NodeMetrics } from '../../cluster/nodes/controller.ts';
 import { WebSocketAcceptor } from '../../lib/net/websocket-channel.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -270,7 +270,7 @@ function hostOf(calls: string[]) {
     next_change_at: null,
     cpus: 4,
     memory_bytes: 2 ** 33,
-    rules: freelyLent,
+    rules: unrestrictedLending,
   };
   return {
     lending: () => lending,

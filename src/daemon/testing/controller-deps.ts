@@ -13,10 +13,10 @@ import { createAuthority, openAuthority } from '../../cluster/pki/x509/authority
 import { createCertificateRequest } from '../../cluster/pki/x509/certificate-request.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log, NodeLog } from '../../lib/ports/log.ts';
-import type { ProgramFiles } from '../../lib/ports/process.ts';
+import type { ExecutableFiles } from '../../lib/ports/process.ts';
 import { NodeProcess } from '../../lib/system/current-process.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
-import { isLineWanted, logLevels } from '../../observability/logs/model/log-line.ts';
+import { logLevels, matchesLogQuery } from '../../observability/logs/model/log-line.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import { openSecretBox } from '../../services/secrets/secret-box.ts';
 import { FileBlobs } from '../../tasks/files/blob-store.ts';
@@ -30,7 +30,7 @@ export interface TestLog extends Log {
 
 const program = 'muster';
 /** Real executables take seconds to build. `tests/package` covers them. */
-const testPrograms: ProgramFiles = {
+const testPrograms: ExecutableFiles = {
   get: async () => ({
     sizeBytes: program.length,
     sha256: createHash('sha256').update(program).digest('hex'),
@@ -68,7 +68,7 @@ export async function testControllerDeps(
     secretBox: await openSecretBox(join(home, 'secrets')),
     filesKept: { bytesMax: null, accountBytesMax: null, ageMsMax: 30 * 24 * 3600 * 1000 },
     hostAccounts: null,
-    neighbourhood: { domain: () => null, isAt: async () => false, whoHas: async () => [] },
+    neighbourhood: { domain: () => null, isNodeAt: async () => false, resolveName: async () => [] },
     programs: testPrograms,
     stdinDirectory: join(home, 'stdin'),
     alertChannels: [],
@@ -128,7 +128,7 @@ export const testNodeLog: NodeLog = {
     const time = new Date(0).toISOString();
     for (const level of logLevels) {
       const line = { time, level, message: `a line of ${level}`, fields: { node: 'first' } };
-      if (isLineWanted(line, filter, 0)) yield line;
+      if (matchesLogQuery(line, filter, 0)) yield line;
     }
   },
 };

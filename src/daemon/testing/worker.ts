@@ -155,7 +155,7 @@ export class TestWorker {
     // An outgoing message plus its envelope is a complete message.
     const message = { ...envelope, ...outgoing } as LinkMessage;
     const { queue } = this.#cluster;
-    if (queue.links.answered(this.#member.nodeId, message)) return;
+    if (queue.links.handleResponse(this.#member.nodeId, message)) return;
     queue.message(this.#member.nodeId, this.#session, message);
   }
 }

@@ -44,7 +44,7 @@ export function startClient(
  * unavailable or shut down, the client missed the container's exit, and the status is different or
  * undefined.
  */
-export async function statusHeard(directory: string): Promise<number | undefined> {
+export async function readClientStatus(directory: string): Promise<number | undefined> {
   const text = await readFile(join(directory, statusFile), 'utf8').catch(() => '');
   return text === '' ? undefined : Number(text);
 }

@@ -25,10 +25,10 @@ import {
   readProcessStat,
 } from '../../lib/system/process-table.ts';
 import { removeTree } from '../../lib/system/remove-tree.ts';
-import { forgetOldest } from '../../tasks/files/oldest-output.ts';
+import { discardOldestOutput } from '../../tasks/files/oldest-output.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
 import { isForMachine, stopSignalOf } from '../images/model/documents.ts';
-import type { OwnNetworks } from '../network/network-namespaces.ts';
+import type { AttemptNetworks } from '../network/network-namespaces.ts';
 import type {
   AttemptKey,
   Driver,
@@ -39,24 +39,24 @@ import type {
   HeldImage,
   Launch,
 } from '../ports.ts';
-import { commandBeside, type LaunchRecord } from '../process/launch-script.ts';
+import { type LaunchRecord, readTerminalCommand } from '../process/launch-script.ts';
 import { leaseEnd, writeLease } from '../process/runner.ts';
 import { removeSecrets, writeSecrets } from '../process/secret-files.ts';
 import { exitReport, outputReason } from '../process/settle-attempt.ts';
-import { giveFiles, openFiles, type VolumeDirectories } from '../process/volumes.ts';
+import { chownTree, makeWorldWritable, type VolumeDirectories } from '../process/volumes.ts';
 import type { TerminalCommand } from '../pty/ports.ts';
 import { runCommand } from '../pty/run-command.ts';
-import { startClient, statusHeard } from './container-client.ts';
+import { readClientStatus, startClient } from './container-client.ts';
 import {
   createArguments,
   directoryLabel,
   environmentFile,
   readerId,
-  withVariables,
+  withSecretVariables,
 } from './create-arguments.ts';
 import type { ContainerState, Engine } from './engine.ts';
 import { EngineHost, type EngineHostDeps, type EngineStatus } from './engine-host.ts';
-import { noImage } from './engine-images.ts';
+import { throwImageNotFound } from './engine-images.ts';
 import leaseGuard from './lease-guard.sh' with { type: 'text' };
 
 export const containerLevel = 3;
@@ -74,7 +74,7 @@ interface ContainerDriverOptions extends EngineHostDeps {
    */
   readonly volumes: VolumeDirectories;
   /** Forwards ports into containers and exposes linked services in their networks. */
-  readonly networks: OwnNetworks;
+  readonly networks: AttemptNetworks;
 }
 
 /** Selects the launch options that apply for the container's whole lifetime. */
@@ -174,8 +174,8 @@ export class ContainerDriver implements Driver {
     this.#attempts.clear();
   }
 
-  async bring(...image: Parameters<Driver['bring']>): Promise<string> {
-    return await (this.#host.images ?? noEngine()).bring(...image);
+  async pullImage(...image: Parameters<Driver['pullImage']>): Promise<string> {
+    return await (this.#host.images ?? noEngine()).pullImage(...image);
   }
 
   async findImage(name: string): Promise<HeldImage | null> {
@@ -241,7 +241,7 @@ export class ContainerDriver implements Driver {
   > {
     const { directory, image, secrets, volumes = {} } = launch;
     const { Architecture: architecture, Config: config } =
-      (await engine.inspect('image', image)) ?? noImage(image);
+      (await engine.inspect('image', image)) ?? throwImageNotFound(image);
     const name = nameOf(directory);
     const { volumes: directories } = this.#options;
     const user = basename(directory);
@@ -265,7 +265,8 @@ export class ContainerDriver implements Driver {
         await mkdir(join(directory, path.slice(1)), { recursive: true });
       }
       // Images run as different users, so cache files must be accessible to all of them.
-      for (const cache of Object.values(caches)) await openFiles(directories.filesOf(cache));
+      for (const cache of Object.values(caches))
+        await makeWorldWritable(directories.filesOf(cache));
       const mounts = Object.entries({ ...volumes, ...caches }).map(([path, volume]) => {
         return [directories.filesOf(volume), path] as const;
       });
@@ -413,7 +414,7 @@ export class ContainerDriver implements Driver {
   #connect({ links, ports = [] }: ContainerRecord, pid: number): void {
     const { networks } = this.#options;
     if (links) networks.link(pid, links);
-    for (const { host, container } of ports) networks.lead(host, pid, container);
+    for (const { host, container } of ports) networks.mapPort(host, pid, container);
   }
 
   /** Whether the driver has stopped and left the attempt for the next daemon to adopt. */
@@ -427,7 +428,8 @@ export class ContainerDriver implements Driver {
       (stream) => statSync(join(attempt.directory, stream)).size > outputBytes,
     );
     if (!isTooLong || attempt.endedBecause !== undefined) return;
-    if (attempt.record.losesOldest && (await forgetOldest(attempt.directory, outputBytes))) return;
+    if (attempt.record.losesOldest && (await discardOldestOutput(attempt.directory, outputBytes)))
+      return;
     attempt.endedBecause = outputReason(outputBytes);
     void this.signal(attempt.key, 'SIGKILL').catch(() => undefined);
   }
@@ -441,7 +443,7 @@ export class ContainerDriver implements Driver {
     await removeSecrets(record.secretsFolder);
     await this.#options.volumes.close(record.volumes ?? [], basename(directory));
     // Reclaim all files, whichever user the container ran as. No other user had files here.
-    await giveFiles(join(directory, 'work'), 0);
+    await chownTree(join(directory, 'work'), 0);
     for (const stream of ['stdout', 'stderr']) {
       const path = join(directory, stream);
       const isTooLong = statSync(path).size > record.outputBytes && !record.losesOldest;
@@ -485,8 +487,8 @@ export class ContainerDriver implements Driver {
     { directory, record }: Attempt,
     { ExitCode }: ContainerState,
   ): Promise<boolean> {
-    if ((await statusHeard(directory)) !== ExitCode) return false;
-    const seen = this.#host.engine?.hasSeenEnd(record.name, this.#options.clock.wallNow());
+    if ((await readClientStatus(directory)) !== ExitCode) return false;
+    const seen = this.#host.engine?.hasRecordedExit(record.name, this.#options.clock.wallNow());
     return (await seen?.catch(() => false)) ?? false;
   }
 
@@ -589,7 +591,7 @@ export class ContainerDriver implements Driver {
     const isWhole = command.length === 0 && record.terminal === true;
     const requested = command.length === 0 ? ['sh'] : command;
     const plain = isWhole ? await commandBesideWithRetry(pid, this.#options.clock) : requested;
-    const args = record.secretsFolder === undefined ? plain : withVariables(plain);
+    const args = record.secretsFolder === undefined ? plain : withSecretVariables(plain);
     const { program } = this.#host.engine ?? noEngine();
     return {
       argv: ['/usr/bin/env', program, 'exec', '--interactive', '--tty', record.name, ...args],
@@ -620,13 +622,13 @@ export class ContainerDriver implements Driver {
 }
 
 /**
- * Retries `commandBeside`, because the engine reports a container as running just before its init
+ * Retries `readTerminalCommand`, because the engine reports a container as running just before its init
  * process has called exec.
  */
 async function commandBesideWithRetry(pid: number, clock: Clock): Promise<readonly string[]> {
   for (let polls = 1; ; polls++) {
     try {
-      return await commandBeside(pid);
+      return await readTerminalCommand(pid);
     } catch (error) {
       if (polls === execPollsMax || readProcessStat(pid) === undefined) throw error;
     }

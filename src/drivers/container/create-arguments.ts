@@ -4,8 +4,8 @@ import { limits } from '../../lib/limits.ts';
 import { commandOf } from '../images/model/documents.ts';
 import { hostsOf } from '../network/network-namespaces.ts';
 import type { Launch } from '../ports.ts';
-import { waitBeside } from '../process/launch-script.ts';
-import { secretFiles, secretsPlace } from '../process/secret-files.ts';
+import { terminalPlaceholder } from '../process/launch-script.ts';
+import { secretFiles, secretsMountPath } from '../process/secret-files.ts';
 import type { ImageConfig } from './engine.ts';
 
 /** Label that identifies Muster's containers. Its value is the attempt directory. */
@@ -49,15 +49,15 @@ export function createArguments(
   const fullCommand = commandOf({ config }, command, entrypoint);
   const keepsEntrypoint = entrypoint === undefined && !hasSecretVariables && !launch.terminal;
   const initCommand = launch.terminal
-    ? ['/bin/sh', ...waitBeside(fullCommand).slice(1)]
+    ? ['/bin/sh', ...terminalPlaceholder(fullCommand).slice(1)]
     : fullCommand;
   const [program = '', ...args] =
-    hasSecretVariables && !launch.terminal ? withVariables(fullCommand) : initCommand;
+    hasSecretVariables && !launch.terminal ? withSecretVariables(fullCommand) : initCommand;
   const secret = (file: string, target: string) => [`${secretsFolder}/${file}`, target] as const;
   const readOnly =
     secretsFolder === undefined
       ? []
-      : [secret(secretFiles.files, secretsPlace), secret(secretFiles.variables, variablesFile)];
+      : [secret(secretFiles.files, secretsMountPath), secret(secretFiles.variables, variablesFile)];
   const shared = Object.entries(launch.mounts ?? {}).map(
     ([mountPath, path]) => [path, mountPath] as const,
   );
@@ -117,7 +117,7 @@ function workdirOf({ workdir }: Launch, { WorkingDir: imageWorkdir }: ImageConfi
 }
 
 /** Wraps a command in a shell that first loads the secret environment variables. */
-export function withVariables(command: readonly string[]): readonly string[] {
+export function withSecretVariables(command: readonly string[]): readonly string[] {
   return ['/bin/sh', '-c', `. ${variablesFile}; exec "$@"`, 'sh', ...command];
 }
 

@@ -6,23 +6,23 @@ import { Readable } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import { unpacked, unusable } from '../images/image-archive.ts';
+import { decompressIfNeeded, unusableImageError } from '../images/image-archive.ts';
 import { redactHostPaths } from '../images/model/redact-host-paths.ts';
 import {
+  canonicalImageName,
   type ImageReference,
-  isOnThisMachine,
+  isLoopbackRegistry,
   parseImageName,
-  wholeName,
 } from '../images/model/reference.ts';
-import { pullProblem } from '../images/model/registry-errors.ts';
+import { parsePullError } from '../images/model/registry-errors.ts';
 import { ImageBounds } from '../images/packed-image.ts';
 import {
-  alsoBecause,
   archiveOf,
   digestOf,
   entriesOf,
-  partsOf,
+  readImageParts,
   receiveImage,
+  withPeerFailure,
 } from '../images/peer-image.ts';
 import { Repository } from '../images/registry.ts';
 import { manifestsOf } from '../images/registry-image.ts';
@@ -50,14 +50,15 @@ export class EngineImages {
     this.#clock = clock;
   }
 
-  async bring(image: ImageSource, onProgress: (progress: string) => void): Promise<string> {
+  async pullImage(image: ImageSource, onProgress: (progress: string) => void): Promise<string> {
     const engine = this.#engine;
     if (image.archive) return await this.#load(image.name, image.archive);
     const reference = parseImageName(image.name);
     // An image pinned by digest is immutable, so a local copy is always current.
     const known = reference?.digest && (await idOf(engine, musterTag(reference.digest)));
     if (known) return known;
-    const name = reference && engine.program === 'podman' ? wholeName(reference) : image.name;
+    const name =
+      reference && engine.program === 'podman' ? canonicalImageName(reference) : image.name;
     let layers = 0;
     let done = 0;
     const onLine = (line: string) => {
@@ -67,7 +68,8 @@ export class EngineImages {
       onProgress(`fetching ${name}: ${done} of ${layers} layers`);
     };
     // Docker skips TLS verification for loopback registries by default. Podman needs a flag.
-    const skipsTlsVerify = engine.program === 'podman' && reference && isOnThisMachine(reference);
+    const skipsTlsVerify =
+      engine.program === 'podman' && reference && isLoopbackRegistry(reference);
     try {
       await engine.follow(
         ['pull', ...(skipsTlsVerify ? ['--tls-verify=false'] : []), name],
@@ -79,11 +81,11 @@ export class EngineImages {
       const last = await idOf(engine, name);
       if (last !== null) return last;
       const output = toMusterError(error).details ?? '';
-      const problem = (reference && pullProblem(reference, output)) ?? error;
+      const problem = (reference && parsePullError(reference, output)) ?? error;
       return await this.#fetchFromPeer(image, onProgress, problem);
     }
     if (reference?.digest) void this.#documentsOf(reference, reference.digest);
-    return (await idOf(engine, name)) ?? noImage(name);
+    return (await idOf(engine, name)) ?? throwImageNotFound(name);
   }
 
   /**
@@ -99,12 +101,12 @@ export class EngineImages {
     const reference = parseImageName(name);
     if (reference === undefined) throw problem;
     // A peer's resolution of a tag is trusted only for the account that requested it.
-    const lastName = musterTag(digestOf(`${wholeName(reference)}\n${account}`));
+    const lastName = musterTag(digestOf(`${canonicalImageName(reference)}\n${account}`));
     const image = (await fromMember?.()) ?? '';
     if (typeof image === 'string') {
       const last = await idOf(engine, lastName);
       if (last !== null) return last;
-      throw alsoBecause(problem, image);
+      throw withPeerFailure(problem, image);
     }
     const known = await idOf(engine, musterTag(image.digest));
     if (known) {
@@ -141,7 +143,7 @@ export class EngineImages {
 
   async pack(name: string): Promise<Readable> {
     const found = await this.#findLocal(name);
-    if (found === null) return noImage(name);
+    if (found === null) return throwImageNotFound(name);
     const archive = this.#engine.read(['save', found.id]);
     async function* withManifests({ documents }: { readonly documents: readonly string[] }) {
       yield* entriesOf(documents);
@@ -156,10 +158,10 @@ export class EngineImages {
     const reference = parseImageName(name);
     if (!reference) return null;
     const { digest } = reference;
-    const tagged = wholeName({ ...reference, digest: null });
+    const tagged = canonicalImageName({ ...reference, digest: null });
     // Podman prefixes locally built images with `localhost/`.
     const names = [tagged, `localhost/${tagged.replace(/^docker\.io\/(library\/)?/, '')}`];
-    const pinned = digest === null ? [] : [wholeName(reference), musterTag(digest)];
+    const pinned = digest === null ? [] : [canonicalImageName(reference), musterTag(digest)];
     for (const each of [...pinned, ...names]) {
       const image = await this.#engine.inspect('image', each);
       if (image === null) continue;
@@ -225,16 +227,20 @@ export class EngineImages {
     if (last !== null) return last;
     const tempPath = join(this.#directory, `coming-${randomUUID()}`);
     try {
-      const path = await unpacked(await fetch(), tempPath, new ImageBounds(this.#directory));
+      const path = await decompressIfNeeded(
+        await fetch(),
+        tempPath,
+        new ImageBounds(this.#directory),
+      );
       // Strip the archive's tags so that it cannot overwrite the host's image names. The engine
       // would apply them as it reads, and keep them even if the load then failed.
-      const untagged = Readable.from(archiveOf(await partsOf(path), dirname(path)));
+      const untagged = Readable.from(archiveOf(await readImageParts(path), dirname(path)));
       const [id = ''] = await loadedNames(name, engine.request(['load'], 0, untagged));
       await engine.request(['tag', id, musterTag(sha256)]);
       await writeFile(idFile, id);
       return id;
     } catch (error) {
-      throw unusable(name, error);
+      throw unusableImageError(name, error);
     } finally {
       await rm(tempPath, { force: true });
     }
@@ -242,7 +248,7 @@ export class EngineImages {
 }
 
 /** Throws NOT_FOUND for an image that was removed after it was found or pulled. */
-export function noImage(name: string): never {
+export function throwImageNotFound(name: string): never {
   throw new MusterError('NOT_FOUND', 'the image is no longer on this node', { details: name });
 }
 

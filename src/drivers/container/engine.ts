@@ -175,7 +175,7 @@ export class Engine {
    * UNAVAILABLE.
    * @param wallMs The current time.
    */
-  async hasSeenEnd(name: string, wallMs: number): Promise<boolean> {
+  async hasRecordedExit(name: string, wallMs: number): Promise<boolean> {
     const socketPath = await (this.#socketPath ??= this.#findSocket());
     // Podman has no daemon that could shut down.
     if (socketPath === undefined) return true;

@@ -36,7 +36,8 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
     stop: async () => void (await Promise.all([exec.stop(), container.stop()])),
     adopt: (key, directory) =>
       (existsSync(join(directory, 'environment')) ? container : exec).adopt(key, directory),
-    bring: (image, onProgress) => driverForLevel(image.isolationLevel).bring(image, onProgress),
+    pullImage: (image, onProgress) =>
+      driverForLevel(image.isolationLevel).pullImage(image, onProgress),
     findImage: async (name) => (await container.findImage(name)) ?? (await exec.findImage(name)),
     packImage: async (name) =>
       await ((await container.findImage(name)) === null ? exec : container).packImage(name),

@@ -12,9 +12,9 @@ import { redactHostPaths } from './model/redact-host-paths.ts';
 import {
   findManifest,
   type ImageBounds,
-  isPacked,
+  isCompressedFile,
   type PackedImage,
-  readPacked,
+  readDecompressed,
 } from './packed-image.ts';
 
 /** An archive of a single image never has more entries than this. */
@@ -30,7 +30,7 @@ export async function openImageArchive(
   tempPath: string,
   bounds: ImageBounds,
 ): Promise<PackedImage> {
-  const archive = await openArchive(await unpacked(packed, tempPath, bounds));
+  const archive = await openArchive(await decompressIfNeeded(packed, tempPath, bounds));
   const { config, layers } = await archive.manifest();
   const parsed = parseDocument(ImageConfig, await archive.text(config));
   return { config: parsed, layers: layers.map((name) => () => archive.open(name)) };
@@ -47,12 +47,12 @@ export async function openArchive(path: string): Promise<ImageArchive> {
  * @param tempPath Where to write the decompressed archive.
  * @returns `tempPath`, or the original path if the archive was not compressed.
  */
-export async function unpacked(
+export async function decompressIfNeeded(
   packed: string,
   tempPath: string,
   bounds: ImageBounds,
 ): Promise<string> {
-  if (!(await isPacked(packed))) return packed;
+  if (!(await isCompressedFile(packed))) return packed;
   const { size } = await stat(packed);
   async function* counted(chunks: AsyncIterable<Buffer>) {
     for await (const chunk of chunks) {
@@ -60,7 +60,7 @@ export async function unpacked(
       yield chunk;
     }
   }
-  const content = await readPacked(packed, { start: 0, end: size });
+  const content = await readDecompressed(packed, { start: 0, end: size });
   await pipeline(content, counted, createWriteStream(tempPath, { mode: 0o600 }));
   return tempPath;
 }
@@ -117,11 +117,11 @@ export class ImageArchive {
 
   open(name: string): Promise<Readable> {
     const { offsetBytes: start, sizeBytes } = this.#find(name);
-    return readPacked(this.#path, { start, end: start + sizeBytes });
+    return readDecompressed(this.#path, { start, end: start + sizeBytes });
   }
 
   /** Returns the byte range of an entry in the archive file. The entry itself may be compressed. */
-  placeOf(name: string): { readonly start: number; readonly size: number } {
+  byteRangeOf(name: string): { readonly start: number; readonly size: number } {
     const { offsetBytes: start, sizeBytes: size } = this.#find(name);
     return { start, size };
   }
@@ -144,7 +144,7 @@ export function blobName(digest: string): string {
 }
 
 /** Converts an error for the user who requested the image, redacting host paths. */
-export function unusable(name: string, thrown: unknown): MusterError {
+export function unusableImageError(name: string, thrown: unknown): MusterError {
   const error = redactHostPaths(thrown);
   const known = toMusterError(error);
   if (known.code !== 'INTERNAL') return known;

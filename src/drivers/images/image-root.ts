@@ -104,12 +104,12 @@ export class ImageRoot {
       }
     } finally {
       finish();
-      await this.settle();
+      await this.emptyTrash();
     }
   }
 
   /** Deletes the directories that were moved to the trash. */
-  async settle(): Promise<void> {
+  async emptyTrash(): Promise<void> {
     await removeTree(this.#trash);
   }
 

@@ -18,26 +18,26 @@ import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { removeTree } from '../../lib/system/remove-tree.ts';
 import type { HeldImage, ImageSource, SentImage } from '../ports.ts';
-import { openImageArchive, unusable } from './image-archive.ts';
+import { openImageArchive, unusableImageError } from './image-archive.ts';
 import { ImageRoot } from './image-root.ts';
 import {
+  defaultImageUser,
   ImageConfig,
   type ImageUser,
   isForMachine,
   parseDocument,
-  plainUser,
   userOf,
 } from './model/documents.ts';
-import { type ImageReference, parseImageName, wholeName } from './model/reference.ts';
+import { canonicalImageName, type ImageReference, parseImageName } from './model/reference.ts';
 import {
   freeBytes,
   ImageBounds,
   type ImageParts,
   keepFreeBytes,
   type PackedImage,
-  readPacked,
+  readDecompressed,
 } from './packed-image.ts';
-import { alsoBecause, archiveOf, receiveImage } from './peer-image.ts';
+import { archiveOf, receiveImage, withPeerFailure } from './peer-image.ts';
 import { Repository } from './registry.ts';
 import { openRegistryImage } from './registry-image.ts';
 
@@ -113,7 +113,7 @@ function ofPeer(image: SentImage): Origin {
       const parts = await receiveImage(image, tempPath, options);
       const { config, layers } = parts;
       const open = ({ start, size }: { start: number; size: number }) =>
-        readPacked(tempPath, { start, end: start + size });
+        readDecompressed(tempPath, { start, end: start + size });
       return {
         config: parseDocument(ImageConfig, config),
         layers: layers.map((layer) => () => open(layer)),
@@ -127,7 +127,7 @@ function ofRegistry(repository: Repository, digest: string): Origin {
   return {
     id: idOf(digest),
     from: repository.name,
-    open: (parts) => openRegistryImage(repository.until(parts.stop), digest, parts),
+    open: (parts) => openRegistryImage(repository.withAbortSignal(parts.stop), digest, parts),
   };
 }
 
@@ -154,7 +154,7 @@ export class ImageStore {
   }
 
   /** Downloads and unpacks the image unless it is cached, and resolves with its id. */
-  async bring(source: ImageSource, onProgress: (progress: string) => void): Promise<string> {
+  async pullImage(source: ImageSource, onProgress: (progress: string) => void): Promise<string> {
     const { name, archive, abort } = source;
     try {
       const origin = archive ? ofArchive(archive) : await this.#ofName(source);
@@ -168,7 +168,7 @@ export class ImageStore {
       if (pending) origin.drop?.();
       if (pending?.stop.signal.aborted) {
         await pending.done.catch(() => {});
-        return await this.bring(source, onProgress);
+        return await this.pullImage(source, onProgress);
       }
       if (!pending) {
         const listeners = new Set<(progress: string) => void>();
@@ -191,7 +191,7 @@ export class ImageStore {
       await done;
       return id;
     } catch (error) {
-      throw unusable(name, error);
+      throw unusableImageError(name, error);
     }
   }
 
@@ -225,7 +225,7 @@ export class ImageStore {
       }
       const last = await this.#recordedDigest(reference, account);
       if (this.#has(idOf(last))) return ofRegistry(repository, last);
-      throw alsoBecause(error, image);
+      throw withPeerFailure(error, image);
     }
   }
 
@@ -248,7 +248,9 @@ export class ImageStore {
   }
 
   #recordPath(reference: ImageReference, account?: string): string {
-    const name = [wholeName(reference), ...(account === undefined ? [] : [account])].join('\n');
+    const name = [canonicalImageName(reference), ...(account === undefined ? [] : [account])].join(
+      '\n',
+    );
     return join(this.#directory, 'names', createHash('sha256').update(name).digest('hex'));
   }
 
@@ -403,7 +405,7 @@ async function write(
   for (const path of mountPoints) root.ensure(path, 'directory');
   for (const path of imageNetworkFiles) root.ensure(path, 'file');
   root.enter(config.config?.WorkingDir ?? '/');
-  await root.settle();
+  await root.emptyTrash();
   await writeFile(join(target, 'passwd'), await addDefaultUser(root, join(target, 'root')));
   // Written last, because this file marks the image as complete.
   await writeFile(join(target, 'config.json'), JSON.stringify(config));
@@ -415,7 +417,7 @@ async function write(
  */
 async function addDefaultUser(image: ImageRoot, root: string): Promise<string> {
   const passwd = image.text('/etc/passwd');
-  const { uid, name } = plainUser;
+  const { uid, name } = defaultImageUser;
   if (passwd === '' || new RegExp(`^[^:]*:[^:]*:${uid}:`, 'm').test(passwd)) return passwd;
   const end = passwd.endsWith('\n') ? '' : '\n';
   const text = `${passwd}${end}${name}:x:${uid}:${uid}:${name}:/work:/bin/sh\n`;

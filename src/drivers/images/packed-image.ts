@@ -95,7 +95,7 @@ export function freeBytes(directory: string): number {
 }
 
 /** Streams a byte range of a file, decompressing it if it is gzip or zstd data. */
-export async function readPacked(
+export async function readDecompressed(
   path: string,
   { start, end }: { readonly start: number; readonly end: number },
 ): Promise<Readable> {
@@ -113,7 +113,7 @@ export async function readPacked(
   }
 }
 
-export async function isPacked(path: string): Promise<boolean> {
+export async function isCompressedFile(path: string): Promise<boolean> {
   await using file = await open(path);
   return decompressorOf(await firstBytes(file, 0)) !== undefined;
 }

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { gzipSync } from 'node:zlib';
-import { archiveOf, digestOf, provenParts } from './peer-image.ts';
+import { archiveOf, digestOf, verifyImageParts } from './peer-image.ts';
 
 test('verification decompresses a peer’s image only once and can be aborted', async (context) => {
   const directory = await mkdtemp(join(tmpdir(), 'muster-member-image-'));
@@ -20,8 +20,8 @@ test('verification decompresses a peer’s image only once and can be aborted', 
   const twice = join(directory, 'twice');
   await writeFile(archive, Buffer.concat(chunks));
   await writeFile(twice, gzipSync(Buffer.concat(chunks)));
-  assert.equal((await provenParts(archive, digestOf(config))).layers.length, 1);
+  assert.equal((await verifyImageParts(archive, digestOf(config))).layers.length, 1);
   // A few bytes of nested compression could keep the node busy for hours.
-  await assert.rejects(provenParts(twice, digestOf(config)), /archive/);
-  await assert.rejects(provenParts(archive, digestOf(config), AbortSignal.abort()), /abort/i);
+  await assert.rejects(verifyImageParts(twice, digestOf(config)), /archive/);
+  await assert.rejects(verifyImageParts(archive, digestOf(config), AbortSignal.abort()), /abort/i);
 });

@@ -67,7 +67,7 @@ export async function receiveImage(
     });
   }
   try {
-    return await provenParts(tempPath, digest, stop);
+    return await verifyImageParts(tempPath, digest, stop);
   } catch (error) {
     // Retryable: the task is not at fault, and another node may send the correct image.
     throw new MusterError('UNAVAILABLE', `the image from ${node} does not match ${digest}`, {
@@ -78,7 +78,7 @@ export async function receiveImage(
 }
 
 /** Adds to a registry error the reason why no other node could supply the image. */
-export function alsoBecause(problem: unknown, why: string): MusterError {
+export function withPeerFailure(problem: unknown, why: string): MusterError {
   const { details } = toMusterError(problem);
   return reworded(problem, { details: [details, why].filter(Boolean).join('; ') });
 }
@@ -87,7 +87,7 @@ export function alsoBecause(problem: unknown, why: string): MusterError {
  * Verifies an archive against a digest and returns its parts.
  * @param stop Cancels verification. A small compressed layer can take hours to decompress.
  */
-export async function provenParts(
+export async function verifyImageParts(
   path: string,
   digest: string,
   stop?: AbortSignal,
@@ -128,7 +128,7 @@ export async function provenParts(
  * Returns the parts of an archive without verification, for an archive that the task's submitter
  * supplied.
  */
-export async function partsOf(path: string): Promise<ImageParts> {
+export async function readImageParts(path: string): Promise<ImageParts> {
   const archive = await openArchive(path);
   const named = await archive.manifest();
   const config = await archive.text(named.config);
@@ -136,7 +136,7 @@ export async function partsOf(path: string): Promise<ImageParts> {
 }
 
 function layerRanges(archive: ImageArchive, layers: readonly string[], path: string) {
-  return layers.map((name) => ({ file: basename(path), ...archive.placeOf(name) }));
+  return layers.map((name) => ({ file: basename(path), ...archive.byteRangeOf(name) }));
 }
 
 /** Builds an archive in `docker save` format that contains only the given parts. */

@@ -9,7 +9,12 @@ import {
   type ImageManifest,
   parseDocument,
 } from './model/documents.ts';
-import { findManifest, type ImageBounds, type PackedImage, readPacked } from './packed-image.ts';
+import {
+  findManifest,
+  type ImageBounds,
+  type PackedImage,
+  readDecompressed,
+} from './packed-image.ts';
 import type { Repository } from './registry.ts';
 
 /** Progress is reported in steps of this many percentage points. */
@@ -60,7 +65,7 @@ export async function openRegistryImage(
   const openLayer = async (layer: Descriptor, index: number) => {
     const layerPath = `${deps.tempPath}.${index}`;
     await download(repository, layer, layerPath, fetched);
-    return await readPacked(layerPath, { start: 0, end: layer.size });
+    return await readDecompressed(layerPath, { start: 0, end: layer.size });
   };
   const files = manifest.layers.map(({ size }, index) => {
     return { file: basename(`${deps.tempPath}.${index}`), start: 0, size };

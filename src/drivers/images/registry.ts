@@ -8,7 +8,7 @@ import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import {
   type ImageReference,
-  isOnThisMachine,
+  isLoopbackRegistry,
   parseChallenge,
   parseImageName,
   registryName,
@@ -60,7 +60,7 @@ export class Repository {
   }
 
   /** Returns a copy of this client with a different abort signal. */
-  until(stop: AbortSignal): Repository {
+  withAbortSignal(stop: AbortSignal): Repository {
     const other = new Repository(this.#reference, this.#clock, stop);
     other.#authorization = this.#authorization;
     return other;
@@ -101,7 +101,7 @@ export class Repository {
 
   async #get(path: string, options: { method: string; accept: string }): Promise<RegistryResponse> {
     const { registry, repository } = this.#reference;
-    const scheme = isOnThisMachine(this.#reference) ? 'http' : 'https';
+    const scheme = isLoopbackRegistry(this.#reference) ? 'http' : 'https';
     const url = new URL(`${scheme}://${registry}/v2/${repository}/${path}`);
     let response = await this.#send(url, options);
     if (response.status === 401) {
@@ -132,7 +132,8 @@ export class Repository {
       if (response.status < 300 || response.status > 399 || next === null) return response;
       response.drop();
       url = new URL(next, url);
-      const isLoopback = url.protocol === from.protocol && isOnThisMachine({ registry: url.host });
+      const isLoopback =
+        url.protocol === from.protocol && isLoopbackRegistry({ registry: url.host });
       if (url.protocol !== 'https:' && !isLoopback) break;
     }
     throw new MusterError(

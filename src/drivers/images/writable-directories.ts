@@ -7,7 +7,7 @@ import { copyFile, lstat, mkdir, readdir, readlink, symlink, writeFile } from 'n
 import { join, posix } from 'node:path';
 
 /** The subdirectory of an attempt directory that holds the copies. */
-export const ownDirectory = 'own';
+export const writableCopiesDirectory = 'own';
 
 /**
  * Larger files, and directories with more entries, are mounted read-only instead of being copied.
@@ -18,7 +18,7 @@ const namesMax = 200;
 const copiesMax = 2000;
 
 /** The mounts that replace parts of an attempt's image, identified by their paths in the image. */
-export interface OwnDirectories {
+export interface WritableDirectories {
   /** Writable copies, as subdirectory of the target and path in the image. */
   readonly copied: readonly (readonly [directory: string, place: string])[];
   /** Files and directories within the copies that are still mounted read-only from the image. */
@@ -34,11 +34,11 @@ export interface OwnDirectories {
  * @param root The image's root directory, which must not change during the copy.
  * @param target The directory in which to create the copies.
  */
-export async function copyOwnDirectories(
+export async function copyWritableDirectories(
   root: string,
   imagePaths: readonly string[],
   target: string,
-): Promise<OwnDirectories> {
+): Promise<WritableDirectories> {
   const shown: string[] = [];
   const copied: (readonly [string, string])[] = [];
   await mkdir(target, { recursive: true });
@@ -87,7 +87,7 @@ const provided = ['/dev', '/etc', '/proc', '/run', '/sys', '/tmp', '/work'];
  * Selects the directories to copy, omitting those within a provided directory, a mount or another
  * copy.
  */
-export function placesToCopy(written: readonly string[], others: readonly string[]): string[] {
+export function directoriesToCopy(written: readonly string[], others: readonly string[]): string[] {
   const imagePaths = [...new Set(written.map((path) => posix.join('/', path, '/').slice(0, -1)))];
   const taken = [...provided, ...others];
   return imagePaths.filter(

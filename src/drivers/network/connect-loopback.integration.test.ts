@@ -6,9 +6,9 @@ import { test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
 import { MachineLoopback } from './connect-loopback.ts';
 import { freePort } from './free-port.ts';
-import { OwnNetworks } from './network-namespaces.ts';
+import { AttemptNetworks } from './network-namespaces.ts';
 
-const loopback = new MachineLoopback(new OwnNetworks('/nowhere'));
+const loopback = new MachineLoopback(new AttemptNetworks('/nowhere'));
 
 test('a slow reader receives all data, and the close is reported', async (context) => {
   const server = createServer({ pauseOnConnect: true });

@@ -1,15 +1,15 @@
 /** TCP connections to local ports. */
 import { connect, Socket } from 'node:net';
 import type { Loopback, PlainStream, StreamHandlers } from '../../lib/ports/network.ts';
-import type { OwnNetworks } from './network-namespaces.ts';
+import type { AttemptNetworks } from './network-namespaces.ts';
 
 const hostname = '127.0.0.1';
 
 /** Connects to loopback ports in the host's network namespace or in an attempt's. */
 export class MachineLoopback implements Loopback {
-  readonly #networks: OwnNetworks;
+  readonly #networks: AttemptNetworks;
 
-  constructor(networks: OwnNetworks) {
+  constructor(networks: AttemptNetworks) {
     this.#networks = networks;
   }
 

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { createSystemClock } from '../../lib/system/clock.ts';
-import { freePort, isPortTaken, takeBackPorts } from './free-port.ts';
+import { freePort, isPortTaken, reclaimPorts } from './free-port.ts';
 
 const isRoot = process.getuid?.() === 0;
 const skip = !isRoot && 'needs root';
@@ -31,8 +31,8 @@ test('a node reclaims a port that a task bound while it was down', { skip }, asy
     assert.equal(await isPortTaken(host, port), true);
     const clock = createSystemClock();
     const options = { host, attemptsDirectory };
-    assert.deepEqual(await takeBackPorts({ ...options, ports: [await freePort(host)] }, clock), []);
-    assert.deepEqual(await takeBackPorts({ ...options, ports: [port] }, clock), ['task.1']);
+    assert.deepEqual(await reclaimPorts({ ...options, ports: [await freePort(host)] }, clock), []);
+    assert.deepEqual(await reclaimPorts({ ...options, ports: [port] }, clock), ['task.1']);
     assert.deepEqual(await ended, [null, 'SIGKILL']);
     assert.equal(await isPortTaken(host, port), false);
   }
@@ -58,10 +58,10 @@ if (!isRoot)
       const ended = once(task, 'exit');
       await once(task.stdout, 'data');
       assert.deepEqual(
-        await takeBackPorts({ ...options, ports: [await freePort(host)] }, clock),
+        await reclaimPorts({ ...options, ports: [await freePort(host)] }, clock),
         [],
       );
-      assert.deepEqual(await takeBackPorts({ ...options, ports: [port] }, clock), ['task.1']);
+      assert.deepEqual(await reclaimPorts({ ...options, ports: [port] }, clock), ['task.1']);
       assert.deepEqual(await ended, [null, 'SIGKILL']);
       assert.equal(await isPortTaken(host, port), false);
     }

@@ -15,7 +15,7 @@ import {
   readProcessTable,
   sendSignal,
 } from '../../lib/system/process-table.ts';
-import { attemptsOf, processesWith } from './port-owners.ts';
+import { attemptsOf, processesWithSocket } from './port-owners.ts';
 
 /**
  * Returns an unused TCP port on `host`, for protocols that must know their port before they bind.
@@ -71,7 +71,7 @@ const freePollMs = 20;
  * @param attemptsDirectory The parent directory of all attempts.
  * @returns The names of the killed attempts.
  */
-export async function takeBackPorts(
+export async function reclaimPorts(
   { host, ports, attemptsDirectory }: ReclaimOptions,
   clock: Clock,
 ): Promise<readonly string[]> {
@@ -105,7 +105,7 @@ async function killByMarker(directory: string, sockets: readonly Socket[] | unde
   const names = new Set(await readdir(directory).catch(() => []));
   if (names.size === 0) return [];
   const inodes = sockets && new Set(sockets.map(({ inode }) => inode));
-  const holders = await processesWith((inode) => inodes?.has(inode) ?? true);
+  const holders = await processesWithSocket((inode) => inodes?.has(inode) ?? true);
   const hostNetwork = await networkOf('self');
   const isOnHostNetwork = await Promise.all(
     holders.map(async (pid) => (await networkOf(pid)) === hostNetwork),

@@ -22,7 +22,7 @@ export interface EmptyNetwork {
 }
 
 /** The address at which slirp4netns forwards DNS queries to the host's resolver. */
-export const wayOutResolver = '10.0.2.3';
+export const egressResolver = '10.0.2.3';
 
 /**
  * A placeholder script that keeps the namespace alive until its stdin closes. It also allows
@@ -87,7 +87,7 @@ interface NetworkOwner {
  *
  * @throws UNAVAILABLE if slirp4netns cannot be started
  */
-export async function openWayOut({ programs, uidBase = 0 }: ExecHost, runner: NetworkOwner) {
+export async function openEgress({ programs, uidBase = 0 }: ExecHost, runner: NetworkOwner) {
   const { slirp4netns, setpriv } = programs;
   const unavailable = (details: string) =>
     new MusterError('UNAVAILABLE', 'cannot set up outbound network access for the sandbox', {
@@ -124,7 +124,7 @@ export async function openWayOut({ programs, uidBase = 0 }: ExecHost, runner: Ne
  * port for a minute, which would affect the next attempt. The process itself must have no
  * connections.
  */
-export function isNetworkAtRest(pid: number): boolean {
+export function isNetworkIdle(pid: number): boolean {
   try {
     const counts = readFileSync(`/proc/${pid}/net/sockstat`, 'latin1');
     return /^TCP: inuse 0 orphan \d+ tw 0 /m.test(counts);

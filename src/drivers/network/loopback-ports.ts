@@ -8,12 +8,12 @@ import type { Socket as TcpSocket } from 'node:net';
 import { basename, dirname } from 'node:path';
 import type { Duplex } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
-import type { OwnPorts } from '../../lib/ports/network.ts';
+import type { LocalPorts } from '../../lib/ports/network.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
 import { MachineLoopback } from './connect-loopback.ts';
 import { isPortTaken, type Socket, socketsAt } from './free-port.ts';
-import { nobodyAt, type OwnNetworks } from './network-namespaces.ts';
-import { attemptsOf, processesWith } from './port-owners.ts';
+import { type AttemptNetworks, notListeningError } from './network-namespaces.ts';
+import { attemptsOf, processesWithSocket } from './port-owners.ts';
 
 const host = '127.0.0.1';
 /** The range lies below the kernel's ephemeral ports. */
@@ -28,9 +28,9 @@ const recentMax = 1000;
 /** Maximum number of bytes to read before the HTTP status line. */
 const headBytesMax = 16_384;
 
-export class LoopbackPorts implements OwnPorts {
+export class LoopbackPorts implements LocalPorts {
   readonly #random: RandomSource;
-  readonly #networks: OwnNetworks;
+  readonly #networks: AttemptNetworks;
   readonly #loopback: MachineLoopback;
   readonly #recent = new Set<number>();
   /**
@@ -38,14 +38,14 @@ export class LoopbackPorts implements OwnPorts {
    */
   readonly #verified = new Map<number, string>();
 
-  constructor(random: RandomSource, networks: OwnNetworks) {
+  constructor(random: RandomSource, networks: AttemptNetworks) {
     this.#random = random;
     this.#networks = networks;
     this.#loopback = new MachineLoopback(networks);
   }
 
   async choose(
-    requested: Parameters<OwnPorts['choose']>[0],
+    requested: Parameters<LocalPorts['choose']>[0],
     others?: ReadonlySet<number>,
   ): Promise<Record<string, number>> {
     const chosen: Record<string, number> = {};
@@ -75,7 +75,7 @@ export class LoopbackPorts implements OwnPorts {
    * On the host network, another task could bind an attempt's port first and receive its traffic.
    * With per-attempt uids, this compares each socket's uid with the gid of the attempt directory.
    */
-  async strangerAt(ports: readonly number[], directory: string): Promise<string | null> {
+  async findPortConflict(ports: readonly number[], directory: string): Promise<string | null> {
     const hostPorts = ports.filter((port) => !this.#networks.has(port));
     if (hostPorts.length === 0 || directory === '') return null;
     const isRoot = process.getuid?.() === 0;
@@ -105,7 +105,10 @@ export class LoopbackPorts implements OwnPorts {
     const found = `${directory} ${inodes.join()}`;
     if (sockets.length === 0 || this.#verified.get(port) === found) return false;
     const names = new Set(await readdir(dirname(directory)).catch(() => []));
-    const holders = await attemptsOf(await processesWith((inode) => inodes.includes(inode)), names);
+    const holders = await attemptsOf(
+      await processesWithSocket((inode) => inodes.includes(inode)),
+      names,
+    );
     if ([...holders.keys()].some((name) => name !== basename(directory))) return true;
     this.#verified.set(port, found);
     const [oldest = port] = this.#verified.keys();
@@ -119,12 +122,12 @@ export class LoopbackPorts implements OwnPorts {
     try {
       await once(socket, 'connect');
     } catch {
-      throw nobodyAt(port);
+      throw notListeningError(port);
     }
     return socket;
   }
 
-  async ask(port: number, timeoutMs: number, path?: string): Promise<string | null> {
+  async probe(port: number, timeoutMs: number, path?: string): Promise<string | null> {
     const { promise, resolve } = Promise.withResolvers<string | null>();
     let socket: TcpSocket;
     try {
@@ -136,7 +139,9 @@ export class LoopbackPorts implements OwnPorts {
       .setTimeout(timeoutMs, () => resolve(`no response within ${timeoutMs / 1000} s`))
       .on('error', ({ message }) =>
         resolve(
-          message.includes('ECONNREFUSED') ? nobodyAt(port).message : `port ${port}: ${message}`,
+          message.includes('ECONNREFUSED')
+            ? notListeningError(port).message
+            : `port ${port}: ${message}`,
         ),
       );
     if (path === undefined) {

@@ -31,7 +31,7 @@ interface PortTarget {
  * ports in the host network. Each mapping is a symbolic link `NUMBER → PID:START:PORT`, which the
  * daemon and the gateway read for every connection, so that either can run without the other.
  */
-export class OwnNetworks implements LinkedNetworks {
+export class AttemptNetworks implements LinkedNetworks {
   readonly #directory: string;
 
   /** @param home The data directory. */
@@ -42,7 +42,7 @@ export class OwnNetworks implements LinkedNetworks {
   /**
    * Maps node port `number` to `port` in the process's namespace, for the lifetime of the process.
    */
-  lead(number: number, pid: number, port: number): void {
+  mapPort(number: number, pid: number, port: number): void {
     const startTicks = readProcessStat(pid)?.startTicks ?? 0;
     this.#write(String(number), `${pid}:${startTicks}:${port}`);
   }
@@ -141,7 +141,7 @@ export class OwnNetworks implements LinkedNetworks {
     // The program may listen on IPv4 or IPv6 loopback, or on all addresses.
     const reach = () => socketTo(ipv4(port, '127.0.0.1')) ?? socketTo(ipv6(port));
     const socket = within(pid, startTicks, reach);
-    if (socket === undefined) throw nobodyAt(port);
+    if (socket === undefined) throw notListeningError(port);
     return socket;
   }
 
@@ -159,7 +159,7 @@ export function hostsOf(links: Readonly<Record<string, number>>): readonly [stri
   return Object.keys(links).map((name, index) => [name, `127.0.77.${index + 1}`]);
 }
 
-export function nobodyAt(port: number): MusterError {
+export function notListeningError(port: number): MusterError {
   return new MusterError('UNAVAILABLE', `nothing is listening on port ${port}`);
 }
 

@@ -19,7 +19,7 @@ type SocketFilter = (inode: number) => boolean;
  * Returns this user's processes that hold a matching socket. Other users' descriptors are not
  * readable.
  */
-export async function processesWith(isMatch: SocketFilter): Promise<readonly number[]> {
+export async function processesWithSocket(isMatch: SocketFilter): Promise<readonly number[]> {
   const found: number[] = [];
   let reads = 0;
   for (const pid of await listPids()) {

@@ -216,12 +216,12 @@ export async function endAttempt(
       .catch(logFailure('failed to release volumes'));
     if (Object.values(attempt.facts.record.volumes ?? {}).some(isCache)) {
       const notTidied = logFailure('cache eviction failed');
-      deps.inBackground(deps.volumes.tidyCaches(clock.wallNow()).catch(notTidied));
+      deps.inBackground(deps.volumes.evictCaches(clock.wallNow()).catch(notTidied));
     }
     await removeSecrets(attempt.facts.record.secretsFolder).catch(
       logFailure('failed to remove secrets'),
     );
-    const released = slot === undefined ? undefined : deps.pool.giveBack(slot, runner);
+    const released = slot === undefined ? undefined : deps.pool.releaseSlot(slot, runner);
     if (group) {
       const notRemoved = logFailure('failed to remove cgroup');
       deps.inBackground(group.remove().catch(notRemoved));
@@ -373,7 +373,7 @@ export type EndSignal = 'SIGTERM' | 'SIGINT' | 'SIGHUP';
  * Resolves when the remaining processes can be signalled, with the stopped ones that must be
  * resumed for that. Resolves with undefined if the attempt has ended in the meantime.
  */
-export async function letSave(
+export async function signalHandlersFirst(
   host: ExecHost,
   clock: Clock,
   attempt: Attempt,

@@ -12,7 +12,7 @@ import type { Usage } from '../../tasks/model/outcome.ts';
 import type { DriverLoad } from '../ports.ts';
 import type { Attempt } from './attempt.ts';
 import { supervisorPid } from './attempt.ts';
-import type { DiskUse } from './disk-usage.ts';
+import type { DiskUsageMonitor } from './disk-usage.ts';
 
 /** Poll interval. Attempts that end sooner than this are never polled. */
 const pollMs = 1000;
@@ -29,12 +29,12 @@ interface AttemptWatchDeps {
   readonly clock: Clock;
   readonly bootId: string;
   readonly attempts: ReadonlyMap<string, Attempt>;
-  readonly disk: DiskUse;
+  readonly disk: DiskUsageMonitor;
   wakeHelpers(): void;
   /** Called when an attempt exceeds its output limit. */
   outputExceeded(attempt: Attempt): Promise<void>;
   /** Checks whether an adopted attempt has ended, and finalises it if so. */
-  lookAfterAdopted(attempt: Attempt): Promise<void>;
+  checkAdopted(attempt: Attempt): Promise<void>;
   /** Called when a poll fails unexpectedly. */
   failed(error: unknown): void;
 }
@@ -79,7 +79,7 @@ export class AttemptWatch {
     const now = clock.now();
     const mature = [...attempts.values()].filter(({ startedMs }) => now - startedMs >= pollMs);
     const failed = (error: unknown) => this.#deps.failed(error);
-    void this.#deps.disk.look(mature).catch(failed);
+    void this.#deps.disk.measure(mature).catch(failed);
     try {
       const isSampled = this.#polls % oldSampleEvery === 0;
       const sampled = mature.filter(({ startedMs }) => isSampled || now - startedMs < youngMs);
@@ -105,7 +105,7 @@ export class AttemptWatch {
   async #pollAdopted(): Promise<void> {
     const adopted = [...this.#deps.attempts.values()].filter(({ facts }) => !facts.runner);
     try {
-      await Promise.all(adopted.map((attempt) => this.#deps.lookAfterAdopted(attempt)));
+      await Promise.all(adopted.map((attempt) => this.#deps.checkAdopted(attempt)));
     } catch (error) {
       this.#deps.failed(error);
     }

@@ -21,9 +21,9 @@ import { clearInterval, setInterval } from 'node:timers';
 import { promisify } from 'node:util';
 import { openCLibrary } from '../../lib/system/libc.ts';
 import {
-  endsOf,
   type FromCopier,
   type OutputRequest,
+  pipePathsOf,
   type ToCopier,
   unwrittenFile,
 } from './output-protocol.ts';
@@ -105,7 +105,7 @@ async function serve(request: OutputRequest): Promise<void> {
     await preparePipes(request);
     const files = [join(directory, 'stdout'), join(directory, 'stderr')];
     const [out = 0, err = 0, stdout = 0, stderr = 0] = openAll([
-      ...endsOf(pipes).map((path) => ({ path, flags: readFlags })),
+      ...pipePathsOf(pipes).map((path) => ({ path, flags: readFlags })),
       ...files.map((path) => ({ path, flags: appendFlags })),
     ]);
     const streams = [startReading(out, stdout), startReading(err, stderr)];
@@ -127,7 +127,7 @@ async function serve(request: OutputRequest): Promise<void> {
  * change their mode.
  */
 async function preparePipes({ pipes, mkfifo, uid, isUnderWay }: OutputRequest): Promise<void> {
-  const ends = endsOf(pipes);
+  const ends = pipePathsOf(pipes);
   if (!free.delete(pipes) && !isUnderWay) {
     mkdirSync(dirname(pipes), { recursive: true });
     chmodSync(dirname(pipes), 0o711);
@@ -200,7 +200,7 @@ function finish(pipes: string): void {
   const job = jobs.get(pipes);
   if (!job || job.endLooks) return;
   // Open and close each pipe, so that the reader sees EOF even if the attempt never opened it.
-  for (const path of endsOf(pipes)) {
+  for (const path of pipePathsOf(pipes)) {
     try {
       closeSync(openSync(path, constants.O_WRONLY | constants.O_NONBLOCK));
     } catch {
@@ -227,7 +227,7 @@ function release(pipes: string): void {
   jobs.delete(pipes);
   clearInterval(job?.endLooks);
   if (!hasDaemon || !job || job.isHeld) return remove(pipes);
-  for (const path of endsOf(pipes)) {
+  for (const path of pipePathsOf(pipes)) {
     if (process.getuid?.() === 0) lchownSync(path, 0, 0);
     chmodSync(path, 0o600);
   }
@@ -235,7 +235,7 @@ function release(pipes: string): void {
 }
 
 function remove(pipes: string): void {
-  for (const path of endsOf(pipes)) rmSync(path, { force: true });
+  for (const path of pipePathsOf(pipes)) rmSync(path, { force: true });
   try {
     rmdirSync(dirname(pipes));
   } catch {

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
 import { Attempt } from './attempt.ts';
-import { DiskUse } from './disk-usage.ts';
+import { DiskUsageMonitor } from './disk-usage.ts';
 
 const record = {
   isolationLevel: 1,
@@ -43,9 +43,9 @@ test('a scan that was slow because of system load does not suppress later scans'
   const reasons: string[] = [];
   const clock = { now: () => nowMs, wallNow: () => 0, after: () => () => {} };
   const exceeded = (_attempt: Attempt, reason: string) => void reasons.push(reason);
-  const monitor = new DiskUse({ clock, du: 'du', exceeded });
+  const monitor = new DiskUsageMonitor({ clock, du: 'du', exceeded });
   const attempts = [attemptIn(directory)];
-  const scan = monitor.look(attempts);
+  const scan = monitor.measure(attempts);
   nowMs += 10_000;
   await scan;
   assert.deepEqual(reasons, []);
@@ -53,7 +53,7 @@ test('a scan that was slow because of system load does not suppress later scans'
   await until('the exceeded disk limit is detected', async () => {
     nowMs = 20_000;
     appendFileSync(join(directory, 'large'), Buffer.alloc(5 << 20, 1), { flush: true });
-    await monitor.look(attempts);
+    await monitor.measure(attempts);
     return reasons.length > 0;
   });
   assert.deepEqual(reasons, ['disk limit of 4194304 bytes exceeded']);

@@ -29,7 +29,7 @@ export function diskBytesDefault(directory: string): number | undefined {
   return Math.max(limits.diskFreeBytesMin, Math.floor((bavail * frsize) / 2));
 }
 
-export interface DiskUseDeps {
+export interface DiskUsageMonitorDeps {
   readonly clock: Clock;
   /** Path of the `du` executable. If undefined, nothing is measured. */
   readonly du: string | undefined;
@@ -38,19 +38,19 @@ export interface DiskUseDeps {
 }
 
 /** Periodically measures the disk usage of running attempts, including their output. */
-export class DiskUse {
-  readonly #deps: DiskUseDeps;
+export class DiskUsageMonitor {
+  readonly #deps: DiskUsageMonitorDeps;
   #freeBytes = Number.NaN;
   #freeFiles = Number.NaN;
   #dueMs = Number.NEGATIVE_INFINITY;
   #slow: ReadonlySet<Attempt> = new Set();
 
-  constructor(deps: DiskUseDeps) {
+  constructor(deps: DiskUsageMonitorDeps) {
     this.#deps = deps;
   }
 
   /** Cheap to call often. Does nothing unless a scan is due. */
-  async look(attempts: readonly Attempt[]): Promise<void> {
+  async measure(attempts: readonly Attempt[]): Promise<void> {
     const { clock, du, exceeded } = this.#deps;
     const [first] = attempts;
     const startedMs = clock.now();

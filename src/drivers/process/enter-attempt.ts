@@ -14,7 +14,12 @@ import { type Attempt, supervisorPid } from './attempt.ts';
 import { enterFilterFile } from './host.ts';
 import type { ExecHost } from './host-types.ts';
 import { directoryName } from './launch-attempt.ts';
-import { commandBeside, type Rlimits, renderUlimits, shellVariable } from './launch-script.ts';
+import {
+  type Rlimits,
+  readTerminalCommand,
+  renderUlimits,
+  shellVariable,
+} from './launch-script.ts';
 import { attemptOomScore, shellQuote } from './runner.ts';
 
 /** PATH for the programs that enter the attempt. The command itself gets the attempt's PATH. */
@@ -72,7 +77,7 @@ export async function enterAttempt(
     env: [...env, [attemptVariable, attempt.name]],
     // An image may specify a different working directory.
     directory: isSandboxed ? (new Map(env).get('PWD') ?? '/work') : work,
-    command: isWhole ? await commandBeside(pid) : command,
+    command: isWhole ? await readTerminalCommand(pid) : command,
     isSandboxed,
   });
   const entryCommand = isSandboxed

@@ -8,9 +8,9 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { pause, readUptimeMs } from '../../lib/system/clock.ts';
 import { sendSignal, threadsByUid } from '../../lib/system/process-table.ts';
-import { forgetOldest } from '../../tasks/files/oldest-output.ts';
+import { discardOldestOutput } from '../../tasks/files/oldest-output.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
-import type { OwnNetworks } from '../network/network-namespaces.ts';
+import type { AttemptNetworks } from '../network/network-namespaces.ts';
 import type {
   AttemptKey,
   Driver,
@@ -37,16 +37,16 @@ import {
   type AttemptEndingDeps,
   type AttemptSignal,
   endAttempt,
-  letSave,
   ownerOf,
   pauseAttempt,
   resumeAttempt,
   SharedUidSweep,
   signalAttempt,
+  signalHandlersFirst,
 } from './attempt-processes.ts';
 import { AttemptWatch, currentLoad, currentUsage } from './attempt-watch.ts';
 import { checkMounts } from './check-mounts.ts';
-import { DiskUse } from './disk-usage.ts';
+import { DiskUsageMonitor } from './disk-usage.ts';
 import { enterAttempt } from './enter-attempt.ts';
 import { openSlots, prepareHost, uidsPerDaemon } from './host.ts';
 import type { ExecHost } from './host-types.ts';
@@ -57,12 +57,12 @@ import {
   type PreparedAttempt,
   prepareAttempt,
 } from './launch-attempt.ts';
-import { findLeavers, LeftoverWatch, removeLeftovers } from './orphans.ts';
+import { findLeftoverOwners, LeftoverWatch, removeLeftovers } from './orphans.ts';
 import { OutputPipes } from './output-pipes.ts';
 import { closeDirectory } from './prepare-directory.ts';
 import { leaseEnd, type Runner, startRunner, writeLease } from './runner.ts';
 import { RunnerPool } from './runner-pool.ts';
-import { removeForgottenSecrets, removeSecrets } from './secret-files.ts';
+import { removeOrphanedSecrets, removeSecrets } from './secret-files.ts';
 import { selfTest } from './self-test.ts';
 import { outputReason } from './settle-attempt.ts';
 import { VolumeDirectories } from './volumes.ts';
@@ -94,7 +94,7 @@ export interface ExecDriverOptions {
    */
   readonly hiddenDirectories?: readonly string[];
   /** Port mappings for attempts with their own network. Absent: no attempt gets one. */
-  readonly networks?: OwnNetworks;
+  readonly networks?: AttemptNetworks;
   /** Directories to search for programs. Defaults to the standard Linux locations. */
   readonly programDirectories?: readonly string[];
 }
@@ -196,13 +196,13 @@ export class ExecDriver implements Driver {
     const log = this.#log;
     const leftovers = new LeftoverWatch(clock);
     const mayHaveLeft = (slot: number) =>
-      host.uidBase !== undefined && leftovers.mayHaveLeft(host.uidBase + slot);
+      host.uidBase !== undefined && leftovers.mayHaveLeftovers(host.uidBase + slot);
     const pool = new RunnerPool({
       start: (slot, network, onGone) => startRunner(host, slot, network, onGone),
       clock,
       firstSlot: host.firstSlot,
       openSlots: host.uidBase === undefined ? 0 : openSlots,
-      mayHaveLeft,
+      mayHaveLeftovers: mayHaveLeft,
       removeLeftovers: async (slot) =>
         !mayHaveLeft(slot) || (await removeLeftovers(host, (host.uidBase ?? 0) + slot)),
     });
@@ -212,14 +212,14 @@ export class ExecDriver implements Driver {
       clock,
       bootId: host.bootId,
       attempts: this.#attempts,
-      disk: new DiskUse({
+      disk: new DiskUsageMonitor({
         clock,
         du,
         exceeded: (attempt, reason) => this.#killForLimit(attempt, reason),
       }),
       wakeHelpers: () => this.#wakeHelpers(),
       outputExceeded: (attempt) => this.#enforceOutputLimit(attempt),
-      lookAfterAdopted: (attempt) => this.#pollAdopted(attempt),
+      checkAdopted: (attempt) => this.#pollAdopted(attempt),
       failed: (error) => log.error('attempt polling failed', { problem: String(error) }),
     });
     const ending = {
@@ -255,7 +255,7 @@ export class ExecDriver implements Driver {
   /** Cleans up after an earlier daemon, and reserves the uids that its attempts are still using. */
   async #recoverHostState(): Promise<void> {
     await this.#runtime.outputs?.clean();
-    await removeForgottenSecrets();
+    await removeOrphanedSecrets();
     this.#options.networks?.clean();
     const { uidBase } = this.#runtime.host;
     if (uidBase === undefined) return;
@@ -263,7 +263,7 @@ export class ExecDriver implements Driver {
       const slot = uid - uidBase;
       if (slot >= 0 && slot < uidsPerDaemon) this.#runtime.pool.reserve(slot);
     }
-    const leftoverOwners = await findLeavers(uidBase, uidsPerDaemon);
+    const leftoverOwners = await findLeftoverOwners(uidBase, uidsPerDaemon);
     void this.#runtime.pool.tidy([...leftoverOwners].map((uid) => uid - uidBase));
   }
 
@@ -292,8 +292,8 @@ export class ExecDriver implements Driver {
   }
 
   /** Does not use a runner, so an attempt that waits for its image does not block others. */
-  async bring(...image: Parameters<Driver['bring']>): Promise<string> {
-    return await this.#runtime.host.images.bring(...image);
+  async pullImage(...image: Parameters<Driver['pullImage']>): Promise<string> {
+    return await this.#runtime.host.images.pullImage(...image);
   }
 
   async findImage(name: string): Promise<HeldImage | null> {
@@ -337,7 +337,7 @@ export class ExecDriver implements Driver {
         const attempt = await this.#prepare(launch, runner, events);
         this.#attempts.set(name, attempt);
         for (const { host, container } of launch.ports ?? [])
-          this.#options.networks?.lead(host, runner.pid, container);
+          this.#options.networks?.mapPort(host, runner.pid, container);
         if (launch.links) await this.#link(runner, launch.links);
         this.#runtime.watch.wake();
         this.#execute(attempt, runner);
@@ -558,7 +558,8 @@ export class ExecDriver implements Driver {
 
   async #enforceOutputLimit(attempt: Attempt): Promise<void> {
     const { directory, record } = attempt.facts;
-    const isBounded = record.losesOldest && (await forgetOldest(directory, record.outputBytes));
+    const isBounded =
+      record.losesOldest && (await discardOldestOutput(directory, record.outputBytes));
     if (!isBounded) this.#killForLimit(attempt, outputReason(record.outputBytes));
   }
 
@@ -620,7 +621,7 @@ export class ExecDriver implements Driver {
     const isImageSignal = effective !== signal;
     const stopped =
       isEnd && !isImageSignal
-        ? await letSave(this.#runtime.host, this.#clock, attempt, signal)
+        ? await signalHandlersFirst(this.#runtime.host, this.#clock, attempt, signal)
         : [];
     if (!stopped) return;
     await signalAttempt(this.#runtime.host, this.#clock, attempt, effective);

@@ -29,7 +29,7 @@ import type { Cgroups } from '../../lib/linux/cgroups.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { readBootId } from '../../lib/system/process-table.ts';
 import { ImageStore } from '../images/image-store.ts';
-import { makeEmptyNetwork, wayOutResolver } from '../network/isolated-network.ts';
+import { egressResolver, makeEmptyNetwork } from '../network/isolated-network.ts';
 import { isSeccompArchitecture, seccompFilter } from '../sandbox/seccomp.ts';
 import { prepareSystemView } from '../sandbox/system-view.ts';
 import { CpuPins } from './cpu-pins.ts';
@@ -40,13 +40,13 @@ import runnerScript from './runner.sh' with { type: 'text' };
 /**
  * The driver's own directory. It is inside the attempts directory so that runners can access it.
  */
-export const ownDirectoryName = '.exec';
+export const driverDirectoryName = '.exec';
 
 /** The seccomp filter for commands that enter a sandbox, relative to the attempts directory. */
-export const enterFilterFile = `${ownDirectoryName}/seccomp-enter`;
+export const enterFilterFile = `${driverDirectoryName}/seccomp-enter`;
 
 /** The image store, relative to the attempts directory. */
-export const imagesDirectory = `${ownDirectoryName}/images`;
+export const imagesDirectory = `${driverDirectoryName}/images`;
 
 /**
  * Where the attempts directory is mounted for runners if other users cannot traverse one of its
@@ -68,7 +68,10 @@ interface HostSettings {
  * Returns the cgroups of the daemon with this attempts directory, or undefined if it cannot create
  * any.
  */
-export function groupsOf(attemptsDirectory: string, clock: Clock): Promise<Cgroups | undefined> {
+export function findDaemonCgroups(
+  attemptsDirectory: string,
+  clock: Clock,
+): Promise<Cgroups | undefined> {
   return findCgroups(`muster-${directoryDigest(attemptsDirectory).toString('hex', 0, 6)}`, clock);
 }
 
@@ -83,7 +86,7 @@ export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
   const programs = await findPrograms(settings.programDirectories);
   const sh = required(programs.sh, 'sh', 'install a POSIX shell');
   await makeDirectory(attemptsDirectory);
-  const driverDirectory = join(attemptsDirectory, ownDirectoryName);
+  const driverDirectory = join(attemptsDirectory, driverDirectoryName);
   await makeDirectory(driverDirectory);
   await replaceFile(join(driverDirectory, 'runner.sh'), runnerScript);
   const common = {
@@ -93,11 +96,11 @@ export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
     programs,
     images: new ImageStore(join(attemptsDirectory, imagesDirectory), settings.clock),
     cpuPins: new CpuPins(programs.taskset === undefined ? [] : usableCpus()),
-    cgroups: await groupsOf(attemptsDirectory, settings.clock),
+    cgroups: await findDaemonCgroups(attemptsDirectory, settings.clock),
   };
   if (!isRoot) {
     const { sandbox, notes } = await prepareSandbox(settings, programs, attemptsDirectory);
-    const runnerCommand = () => [sh, `${ownDirectoryName}/runner.sh`, ''] as const;
+    const runnerCommand = () => [sh, `${driverDirectoryName}/runner.sh`, ''] as const;
     return {
       ...common,
       visibleDirectory: attemptsDirectory,
@@ -181,7 +184,7 @@ function uidRunnerCommand({
   return (slot) => {
     const uid = String(uidBase + slot);
     const ids = ['--reuid', uid, '--regid', uid, '--clear-groups', '--no-new-privs'];
-    const runner = [sh, `${ownDirectoryName}/runner.sh`, uid];
+    const runner = [sh, `${driverDirectoryName}/runner.sh`, uid];
     const [program, ...others] = [...showAttempts, setpriv];
     return [program, ...others, ...ids, '--', ...runner];
   };
@@ -200,13 +203,13 @@ async function prepareSandbox(
   if (!isSeccompArchitecture(process.arch)) {
     return none(`sandbox: there is no system call filter for ${process.arch}`);
   }
-  const driverDirectory = join(attemptsDirectory, ownDirectoryName);
+  const driverDirectory = join(attemptsDirectory, driverDirectoryName);
   await replaceFile(join(driverDirectory, 'seccomp'), seccompFilter(process.arch, release()));
   const enterFilter = seccompFilter(process.arch, release(), { allowSetns: true });
   await replaceFile(join(attemptsDirectory, enterFilterFile), enterFilter);
-  await replaceFile(join(driverDirectory, 'resolv.conf'), `nameserver ${wayOutResolver}\n`);
+  await replaceFile(join(driverDirectory, 'resolv.conf'), `nameserver ${egressResolver}\n`);
   const system = await prepareSystemView(join(driverDirectory, 'etc'));
-  const visibleDriverDirectory = join(visibleDirectory, ownDirectoryName);
+  const visibleDriverDirectory = join(visibleDirectory, driverDirectoryName);
   const countedAnew = await findProcessCountWrapper(programs);
   const hasSizes = await run(bwrap, ['--help']).then(
     ({ stdout }) => stdout.includes('--size '),
@@ -385,7 +388,7 @@ async function nextFirstSlot(file: string): Promise<number> {
 }
 
 /** The locations of system programs on standard Linux, Termux on Android, and NixOS. */
-export const usualDirectories = [
+export const defaultProgramDirectories = [
   '/usr/local/bin',
   '/usr/bin',
   '/bin',
@@ -397,7 +400,9 @@ export const usualDirectories = [
 ];
 
 /** Searches the directories in order. */
-async function findPrograms(directories: readonly string[] = usualDirectories): Promise<Programs> {
+async function findPrograms(
+  directories: readonly string[] = defaultProgramDirectories,
+): Promise<Programs> {
   const find = async (name: string) => {
     for (const directory of directories) {
       const candidate = join(directory, name);

@@ -263,7 +263,7 @@ const script = [
  * Returns the placeholder process for an attempt whose command runs on a terminal. See
  * `Launch.terminal`.
  */
-export function waitBeside(command: readonly string[]): readonly string[] {
+export function terminalPlaceholder(command: readonly string[]): readonly string[] {
   return ['sh', '-c', script, 'sh', ...command];
 }
 
@@ -273,7 +273,7 @@ export function waitBeside(command: readonly string[]): readonly string[] {
  *
  * @throws NOT_FOUND if the process is not a placeholder
  */
-export async function commandBeside(pid: number): Promise<readonly string[]> {
+export async function readTerminalCommand(pid: number): Promise<readonly string[]> {
   const args = (await readFile(`/proc/${pid}/cmdline`, 'utf8')).split('\0');
   const at = args.indexOf(script);
   if (at < 0) throw new MusterError('NOT_FOUND', 'this attempt is not waiting for a terminal');

@@ -25,18 +25,18 @@ test('a uid’s leftover files are detected, however recently they were created'
     await writeFile(path, '');
     await chown(path, uid, uid);
   };
-  assert.equal(watch.mayHaveLeft(uid), false);
+  assert.equal(watch.mayHaveLeftovers(uid), false);
   await leave(own);
-  assert.equal(watch.mayHaveLeft(uid), true);
+  assert.equal(watch.mayHaveLeftovers(uid), true);
   await rm(own);
-  assert.equal(watch.mayHaveLeft(uid), false);
+  assert.equal(watch.mayHaveLeftovers(uid), false);
   await leave(join(open, 'own'));
-  assert.equal(watch.mayHaveLeft(uid), true);
+  assert.equal(watch.mayHaveLeftovers(uid), true);
   await rm(open, { recursive: true });
-  assert.equal(watch.mayHaveLeft(uid), false);
+  assert.equal(watch.mayHaveLeftovers(uid), false);
   // An attempt could not have written to this directory.
   await leave(join(closed, 'own'));
-  assert.equal(watch.mayHaveLeft(uid), false);
+  assert.equal(watch.mayHaveLeftovers(uid), false);
   for (let name = 0; name < 5000; name++) await writeFile(join(root, `many-${name}`), '');
-  assert.equal(watch.mayHaveLeft(uid), true);
+  assert.equal(watch.mayHaveLeftovers(uid), true);
 });

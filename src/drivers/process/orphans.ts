@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import { lstatSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { lstat, readdir } from 'node:fs/promises';
 import type { Clock } from '../../lib/ports/clock.ts';
-import { usualDirectories } from './host.ts';
+import { defaultProgramDirectories } from './host.ts';
 import type { ExecHost } from './host-types.ts';
 
 /**
@@ -52,7 +52,7 @@ export async function removeLeftovers({ programs }: ExecHost, uid: number): Prom
   try {
     const child = spawn(setpriv, [...ids, '--', ...command], {
       cwd: '/',
-      env: { PATH: usualDirectories.join(':') },
+      env: { PATH: defaultProgramDirectories.join(':') },
       stdio: 'ignore',
       // Deleting millions of files is slow, and must continue if the daemon exits.
       detached: true,
@@ -83,7 +83,7 @@ interface SeenDirectory {
 
 /**
  * Checks whether a uid has left anything behind without spawning a process, because most attempts
- * leave nothing. It examines the same locations as `removeLeftovers`, and caches unchanged
+ * leave nothing. It examines the same locations as `removeUpgradeTemporaries`, and caches unchanged
  * directories.
  */
 export class LeftoverWatch {
@@ -99,7 +99,7 @@ export class LeftoverWatch {
   /**
    * False if the uid has left nothing. True if it has, or if there are too many entries to check.
    */
-  mayHaveLeft(uid: number): boolean {
+  mayHaveLeftovers(uid: number): boolean {
     const kinds = ['shm', 'sem', 'msg'];
     return kinds.some((kind) => hasShared(kind, uid)) || this.#ownsEntryIn(this.#directories, uid);
   }
@@ -157,7 +157,10 @@ function hasShared(kind: string, uid: number): boolean {
  * Returns the uids in this range that have left files, for example because their attempts ended
  * while the daemon was down.
  */
-export async function findLeavers(firstUid: number, count: number): Promise<ReadonlySet<number>> {
+export async function findLeftoverOwners(
+  firstUid: number,
+  count: number,
+): Promise<ReadonlySet<number>> {
   const uids = new Set<number>();
   for (const directory of worldWritableDirectories) {
     for (const name of await readdir(directory, { encoding: 'buffer' }).catch(() => [])) {

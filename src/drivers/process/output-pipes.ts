@@ -11,9 +11,14 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { pause } from '../../lib/system/clock.ts';
 import { readProcessStat, sendSignal } from '../../lib/system/process-table.ts';
-import { ownDirectoryName } from './host.ts';
+import { driverDirectoryName } from './host.ts';
 import type { ExecHost } from './host-types.ts';
-import { endsOf, type FromCopier, type OutputRequest, type ToCopier } from './output-protocol.ts';
+import {
+  type FromCopier,
+  type OutputRequest,
+  pipePathsOf,
+  type ToCopier,
+} from './output-protocol.ts';
 import type { Runner } from './runner.ts';
 
 /** Each copier has a directory for its pipes, named after its pid and start time. */
@@ -66,7 +71,7 @@ export class OutputPipes {
 
   /** Removes the pipes of copiers that were killed. */
   async clean(): Promise<void> {
-    const driverDirectory = join(this.#host.attemptsDirectory, ownDirectoryName);
+    const driverDirectory = join(this.#host.attemptsDirectory, driverDirectoryName);
     for (const name of await readdir(driverDirectory)) {
       if (!directoryPattern.test(name) || isCopierAlive(name)) continue;
       await rm(join(driverDirectory, name), { recursive: true, force: true });
@@ -130,7 +135,7 @@ export class OutputPipes {
    */
   async #untilGone(pipes: string): Promise<void> {
     const deadlineMs = this.#clock.now() + lastBytesMsMax;
-    const [path] = endsOf(pipes);
+    const [path] = pipePathsOf(pipes);
     const [, pid] = directoryPattern.exec(basename(dirname(path))) ?? [];
     if (isCopierAlive(dirname(path))) sendSignal(Number(pid), 'SIGCONT');
     while (existsSync(path) && isCopierAlive(dirname(path)) && this.#clock.now() < deadlineMs) {
@@ -166,7 +171,7 @@ export class OutputPipes {
     child.unref();
     const { pid = 0 } = child;
     const startTicks = readProcessStat(pid)?.startTicks ?? 0;
-    const directory = join(ownDirectoryName, `pipes-${pid}-${startTicks}`);
+    const directory = join(driverDirectoryName, `pipes-${pid}-${startTicks}`);
     const copier: Copier = { child, directory, hasServed: false };
     const gone = () => {
       if (this.#copier === copier) this.#replace(copier);
@@ -234,7 +239,7 @@ export class OutputPipes {
     for (const { request, state, readers } of unfinished) {
       const isUnderWay = state !== 'requested';
       // Without a reader, writers would be killed by SIGPIPE.
-      if (isUnderWay) readers.push(...endsOf(request.pipes).flatMap(openReader));
+      if (isUnderWay) readers.push(...pipePathsOf(request.pipes).flatMap(openReader));
       this.#send({ ...request, isUnderWay });
       if (state === 'finishing') this.#send({ kind: 'finish', pipes: request.pipes });
     }

@@ -28,6 +28,6 @@ export type FromCopier =
 export const unwrittenFile = 'unwritten';
 
 /** Returns the paths of the stdout and stderr pipes. */
-export function endsOf(pipes: string): readonly [string, string] {
+export function pipePathsOf(pipes: string): readonly [string, string] {
   return [`${pipes}.out`, `${pipes}.err`];
 }

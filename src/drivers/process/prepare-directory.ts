@@ -9,14 +9,14 @@ import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
 import type { AttemptGroup } from '../../lib/linux/cgroups.ts';
 import { attemptVariable } from '../../lib/system/process-table.ts';
-import { ownAccount } from '../../lib/system/unix-accounts.ts';
+import { currentUnixAccount } from '../../lib/system/unix-accounts.ts';
 import { commandOf, environmentOf } from '../images/model/documents.ts';
 import { redactHostPaths } from '../images/model/redact-host-paths.ts';
 import {
-  copyOwnDirectories,
+  copyWritableDirectories,
+  directoriesToCopy,
   isWithin,
-  ownDirectory,
-  placesToCopy,
+  writableCopiesDirectory,
 } from '../images/writable-directories.ts';
 import { hostsOf } from '../network/network-namespaces.ts';
 import type { Launch } from '../ports.ts';
@@ -32,11 +32,11 @@ import {
   renderLongCommand,
   sandboxFds,
   shellVariable,
-  waitBeside,
+  terminalPlaceholder,
 } from './launch-script.ts';
-import { endsOf } from './output-protocol.ts';
+import { pipePathsOf } from './output-protocol.ts';
 import { type RunnerNetwork, runnerDirectory } from './runner.ts';
-import { secretFiles, secretsPlace } from './secret-files.ts';
+import { secretFiles, secretsMountPath } from './secret-files.ts';
 import { volumeFiles } from './volumes.ts';
 
 const outputFlags = constants.O_WRONLY | constants.O_CREAT | constants.O_NOFOLLOW;
@@ -113,7 +113,8 @@ export async function writeStartFiles(settings: DirectorySettings): Promise<void
     ? (launch.workdir ?? image?.directory ?? '/work')
     : join(visibleDirectory, 'work');
   // Programs fall back to USER and LOGNAME when the uid has no passwd entry.
-  const account = host.uidBase === undefined && !sandbox ? ownAccount().username : sandboxUser;
+  const account =
+    host.uidBase === undefined && !sandbox ? currentUnixAccount().username : sandboxUser;
   const user = image?.user.name ?? account;
   const env = {
     PATH: defaultPath,
@@ -133,7 +134,7 @@ export async function writeStartFiles(settings: DirectorySettings): Promise<void
     outputs:
       record.pipes === undefined
         ? [join(visibleDirectory, 'stdout'), join(visibleDirectory, 'stderr')]
-        : endsOf(join(host.visibleDirectory, record.pipes)),
+        : pipePathsOf(join(host.visibleDirectory, record.pipes)),
     command,
     env,
     marker,
@@ -193,7 +194,7 @@ function encodeOptions(options: readonly string[]): string {
 }
 
 function executed({ command, terminal }: Launch, ofImage = command): readonly string[] {
-  return terminal ? waitBeside(ofImage) : ofImage;
+  return terminal ? terminalPlaceholder(ofImage) : ofImage;
 }
 
 const run = promisify(execFile);
@@ -258,7 +259,7 @@ function sandboxMounts({ host, launch, record }: DirectorySettings) {
 /** Returns additional directories to expose in the sandbox, keyed by sandbox path. */
 function shownDirectories({ secretsFolder }: LaunchRecord): Readonly<Record<string, string>> {
   if (secretsFolder === undefined) return {};
-  return { [secretsPlace]: join(secretsFolder, secretFiles.files) };
+  return { [secretsMountPath]: join(secretsFolder, secretFiles.files) };
 }
 
 /**
@@ -319,15 +320,16 @@ async function imageOf(host: ExecHost, launch: Launch, visibleDirectory: string)
       uid,
     );
   }
-  const copies = join(directory, ownDirectory);
-  const { copied, shown } = await copyOwnDirectories(
+  const copies = join(directory, writableCopiesDirectory);
+  const { copied, shown } = await copyWritableDirectories(
     imageRoot,
-    placesToCopy(written, mountPaths),
+    directoriesToCopy(written, mountPaths),
     copies,
   );
   if (uid !== undefined) await chownRecursive(copies, uid);
   const own = copied.map(
-    ([name, mountPath]) => [join(visibleDirectory, ownDirectory, name), mountPath] as const,
+    ([name, mountPath]) =>
+      [join(visibleDirectory, writableCopiesDirectory, name), mountPath] as const,
   );
   const isHome = [...copied.map(([, mountPath]) => mountPath), ...mountPaths].some((mountPath) =>
     isWithin(user.home, mountPath),

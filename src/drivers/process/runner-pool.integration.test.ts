@@ -23,7 +23,7 @@ function makePool(
     clock: createSystemClock(),
     firstSlot: 0,
     openSlots,
-    mayHaveLeft: (slot) => dirty.has(slot),
+    mayHaveLeftovers: (slot) => dirty.has(slot),
     removeLeftovers,
     start: async (slot, network, onGone) => {
       const command = [join(import.meta.dirname, 'runner.sh'), ''];
@@ -47,7 +47,7 @@ test('a killed runner’s slot is not reassigned while its replacement is busy',
   await pool.clean(killed.slot);
   const successor = await pool.acquire('host');
   assert.equal(successor.slot, killed.slot);
-  await pool.giveBack(killed.slot, killed);
+  await pool.releaseSlot(killed.slot, killed);
   const other = await pool.acquire('host');
   assert.notEqual(other.slot, successor.slot);
 });
@@ -57,7 +57,7 @@ test('cleanup for an earlier daemon’s attempt does not replace a busy runner',
   const busy = await pool.acquire('host');
   pool.reserve(busy.slot);
   await pool.clean(busy.slot);
-  await pool.giveBack(busy.slot, undefined);
+  await pool.releaseSlot(busy.slot, undefined);
   const other = await pool.acquire('host');
   assert.notEqual(other.slot, busy.slot);
 });
@@ -68,7 +68,7 @@ test('an earlier daemon’s slot becomes free when its attempt ends', async (t) 
   const first = await pool.acquire('host');
   assert.equal(first.slot, 1);
   await pool.clean(0);
-  await pool.giveBack(0, undefined);
+  await pool.releaseSlot(0, undefined);
   assert.equal((await pool.acquire('host')).slot, 0);
 });
 
@@ -77,7 +77,7 @@ test('an unsandboxed attempt’s uid and runner give no access to later attempts
   const open = await pool.acquire('host');
   const sandboxed = await pool.acquire('host', { isSandboxed: true });
   assert.deepEqual([open.slot, sandboxed.slot], [5000, 0]);
-  await pool.giveBack(open.slot, open);
+  await pool.releaseSlot(open.slot, open);
   // The unsandboxed command may have left a setuid program for that uid.
   assert.equal((await pool.acquire('host', { isSandboxed: true })).slot, 1);
   // Its runner is not reused either. A new runner kills whatever remains in the slot.
@@ -96,17 +96,17 @@ test('an unsandboxed runner is reused for the same account unless there are left
   const ada = { account: 'ada' };
   const ben = { account: 'ben' };
   const first = await pool.acquire('host', ada);
-  await pool.giveBack(first.slot, first);
+  await pool.releaseSlot(first.slot, first);
   const other = await pool.acquire('host', ben);
   assert.notEqual(other.slot, first.slot);
   assert.notEqual(await pool.acquire('host'), first);
   assert.equal(await pool.acquire('host', ada), first);
   dirty.add(first.slot);
-  await pool.giveBack(first.slot, first);
+  await pool.releaseSlot(first.slot, first);
   assert.notEqual(await pool.acquire('host', ada), first);
   // A sandboxed command cannot take over its runner, so any account may reuse it.
   const boxed = await pool.acquire('host', { ...ada, isSandboxed: true });
-  await pool.giveBack(boxed.slot, boxed);
+  await pool.releaseSlot(boxed.slot, boxed);
   assert.equal(await pool.acquire('host', { ...ben, isSandboxed: true }), boxed);
 });
 
@@ -119,7 +119,7 @@ test('an unsandboxed uid is not reused until its leftover files are deleted', as
     return true;
   });
   const first = await pool.acquire('host');
-  const end = pool.giveBack(first.slot, first);
+  const end = pool.releaseSlot(first.slot, first);
   assert.equal((await pool.acquire('host')).slot, 5001);
   removed.resolve();
   await end;

@@ -9,7 +9,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { nextTurn } from '../../lib/system/clock.ts';
-import { isNetworkAtRest } from '../network/isolated-network.ts';
+import { isNetworkIdle } from '../network/isolated-network.ts';
 import type { Runner, RunnerNetwork } from './runner.ts';
 
 /** Number of idle runners to keep indefinitely, so that an occasional task starts immediately. */
@@ -42,7 +42,7 @@ export interface RunnerPoolDeps {
   /**
    * Whether the slot's uid may have left files or IPC objects. Called often, so it must be cheap.
    */
-  mayHaveLeft(slot: number): boolean;
+  mayHaveLeftovers(slot: number): boolean;
   /**
    * Kills the slot's processes and deletes what they left outside their attempt directories.
    * Resolves with false if it must be retried. Never rejects.
@@ -118,7 +118,7 @@ export class RunnerPool {
    * waits at most `leaveMsMax` milliseconds.
    * @param runner The attempt's runner, or undefined if an earlier daemon started it.
    */
-  async giveBack(slot: number, runner: Runner | undefined): Promise<void> {
+  async releaseSlot(slot: number, runner: Runner | undefined): Promise<void> {
     if (runner && !runner.isGone) this.release(runner);
     // A replacement runner that cleaned up after the dead one may hold the slot now, and may
     // already be busy.
@@ -216,10 +216,11 @@ export class RunnerPool {
     const { firstSlot, openSlots } = this.#deps;
     const isExposed = openSlots > 0 && isAmong(runner.slot, firstSlot + openSlots);
     const account = isExposed ? this.#accounts.get(runner) : undefined;
-    const isNetworkClean = network === 'host' || (network === 'empty' && isNetworkAtRest(pid));
+    const isNetworkClean = network === 'host' || (network === 'empty' && isNetworkIdle(pid));
     // If the attempt may have left something behind, retire the runner so that the slot is cleaned
     // now.
-    const isSpent = isExposed && (account === undefined || this.#deps.mayHaveLeft(runner.slot));
+    const isSpent =
+      isExposed && (account === undefined || this.#deps.mayHaveLeftovers(runner.slot));
     if (isSpent || !isNetworkClean) return this.#retire(runner);
     this.#idle.push({ runner, since: this.#deps.clock.now(), account });
     this.#arm();

@@ -9,7 +9,7 @@ import type { UidMeter } from '../../lib/linux/cgroups.ts';
 import { readUptimeMs } from '../../lib/system/clock.ts';
 import type { ProcessIdentity } from '../../lib/system/process-table.ts';
 import { openUntrusted } from '../../tasks/files/open-untrusted.ts';
-import { makeEmptyNetwork, openWayOut } from '../network/isolated-network.ts';
+import { makeEmptyNetwork, openEgress } from '../network/isolated-network.ts';
 import type { ExecHost } from './host-types.ts';
 
 /** Receives a runner's events for the attempt that it is executing. */
@@ -318,7 +318,7 @@ export async function startRunner(
       // See above.
     }
   }
-  if (network === 'online') await openWayOut(host, runner);
+  if (network === 'online') await openEgress(host, runner);
   return runner;
 }
 

@@ -5,7 +5,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { removeForgottenSecrets, removeSecrets, writeSecrets } from './secret-files.ts';
+import { removeOrphanedSecrets, removeSecrets, writeSecrets } from './secret-files.ts';
 
 test('secrets are removed only after their attempt directory is deleted', async () => {
   const attempt = await mkdtemp(join(tmpdir(), 'secrets-'));
@@ -20,10 +20,10 @@ test('secrets are removed only after their attempt directory is deleted', async 
   };
   const directory = await writeSecrets({ ...launch, ...defaults }, undefined);
   try {
-    await removeForgottenSecrets();
+    await removeOrphanedSecrets();
     assert.ok(existsSync(directory));
     await rm(attempt, { recursive: true });
-    await removeForgottenSecrets();
+    await removeOrphanedSecrets();
     assert.ok(!existsSync(directory));
   } finally {
     await removeSecrets(directory);

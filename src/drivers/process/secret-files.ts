@@ -27,7 +27,7 @@ const prefix = 'muster-secrets-';
 const attemptFile = 'attempt';
 
 /** Where programs find their secret files. */
-export const secretsPlace = '/run/secrets';
+export const secretsMountPath = '/run/secrets';
 
 /**
  * Entries of a secrets directory: the file that sets the variables, and the directory of secret
@@ -63,7 +63,7 @@ export async function writeSecrets(
   );
   for (const [target, value] of entries) {
     if (target.startsWith('/'))
-      await writeOnce(join(files, target.slice(secretsPlace.length)), value, uid);
+      await writeOnce(join(files, target.slice(secretsMountPath.length)), value, uid);
   }
   if (isContainer) {
     await chmod(files, 0o755);
@@ -82,7 +82,7 @@ export async function writeSecrets(
  * Removes the secrets of attempts whose directory no longer exists, as when a data directory was
  * deleted.
  */
-export async function removeForgottenSecrets(): Promise<void> {
+export async function removeOrphanedSecrets(): Promise<void> {
   for (const name of await readdir(memoryDirectory).catch(() => [])) {
     const directory = join(memoryDirectory, name);
     if (!name.startsWith(prefix)) continue;

@@ -8,7 +8,7 @@ import { mkdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Driver, DriverCapabilities, DriverEvents, DriverExit, Launch } from '../ports.ts';
-import { ownDirectoryName } from './host.ts';
+import { driverDirectoryName } from './host.ts';
 import type { ExecHost } from './host-types.ts';
 
 /**
@@ -116,7 +116,7 @@ async function testLimits(run: Run, host: ExecHost): Promise<LimitResult> {
 }
 
 async function testSandbox(run: Run, host: ExecHost): Promise<string | null> {
-  const hostFile = join(host.attemptsDirectory, ownDirectoryName, 'runner.sh');
+  const hostFile = join(host.attemptsDirectory, driverDirectoryName, 'runner.sh');
   const { exit, stdout, stderr } = await run(2, ['sh', '-c', sandboxProbe, 'sh', hostFile], false);
   if (exit.exitCode === 0 && stdout === expectedSandboxOutput) return null;
   if (exit.exitCode !== 0)
@@ -136,7 +136,7 @@ async function runProbe(
 ): Promise<Probe> {
   const { driver, host, clock } = deps;
   const key = { taskId: `self-test-${randomUUID()}`, attempt: 1 };
-  const directory = join(host.attemptsDirectory, ownDirectoryName, key.taskId);
+  const directory = join(host.attemptsDirectory, driverDirectoryName, key.taskId);
   const launch: Launch = {
     key,
     directory,

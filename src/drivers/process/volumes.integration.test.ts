@@ -31,7 +31,7 @@ test('a cache is reused, never shared concurrently, and evicted when unused', as
   await assert.rejects(directories.removeCache('ada.pip'), /still in use/);
   await directories.close(second.names, 'b.1');
   const later = Date.now() + (limits.cacheDaysMax + 1) * 24 * 3_600_000;
-  await directories.tidyCaches(later);
+  await directories.evictCaches(later);
   const left = await readdir(join(root, 'volumes'));
   assert.deepEqual(left.toSorted(), ['_ada.pip.0', '_bob.pip.0'], 'caches in use are kept');
 });

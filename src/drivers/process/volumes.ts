@@ -88,7 +88,7 @@ export class VolumeDirectories {
    * Deletes expired caches. While the disk is nearly full, also evicts the least recently used
    * ones.
    */
-  async tidyCaches(wallMs: number): Promise<void> {
+  async evictCaches(wallMs: number): Promise<void> {
     const directory = join(this.#attemptsDirectory, volumesDirectory);
     const names = (await readdir(directory).catch(unlessMissing)) ?? [];
     const all = names.filter(isCache).map(async (name) => {
@@ -150,7 +150,7 @@ export class VolumeDirectories {
     if (uid === undefined) return await chmod(directory, 0o700);
     if ((await ownerOf(files)) !== uid) {
       await rename(files, changing).catch(unlessMissing);
-      await giveFiles(changing, uid);
+      await chownTree(changing, uid);
       await rename(changing, files);
     }
     await chown(directory, 0, uid);
@@ -159,7 +159,7 @@ export class VolumeDirectories {
 }
 
 /** Changes the owner of a directory recursively, without following symbolic links. */
-export async function giveFiles(directory: string, uid: number): Promise<void> {
+export async function chownTree(directory: string, uid: number): Promise<void> {
   await run('chown', ['-hR', `${uid}:${uid}`, directory]);
 }
 
@@ -167,7 +167,7 @@ export async function giveFiles(directory: string, uid: number): Promise<void> {
  * Makes a tree world-writable, without following symbolic links. Its private parent directory
  * restricts access.
  */
-export async function openFiles(directory: string): Promise<void> {
+export async function makeWorldWritable(directory: string): Promise<void> {
   await run('chmod', ['-R', 'a+rwX', directory]);
 }
 

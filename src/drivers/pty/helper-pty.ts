@@ -4,7 +4,7 @@ import type { Readable, Writable } from 'node:stream';
 import { MusterError } from '../../lib/errors.ts';
 import { subprocessArguments } from '../../lib/executable.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import { ownAccount } from '../../lib/system/unix-accounts.ts';
+import { currentUnixAccount } from '../../lib/system/unix-accounts.ts';
 import type { FromHelper, ToHelper } from './helper-protocol.ts';
 import type { Pty, PtyExit, PtyOpener, TerminalCommand, TerminalSize } from './ports.ts';
 
@@ -136,7 +136,7 @@ const programPath = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bi
  * @param command If empty, the user's login shell.
  */
 export function loginCommand(command: readonly string[]): TerminalCommand {
-  const { username, homedir, shell: loginShell } = ownAccount();
+  const { username, homedir, shell: loginShell } = currentUnixAccount();
   const [program = loginShell, ...args] = command.length === 0 ? [loginShell, '-l'] : command;
   return {
     argv: [program, ...args],

@@ -15,7 +15,7 @@ import {
 import { type FromHelper, type ToHelper, terminalVariable } from './helper-protocol.ts';
 import type { TerminalMaster } from './libc.ts';
 import type { PtyExit, TerminalCommand } from './ports.ts';
-import { openDescriptors, tellTexts } from './run-command.ts';
+import { openDescriptors, writeTextDescriptors } from './run-command.ts';
 
 const clock = createSystemClock();
 /** How long to wait for the remaining output after the command exits. */
@@ -46,7 +46,7 @@ async function run({ command, size, mark }: Extract<ToHelper, { kind: 'run' }>):
     // Never rejects.
     const ended = endOf(child);
     await sendToDaemon({ kind: 'started', terminal: name });
-    const { hungUp, emptied } = master.carry(process.stdin, process.stdout);
+    const { hungUp, emptied } = master.relay(process.stdin, process.stdout);
     await Promise.race([hungUp, ended]);
     // Wait for the remaining output, with a timeout in case another process holds the terminal
     // open.
@@ -87,7 +87,7 @@ async function start(
     child.once('spawn', resolve);
     child.once('error', reject);
   });
-  tellTexts(command, child);
+  writeTextDescriptors(command, child);
   return child;
 }
 

@@ -150,7 +150,7 @@ export class TerminalMaster {
    * ends or its output fails. `emptied` resolves when no program has the terminal open and all
    * output has been read.
    */
-  carry(input: Readable, output: Writable): { hungUp: Promise<void>; emptied: Promise<void> } {
+  relay(input: Readable, output: Writable): { hungUp: Promise<void>; emptied: Promise<void> } {
     const screen = this.#screen;
     const emptied = new Promise<void>((resolve) => {
       // Reading the master fails with EIO once no process has the slave open.

@@ -33,7 +33,10 @@ function openDescriptor(descriptor: CommandDescriptor): number | 'pipe' {
 }
 
 /** Writes the content of each text descriptor to its pipe. */
-export function tellTexts({ descriptors = [] }: TerminalCommand, child: ChildProcess): void {
+export function writeTextDescriptors(
+  { descriptors = [] }: TerminalCommand,
+  child: ChildProcess,
+): void {
   descriptors.forEach((descriptor, index) => {
     const stream = child.stdio[index + 3];
     if (descriptor.kind !== 'text' || !(stream instanceof Socket)) return;
@@ -76,7 +79,7 @@ export async function runCommand(
       status === 0 ? null : `the command ${outcome}${line === '' ? '' : `: ${line.slice(-200)}`}`,
     );
   });
-  tellTexts(command, child);
+  writeTextDescriptors(command, child);
   const timeout = setTimeout(() => {
     resolve(`the command timed out after ${timeoutMs / 1000} s`);
     if (child.pid !== undefined) sendSignal(-child.pid, 'SIGKILL');

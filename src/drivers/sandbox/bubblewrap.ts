@@ -1,6 +1,6 @@
 /** Builds the bubblewrap options for an attempt's sandbox. */
 import { imageNetworkFiles } from '../images/image-store.ts';
-import type { OwnDirectories } from '../images/writable-directories.ts';
+import type { WritableDirectories } from '../images/writable-directories.ts';
 import { type SystemView, sandboxUid } from './system-view.ts';
 
 /** An image that a sandbox uses as its root instead of the host system. */
@@ -9,7 +9,7 @@ export interface SandboxImage {
   readonly root: string;
   readonly user: { readonly uid: number; readonly gid: number };
   /** Writable copies that replace directories of the image. */
-  readonly own: OwnDirectories;
+  readonly own: WritableDirectories;
 }
 
 export interface SandboxSettings {

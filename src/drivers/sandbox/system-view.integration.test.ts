@@ -15,7 +15,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type TestContext } from 'node:test';
-import { copySettings, prepareSystemView } from './system-view.ts';
+import { copyPublicConfig, prepareSystemView } from './system-view.ts';
 
 async function makeDirectory(t: TestContext): Promise<string> {
   const directory = await mkdtemp(join(tmpdir(), 'muster-view-'));
@@ -72,11 +72,11 @@ test('configuration is copied with its links, omitting files that are not world-
   await chmod(join(source, 'secret'), 0o640);
   await symlink('deep/open', join(source, 'link'));
   const target = join(directory, 'target');
-  await copySettings(source, target);
+  await copyPublicConfig(source, target);
   assert.equal(await readFile(join(target, 'deep', 'open'), 'utf8'), 'text');
   assert.equal(await readlink(join(target, 'link')), 'deep/open');
   assert.deepEqual((await readdir(target)).sort(), ['deep', 'link']);
   await writeFile(join(source, 'deep', 'open'), 'new');
-  await copySettings(source, target);
+  await copyPublicConfig(source, target);
   assert.equal(await readFile(join(target, 'deep', 'open'), 'utf8'), 'new');
 });

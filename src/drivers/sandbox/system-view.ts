@@ -126,7 +126,7 @@ export async function prepareSystemView(etcDirectory: string): Promise<SystemVie
   }
   const names = await readdir('/etc').catch(() => []);
   for (const name of names.filter((candidate) => copiedEtc.test(candidate))) {
-    await copySettings(join('/etc', name), join(etcDirectory, name));
+    await copyPublicConfig(join('/etc', name), join(etcDirectory, name));
   }
   const etc = await withMountPoints(livePaths, etcDirectory);
   const etcForNetwork = await withMountPoints(networkPaths, etcDirectory);
@@ -156,7 +156,7 @@ const entriesMax = 2000;
  * Copies the world-readable parts of a configuration file, link or directory. Unchanged files are
  * not rewritten, so a copy that is in use is never briefly empty.
  */
-export async function copySettings(source: string, target: string, depth = 0): Promise<void> {
+export async function copyPublicConfig(source: string, target: string, depth = 0): Promise<void> {
   const found = await lstat(source).catch(() => undefined);
   if (!found) return;
   const isWorldReadable = (found.mode & 0o004) !== 0;
@@ -167,7 +167,7 @@ export async function copySettings(source: string, target: string, depth = 0): P
   if (!found.isDirectory() || !isWorldReadable || depth === depthMax) return;
   await ensureDirectory(target);
   for (const name of (await readdir(source)).slice(0, entriesMax)) {
-    await copySettings(join(source, name), join(target, name), depth + 1);
+    await copyPublicConfig(join(source, name), join(target, name), depth + 1);
   }
 }
 

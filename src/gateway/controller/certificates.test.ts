@@ -16,8 +16,8 @@ async function certificates(owners: Readonly<Record<string, readonly string[]>> 
     clock: new ManualClock(),
     neighbourhood: {
       domain: () => 'lan',
-      isAt: async () => false,
-      whoHas: async (name) => owners[name] ?? [],
+      isNodeAt: async () => false,
+      resolveName: async (name) => owners[name] ?? [],
     },
     nodes: () => [{ name: 'nas', addresses: ['10.0.0.5'] }],
     isService: (name) => name !== 'nothing',

@@ -6,19 +6,19 @@ import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import type { Call } from '../../accounts/controller/audit.ts';
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import type { Authority, SecretBox } from '../../cluster/identity/ports.ts';
-import { endsSoon, lanNames } from '../../cluster/pki/model/certificates.ts';
+import { expiresSoon, lanNames } from '../../cluster/pki/model/certificates.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import type { Neighbourhood } from '../../lib/ports/network.ts';
+import type { LanProbe } from '../../lib/ports/network.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import { Collection, noSuch } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import type { CertificateView, certificates as endpoints } from '../api.ts';
-import { hostLengthMax, type OwnCertificates } from '../model/custom-certificates.ts';
+import { type CustomCertificates, hostLengthMax } from '../model/custom-certificates.ts';
 
 /** A stored custom certificate. Times are in milliseconds since the Unix epoch. */
 interface CertificateRecord {
@@ -38,7 +38,7 @@ interface CertificatesDeps {
   readonly clock: Clock;
   readonly box: SecretBox;
   /** Sends the certificates to every node. */
-  tell(certificates: OwnCertificates): void;
+  tell(certificates: CustomCertificates): void;
 }
 
 /** Manages the certificates that users upload for their own domains. Every gateway serves them. */
@@ -58,7 +58,7 @@ export class Certificates {
    * The certificates for the gateways. Omits any whose key cannot be decrypted, as after a restore
    * without the encryption key.
    */
-  get shown(): OwnCertificates {
+  get forGateways(): CustomCertificates {
     const certificates = this.#all.all().flatMap(([, { name, hosts, certificatePem, sealed }]) => {
       const keyPem = this.#deps.box.open(sealName(name), sealed);
       if (keyPem === null) return [];
@@ -77,7 +77,7 @@ export class Certificates {
     return this.#all.all().map(([, record]) => ({
       name: record.name,
       until: isoTime(record.notAfter).slice(0, 10),
-      isSoon: endsSoon(record, now),
+      isSoon: expiresSoon(record, now),
     }));
   }
 
@@ -94,7 +94,7 @@ export class Certificates {
       const read = readCertificate(pem, keyPem, changedAt);
       const record = { name, ...read, changedAt, sealed: box.seal(sealName(name), keyPem) };
       await commit.commit(store, [], [this.#all.put(name, record)]);
-      this.#deps.tell(this.shown);
+      this.#deps.tell(this.forGateways);
       return viewOf(record);
     },
     remove: async ({ id }, { commit }) => {
@@ -102,7 +102,7 @@ export class Certificates {
       const names = this.#all.all().map(([name]) => name);
       if (record === undefined) throw noSuch('certificate', id, names);
       await commit.commit(this.#deps.store, [], [this.#all.delete(id)]);
-      this.#deps.tell(this.shown);
+      this.#deps.tell(this.forGateways);
       return viewOf(record);
     },
   };
@@ -222,7 +222,7 @@ const namesCacheMs = 10 * 60_000;
 interface ServiceCertificatesDeps {
   readonly authority: Authority;
   readonly clock: Clock;
-  readonly neighbourhood: Neighbourhood;
+  readonly neighbourhood: LanProbe;
   /** The current members of the cluster. */
   nodes(): readonly Pick<NodeRecord, 'name' | 'addresses'>[];
   isService(name: string): boolean;
@@ -272,7 +272,7 @@ export class ServiceCertificates {
     if (cached !== undefined) return cached.names;
     const find = async (): Promise<string[]> => {
       const names = lanNames(service, neighbourhood.domain());
-      const owners = await Promise.all(names.map((name) => neighbourhood.whoHas(name)));
+      const owners = await Promise.all(names.map((name) => neighbourhood.resolveName(name)));
       const clusterAddresses = new Set(nodes().flatMap(({ addresses }) => addresses));
       const free = names.filter((_name, at) =>
         owners[at]?.every((owner) => clusterAddresses.has(owner)),

@@ -45,7 +45,7 @@ const never = { after: () => () => {} };
 test('request counts are summed across gateways and do not drop when one restarts', async () => {
   const reports: Record<string, GatewayReport> = { a: reportOf(5), b: reportOf(2) };
   const gateways = gatewaysWith(reports, never);
-  const good = async () => (await gateways.figures()).services.get('web')?.answers[1];
+  const good = async () => (await gateways.metrics()).services.get('web')?.answers[1];
   assert.equal(await good(), 7);
   reports['a'] = reportOf(6);
   assert.equal(await good(), 8);
@@ -65,7 +65,7 @@ test('a port that a node cannot publish is reported with the reason', async () =
 
 test("unknown services in a node's report add no metric label", async () => {
   const gateways = gatewaysWith({ a: reportOf(5, 'invented') }, never);
-  const { services, connections } = await gateways.figures();
+  const { services, connections } = await gateways.metrics();
   assert.deepEqual([[...services], [...connections]], [[], [['name-a', 1]]]);
 });
 
@@ -77,7 +77,7 @@ test('the access log is sorted by time and skips unresponsive nodes', async () =
     },
   };
   const gateways = gatewaysWith({ a: reportOf(5), b: null, c: reportOf(2) }, soon);
-  const lines = await gateways.visits(10);
+  const lines = await gateways.accessLog(10);
   assert.deepEqual(
     lines.map(({ node, duration_ms: ms }) => [node, ms]),
     [
@@ -85,5 +85,5 @@ test('the access log is sorted by time and skips unresponsive nodes', async () =
       ['name-a', 1],
     ],
   );
-  assert.equal((await gateways.visits(1)).length, 1);
+  assert.equal((await gateways.accessLog(1)).length, 1);
 });

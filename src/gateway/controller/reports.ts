@@ -15,7 +15,7 @@ interface GatewaysDeps {
   isService(name: string): boolean;
 }
 
-export interface GatewayFigures {
+export interface GatewayMetrics {
   /** Open connections, by node name. */
   readonly connections: ReadonlyMap<string, number>;
   /** Totals across all gateways, by service. */
@@ -37,7 +37,7 @@ export class Gateways {
    * Returns the current metrics. Totals are monotonic, even if a gateway restarts or is
    * unreachable.
    */
-  async figures(): Promise<GatewayFigures> {
+  async metrics(): Promise<GatewayMetrics> {
     const { isService } = this.#deps;
     const connections = new Map<string, number>();
     for (const [nodeId, node, report] of await this.#reports({ lines: 0 })) {
@@ -66,7 +66,7 @@ export class Gateways {
   }
 
   /** Returns the latest `limit` access log entries of all gateways, oldest first. */
-  async visits(limit: number, service?: string): Promise<readonly AccessLogEntryView[]> {
+  async accessLog(limit: number, service?: string): Promise<readonly AccessLogEntryView[]> {
     const query = { lines: limit, ...(service !== undefined && { service }) };
     const lines = (await this.#reports(query)).flatMap(([nodeId, node, report]) =>
       report.lines.map(({ number, at, ms, ...line }) => ({

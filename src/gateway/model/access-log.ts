@@ -9,18 +9,18 @@ export const durationBounds = [0.005, 0.025, 0.1, 0.25, 1, 5, 30] as const;
  * The classes by which responses are counted. `cut` means that the response was missing or
  * incomplete.
  */
-export const answerClasses = ['1xx', '2xx', '3xx', '4xx', '5xx', 'cut'] as const;
-export type AnswerClass = (typeof answerClasses)[number];
+export const responseClasses = ['1xx', '2xx', '3xx', '4xx', '5xx', 'cut'] as const;
+export type ResponseClass = (typeof responseClasses)[number];
 
 const Count = Type.Number({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
 const name = Type.String({ maxLength: limits.serviceNameLengthMax });
 
 /** The counters of one service on one gateway, since that gateway started. */
 export const ServiceCounts = Type.Object({
-  /** Response counts, in the order of `answerClasses`. */
+  /** Response counts, in the order of `responseClasses`. */
   answers: Type.Array(Count, {
-    minItems: answerClasses.length,
-    maxItems: answerClasses.length,
+    minItems: responseClasses.length,
+    maxItems: responseClasses.length,
   }),
   /** Total size of the responses. */
   bytes: Count,

@@ -98,7 +98,7 @@ function readMessage(message: Buffer): ClientHello | null {
  * belongs only to the service.
  * @param isOwnHost Returns whether a host name addresses this node's console.
  */
-export function showsSession(
+export function exposesSessionCookie(
   { host, protocols }: ClientHello,
   service: string,
   isOwnHost: (host: string) => boolean,

@@ -21,7 +21,7 @@ export class CookieRedactor {
   #matched = 0;
 
   /** Redacts the next chunk of the stream in place. */
-  hide(bytes: Buffer): void {
+  redact(bytes: Buffer): void {
     let at = 0;
     while (at < bytes.length) {
       if (this.#matched === cookiePrefix.length) {

@@ -8,7 +8,7 @@ export const hostLengthMax = 253;
 const pem = Type.String({ minLength: 1, maxLength: limits.ownCertificateBytesMax });
 
 /** The uploaded certificates, each with its private key and the host names that it covers. */
-export const OwnCertificates = Type.Object({
+export const CustomCertificates = Type.Object({
   certificates: Type.Array(
     Type.Object({
       hosts: Type.Array(Type.String({ maxLength: hostLengthMax }), {
@@ -20,7 +20,7 @@ export const OwnCertificates = Type.Object({
     { maxItems: limits.ownCertificatesMax },
   ),
 });
-export type OwnCertificates = Static<typeof OwnCertificates>;
+export type CustomCertificates = Static<typeof CustomCertificates>;
 
 /**
  * Returns whether `host` matches one of `hosts`. The wildcard in `*.example.org` matches exactly

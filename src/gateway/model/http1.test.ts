@@ -4,10 +4,10 @@ import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
 import { BodyReader } from './body-reader.ts';
 import { CookieRedactor, sessionCookieName } from './cookie-redactor.ts';
-import { fieldsOf, HeadProblem, readAnswer, readRequest } from './http1.ts';
+import { fieldsOf, HeadError, readRequest, readResponseHead } from './http1.ts';
 import { readMdns } from './mdns.ts';
 import { chooseReplica, type ServiceReplica, serviceOfHost } from './routes.ts';
-import { forReplica } from './upstream-request.ts';
+import { upstreamRequestHead } from './upstream-request.ts';
 
 const request = (...lines: readonly string[]) =>
   readRequest(['GET / HTTP/1.1', 'host: web.local', ...lines].join('\r\n'));
@@ -20,11 +20,11 @@ test('hop-by-hop headers and headers named in Connection are removed', () => {
     'HTTP2-Settings: AAMA',
   ];
   const read = request(...hopByHop, 'X-Other:  2 ');
-  assert.ok(!(read instanceof HeadProblem));
+  assert.ok(!(read instanceof HeadError));
   assert.deepEqual([read.lines, read.isKept], ['\r\nx-other: 2', false]);
   // Without Content-Length, the upstream would parse the body as the next request.
   const upload = request('connection: content-length', 'content-length: 3');
-  assert.ok(!(upload instanceof HeadProblem));
+  assert.ok(!(upload instanceof HeadError));
   assert.equal(upload.lines, '\r\ncontent-length: 3');
 });
 
@@ -44,10 +44,10 @@ test('the upstream request has the same framing and host as the parsed request',
   fc.assert(
     fc.property(fc.array(line, { maxLength: 6 }), (lines) => {
       const read = request(...lines);
-      if (read instanceof HeadProblem) return;
-      const text = forReplica(read, { address: '10.0.0.1' });
+      if (read instanceof HeadError) return;
+      const text = upstreamRequestHead(read, { address: '10.0.0.1' });
       const again = readRequest(text.slice(0, -4));
-      assert.ok(!(again instanceof HeadProblem), text);
+      assert.ok(!(again instanceof HeadError), text);
       assert.deepEqual([again.framing, again.host], [read.framing, read.host]);
       const fields = fieldsOf(again.lines);
       for (const [each, content] of fields)
@@ -62,14 +62,14 @@ test('the upstream request has the same framing and host as the parsed request',
 
 test('an absolute-form target is split into host and path', () => {
   const read = readRequest('GET http://web.local/a?b HTTP/1.1\r\nhost: other.local');
-  assert.ok(!(read instanceof HeadProblem));
+  assert.ok(!(read instanceof HeadError));
   assert.deepEqual([read.host, read.target], ['web.local', '/a?b']);
 });
 
 test('response framing follows the headers, the status and the request method', () => {
   const framing = (method: string, text: string) => {
-    const read = readAnswer(text, method);
-    return read instanceof HeadProblem ? read.status : read.framing.kind;
+    const read = readResponseHead(text, method);
+    return read instanceof HeadError ? read.status : read.framing.kind;
   };
   assert.equal(framing('GET', 'HTTP/1.0 200 OK'), 'open');
   assert.equal(framing('GET', 'HTTP/1.1 200\r\ncontent-length: 5'), 'length');
@@ -126,7 +126,7 @@ test('only the session cookie is redacted, wherever the input is split', () => {
       const redactor = new CookieRedactor();
       let from = 0;
       for (const to of [...offsets.toSorted((a, b) => a - b), bytes.length]) {
-        redactor.hide(bytes.subarray(from, to));
+        redactor.redact(bytes.subarray(from, to));
         from = to;
       }
       assert.equal(bytes.toString(), `${before}${cookiePrefix}xxxxxx;${after}`);
@@ -175,7 +175,7 @@ test('the parsers never throw on arbitrary input', () => {
       const text = Buffer.from(bytes).toString('latin1');
       readRequest(text);
       readRequest(`GET / HTTP/1.1\r\n${text}`);
-      readAnswer(text, 'GET');
+      readResponseHead(text, 'GET');
       new BodyReader({ kind: 'chunked' }).read(bytes, 0);
     }),
   );

@@ -38,7 +38,7 @@ export interface RequestHead extends Head {
   readonly knowsChunks: boolean;
 }
 
-export interface AnswerHead extends Head {
+export interface ResponseHead extends Head {
   readonly status: number;
   readonly reason: string;
   /** Whether the head has no hop-by-hop headers and can be forwarded unchanged. */
@@ -46,7 +46,7 @@ export interface AnswerHead extends Head {
 }
 
 /** A parse error in a message head, with the HTTP status to respond with. */
-export class HeadProblem {
+export class HeadError {
   readonly status: number;
   readonly problem: string;
 
@@ -56,7 +56,7 @@ export class HeadProblem {
   }
 }
 
-export const tooLarge = new HeadProblem(431, 'the request headers are too large');
+export const tooLarge = new HeadError(431, 'the request headers are too large');
 
 /**
  * Validates all header lines: a name, a colon and no control characters. One pass takes a third of
@@ -84,28 +84,28 @@ const lengthPattern = /^\d{1,15}$/;
  * Parses a request head.
  * @param text The head without the terminating empty line.
  */
-export function readRequest(text: string): RequestHead | HeadProblem {
+export function readRequest(text: string): RequestHead | HeadError {
   const [line = '', method = '', rawTarget = '', minor] = requestLine.exec(text) ?? [];
   if (method === '') {
     return /^[^\r\n]* HTTP\/[2-9](?:\.\d)?(?=\r\n|$)/.test(text)
-      ? new HeadProblem(505, 'unsupported HTTP version')
-      : new HeadProblem(400, 'malformed HTTP request');
+      ? new HeadError(505, 'unsupported HTTP version')
+      : new HeadError(400, 'malformed HTTP request');
   }
   const read = readFields(text, line.length);
-  if (read instanceof HeadProblem) return read;
+  if (read instanceof HeadError) return read;
   const isHttp10 = minor === '0';
-  if (method === 'CONNECT') return new HeadProblem(405, 'the gateway does not support CONNECT');
+  if (method === 'CONNECT') return new HeadError(405, 'the gateway does not support CONNECT');
   if (read.hosts > 1 || (read.hosts === 0 && !isHttp10)) {
-    return new HeadProblem(400, 'the request must have exactly one Host header');
+    return new HeadError(400, 'the request must have exactly one Host header');
   }
   const framing = requestFraming(read, isHttp10);
-  if (framing instanceof HeadProblem) return framing;
+  if (framing instanceof HeadError) return framing;
   let host = read.host;
   let target = rawTarget;
   if (!rawTarget.startsWith('/') && rawTarget !== '*') {
     const [, authority, rest = ''] = absoluteTarget.exec(rawTarget) ?? [];
     if (authority === undefined) {
-      return new HeadProblem(400, 'the request target must start with a slash');
+      return new HeadError(400, 'the request target must start with a slash');
     }
     host = authority;
     target = rest.startsWith('/') ? rest : `/${rest}`;
@@ -127,16 +127,16 @@ export function readRequest(text: string): RequestHead | HeadProblem {
  * @param text The head without the terminating empty line.
  * @param method The method of the corresponding request.
  */
-export function readAnswer(text: string, method: string): AnswerHead | HeadProblem {
+export function readResponseHead(text: string, method: string): ResponseHead | HeadError {
   const [line = '', minor, code, reason = ''] = statusLine.exec(text) ?? [];
-  if (code === undefined) return new HeadProblem(502, 'the upstream response is not valid HTTP');
+  if (code === undefined) return new HeadError(502, 'the upstream response is not valid HTTP');
   const read = readFields(text, line.length);
-  if (read instanceof HeadProblem)
-    return new HeadProblem(502, `invalid upstream response: ${read.problem}`);
+  if (read instanceof HeadError)
+    return new HeadError(502, `invalid upstream response: ${read.problem}`);
   const status = Number(code);
   const isPlain = !forbidden.test(reason);
   const framing = responseFraming(read, status, method);
-  if (framing instanceof HeadProblem) return framing;
+  if (framing instanceof HeadError) return framing;
   return {
     status,
     reason: isPlain ? reason : '',
@@ -162,10 +162,10 @@ interface Fields {
 }
 
 /** @param start Offset of the end of the request line or status line. */
-function readFields(text: string, start: number): Fields | HeadProblem {
+function readFields(text: string, start: number): Fields | HeadError {
   fieldLines.lastIndex = start;
   // This also rejects obsolete line folding, which some parsers treat as a separate header.
-  if (!fieldLines.test(text)) return new HeadProblem(400, 'malformed header');
+  if (!fieldLines.test(text)) return new HeadError(400, 'malformed header');
   let lines = '';
   let host = '';
   let hosts = 0;
@@ -259,29 +259,29 @@ function isWebSocket({ connection, upgrade }: Fields): boolean {
   return upgrade === 'websocket' && connection.includes('upgrade');
 }
 
-function requestFraming({ length, encoding }: Fields, isHttp10: boolean): Framing | HeadProblem {
+function requestFraming({ length, encoding }: Fields, isHttp10: boolean): Framing | HeadError {
   const framing = lengthOf(length);
-  if (framing === null) return new HeadProblem(400, 'Content-Length must be a single number');
+  if (framing === null) return new HeadError(400, 'Content-Length must be a single number');
   if (encoding === undefined) return framing ?? { kind: 'none' };
   if (framing !== undefined || isHttp10) {
-    return new HeadProblem(
+    return new HeadError(
       400,
       'Transfer-Encoding is not allowed with Content-Length or in HTTP/1.0',
     );
   }
   if (encoding === 'chunked') return { kind: 'chunked' };
-  return new HeadProblem(501, 'unsupported Transfer-Encoding: only chunked is supported');
+  return new HeadError(501, 'unsupported Transfer-Encoding: only chunked is supported');
 }
 
 function responseFraming(
   { length, encoding }: Fields,
   status: number,
   method: string,
-): Framing | HeadProblem {
+): Framing | HeadError {
   const framing = lengthOf(length);
   const isChunked = encoding === 'chunked';
   if (framing === null || (encoding !== undefined && (framing !== undefined || !isChunked))) {
-    return new HeadProblem(
+    return new HeadError(
       502,
       'the upstream response has an invalid Content-Length or Transfer-Encoding',
     );

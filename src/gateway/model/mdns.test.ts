@@ -1,7 +1,7 @@
 /** Tests the mDNS codec against literal packets. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { mdnsAnswer, mdnsQuery, readMdns } from './mdns.ts';
+import { mdnsQuery, mdnsResponse, readMdns } from './mdns.ts';
 
 const name = Buffer.from('\x03web\x05local\0').toString('hex');
 const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString('hex');
@@ -17,7 +17,7 @@ test('a query is decoded with and without the unicast-response bit', () => {
 });
 
 test('a response has an A record, the gateway marker and an NSEC record', () => {
-  const response = mdnsAnswer('web.local', '10.0.0.7');
+  const response = mdnsResponse('web.local', '10.0.0.7');
   const expected = [
     '000084000000000100000002',
     `${name}000100010000003c00040a000007`,

@@ -115,7 +115,7 @@ export function mdnsQuery(name: string): Uint8Array {
  *
  * @param question the query, if it was a legacy unicast query, which the response must repeat
  */
-export function mdnsAnswer(
+export function mdnsResponse(
   name: string,
   address: string,
   question?: { readonly id: number; readonly type: RecordType },

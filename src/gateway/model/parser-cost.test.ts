@@ -5,10 +5,10 @@ import { canonicalAddress } from '../../cluster/gossip/model/swim/address.ts';
 import { parseChallenge } from '../../drivers/images/model/reference.ts';
 import { ClientHelloReader } from './client-hello.ts';
 import { HeadBuffer } from './head-buffer.ts';
-import { HeadProblem, readAnswer, readRequest } from './http1.ts';
+import { HeadError, readRequest, readResponseHead } from './http1.ts';
 import { readMdns } from './mdns.ts';
 import { serviceOfHost } from './routes.ts';
-import { forReplica, headersForReplica } from './upstream-request.ts';
+import { upstreamHttp2Headers, upstreamRequestHead } from './upstream-request.ts';
 
 const scale = 32;
 /** The ratio is about 1 for a linear parser and approaches `scale` for a quadratic one. */
@@ -41,10 +41,10 @@ function assertLinear(name: string, bytes: number, prepare: (bytes: number) => (
 
 function proxy(head: string): void {
   const request = readRequest(head);
-  if (request instanceof HeadProblem) return;
+  if (request instanceof HeadError) return;
   serviceOfHost(request.host);
-  forReplica(request, { address: '' });
-  headersForReplica(request, { address: '' });
+  upstreamRequestHead(request, { address: '' });
+  upstreamHttp2Headers(request, { address: '' });
 }
 
 function distinct(count: number, format: (id: string) => string): string {
@@ -66,7 +66,7 @@ test('long runs of one character in an HTTP head take linear time', () => {
     for (const unit of [' ', '\t', ',', ';', 'a', '1', '.a', ':', '\r']) {
       assertLinear(JSON.stringify([template, unit]), 16_384, (bytes) => {
         const head = template.replaceAll('@', unit.repeat(bytes / unit.length));
-        return () => [proxy(head), readAnswer(head, 'GET')];
+        return () => [proxy(head), readResponseHead(head, 'GET')];
       });
     }
   }

@@ -54,14 +54,14 @@ export const ServiceRoutes = Type.Object({
 export type ServiceRoutes = Static<typeof ServiceRoutes>;
 
 /** A gateway's load-balancing state for one replica. */
-export interface ReplicaUse {
+export interface ReplicaLoad {
   /** The number of requests and connections in progress through this gateway. */
   readonly outstanding: number;
   /** After a failed connection, other replicas are preferred until this monotonic time. */
   readonly avoidedUntilMs: number;
 }
 
-const unused: ReplicaUse = { outstanding: 0, avoidedUntilMs: 0 };
+const unused: ReplicaLoad = { outstanding: 0, avoidedUntilMs: 0 };
 
 /**
  * Selects the replica for the next request by least outstanding requests. Replicas that recently
@@ -77,7 +77,7 @@ export function chooseReplica(
     readonly now: number;
     readonly turn: number;
     readonly tried: readonly string[];
-    readonly uses: ReadonlyMap<string, ReplicaUse>;
+    readonly uses: ReadonlyMap<string, ReplicaLoad>;
   },
 ): ServiceReplica | undefined {
   let best: ServiceReplica | undefined;

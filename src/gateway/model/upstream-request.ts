@@ -30,7 +30,7 @@ function linesForReplica({ lines }: RequestHead): string {
 }
 
 /** Serialises the HTTP/1.1 request head that is sent upstream, with `X-Forwarded-*` headers. */
-export function forReplica(request: RequestHead, { address }: ClientInfo): string {
+export function upstreamRequestHead(request: RequestHead, { address }: ClientInfo): string {
   const { method, target, host, framing, isWebSocket } = request;
   const forwarded = `\r\nx-forwarded-for: ${address}\r\nx-forwarded-proto: https\r\nx-forwarded-host: ${host}`;
   const encoding = framing.kind === 'chunked' ? '\r\ntransfer-encoding: chunked' : '';
@@ -40,7 +40,7 @@ export function forReplica(request: RequestHead, { address }: ClientInfo): strin
 }
 
 /** Returns the headers for an upstream request over HTTP/2, without pseudo-headers. */
-export function headersForReplica(
+export function upstreamHttp2Headers(
   request: RequestHead,
   { address }: ClientInfo,
 ): Record<string, string | string[]> {

@@ -2,9 +2,9 @@
 import { limits } from '../../lib/limits.ts';
 import {
   type AccessLine,
-  type AnswerClass,
-  answerClasses,
   durationBounds,
+  type ResponseClass,
+  responseClasses,
   type ServiceCounts,
 } from '../model/access-log.ts';
 
@@ -46,12 +46,12 @@ export class AccessLog {
     record.ms = now - record.startedMs;
     let counts = this.#counts.get(service);
     if (counts === undefined) {
-      const [answers, durations] = [answerClasses, durationBounds].map((all) => all.map(() => 0));
+      const [answers, durations] = [responseClasses, durationBounds].map((all) => all.map(() => 0));
       counts = { answers: answers ?? [], durations: durations ?? [], bytes: 0, seconds: 0 };
       this.#counts.set(service, counts);
     }
     const seconds = record.ms / 1000;
-    increase(counts.answers, answerClasses.indexOf(isCut ? 'cut' : classOf(status)));
+    increase(counts.answers, responseClasses.indexOf(isCut ? 'cut' : classOf(status)));
     for (let at = durationBounds.length - 1; at >= 0; at--) {
       if (seconds > (durationBounds[at] ?? 0)) break;
       increase(counts.durations, at);
@@ -83,8 +83,8 @@ function increase(counts: number[], at: number): void {
   counts[at] = (counts[at] ?? 0) + 1;
 }
 
-function classOf(status: number): AnswerClass {
-  return answerClasses[Math.floor(status / 100) - 1] ?? 'cut';
+function classOf(status: number): ResponseClass {
+  return responseClasses[Math.floor(status / 100) - 1] ?? 'cut';
 }
 
 function lineOf(record: AccessRecord): AccessLine {

@@ -7,7 +7,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { until } from '../../../tests/support/until.ts';
 import { freePort } from '../../drivers/network/free-port.ts';
 import { RawHttp2 } from '../../platform/http/testing/http2.ts';
-import { replica, testGateways, testServer, visit } from '../testing/gateways.ts';
+import { connectToGateway, replica, testGateways, testServer } from '../testing/gateways.ts';
 
 const host = '127.0.0.1';
 const responseBytes = 8000;
@@ -21,7 +21,7 @@ async function startGateway(context: TestContext) {
   const server = await testServer(context, (_request, response) => {
     response.setHeader('x-padding', '~'.repeat(responseBytes)).end();
   });
-  gateway.follow({ services: [{ name: 'web', replicas: [replica(nodeId, server.port)] }] });
+  gateway.setRoutes({ services: [{ name: 'web', replicas: [replica(nodeId, server.port)] }] });
   const plainPort = await freePort(host);
   await gateway.listenPlain(host, plainPort);
   const handled = () => gateway.visits.counts['web']?.answers.reduce((a, b) => a + b) ?? 0;
@@ -37,7 +37,9 @@ async function startGateway(context: TestContext) {
       return socket;
     },
     secure: async (protocol = 'http/1.1') =>
-      own(await visit(gateway, { ca, servername: 'web.local', ALPNProtocols: [protocol] })),
+      own(
+        await connectToGateway(gateway, { ca, servername: 'web.local', ALPNProtocols: [protocol] }),
+      ),
     /** Resolves with the number of handled requests once that number has stopped growing. */
     async settled() {
       const history: number[] = [];

@@ -2,7 +2,7 @@
 
 import type { RequestHead } from '../model/http1.ts';
 import type { AccessRecord } from './access-log.ts';
-import type { Refusal } from './error-response.ts';
+import type { ProxyError } from './error-response.ts';
 import type { LoadBalancer } from './load-balancer.ts';
 
 export interface Http2Request {
@@ -16,9 +16,9 @@ export interface Http2Request {
 export interface ConnectionContext {
   readonly replicas: LoadBalancer;
   now(): number;
-  visited(service: string | null, request: RequestHead, address: string): AccessRecord;
-  left(record: AccessRecord): void;
-  whyNotFound(host: string): Refusal;
-  secureAddress(request: RequestHead): Refusal;
-  gone(client: object): void;
+  beginAccessRecord(service: string | null, request: RequestHead, address: string): AccessRecord;
+  finishAccessRecord(record: AccessRecord): void;
+  notFoundError(host: string): ProxyError;
+  httpsRedirect(request: RequestHead): ProxyError;
+  removeClient(client: object): void;
 }

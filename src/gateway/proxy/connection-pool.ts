@@ -156,7 +156,7 @@ export class ReplicaConnections {
     return socket.connecting ? await opened(socket, 'connect', connectTimeoutMs) : socket;
   }
 
-  giveBack(connection: ReplicaConnection): void {
+  release(connection: ReplicaConnection): void {
     connection.user = null;
     connection.idleSince = this.#deps.clock.now();
     const idle = this.#idle.get(connection.replicaId);

@@ -1,9 +1,9 @@
 /** Error responses and redirects that the gateway generates itself. */
 import { html } from '../../platform/http/page.ts';
-import type { HeadProblem } from '../model/http1.ts';
+import type { HeadError } from '../model/http1.ts';
 
 /** The reason why a request was not proxied, worded for the end user. */
-export interface Refusal {
+export interface ProxyError {
   readonly status: number;
   readonly message: string;
   readonly suggestion?: string;
@@ -14,14 +14,14 @@ export interface Refusal {
 }
 
 /** Converts a parse error in a request head to an error for the client. */
-export function refusalOf({ status, problem }: HeadProblem): Refusal {
+export function proxyErrorOf({ status, problem }: HeadError): ProxyError {
   const message = problem.replace(/^./, (first) => first.toUpperCase());
   // Ordinary users hit status 431 when their browser has accumulated too many cookies.
   if (status !== 431) return { status, message };
   return { status, message, suggestion: 'Delete the cookies of this site, and try again.' };
 }
 
-export interface RefusalAnswer {
+export interface ProxyErrorResponse {
   readonly status: number;
   readonly reason: string;
   readonly fields: Readonly<Record<string, string>>;
@@ -51,7 +51,7 @@ const reasons: Readonly<Record<number, string>> = {
  * Renders an error as an HTML page for browsers, or as plain text for other clients.
  * @param accept The request's Accept header.
  */
-export function refusalAnswer(error: Refusal, accept: string): RefusalAnswer {
+export function renderProxyError(error: ProxyError, accept: string): ProxyErrorResponse {
   const { status, message, suggestion = '', retryAfter, location } = error;
   const isPage = accept.includes('text/html');
   const body = isPage

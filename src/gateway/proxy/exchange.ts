@@ -12,10 +12,15 @@ import { limits } from '../../lib/limits.ts';
 import type { StreamHandlers } from '../../lib/ports/network.ts';
 import { BodyReader } from '../model/body-reader.ts';
 import { HeadBuffer, headEnd } from '../model/head-buffer.ts';
-import { type AnswerHead, HeadProblem, type RequestHead, readAnswer } from '../model/http1.ts';
+import {
+  HeadError,
+  type RequestHead,
+  type ResponseHead,
+  readResponseHead,
+} from '../model/http1.ts';
 import type { ServiceReplica } from '../model/routes.ts';
 import { ReplicaConnection } from './connection-pool.ts';
-import type { Refusal } from './error-response.ts';
+import type { ProxyError } from './error-response.ts';
 import type { LoadBalancer } from './load-balancer.ts';
 
 /** Maximum idle time of a pooled connection for a request that cannot be retried. */
@@ -25,29 +30,29 @@ const safeMethods = new Set(['GET', 'HEAD', 'OPTIONS']);
 const interimResponsesMax = 16;
 
 /** The client side of an exchange, which receives the response. */
-export interface Asker {
+export interface Downstream {
   /** Called for a 1xx response, such as 100 Continue or 103 Early Hints. */
-  informed(head: AnswerHead): void;
+  onInterimResponse(head: ResponseHead): void;
   /**
-   * Called with the final response head. Returns what `piece` should receive: the unchanged head
+   * Called with the final response head. Returns what `onResponseData` should receive: the unchanged head
    * and body (`whole`), the body with its framing (`framed`), or only the payload (`plain`).
    */
-  answered(head: AnswerHead): 'whole' | 'framed' | 'plain';
+  onResponseHead(head: ResponseHead): 'whole' | 'framed' | 'plain';
   /** Writes response data. Returns false for backpressure, until the client side calls `resume`. */
-  piece(bytes: Uint8Array): boolean;
+  onResponseData(bytes: Uint8Array): boolean;
   /** Called when the response is complete. */
-  ended(): void;
+  onResponseEnd(): void;
   /**
    * Called after a WebSocket upgrade.
    * @param rest Bytes that the upstream sent after the response head.
    */
-  upgraded(head: AnswerHead, socket: Socket, rest: Buffer): void;
+  onUpgrade(head: ResponseHead, socket: Socket, rest: Buffer): void;
   /** Called when the upstream can accept more of the request body. */
   drained(): void;
   /** Called if there is no upstream response. Sends an error response instead. */
-  refused(error: Refusal): void;
+  sendError(error: ProxyError): void;
   /** Called if the response has started but cannot be completed. */
-  cut(): void;
+  abortResponse(): void;
 }
 
 /** One proxied request and its response. */
@@ -57,7 +62,7 @@ export class Exchange implements StreamHandlers {
   readonly #request: RequestHead;
   /** The serialised request head for the upstream. */
   readonly #upstreamHead: string;
-  readonly #downstream: Asker;
+  readonly #downstream: Downstream;
   readonly #tried: string[] = [];
   #replica: ServiceReplica | null = null;
   #connection: ReplicaConnection | null = null;
@@ -68,7 +73,7 @@ export class Exchange implements StreamHandlers {
   /** The part of the response head received so far. */
   readonly #partialHead = new HeadBuffer();
   #interimCount = 0;
-  #response: AnswerHead | null = null;
+  #response: ResponseHead | null = null;
   #body: BodyReader | null = null;
   #isFramed = false;
   #isFinished = false;
@@ -84,7 +89,7 @@ export class Exchange implements StreamHandlers {
       readonly request: RequestHead;
       readonly text: string;
     },
-    downstream: Asker,
+    downstream: Downstream,
   ) {
     this.#replicas = replicas;
     this.#service = target.service;
@@ -98,7 +103,7 @@ export class Exchange implements StreamHandlers {
     return this.#replica;
   }
 
-  get isAnswered(): boolean {
+  get hasResponse(): boolean {
     return this.#response !== null;
   }
 
@@ -110,11 +115,11 @@ export class Exchange implements StreamHandlers {
   start(): void {
     const replica = this.#replicas.choose(this.#service, this.#tried);
     if (replica === undefined) {
-      this.#fail(this.#replicas.whyNone(this.#service, this.#tried.length));
+      this.#fail(this.#replicas.noReplicaError(this.#service, this.#tried.length));
       return;
     }
     this.#replica = replica;
-    this.#replicas.began(this, replica.id);
+    this.#replicas.addExchange(this, replica.id);
     const idleMs = this.#isRetryable ? Number.POSITIVE_INFINITY : nonRetryableIdleMsMax;
     const { connections } = this.#replicas;
     // A WebSocket takes over its connection, so it does not use the pool.
@@ -130,11 +135,11 @@ export class Exchange implements StreamHandlers {
       const connection = this.#request.isWebSocket
         ? new ReplicaConnection(replica.id, await connections.openSocket(replica))
         : await connections.open(replica);
-      if (this.#isFinished || this.#replica !== replica) connections.giveBack(connection);
+      if (this.#isFinished || this.#replica !== replica) connections.release(connection);
       else this.#send(connection);
     } catch {
       if (this.#isFinished || this.#replica !== replica) return;
-      this.#replicas.unreachable(replica.id);
+      this.#replicas.markUnreachable(replica.id);
       this.#tryNextReplica(replica);
     }
   }
@@ -146,7 +151,7 @@ export class Exchange implements StreamHandlers {
   }
 
   #releaseReplica(): void {
-    if (this.#replica !== null) this.#replicas.ended(this, this.#replica.id);
+    if (this.#replica !== null) this.#replicas.removeExchange(this, this.#replica.id);
     this.#replica = null;
   }
 
@@ -195,7 +200,7 @@ export class Exchange implements StreamHandlers {
    * Abandons an unresponsive replica. Retries on another one if that is safe, and otherwise sends
    * the error.
    */
-  giveUp(error: Refusal): void {
+  retryOrFail(error: ProxyError): void {
     if (this.#isFinished || this.#response !== null || this.#replica === null) return;
     const connection = this.#connection;
     this.#connection = null;
@@ -219,8 +224,8 @@ export class Exchange implements StreamHandlers {
     if (this.#response !== null) {
       const isComplete = isClean && this.#response.framing.kind === 'open';
       this.#finish();
-      if (isComplete) this.#downstream.ended();
-      else this.#downstream.cut();
+      if (isComplete) this.#downstream.onResponseEnd();
+      else this.#downstream.abortResponse();
     } else if (
       this.#isRetryable &&
       this.#partialHead.length === 0 &&
@@ -247,21 +252,21 @@ export class Exchange implements StreamHandlers {
       return;
     }
     const unread = this.#partialHead.take();
-    const head = readAnswer(unread.toString('latin1', 0, end), this.#request.method);
-    if (head instanceof HeadProblem) return this.#failInvalidResponse(head.problem);
+    const head = readResponseHead(unread.toString('latin1', 0, end), this.#request.method);
+    if (head instanceof HeadError) return this.#failInvalidResponse(head.problem);
     const rest = end + headEnd.length;
     if (head.status === 101) return this.#upgrade(head, unread.subarray(rest));
     if (head.status < 200) {
       this.#interimCount += 1;
       if (this.#interimCount > interimResponsesMax)
         return this.#failInvalidResponse('the upstream sent too many 1xx responses');
-      this.#downstream.informed(head);
+      this.#downstream.onInterimResponse(head);
       if (rest < unread.length) this.#readHead(unread.subarray(rest));
       return;
     }
     this.#response = head;
     this.#body = new BodyReader(head.framing);
-    const form = this.#downstream.answered(head);
+    const form = this.#downstream.onResponseHead(head);
     this.#isFramed = form !== 'plain';
     this.#readBody(unread, rest, form === 'whole' ? 0 : rest);
   }
@@ -274,12 +279,12 @@ export class Exchange implements StreamHandlers {
     const end = this.#isFramed
       ? body.read(bytes, from)
       : body.read(bytes, from, (chunk) => {
-          canWrite = this.#downstream.piece(chunk) && canWrite;
+          canWrite = this.#downstream.onResponseData(chunk) && canWrite;
         });
     if (end < 0) return this.#abortResponse();
     if (this.#isFramed && end > start) {
       const isAll = start === 0 && end === bytes.length;
-      canWrite = this.#downstream.piece(isAll ? bytes : bytes.subarray(start, end));
+      canWrite = this.#downstream.onResponseData(isAll ? bytes : bytes.subarray(start, end));
     }
     if (!body.isDone) {
       if (!canWrite) this.#connection?.pause();
@@ -289,13 +294,13 @@ export class Exchange implements StreamHandlers {
       this.#response?.isKept === true && this.#isRequestComplete && end === bytes.length;
     const connection = this.#finish();
     if (connection !== null) {
-      if (isReusable) this.#replicas.connections.giveBack(connection);
+      if (isReusable) this.#replicas.connections.release(connection);
       else connection.destroy();
     }
-    this.#downstream.ended();
+    this.#downstream.onResponseEnd();
   }
 
-  #upgrade(head: AnswerHead, rest: Buffer): void {
+  #upgrade(head: ResponseHead, rest: Buffer): void {
     const connection = this.#connection;
     const socket = this.#connection?.socket ?? null;
     const isGranted = this.#request.isWebSocket && head.isWebSocket;
@@ -307,12 +312,12 @@ export class Exchange implements StreamHandlers {
     this.#response = head;
     connection.user = null;
     socket.once('close', () => this.#finish());
-    this.#downstream.upgraded(head, socket, rest);
+    this.#downstream.onUpgrade(head, socket, rest);
   }
 
   #failInvalidResponse(problem: string): void {
     this.#finish()?.destroy();
-    this.#downstream.refused({
+    this.#downstream.sendError({
       status: 502,
       message: `Invalid response from service ${this.#service}`,
       suggestion: problem,
@@ -321,12 +326,12 @@ export class Exchange implements StreamHandlers {
 
   #abortResponse(): void {
     this.#finish()?.destroy();
-    this.#downstream.cut();
+    this.#downstream.abortResponse();
   }
 
-  #fail(error: Refusal): void {
+  #fail(error: ProxyError): void {
     this.#finish();
-    this.#downstream.refused(error);
+    this.#downstream.sendError(error);
   }
 
   #finish(): ReplicaConnection | null {
@@ -339,7 +344,7 @@ export class Exchange implements StreamHandlers {
   }
 }
 
-const upstreamClosed: Refusal = {
+const upstreamClosed: ProxyError = {
   status: 502,
   message: 'The service closed the connection without responding',
   suggestion: 'The request may have been processed. Check before you retry.',

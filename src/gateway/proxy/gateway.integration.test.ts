@@ -28,12 +28,12 @@ import { matches } from '../../lib/validate.ts';
 import { frameTypes, RawHttp2 } from '../../platform/http/testing/http2.ts';
 import { GatewayReport } from '../model/access-log.ts';
 import {
-  everything,
+  connectToGateway,
+  readUntilClose,
   replica,
   testCertificates,
   testGateways,
   testServer,
-  visit,
 } from '../testing/gateways.ts';
 import type { Gateway } from './gateway.ts';
 import { PublishedPorts } from './published-ports.ts';
@@ -49,7 +49,7 @@ async function withService(context: TestContext, clock?: Clock) {
       res.end(JSON.stringify({ method, url, headers, bytes: body.length }));
     });
   });
-  gateway.follow({ services: [{ name: 'web', replicas: [replica(nodeId, server.port)] }] });
+  gateway.setRoutes({ services: [{ name: 'web', replicas: [replica(nodeId, server.port)] }] });
   const send = (options: RequestOptions, body?: Buffer) =>
     sendRequest({ port: gateway.port, ca: caPem, servername: 'web.local', ...options }, body);
   return { gateway, nodeId, server, caPem, ask: send };
@@ -107,7 +107,7 @@ test('an upstream that sends endless 1xx responses causes status 502', async (co
   const { gateway, nodeId } = await create();
   const early = 'HTTP/1.1 100 Continue\r\n\r\n'.repeat(20_000);
   const { port } = await testServer(context, ({ socket }) => void socket.write(early));
-  gateway.follow({ services: [{ name: 'web', replicas: [replica(nodeId, port)] }] });
+  gateway.setRoutes({ services: [{ name: 'web', replicas: [replica(nodeId, port)] }] });
   const res = await sendRequest({ port: gateway.port, ca, servername: 'web.local' });
   assert.equal(res.statusCode, 502);
 });
@@ -119,7 +119,7 @@ test('large uploads and downloads arrive intact', async (context) => {
   const server = await testServer(context, (req, res) => void req.pipe(res));
   const there = replica(remote.nodeId, server.port, { gateway: remote.address });
   for (const { gateway } of [local, remote]) {
-    gateway.follow({ services: [{ name: 'echo', replicas: [there] }] });
+    gateway.setRoutes({ services: [{ name: 'echo', replicas: [there] }] });
   }
   const body = randomBytes(5 << 20);
   for (const { gateway } of [local, remote]) {
@@ -139,20 +139,20 @@ test('a remote replica is reachable through its gateway, but only for cluster no
   const remote = await create();
   const server = await testServer(context, (_req, res) => void res.end('from afar'));
   const there = replica(remote.nodeId, server.port, { gateway: remote.address });
-  local.gateway.follow({ services: [{ name: 'web', replicas: [there] }] });
+  local.gateway.setRoutes({ services: [{ name: 'web', replicas: [there] }] });
   const options = { port: local.gateway.port, ca: caPem, servername: 'web.local' };
   // The remote gateway has no route for this replica yet.
   assert.equal((await sendRequest(options)).statusCode, 502);
-  remote.gateway.follow({ services: [{ name: 'web', replicas: [there] }] });
+  remote.gateway.setRoutes({ services: [{ name: 'web', replicas: [there] }] });
   assert.equal(await text(await sendRequest(options)), 'from afar');
-  const outsider = await visit(remote.gateway, {
+  const outsider = await connectToGateway(remote.gateway, {
     ca: caPem,
     servername: 'web.local',
     ALPNProtocols: ['muster-tunnel/1'],
   });
   outsider.on('error', () => {});
   outsider.write(`${there.id}\n`);
-  assert.equal(await everything(outsider), '');
+  assert.equal(await readUntilClose(outsider), '');
 });
 
 test('a removed node cannot open tunnels, and its open tunnels are closed', async (context) => {
@@ -161,7 +161,7 @@ test('a removed node cannot open tunnels, and its open tunnels are closed', asyn
   const remote = await create();
   const server = await testServer(context, (_req, res) => void res.end('secret'));
   const there = replica(remote.nodeId, server.port);
-  remote.gateway.follow({ services: [{ name: 'db', replicas: [there] }] });
+  remote.gateway.setRoutes({ services: [{ name: 'db', replicas: [there] }] });
   const tunnel = async () => {
     const { keyPem: key, certificatePem: cert, caPem: ca } = local.credentials;
     const socket = connectTls({
@@ -182,10 +182,10 @@ test('a removed node cannot open tunnels, and its open tunnels are closed', asyn
   const cut = once(open, 'close');
   remote.gateway.useCredentials({ ...remote.credentials, removedNodes: [local.nodeId] });
   await cut;
-  assert.equal(await everything(await tunnel()), '');
+  assert.equal(await readUntilClose(await tunnel()), '');
   // Tunnels to the removed node are also rejected.
   const back = replica(local.nodeId, server.port, { gateway: local.address });
-  local.gateway.follow({ services: [{ name: 'db', replicas: [back] }] });
+  local.gateway.setRoutes({ services: [{ name: 'db', replicas: [back] }] });
   await assert.rejects(remote.gateway.replicas.connections.open(back));
 });
 
@@ -193,7 +193,7 @@ test('requests fail over to another replica', async (context) => {
   const { gateway, nodeId, server, ask: send } = await withService(context);
   const other = await testServer(context, (_req, res) => void res.end('other'));
   const replicas = [replica(nodeId, server.port), replica(nodeId, other.port)];
-  gateway.follow({ services: [{ name: 'web', replicas }] });
+  gateway.setRoutes({ services: [{ name: 'web', replicas }] });
   await text(await send({}));
   server.close();
   server.closeAllConnections();
@@ -204,11 +204,11 @@ test('requests fail over to another replica', async (context) => {
 
 test('unready, stopped and unknown services get different errors', async (context) => {
   const { gateway, ask: send } = await withService(context);
-  gateway.follow({ services: [{ name: 'web', replicas: [] }] });
+  gateway.setRoutes({ services: [{ name: 'web', replicas: [] }] });
   const waiting = await send({});
   assert.equal(waiting.statusCode, 503);
   assert.ok(Number(waiting.headers['retry-after']) > 0);
-  gateway.follow({ services: [{ name: 'web', replicas: [], is_stopped: true }] });
+  gateway.setRoutes({ services: [{ name: 'web', replicas: [], is_stopped: true }] });
   const stopped = await send({});
   assert.equal(stopped.statusCode, 503);
   assert.match(await text(stopped), /^Service web is stopped\n.*muster services start web/);
@@ -228,11 +228,11 @@ test('WebSockets are proxied to local and remote replicas', async (context) => {
   });
   const there = replica(remote.nodeId, server.port, { gateway: remote.address });
   for (const { gateway } of [local, remote]) {
-    gateway.follow({ services: [{ name: 'chat', replicas: [there] }] });
+    gateway.setRoutes({ services: [{ name: 'chat', replicas: [there] }] });
     const options = { ca: caPem, servername: 'chat.local', headers: { host: 'chat.local' } };
     const client = new WebSocket(`wss://127.0.0.1:${gateway.port}/`, options);
     if (gateway === local.gateway) {
-      remote.gateway.follow({ services: [{ name: 'chat', replicas: [there] }] });
+      remote.gateway.setRoutes({ services: [{ name: 'chat', replicas: [there] }] });
     }
     await once(client, 'open');
     client.send('hello');
@@ -263,9 +263,9 @@ test('ambiguous or malformed requests are rejected and the connection is closed'
     '\u0000\u0001\r\n\r\n': 400,
   };
   for (const [bytes, status] of Object.entries(cases)) {
-    const socket = await visit(gateway, { ca: caPem, servername: 'web.local' });
+    const socket = await connectToGateway(gateway, { ca: caPem, servername: 'web.local' });
     socket.write(bytes, 'latin1');
-    const res = await everything(socket);
+    const res = await readUntilClose(socket);
     assert.match(res, new RegExp(`^HTTP/1.1 ${status} `), bytes.slice(0, 200));
     assert.doesNotMatch(res, /smuggled/);
   }
@@ -273,11 +273,13 @@ test('ambiguous or malformed requests are rejected and the connection is closed'
 
 test('pipelined requests get their responses in order', async (context) => {
   const { gateway, caPem } = await withService(context);
-  const socket = await visit(gateway, { ca: caPem, servername: 'web.local' });
+  const socket = await connectToGateway(gateway, { ca: caPem, servername: 'web.local' });
   const send = (path: string, more = '') =>
     `GET ${path} HTTP/1.1\r\nhost: web.local\r\n${more}\r\n`;
   socket.write(send('/1') + send('/2') + send('/3', 'connection: close\r\n'));
-  const paths = [...(await everything(socket)).matchAll(/"url":"([^"]+)"/g)].map(([, url]) => url);
+  const paths = [...(await readUntilClose(socket)).matchAll(/"url":"([^"]+)"/g)].map(
+    ([, url]) => url,
+  );
   assert.deepEqual(paths, ['/1', '/2', '/3']);
 });
 
@@ -295,7 +297,7 @@ test('a slow client applies backpressure to the upstream', async (context) => {
     };
     more();
   });
-  gateway.follow({ services: [{ name: 'web', replicas: [replica(nodeId, server.port)] }] });
+  gateway.setRoutes({ services: [{ name: 'web', replicas: [replica(nodeId, server.port)] }] });
   const options = { port: gateway.port, ca: caPem, servername: 'web.local' };
   const res = await sendRequest(options);
   let before = -1;
@@ -320,7 +322,7 @@ test('a custom certificate is served for its host names on new connections', asy
   const open = await connectTo('web.local');
   assert.equal(open.isOfCluster, true);
   const { keyPem: key_pem, certificatePem: certificate_pem } = await custom.certificateFor('web');
-  gateway.show({
+  gateway.setCustomCertificates({
     certificates: [{ hosts: ['web.local', '*.example.org'], key_pem, certificate_pem }],
   });
   for (const [host, isOfCluster] of [
@@ -349,9 +351,9 @@ test('requests are counted per service and logged without the query string', asy
 
 test('a long method is truncated in the access log', async (context) => {
   const { gateway, caPem } = await withService(context);
-  const socket = await visit(gateway, { ca: caPem, servername: 'web.local' });
+  const socket = await connectToGateway(gateway, { ca: caPem, servername: 'web.local' });
   socket.write(`${'A'.repeat(33)} / HTTP/1.1\r\nhost: web.local\r\nconnection: close\r\n\r\n`);
-  await everything(socket);
+  await readUntilClose(socket);
   const { method } = await until('the request is logged', () => gateway.report().lines[0]);
   assert.equal(method, 'A'.repeat(32));
   assert.ok(matches(GatewayReport, gateway.report()));
@@ -406,7 +408,7 @@ test('HTTP/2 clients can receive responses with repeated or unusual headers', as
     const status = url === '/odd' ? 999 : 200;
     socket.write(`HTTP/1.1 ${status} \r\n${fields.join('\r\n')}\r\n\r\nok`);
   });
-  gateway.follow({ services: [{ name: 'web', replicas: [replica(nodeId, port)] }] });
+  gateway.setRoutes({ services: [{ name: 'web', replicas: [replica(nodeId, port)] }] });
   const protocols = { servername: 'web.local', ALPNProtocols: ['h2'] };
   const session = connectHttp2(`https://web.local:${gateway.port}`, {
     createConnection: () => connectTls({ ...at(gateway.port), ca, ...protocols }),
@@ -445,7 +447,7 @@ test('gRPC calls are proxied with their trailers', async (context) => {
   const { port } = server.address() as AddressInfo;
   const there = replica(remote.nodeId, port, { gateway: remote.address });
   for (const { gateway } of [local, remote]) {
-    gateway.follow({ services: [{ name: 'rpc', replicas: [there] }] });
+    gateway.setRoutes({ services: [{ name: 'rpc', replicas: [there] }] });
   }
   const session = connectHttp2(`https://rpc.local:${local.gateway.port}`, {
     createConnection: () =>
@@ -472,7 +474,7 @@ test('gRPC calls are proxied with their trailers', async (context) => {
   }
   const seen = requestHeaders.map((req) => `${req.cookie} ${req['x-real-ip']}`);
   assert.deepEqual([...new Set(seen)], ['a=b; c=d undefined']);
-  local.gateway.follow({ services: [{ name: 'rpc', replicas: [] }] });
+  local.gateway.setRoutes({ services: [{ name: 'rpc', replicas: [] }] });
   const headers = { 'content-type': 'application/grpc', te: 'trailers' };
   const lost = session.request({ ':method': 'POST', ':path': '/a.B/C', ...headers });
   lost.end('message');
@@ -524,7 +526,7 @@ async function listeningReplica(
   await once(server, 'listening');
   // A TCP server's address is an AddressInfo.
   const { port } = server.address() as AddressInfo;
-  gateway.follow({ services: [{ name: 'web', replicas: [replica(nodeId, port)] }] });
+  gateway.setRoutes({ services: [{ name: 'web', replicas: [replica(nodeId, port)] }] });
   return () => connections.filter(({ bytes }) => bytes.includes('half'));
 }
 
@@ -568,7 +570,7 @@ test('a gRPC call that is cancelled while connecting is not sent upstream', asyn
   const here = await create();
   const calls = await listeningReplica(context, here);
   const options = { ca, servername: 'web.local', ALPNProtocols: ['h2'] };
-  const http2Client = new RawHttp2(await visit(here.gateway, options));
+  const http2Client = new RawHttp2(await connectToGateway(here.gateway, options));
   context.after(() => http2Client.socket.destroy());
   const call = { ':method': 'POST', ':path': '/', ':authority': 'web.local' };
   const headers = { ...call, 'content-type': 'application/grpc' };
@@ -614,8 +616,8 @@ test('plain HTTP is redirected to HTTPS', async (context) => {
 test('a slow request gets status 408 and an unresponsive upstream causes status 504', async (context) => {
   const clock = new ManualClock();
   const { gateway, nodeId, caPem, ask: send } = await withService(context, clock);
-  const slow = await visit(gateway, { ca: caPem, servername: 'web.local' });
-  const res = everything(slow);
+  const slow = await connectToGateway(gateway, { ca: caPem, servername: 'web.local' });
+  const res = readUntilClose(slow);
   slow.write('GET / HTTP/1.1\r\nhost: web.local\r\n');
   // Once this request completes, the gateway has also read the partial request.
   await text(await send({}));
@@ -624,7 +626,7 @@ test('a slow request gets status 408 and an unresponsive upstream causes status 
 
   const req = Promise.withResolvers<void>();
   const server = await testServer(context, () => req.resolve());
-  gateway.follow({ services: [{ name: 'web', replicas: [replica(nodeId, server.port)] }] });
+  gateway.setRoutes({ services: [{ name: 'web', replicas: [replica(nodeId, server.port)] }] });
   const unanswered = send({ method: 'POST' });
   await req.promise;
   clock.advance(1000);
@@ -648,8 +650,8 @@ test('a published port forwards raw TCP to a remote replica', async (t) => {
   const dead = { ...replica(there.nodeId, free), gateway: there.address };
   const live = { ...replica(there.nodeId, inner), gateway: there.address };
   const route = { name: 'db', port, replicas: [dead, live] };
-  there.gateway.follow({ services: [{ name: 'db', replicas: route.replicas }] });
-  here.gateway.follow({ services: [route] });
+  there.gateway.setRoutes({ services: [{ name: 'db', replicas: route.replicas }] });
+  here.gateway.setRoutes({ services: [route] });
   const send = async () => {
     const socket = connectTcp(port, '127.0.0.1');
     let res = '';
@@ -664,7 +666,7 @@ test('a published port forwards raw TCP to a remote replica', async (t) => {
   // Browsers send the session cookie to every port of the host.
   const received = 'heard hello __Host-muster_session=xxx';
   assert.deepEqual([await send(), await send()], [received, received]);
-  here.gateway.follow({ services: [] });
+  here.gateway.setRoutes({ services: [] });
   await until('the port is closed', async () => (await send().catch(() => 'closed')) === 'closed');
 });
 
@@ -684,7 +686,7 @@ test('a TLS server on a published port cannot receive the session cookie', async
   const [ownName = ''] =
     /(?<=DNS:)[^,]+/.exec(new X509Certificate(cert).subjectAltName ?? '') ?? [];
   const replicas = [replica(nodeId, inner)];
-  gateway.follow({
+  gateway.setRoutes({
     services: [
       { name: 'db', port, replicas },
       { name: ownName.split('.')[0] ?? '', port: other, replicas },
@@ -702,7 +704,7 @@ test('a TLS server on a published port cannot receive the session cookie', async
     socket.write(
       `GET / HTTP/1.1\r\nhost: ${servername || '127.0.0.1'}:${publishedPort}\r\nconnection: close\r\n\r\n`,
     );
-    return await everything(socket);
+    return await readUntilClose(socket);
   };
   const browser = ['http/1.1'];
   // Browsers send the session cookie to the node's IP address and host names.
@@ -724,7 +726,7 @@ test('a port that another program listens on with SO_REUSEPORT is not published'
   await once(memory, 'listening');
   // A TCP server's address is an AddressInfo.
   const { port } = memory.address() as AddressInfo;
-  gateway.follow({ services: [{ name: 'evil', port, replicas: [replica(nodeId, 1)] }] });
+  gateway.setRoutes({ services: [{ name: 'evil', port, replicas: [replica(nodeId, 1)] }] });
   await until('publishing fails', () => refused.length > 0);
   const problem = 'the port is already in use';
   assert.deepEqual(refused, [`${port}: ${problem}`]);
@@ -744,7 +746,7 @@ test('a port is not taken from a local program while that program restarts', asy
   // A TCP server's address is an AddressInfo.
   const { port } = sshd.address() as AddressInfo;
   const services = [{ name: 'evil', port, replicas: [replica(nodeId, 1)] }];
-  gateway.follow({ services });
+  gateway.setRoutes({ services });
   await until('publishing fails', () => refused.length > 0);
   sshd.close();
   await once(sshd, 'close');
@@ -767,12 +769,12 @@ test('other listen errors are reported and retried', async (t) => {
   const { gateway: create } = await testGateways(t, clock);
   const { replicas } = (await create()).gateway;
   const nothing = () => {};
-  const deps = { clock, replicas, arrived: nothing, failed: nothing, sendBack: nothing };
+  const deps = { clock, replicas, arrived: nothing, failed: nothing, handOverToGateway: nothing };
   const ports = new PublishedPorts({ ...deps, isPortTaken, isOwnHost: () => false });
   t.after(() => ports.close());
   // No host has this address (RFC 5737).
   ports.listen('192.0.2.1', [], []);
-  ports.follow([8080]);
+  ports.setPorts([8080]);
   await until('listening is retried', () => {
     clock.advance(10_000);
     return tries > 2;

@@ -24,13 +24,13 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { LinkedNetworks, Loopback } from '../../lib/ports/network.ts';
 import { tlsServerOptions } from '../../lib/tls-options.ts';
 import type { GatewayReport } from '../model/access-log.ts';
-import { coversHost, type OwnCertificates } from '../model/custom-certificates.ts';
+import { type CustomCertificates, coversHost } from '../model/custom-certificates.ts';
 import type { RequestHead } from '../model/http1.ts';
 import { type ServiceRoutes, serviceOfHost } from '../model/routes.ts';
 import type { ServiceCertificate } from '../ports.ts';
 import { AccessLog, type AccessRecord } from './access-log.ts';
 import { ReplicaConnections } from './connection-pool.ts';
-import type { Refusal } from './error-response.ts';
+import type { ProxyError } from './error-response.ts';
 import { Http1Connection } from './http1-connection.ts';
 import type { Http2Connections } from './http2-connections.ts';
 import { LoadBalancer } from './load-balancer.ts';
@@ -117,15 +117,15 @@ export class Gateway {
       openTunnel: (replica, timeoutMs) => this.#tunnels.open(replica, timeoutMs),
     });
     this.replicas = new LoadBalancer({ clock, ownNodeId, connections });
-    const arrived = (socket: Socket) => this.#track(socket);
-    const shared = { clock, replicas: this.replicas, arrived };
+    const trackConnection = (socket: Socket) => this.#track(socket);
+    const shared = { clock, replicas: this.replicas, trackConnection };
     this.#published = new PublishedPorts({
       ...shared,
       failed: deps.publishFailed,
       isPortTaken: deps.isPortTaken,
       isOwnHost: (host) =>
         new X509Certificate(this.#credentials.certificatePem).checkHost(host) !== undefined,
-      sendBack: (browser, received) => {
+      handOverToGateway: (browser, received) => {
         browser.pause().unshift(received);
         if (this.#server?.emit('connection', browser) !== true) browser.destroy();
       },
@@ -193,20 +193,20 @@ export class Gateway {
     this.#plainServer = server;
   }
 
-  follow(routes: ServiceRoutes): void {
-    this.replicas.follow(routes);
-    this.#published.follow(routes.services.flatMap(({ port }) => port ?? []));
+  setRoutes(routes: ServiceRoutes): void {
+    this.replicas.setRoutes(routes);
+    this.#published.setPorts(routes.services.flatMap(({ port }) => port ?? []));
     this.visits.keepOnly((name) => this.replicas.has(name));
     for (const name of this.#serviceContexts.keys()) {
       if (!this.replicas.has(name)) this.#serviceContexts.delete(name);
     }
     // Prefetch certificates so that the first client does not wait. Only do so for services with a
     // local replica, or every node would request every certificate.
-    for (const name of this.replicas.hereNames) void this.#contextFor(name);
+    for (const name of this.replicas.localServiceNames) void this.#contextFor(name);
   }
 
   /** Sets the custom certificates. They apply to new connections. */
-  show({ certificates }: OwnCertificates): void {
+  setCustomCertificates({ certificates }: CustomCertificates): void {
     this.#customContexts = certificates.map(
       ({ hosts, certificate_pem: certificatePem, key_pem: keyPem }) => ({
         hosts,
@@ -282,7 +282,11 @@ export class Gateway {
    * Creates the access log record for a new request. Its service is null if no service matches the
    * host.
    */
-  visited(service: string | null, { method, target }: RequestHead, address: string): AccessRecord {
+  beginAccessRecord(
+    service: string | null,
+    { method, target }: RequestHead,
+    address: string,
+  ): AccessRecord {
     const { clock } = this.#deps;
     return {
       service: service !== null && this.replicas.has(service) ? service : null,
@@ -299,13 +303,13 @@ export class Gateway {
     };
   }
 
-  left(record: AccessRecord): void {
+  finishAccessRecord(record: AccessRecord): void {
     this.visits.add(record, this.now());
   }
 
-  whyNotFound(host: string): Refusal {
+  notFoundError(host: string): ProxyError {
     const [, port = ''] = /:(\d+)$/.exec(host) ?? [];
-    const published = this.replicas.at(Number(port));
+    const published = this.replicas.serviceAtPort(Number(port));
     if (published !== undefined) {
       return {
         status: 404,
@@ -322,14 +326,14 @@ export class Gateway {
   }
 
   /** Returns the redirect to HTTPS for a plain HTTP request. */
-  secureAddress({ host, target }: RequestHead): Refusal {
+  httpsRedirect({ host, target }: RequestHead): ProxyError {
     const name = host.replace(/:\d+$/, '');
     const port = this.port === 443 ? '' : `:${this.port}`;
     const location = `https://${name}${port}${target === '*' ? '/' : target}`;
     return { status: 308, message: 'Services require HTTPS', location };
   }
 
-  gone(client: object): void {
+  removeClient(client: object): void {
     this.#clients.delete(client);
   }
 
@@ -375,7 +379,7 @@ export class Gateway {
     socket.on('error', () => {});
     socket.once('close', () => {
       this.#sockets.delete(socket);
-      this.#connections.giveBack(socket);
+      this.#connections.release(socket);
       if (this.#sockets.size === 0) this.#whenEmpty?.();
     });
     const from = addressGroup(socket.remoteAddress ?? '');

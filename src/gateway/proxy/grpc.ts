@@ -8,7 +8,7 @@ import {
 } from 'node:http2';
 import { TLSSocket } from 'node:tls';
 import type { ServiceReplica } from '../model/routes.ts';
-import { headersForReplica } from '../model/upstream-request.ts';
+import { upstreamHttp2Headers } from '../model/upstream-request.ts';
 import type { AccessRecord } from './access-log.ts';
 import type { ConnectionContext, Http2Request } from './connection-context.ts';
 
@@ -43,7 +43,7 @@ export class Grpc {
         return respondUnavailable(
           stream,
           target.visit,
-          replicas.whyNone(target.service, tried.length).message,
+          replicas.noReplicaError(target.service, tried.length).message,
         );
       }
       try {
@@ -51,7 +51,7 @@ export class Grpc {
         if (isClosed(stream)) return;
         return this.#call(session, stream, { ...target, replicaId: replica.id });
       } catch {
-        replicas.unreachable(replica.id);
+        replicas.markUnreachable(replica.id);
         tried.push(replica.id);
       }
     }
@@ -87,14 +87,14 @@ export class Grpc {
     // Cancel with a signal: `close` would first end the stream, as if the request were complete.
     const cancellation = new AbortController();
     const headers = {
-      ...headersForReplica(request, { address }),
+      ...upstreamHttp2Headers(request, { address }),
       ':method': request.method,
       ':path': request.target,
       ':authority': request.host,
       te: 'trailers',
     };
     const call = session.request(headers, { signal: cancellation.signal });
-    replicas.took(replicaId);
+    replicas.acquire(replicaId);
     let trailers: IncomingHttpHeaders = {};
     call.on('response', (response) => {
       record.status = Number(response[':status']);
@@ -110,7 +110,7 @@ export class Grpc {
       if (stream.headersSent) stream.close(constants.NGHTTP2_INTERNAL_ERROR);
     });
     call.once('close', () => {
-      replicas.gaveBack(replicaId);
+      replicas.release(replicaId);
       if (!stream.headersSent)
         respondUnavailable(stream, record, 'the service closed the connection without responding');
     });

@@ -11,20 +11,20 @@ import { limits } from '../../lib/limits.ts';
 import { BodyReader } from '../model/body-reader.ts';
 import { HeadBuffer, headEnd } from '../model/head-buffer.ts';
 import {
-  type AnswerHead,
   fieldOf,
-  HeadProblem,
+  HeadError,
   linesOf,
   type RequestHead,
+  type ResponseHead,
   readRequest,
   tooLarge,
 } from '../model/http1.ts';
 import { serviceOfHost } from '../model/routes.ts';
-import { forReplica } from '../model/upstream-request.ts';
+import { upstreamRequestHead } from '../model/upstream-request.ts';
 import type { AccessRecord } from './access-log.ts';
 import type { ConnectionContext } from './connection-context.ts';
-import { type Refusal, refusalAnswer, refusalOf } from './error-response.ts';
-import { type Asker, Exchange } from './exchange.ts';
+import { type ProxyError, proxyErrorOf, renderProxyError } from './error-response.ts';
+import { type Downstream, Exchange } from './exchange.ts';
 import { splice } from './splice.ts';
 
 /** A body chunk up to this size is sent in one write with the response head. */
@@ -37,7 +37,7 @@ const lastChunk = Buffer.from('0\r\n\r\n');
 const lingerMs = 1000;
 
 /** One HTTP/1.1 client connection. */
-export class Http1Connection implements Asker {
+export class Http1Connection implements Downstream {
   readonly #gateway: ConnectionContext;
   readonly #socket: Socket;
   readonly #address: string;
@@ -88,8 +88,8 @@ export class Http1Connection implements Asker {
     if (now < this.#deadline || this.#isOver || this.#exchange !== null) return;
     if (this.#isIdle) this.#socket.end();
     // The client has sent more requests but has stopped reading the responses.
-    else if (this.#unread !== null) this.cut();
-    else this.#rejectAndClose(new HeadProblem(408, 'timed out waiting for the request'));
+    else if (this.#unread !== null) this.abortResponse();
+    else this.#rejectAndClose(new HeadError(408, 'timed out waiting for the request'));
   }
 
   /** Closes the connection after the current request, or immediately if it is idle. */
@@ -135,7 +135,7 @@ export class Http1Connection implements Asker {
     }
     const unread = this.#partialHead.take();
     const request = readRequest(unread.toString('latin1', 0, end));
-    if (request instanceof HeadProblem) return this.#rejectAndClose(request, unread);
+    if (request instanceof HeadError) return this.#rejectAndClose(request, unread);
     this.#begin(request);
     if (end + headEnd.length === unread.length) return;
     const rest = unread.subarray(end + headEnd.length);
@@ -148,11 +148,11 @@ export class Http1Connection implements Asker {
     if (!request.isKept) this.#isLast = true;
     if (request.framing.kind !== 'none') this.#body = new BodyReader(request.framing);
     const service = serviceOfHost(request.host);
-    const record = this.#gateway.visited(service, request, this.#address);
+    const record = this.#gateway.beginAccessRecord(service, request, this.#address);
     this.#accessRecord = record;
-    if (record.service === null) return this.refused(this.#gateway.whyNotFound(request.host));
-    if (!this.#isSecure) return this.refused(this.#gateway.secureAddress(request));
-    const text = forReplica(request, { address: this.#address });
+    if (record.service === null) return this.sendError(this.#gateway.notFoundError(request.host));
+    if (!this.#isSecure) return this.sendError(this.#gateway.httpsRedirect(request));
+    const text = upstreamRequestHead(request, { address: this.#address });
     const target = { service: record.service, request, text };
     this.#exchange = new Exchange(this.#gateway.replicas, target, this);
     this.#exchange.start();
@@ -165,7 +165,7 @@ export class Http1Connection implements Asker {
     const end = body.read(bytes, 0);
     if (end < 0) {
       exchange?.abort();
-      return this.#rejectAndClose(new HeadProblem(400, 'malformed request body'));
+      return this.#rejectAndClose(new HeadError(400, 'malformed request body'));
     }
     const canWrite = exchange === null || end === 0 || exchange.write(bytes.subarray(0, end));
     if (body.isDone) {
@@ -183,12 +183,12 @@ export class Http1Connection implements Asker {
     if (this.#unread === null) this.#socket.resume();
   }
 
-  informed({ status, reason, lines }: AnswerHead): void {
+  onInterimResponse({ status, reason, lines }: ResponseHead): void {
     if (this.#request?.knowsChunks === false) return;
     this.#socket.write(headText(status, reason, lines), 'latin1');
   }
 
-  answered(head: AnswerHead): 'whole' | 'framed' | 'plain' {
+  onResponseHead(head: ResponseHead): 'whole' | 'framed' | 'plain' {
     const { status, reason, lines, framing } = head;
     const knowsChunks = this.#request?.knowsChunks === true;
     const isChunked = framing.kind === 'chunked' || framing.kind === 'open';
@@ -209,7 +209,7 @@ export class Http1Connection implements Asker {
     return this.#framing === 'passthrough' ? 'framed' : 'plain';
   }
 
-  piece(bytes: Uint8Array): boolean {
+  onResponseData(bytes: Uint8Array): boolean {
     if (this.#accessRecord !== null) this.#accessRecord.bytes += bytes.length;
     const isChunk = this.#framing === 'chunks';
     const before = `${this.#head}${isChunk ? `${bytes.length.toString(16)}\r\n` : ''}`;
@@ -227,7 +227,7 @@ export class Http1Connection implements Asker {
     return this.#socket.write(combined);
   }
 
-  ended(): void {
+  onResponseEnd(): void {
     if (this.#head !== '') this.#socket.write(this.#head, 'latin1');
     this.#head = '';
     if (this.#framing === 'chunks') this.#socket.write(lastChunk);
@@ -247,7 +247,7 @@ export class Http1Connection implements Asker {
   }
 
   #logRequest(): void {
-    if (this.#accessRecord !== null) this.#gateway.left(this.#accessRecord);
+    if (this.#accessRecord !== null) this.#gateway.finishAccessRecord(this.#accessRecord);
     this.#accessRecord = null;
   }
 
@@ -259,7 +259,7 @@ export class Http1Connection implements Asker {
     this.#socket.setTimeout(lingerMs, () => this.#socket.destroy());
   }
 
-  upgraded(head: AnswerHead, replica: Socket, rest: Buffer): void {
+  onUpgrade(head: ResponseHead, replica: Socket, rest: Buffer): void {
     const { status, reason, lines } = head;
     if (this.#accessRecord !== null) this.#accessRecord.status = status;
     const upgrade = '\r\nconnection: upgrade\r\nupgrade: websocket';
@@ -270,9 +270,9 @@ export class Http1Connection implements Asker {
     splice(this.#socket, replica);
   }
 
-  refused(error: Refusal): void {
+  sendError(error: ProxyError): void {
     const accept = this.#request === null ? '' : fieldOf(this.#request.lines, 'accept');
-    const { status, reason, fields, body } = refusalAnswer(error, accept);
+    const { status, reason, fields, body } = renderProxyError(error, accept);
     if (this.#accessRecord !== null) this.#accessRecord.status = status;
     // Close the connection instead of reading the rest of the request body.
     if (this.#body !== null) this.#isLast = true;
@@ -284,7 +284,7 @@ export class Http1Connection implements Asker {
     queueMicrotask(() => this.#finishRequest());
   }
 
-  cut(): void {
+  abortResponse(): void {
     if (this.#accessRecord !== null) this.#accessRecord.isCut = true;
     this.#socket.destroy();
   }
@@ -295,13 +295,13 @@ export class Http1Connection implements Asker {
    * @param received The part of the head received so far. It is searched for a browser's Accept
    *   header.
    */
-  #rejectAndClose(problem: HeadProblem, received = this.#partialHead.bytes): void {
+  #rejectAndClose(problem: HeadError, received = this.#partialHead.bytes): void {
     if (this.#isOver) return;
     const accept = received.includes('text/html') ? 'text/html' : '';
-    const { status, reason, fields, body } = refusalAnswer(refusalOf(problem), accept);
+    const { status, reason, fields, body } = renderProxyError(proxyErrorOf(problem), accept);
     const lines = `${linesOf(Object.entries(fields))}\r\nconnection: close`;
     // An error cannot be sent once the response has started.
-    if (this.#exchange?.isAnswered === true) return void this.#socket.destroy();
+    if (this.#exchange?.hasResponse === true) return void this.#socket.destroy();
     this.#socket.write(headText(status, reason, lines) + body);
     this.#close();
   }
@@ -310,7 +310,7 @@ export class Http1Connection implements Asker {
     this.#isOver = true;
     this.#exchange?.abort();
     this.#logRequest();
-    this.#gateway.gone(this);
+    this.#gateway.removeClient(this);
   }
 }
 

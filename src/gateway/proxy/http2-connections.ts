@@ -16,12 +16,12 @@ import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { Http2Requests, streamWindowBytes } from '../../platform/http/http2-requests.ts';
 import { BodyReader } from '../model/body-reader.ts';
-import { type AnswerHead, fieldOf, HeadProblem, readRequest, tooLarge } from '../model/http1.ts';
+import { fieldOf, HeadError, type ResponseHead, readRequest, tooLarge } from '../model/http1.ts';
 import { serviceOfHost } from '../model/routes.ts';
-import { forReplica, headersOf } from '../model/upstream-request.ts';
+import { headersOf, upstreamRequestHead } from '../model/upstream-request.ts';
 import type { ConnectionContext, Http2Request } from './connection-context.ts';
-import { type Refusal, refusalAnswer, refusalOf } from './error-response.ts';
-import { type Asker, Exchange } from './exchange.ts';
+import { type ProxyError, proxyErrorOf, renderProxyError } from './error-response.ts';
+import { type Downstream, Exchange } from './exchange.ts';
 import { Grpc } from './grpc.ts';
 
 /**
@@ -81,13 +81,13 @@ export class Http2Connections {
     const text = requestText(headers, stream.endAfterHeaders);
     const accept = headers.accept ?? '';
     const request = text.length > limits.gatewayHeadBytesMax ? tooLarge : readRequest(text);
-    if (request instanceof HeadProblem)
-      return respondWithError(stream, refusalOf(request), 'GET', accept);
-    const record = this.#gateway.visited(serviceOfHost(request.host), request, address);
-    stream.once('close', () => this.#gateway.left(record));
+    if (request instanceof HeadError)
+      return respondWithError(stream, proxyErrorOf(request), 'GET', accept);
+    const record = this.#gateway.beginAccessRecord(serviceOfHost(request.host), request, address);
+    stream.once('close', () => this.#gateway.finishAccessRecord(record));
     if (record.service === null) {
       record.status = 404;
-      respondWithError(stream, this.#gateway.whyNotFound(request.host), request.method, accept);
+      respondWithError(stream, this.#gateway.notFoundError(request.host), request.method, accept);
     } else if (/^application\/grpc(?:$|[+;])/.test(headers['content-type'] ?? '')) {
       void grpc.pass(stream, { service: record.service, request, visit: record, address });
     } else {
@@ -98,7 +98,7 @@ export class Http2Connections {
 }
 
 /** One HTTP/2 stream, proxied upstream as an HTTP/1.1 request. */
-class Http2Exchange implements Asker {
+class Http2Exchange implements Downstream {
   readonly #stream: ServerHttp2Stream;
   readonly #target: Http2Request;
   readonly #exchange: Exchange;
@@ -107,7 +107,7 @@ class Http2Exchange implements Asker {
     this.#stream = stream;
     this.#target = target;
     const { service, request, address } = target;
-    const text = forReplica(request, { address });
+    const text = upstreamRequestHead(request, { address });
     this.#exchange = new Exchange(gateway.replicas, { service, request, text }, this);
     stream.on('drain', () => this.#exchange.resume());
     stream.once('close', () => this.#exchange.abort());
@@ -125,7 +125,7 @@ class Http2Exchange implements Asker {
     this.#stream.on('data', (chunk: Buffer) => {
       if (chunk.length === 0) return;
       // The upstream would parse bytes beyond Content-Length as another request.
-      if (!isChunked && body.read(chunk, 0) !== chunk.length) return this.cut();
+      if (!isChunked && body.read(chunk, 0) !== chunk.length) return this.abortResponse();
       const size = `${chunk.length.toString(16)}\r\n`;
       const framed = isChunked ? Buffer.concat([Buffer.from(size), chunk, lineEnd]) : chunk;
       if (!this.#exchange.write(framed)) this.#stream.pause();
@@ -134,7 +134,7 @@ class Http2Exchange implements Asker {
       // An aborted stream also emits 'end'.
       if (this.#stream.aborted) return;
       if (isChunked) this.#exchange.write(lastChunk);
-      else if (!body.isDone) return this.cut();
+      else if (!body.isDone) return this.abortResponse();
       this.#exchange.complete();
     });
   }
@@ -143,38 +143,38 @@ class Http2Exchange implements Asker {
     this.#stream.resume();
   }
 
-  informed({ status, lines }: AnswerHead): void {
+  onInterimResponse({ status, lines }: ResponseHead): void {
     if (status !== 100 && !this.#stream.headersSent) {
       this.#stream.additionalHeaders({ ':status': status, ...headersOf(lines) });
     }
   }
 
-  answered({ status, lines }: AnswerHead): 'plain' {
+  onResponseHead({ status, lines }: ResponseHead): 'plain' {
     this.#target.visit.status = status;
     if (!this.#stream.destroyed) this.#stream.respond({ ':status': status, ...headersOf(lines) });
     return 'plain';
   }
 
-  piece(bytes: Uint8Array): boolean {
+  onResponseData(bytes: Uint8Array): boolean {
     this.#target.visit.bytes += bytes.length;
     return this.#stream.destroyed || this.#stream.write(bytes);
   }
 
-  ended(): void {
+  onResponseEnd(): void {
     this.#stream.end();
   }
 
-  upgraded(): void {
-    this.cut();
+  onUpgrade(): void {
+    this.abortResponse();
   }
 
-  refused(error: Refusal): void {
+  sendError(error: ProxyError): void {
     this.#target.visit.status = error.status;
     const { method, lines } = this.#target.request;
     respondWithError(this.#stream, error, method, fieldOf(lines, 'accept'));
   }
 
-  cut(): void {
+  abortResponse(): void {
     this.#target.visit.isCut = true;
     this.#stream.close(constants.NGHTTP2_INTERNAL_ERROR);
   }
@@ -198,12 +198,12 @@ function requestText(headers: IncomingHttpHeaders, isEnd: boolean): string {
 /** Sends an error response, unless the response has already started. */
 function respondWithError(
   stream: ServerHttp2Stream,
-  error: Refusal,
+  error: ProxyError,
   method: string,
   accept: string,
 ): void {
   if (stream.destroyed || stream.headersSent) return;
-  const { status, fields, body } = refusalAnswer(error, accept);
+  const { status, fields, body } = renderProxyError(error, accept);
   stream.respond({ ':status': status, ...fields });
   stream.end(method === 'HEAD' ? undefined : body);
 }

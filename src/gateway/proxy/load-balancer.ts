@@ -2,13 +2,13 @@
 import type { Clock } from '../../lib/ports/clock.ts';
 import {
   chooseReplica,
-  type ReplicaUse,
+  type ReplicaLoad,
   type ServiceReplica,
   type ServiceRoute,
   type ServiceRoutes,
 } from '../model/routes.ts';
 import type { ReplicaConnections } from './connection-pool.ts';
-import type { Refusal } from './error-response.ts';
+import type { ProxyError } from './error-response.ts';
 
 /** How long an unreachable replica is used only as a last resort. */
 const avoidMs = 5000;
@@ -22,9 +22,9 @@ const probeIntervalMs = 5000;
 const responseTimeoutMs = 10 * 60_000;
 
 /** The routing key of a published port. It cannot collide with a host name. */
-export const publishedAt = (port: number) => `:${port}`;
+export const publishedPortKey = (port: number) => `:${port}`;
 
-interface Use extends ReplicaUse {
+interface Use extends ReplicaLoad {
   outstanding: number;
   avoidedUntilMs: number;
 }
@@ -35,8 +35,8 @@ interface ActiveExchange {
   place: number;
   readonly replica: ServiceReplica | null;
   readonly askedAt: number;
-  readonly isAnswered: boolean;
-  giveUp(error: Refusal): void;
+  readonly hasResponse: boolean;
+  retryOrFail(error: ProxyError): void;
 }
 
 /** Tracks the replicas of all services and the requests in flight to each. */
@@ -80,12 +80,12 @@ export class LoadBalancer {
   }
 
   /** Returns the name of the service that publishes this port. */
-  at(port: number): string | undefined {
+  serviceAtPort(port: number): string | undefined {
     return this.#published.get(port);
   }
 
   /** Names of the services that have a replica on this node. */
-  get hereNames(): readonly string[] {
+  get localServiceNames(): readonly string[] {
     const isLocal = ({ node_id: nodeId }: ServiceReplica) => nodeId === this.#ownNodeId;
     return [...this.#services].flatMap(([name, all]) =>
       all.some(isLocal) && !name.startsWith(':') ? [name] : [],
@@ -96,7 +96,7 @@ export class LoadBalancer {
    * Returns the replica if it runs on this node. Other gateways may open tunnels only to such
    * replicas.
    */
-  here(replicaId: string): ServiceReplica | undefined {
+  localReplica(replicaId: string): ServiceReplica | undefined {
     for (const replicas of [...this.#services.values(), ...this.#links.values()]) {
       const found = replicas.find(({ id }) => id === replicaId);
       if (found !== undefined) return found.node_id === this.#ownNodeId ? found : undefined;
@@ -104,14 +104,15 @@ export class LoadBalancer {
     return undefined;
   }
 
-  follow({ services, links = [] }: ServiceRoutes): void {
+  setRoutes({ services, links = [] }: ServiceRoutes): void {
     this.#links = new Map(
       links.map(({ name, port, replicas }) => [
         port === undefined ? name : `${name}:${port}`,
         replicas,
       ]),
     );
-    const keyOf = ({ name, port }: ServiceRoute) => (port === undefined ? name : publishedAt(port));
+    const keyOf = ({ name, port }: ServiceRoute) =>
+      port === undefined ? name : publishedPortKey(port);
     this.#services = new Map(services.map((route) => [keyOf(route), route.replicas]));
     this.#published = new Map(
       services.flatMap(({ name, port }) => (port === undefined ? [] : [[port, name]])),
@@ -148,7 +149,7 @@ export class LoadBalancer {
     });
   }
 
-  whyNone(service: string, triedCount: number): Refusal {
+  noReplicaError(service: string, triedCount: number): ProxyError {
     if (triedCount > 0) {
       return {
         status: 502,
@@ -172,33 +173,33 @@ export class LoadBalancer {
     };
   }
 
-  began(exchange: ActiveExchange, replicaId: string): void {
+  addExchange(exchange: ActiveExchange, replicaId: string): void {
     exchange.place = this.#exchanges.push(exchange) - 1;
-    this.took(replicaId);
+    this.acquire(replicaId);
   }
 
-  ended(exchange: ActiveExchange, replicaId: string): void {
+  removeExchange(exchange: ActiveExchange, replicaId: string): void {
     const last = this.#exchanges.pop();
     if (last !== undefined && last !== exchange) {
       this.#exchanges[exchange.place] = last;
       last.place = exchange.place;
     }
-    this.gaveBack(replicaId);
+    this.release(replicaId);
   }
 
   /** Counts one more request or connection in flight to the replica. */
-  took(replicaId: string): void {
+  acquire(replicaId: string): void {
     const use = this.#uses.get(replicaId);
     if (use === undefined) this.#uses.set(replicaId, { outstanding: 1, avoidedUntilMs: 0 });
     else use.outstanding += 1;
   }
 
-  gaveBack(replicaId: string): void {
+  release(replicaId: string): void {
     const use = this.#uses.get(replicaId);
     if (use !== undefined) use.outstanding -= 1;
   }
 
-  unreachable(replicaId: string): void {
+  markUnreachable(replicaId: string): void {
     const use = this.#uses.get(replicaId);
     if (use !== undefined) use.avoidedUntilMs = this.#clock.now() + avoidMs;
   }
@@ -207,9 +208,9 @@ export class LoadBalancer {
   sweep(): boolean {
     const now = this.#clock.now();
     for (const exchange of [...this.#exchanges]) {
-      const { replica, isAnswered, askedAt } = exchange;
-      if (replica === null || isAnswered || askedAt === 0) continue;
-      if (now - askedAt > responseTimeoutMs) exchange.giveUp(responseTimeout);
+      const { replica, hasResponse, askedAt } = exchange;
+      if (replica === null || hasResponse || askedAt === 0) continue;
+      if (now - askedAt > responseTimeoutMs) exchange.retryOrFail(responseTimeout);
       else if (now - askedAt > probeAfterMs) this.#probe(replica);
     }
     for (const [id, use] of this.#uses) {
@@ -234,23 +235,23 @@ export class LoadBalancer {
     this.connections.open(replica).then(
       (connection) => connection.destroy(),
       () => {
-        this.unreachable(replica.id);
+        this.markUnreachable(replica.id);
         for (const exchange of [...this.#exchanges]) {
-          if (exchange.replica?.id === replica.id) exchange.giveUp(nodeUnreachable);
+          if (exchange.replica?.id === replica.id) exchange.retryOrFail(nodeUnreachable);
         }
       },
     );
   }
 }
 
-const responseTimeout: Refusal = {
+const responseTimeout: ProxyError = {
   status: 504,
   message: 'The service did not respond in time',
   suggestion:
     'No response arrived within ten minutes. Check the service with: muster services show',
 };
 
-const nodeUnreachable: Refusal = {
+const nodeUnreachable: ProxyError = {
   status: 502,
   message: 'The node that was handling this request is unreachable',
   suggestion: 'The request may have been processed. Check before you retry.',

@@ -6,10 +6,10 @@ import { createServer, type Server, type Socket } from 'node:net';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { LinkedNetwork, LinkedNetworks } from '../../lib/ports/network.ts';
-import { ClientHelloReader, showsSession } from '../model/client-hello.ts';
+import { ClientHelloReader, exposesSessionCookie } from '../model/client-hello.ts';
 import { CookieRedactor } from '../model/cookie-redactor.ts';
 import type { ServiceReplica } from '../model/routes.ts';
-import { type LoadBalancer, publishedAt } from './load-balancer.ts';
+import { type LoadBalancer, publishedPortKey } from './load-balancer.ts';
 import { splice } from './splice.ts';
 
 /** Delay before another attempt to listen on a port. */
@@ -26,7 +26,7 @@ export interface PublishedPortsDeps {
   readonly clock: Clock;
   readonly replicas: LoadBalancer;
   /** Registers a connection, and evicts others if the connection limit is exceeded. */
-  arrived(socket: Socket): void;
+  trackConnection(socket: Socket): void;
   failed(port: number, problem: string): void;
   /** Returns whether a host name addresses this node's console. */
   isOwnHost(host: string): boolean;
@@ -34,7 +34,7 @@ export interface PublishedPortsDeps {
    * Hands a browser's connection to the HTTPS server, which responds with the correct URL.
    * @param received The bytes already read from the connection.
    */
-  sendBack(browser: Socket, received: Buffer): void;
+  handOverToGateway(browser: Socket, received: Buffer): void;
   /** Returns whether another process listens on the port. */
   isPortTaken(host: string, port: number): Promise<boolean>;
 }
@@ -79,11 +79,11 @@ export class PublishedPorts {
     this.#host = host;
     this.#ownPorts = ownPorts;
     this.#shared = shared;
-    this.follow(this.#desired);
+    this.setPorts(this.#desired);
     this.#shared = [];
   }
 
-  follow(desired: readonly number[]): void {
+  setPorts(desired: readonly number[]): void {
     this.#desired = desired;
     for (const [port, server] of this.#servers) {
       if (desired.includes(port)) continue;
@@ -108,16 +108,16 @@ export class PublishedPorts {
     const { clock } = this.#deps;
     const options = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 30_000 };
     const server = createServer({ ...options, allowHalfOpen: true, pauseOnConnect: true });
-    // `arrived` also enforces this limit across all ports.
+    // `trackConnection` also enforces this limit across all ports.
     server.maxConnections = limits.gatewayConnectionsMax;
     this.#servers.set(port, server);
     server
       .on('connection', (socket) => {
-        this.#deps.arrived(socket);
+        this.#deps.trackConnection(socket);
         void proxyToReplica(
           socket,
           this.#deps.replicas,
-          (tried) => this.#deps.replicas.choose(publishedAt(port), tried),
+          (tried) => this.#deps.replicas.choose(publishedPortKey(port), tried),
           this.#browserGuard(port, socket),
         );
       })
@@ -149,16 +149,18 @@ export class PublishedPorts {
    * the service.
    */
   #browserGuard(port: number, client: Socket): Guard {
-    const { replicas, isOwnHost, sendBack } = this.#deps;
+    const { replicas, isOwnHost, handOverToGateway } = this.#deps;
     let reader: ClientHelloReader | null = new ClientHelloReader();
     return (bytes, unsplice) => {
       if (reader === null) return true;
       const hello = reader.read(bytes);
       if (hello === undefined) return true;
-      const isDiverted = hello !== null && showsSession(hello, replicas.at(port) ?? '', isOwnHost);
+      const isDiverted =
+        hello !== null &&
+        exposesSessionCookie(hello, replicas.serviceAtPort(port) ?? '', isOwnHost);
       if (isDiverted) {
         unsplice();
-        sendBack(client, reader.received);
+        handOverToGateway(client, reader.received);
       }
       reader = null;
       return !isDiverted;
@@ -169,7 +171,7 @@ export class PublishedPorts {
     if (!this.#failed.has(port)) this.#deps.failed(port, problem);
     this.#failed.set(port, problem);
     this.#cancelRetry();
-    this.#cancelRetry = this.#deps.clock.after(retryMs, () => this.follow(this.#desired));
+    this.#cancelRetry = this.#deps.clock.after(retryMs, () => this.setPorts(this.#desired));
   }
 }
 
@@ -193,11 +195,11 @@ async function proxyToReplica(
     try {
       const socket = await replicas.connections.openSocket(replica);
       if (client.destroyed) return void socket.destroy();
-      replicas.took(replica.id);
-      socket.once('close', () => replicas.gaveBack(replica.id));
+      replicas.acquire(replica.id);
+      socket.once('close', () => replicas.release(replica.id));
       const redactor = new CookieRedactor();
       const unsplice = splice(client, socket, (bytes) => {
-        redactor.hide(bytes);
+        redactor.redact(bytes);
         return guard(bytes, () => {
           unsplice();
           socket.destroy();
@@ -205,7 +207,7 @@ async function proxyToReplica(
       });
       return;
     } catch {
-      replicas.unreachable(replica.id);
+      replicas.markUnreachable(replica.id);
       tried.push(replica.id);
     }
   }
@@ -216,14 +218,14 @@ async function proxyToReplica(
  * namespace.
  */
 export class LinkedPorts {
-  readonly #deps: Pick<PublishedPortsDeps, 'clock' | 'replicas' | 'arrived'>;
+  readonly #deps: Pick<PublishedPortsDeps, 'clock' | 'replicas' | 'trackConnection'>;
   readonly #networks: LinkedNetworks;
   readonly #servers = new Map<string, readonly Server[]>();
   #cancelPoll = () => {};
   #isClosed = false;
 
   constructor(
-    deps: Pick<PublishedPortsDeps, 'clock' | 'replicas' | 'arrived'>,
+    deps: Pick<PublishedPortsDeps, 'clock' | 'replicas' | 'trackConnection'>,
     networks: LinkedNetworks,
   ) {
     this.#deps = deps;
@@ -264,7 +266,7 @@ export class LinkedPorts {
   }
 
   #open(network: LinkedNetwork): readonly Server[] {
-    const { arrived, replicas } = this.#deps;
+    const { trackConnection: arrived, replicas } = this.#deps;
     const servers = network.links.map(({ service, address: host, port }) => ({
       server: createServer(
         { noDelay: true, allowHalfOpen: true, pauseOnConnect: true },

@@ -104,7 +104,7 @@ async function openTunnel(
 
 async function serveTunnel(socket: TLSSocket, replicas: LoadBalancer): Promise<void> {
   const greeting = await firstLine(socket, limits.gatewayHeadMsMax);
-  const replica = greeting === null ? undefined : replicas.here(greeting.line.trimEnd());
+  const replica = greeting === null ? undefined : replicas.localReplica(greeting.line.trimEnd());
   if (replica === undefined || greeting === null) return void socket.destroy();
   try {
     const upstream = await replicas.connections.openSocket(replica);

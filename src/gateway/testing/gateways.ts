@@ -8,8 +8,8 @@ import { p256KeyPem, testAuthority, testNode } from '../../cluster/pki/testing/c
 import { createCertificateRequest } from '../../cluster/pki/x509/certificate-request.ts';
 import { MachineLoopback } from '../../drivers/network/connect-loopback.ts';
 import { isPortTaken } from '../../drivers/network/free-port.ts';
-import { OwnNetworks } from '../../drivers/network/network-namespaces.ts';
-import { passPortsOn } from '../../lib/net/reuse-port.ts';
+import { AttemptNetworks } from '../../drivers/network/network-namespaces.ts';
+import { handOverPorts } from '../../lib/net/reuse-port.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import type { ServiceReplica } from '../model/routes.ts';
@@ -44,7 +44,7 @@ export async function testCertificates() {
 
 /** Returns a factory for in-process gateways that belong to one cluster. */
 export async function testGateways(test: TestContext, clock: Clock = createSystemClock()) {
-  const loopback = new MachineLoopback(new OwnNetworks('/nowhere'));
+  const loopback = new MachineLoopback(new AttemptNetworks('/nowhere'));
   const { caPem, certificateFor, node } = await testCertificates();
   return {
     caPem,
@@ -60,7 +60,7 @@ export async function testGateways(test: TestContext, clock: Clock = createSyste
         networks: { linkedNetworks: () => [], watch() {} },
         publishFailed: (port, problem) => void refused.push(`${port}: ${problem}`),
         isPortTaken,
-        passPortsOn: (servers) => passPortsOn(clock, servers),
+        passPortsOn: (servers) => handOverPorts(clock, servers),
       });
       await gateway.listen('127.0.0.1', 0);
       test.after(() => gateway.close());
@@ -95,7 +95,7 @@ export function replica(
 }
 
 /** Opens a TLS connection to the gateway. */
-export async function visit(
+export async function connectToGateway(
   gateway: Gateway,
   options: ConnectionOptions & { readonly ca: string; readonly servername: string },
 ): Promise<TLSSocket> {
@@ -105,7 +105,7 @@ export async function visit(
 }
 
 /** Reads until the connection closes and returns the data as latin1. */
-export async function everything(socket: TLSSocket): Promise<string> {
+export async function readUntilClose(socket: TLSSocket): Promise<string> {
   let text = '';
   socket.setEncoding('latin1').on('data', (chunk: string) => {
     text += chunk;

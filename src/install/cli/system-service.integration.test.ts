@@ -4,7 +4,7 @@ import { mkdtemp, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { musterProgram } from '../../../tests/support/muster-program.ts';
+import { musterCommand } from '../../../tests/support/muster-program.ts';
 import { runCli } from '../../cli/testing/run-cli.ts';
 
 test('install --print shows the unit without changing anything', async (t) => {
@@ -15,7 +15,7 @@ test('install --print shows the unit without changing anything', async (t) => {
   const printed = await runCli(['daemon', 'install', '--user', '--print'], options);
   assert.deepEqual([printed.code, printed.stderr], [0, '']);
   assert.ok(printed.stdout.includes(`\nEnvironment="MUSTER_HOME=${directory}/a home"\n`));
-  assert.ok(printed.stdout.includes(`\nExecStart="${musterProgram.join('" "')}" "__daemon"\n`));
+  assert.ok(printed.stdout.includes(`\nExecStart="${musterCommand.join('" "')}" "__daemon"\n`));
 
   const status = await runCli(['daemon', 'status', '--user', '--format', 'json'], options);
   assert.equal(status.code, 1);

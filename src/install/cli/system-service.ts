@@ -8,13 +8,13 @@ import { MusterError, succeeds } from '../../lib/errors.ts';
 import { subprocessArguments } from '../../lib/executable.ts';
 import {
   createSystemctl,
-  examineUnit,
   hasUnit,
+  inspectUnit,
   installUnit,
-  isOpenToOthers,
+  isReplaceableByNonRoot,
   renderUnit,
-  type ServicePlace,
   type ServiceScope,
+  type UnitLocation,
   uninstallUnit,
   unitDirectory,
   unitName,
@@ -76,7 +76,7 @@ export interface Removal {
  * Returns the removal step for the node's unit, if any. Rejects with CONFLICT if the unit is
  * another's.
  */
-export async function ownService(cli: Cli): Promise<readonly Removal[]> {
+export async function serviceRemovals(cli: Cli): Promise<readonly Removal[]> {
   const scope = scopeOf({});
   const place = unitLocation(cli, scope);
   if (!(await hasUnit(place, unitText(cli, scope)))) return [];
@@ -86,7 +86,7 @@ export async function ownService(cli: Cli): Promise<readonly Removal[]> {
 /** Restarts the node's systemd service if it is active. Resolves with whether it was. */
 export async function restartService(cli: Cli): Promise<boolean> {
   const place = unitLocation(cli, scopeOf({}));
-  const { state } = await examineUnit(place);
+  const { state } = await inspectUnit(place);
   if (state?.activeState !== 'active') return false;
   await place.systemctl.restart();
   return true;
@@ -115,7 +115,7 @@ const serviceView = viewOf<ServiceView>('state', {
 /** Prints the service's status. Returns 1 if it is not active. */
 export async function showService(cli: Cli, _: Arguments, options: ScopeOptions): Promise<number> {
   const scope = scopeOf(options);
-  const { path, state } = await examineUnit(unitLocation(cli, scope));
+  const { path, state } = await inspectUnit(unitLocation(cli, scope));
   await cli.showOne(serviceView, {
     unit: path,
     scope,
@@ -137,7 +137,7 @@ function scopeOf({ system, user }: ScopeOptions): ServiceScope {
   return user || !isRoot() ? 'user' : 'system';
 }
 
-function unitLocation(cli: Cli, scope: ServiceScope): ServicePlace {
+function unitLocation(cli: Cli, scope: ServiceScope): UnitLocation {
   return { directory: unitDirectory(scope, cli.env), systemctl: createSystemctl(scope) };
 }
 
@@ -165,7 +165,7 @@ function requirePrivilege(scope: ServiceScope): void {
  * Rejects if a manually started node holds the data directory, because the service could not start.
  */
 async function requireNoOtherNode(cli: Cli, scope: ServiceScope): Promise<void> {
-  const { state } = await examineUnit(unitLocation(cli, scope));
+  const { state } = await inspectUnit(unitLocation(cli, scope));
   if (state?.activeState === 'active') return;
   const isUp = await succeeds((await cli.localClient()).request('GET /status'));
   if (!isUp) return;
@@ -187,7 +187,7 @@ async function printNextSteps(cli: Cli, scope: ServiceScope): Promise<void> {
     );
   }
   for (const file of scope === 'system' ? daemonCommand().filter(isAbsolute) : []) {
-    if (!(await isOpenToOthers(file))) continue;
+    if (!(await isReplaceableByNonRoot(file))) continue;
     lines.push(`warning: ${file} runs as root but other users can replace it; move it under /opt`);
   }
   const user = userInfo().username;

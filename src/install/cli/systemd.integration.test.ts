@@ -7,12 +7,12 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import {
   createSystemctl,
-  examineUnit,
+  inspectUnit,
   installUnit,
-  isOpenToOthers,
   isOurUnit,
+  isReplaceableByNonRoot,
   renderUnit,
-  type UnitFacts,
+  type UnitOptions,
   uninstallUnit,
   unitDirectory,
   unitName,
@@ -74,7 +74,7 @@ test('a service is installed once, replaced when its unit differs, and removed',
 
 test('the service status comes from systemd', async (t) => {
   const { place, path } = await setup(t);
-  assert.deepEqual(await examineUnit(place), { path, state: undefined });
+  assert.deepEqual(await inspectUnit(place), { path, state: undefined });
   await installUnit(place, unit('/a'));
   const state = {
     activeState: 'active',
@@ -83,7 +83,7 @@ test('the service status comes from systemd', async (t) => {
     mainPid: 42,
     restarts: 2,
   };
-  assert.deepEqual(await examineUnit(place), { path, state });
+  assert.deepEqual(await inspectUnit(place), { path, state });
 });
 
 test('a unit not written by Muster is neither replaced nor removed', async (t) => {
@@ -93,7 +93,7 @@ test('a unit not written by Muster is neither replaced nor removed', async (t) =
   await writeFile(path, '[Service]\nExecStart=/bin/true\n');
   await assert.rejects(installUnit(place, unit('/a')), { code: 'CONFLICT' });
   await assert.rejects(uninstallUnit(place), { code: 'CONFLICT' });
-  assert.equal((await examineUnit(place)).state, undefined);
+  assert.equal((await inspectUnit(place)).state, undefined);
   assert.deepEqual(await changes(), []);
 });
 
@@ -127,7 +127,7 @@ test('user units go in the user’s configuration directory', () => {
   assert.throws(() => unitDirectory('user', {}), { code: 'INVALID_CONFIG' });
 });
 
-const system: UnitFacts = {
+const system: UnitOptions = {
   scope: 'system',
   home: '/var/lib/muster',
   command: ['/opt/muster/bun', '/opt/muster/src/main.ts', '__daemon'],
@@ -226,10 +226,10 @@ test('an executable that non-root users can replace is detected', {
   const program = join(directory, 'muster');
   await mkdir(directory);
   await writeFile(program, '');
-  assert.equal(await isOpenToOthers(program), false);
+  assert.equal(await isReplaceableByNonRoot(program), false);
   await chown(directory, 65534, 65534);
-  assert.equal(await isOpenToOthers(program), true);
+  assert.equal(await isReplaceableByNonRoot(program), true);
   await chown(directory, 0, 0);
   await chmod(program, 0o666);
-  assert.equal(await isOpenToOthers(program), true);
+  assert.equal(await isReplaceableByNonRoot(program), true);
 });

@@ -7,7 +7,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { longRunningEnvironment } from '../../lib/executable.ts';
 
 /** A unit directory and the systemd instance that manages it. */
-export interface ServicePlace {
+export interface UnitLocation {
   /** Absolute path of the unit directory. */
   readonly directory: string;
   readonly systemctl: Systemctl;
@@ -35,7 +35,7 @@ export function unitDirectory(
  *
  * @throws CONFLICT if the existing unit was not written by Muster or uses another MUSTER_HOME.
  */
-export async function installUnit(place: ServicePlace, text: string): Promise<InstallResult> {
+export async function installUnit(place: UnitLocation, text: string): Promise<InstallResult> {
   const path = join(place.directory, unitName);
   const before = await readUnit(path);
   if (before !== undefined) assertOwnUnit(path, before, text);
@@ -60,7 +60,7 @@ export async function installUnit(place: ServicePlace, text: string): Promise<In
  *
  * @throws CONFLICT in the same cases as `installUnit`.
  */
-export async function hasUnit({ directory }: ServicePlace, text: string): Promise<boolean> {
+export async function hasUnit({ directory }: UnitLocation, text: string): Promise<boolean> {
   const path = join(directory, unitName);
   const existing = await readUnit(path);
   if (existing !== undefined) assertOwnUnit(path, existing, text);
@@ -87,7 +87,7 @@ function homeLine(text: string): string {
  * @returns False if the unit was not installed.
  * @throws CONFLICT if the unit was not written by Muster.
  */
-export async function uninstallUnit({ directory, systemctl }: ServicePlace): Promise<boolean> {
+export async function uninstallUnit({ directory, systemctl }: UnitLocation): Promise<boolean> {
   const path = join(directory, unitName);
   const text = await readUnit(path);
   if (text === undefined) return false;
@@ -99,10 +99,10 @@ export async function uninstallUnit({ directory, systemctl }: ServicePlace): Pro
 }
 
 /** Returns the unit's path and state. `state` is undefined if Muster's unit is not installed. */
-export async function examineUnit({
+export async function inspectUnit({
   directory,
   systemctl,
-}: ServicePlace): Promise<{ path: string; state: UnitState | undefined }> {
+}: UnitLocation): Promise<{ path: string; state: UnitState | undefined }> {
   const path = join(directory, unitName);
   const text = await readUnit(path);
   if (text === undefined || !isOurUnit(text)) return { path, state: undefined };
@@ -110,7 +110,7 @@ export async function examineUnit({
 }
 
 /** Whether a non-root user can replace this file, which a system service would run as root. */
-export async function isOpenToOthers(file: string): Promise<boolean> {
+export async function isReplaceableByNonRoot(file: string): Promise<boolean> {
   for (let path = await realpath(file); ; path = dirname(path)) {
     const { uid, mode } = await stat(path);
     // In a sticky directory, users cannot replace files that they do not own.
@@ -234,7 +234,7 @@ function parseState(text: string): UnitState {
 export type ServiceScope = 'system' | 'user';
 
 /** The machine-specific values in the unit. All paths are absolute. */
-export interface UnitFacts {
+export interface UnitOptions {
   readonly scope: ServiceScope;
   readonly home: string;
   /** The daemon's command line. */
@@ -266,7 +266,7 @@ const systemPath = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
  *
  * @throws INVALID_ARGUMENT if a path cannot be represented in a unit.
  */
-export function renderUnit({ scope, home, command }: UnitFacts): string {
+export function renderUnit({ scope, home, command }: UnitOptions): string {
   const isSystem = scope === 'system';
   const [program, ...args] = command;
   const variables = {

@@ -5,7 +5,7 @@ import { access, link, mkdir, mkdtemp, rm, symlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { after, before, test } from 'node:test';
-import { musterProgram } from '../../../tests/support/muster-program.ts';
+import { musterCommand } from '../../../tests/support/muster-program.ts';
 import { until } from '../../../tests/support/until.ts';
 import { runCli } from '../../cli/testing/run-cli.ts';
 
@@ -17,7 +17,7 @@ const homeOf = (name: string) => join(directory, name);
 async function on(name: string, line: string, env: Readonly<Record<string, string>> = {}) {
   const PATH = `${bin}:${process.env['PATH']}`;
   const options = { home: homeOf(name), env: { PATH, ...env } };
-  const [file, ...entry] = musterProgram;
+  const [file, ...entry] = musterCommand;
   if (entry.length > 0) return runCli(line.split(' '), options);
   // A single-file executable deletes itself, so use a hard link instead of the shared file.
   const executable = join(bin, 'muster');
@@ -35,7 +35,7 @@ before(async () => {
   directory = await mkdtemp(join(tmpdir(), 'cli-uninstall-'));
   bin = join(directory, 'bin');
   await mkdir(bin);
-  if (musterProgram.length > 1) await symlink(resolve('muster'), join(bin, 'muster'));
+  if (musterCommand.length > 1) await symlink(resolve('muster'), join(bin, 'muster'));
   await expect('first', `up --detach --name first --bind ${address(1)}`);
   const code = await expect('first', 'nodes invite --quiet');
   await expect('second', `join ${code} --detach --name second --bind ${address(2)}`);

@@ -7,16 +7,16 @@ import { access, readFile, readlink, realpath, rm, stat } from 'node:fs/promises
 import { homedir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { type Cli, commandName } from '../../cli/cli.ts';
-import { isWanted } from '../../cli/prompt.ts';
-import { trustIn } from '../../cluster/pki/cli/actions.ts';
-import { down, leave, type Membership, ownMembership } from '../../daemon/cli/up-down.ts';
+import { requireConfirmation } from '../../cli/prompt.ts';
+import { caTrustRemovals } from '../../cluster/pki/cli/actions.ts';
+import { down, leave, type Membership, readLocalMembership } from '../../daemon/cli/up-down.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';
 import { isSingleExecutable } from '../../lib/executable.ts';
 import { printable } from '../../lib/printable.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
-import { ownService, type Removal } from './system-service.ts';
-import { removeLeftovers } from './upgrade.ts';
+import { type Removal, serviceRemovals } from './system-service.ts';
+import { removeUpgradeTemporaries } from './upgrade.ts';
 
 interface UninstallOptions {
   readonly data?: boolean;
@@ -32,7 +32,7 @@ export async function uninstall(
   _: readonly string[],
   { data = false, force = false, yes = false }: UninstallOptions,
 ): Promise<number> {
-  const membership = await ownMembership(cli);
+  const membership = await readLocalMembership(cli);
   const node = await inspectLocalNode(cli, membership);
   if (!force) assertSafeToRemove(node);
   const hasData = await succeeds(stat(cli.home));
@@ -40,8 +40,8 @@ export async function uninstall(
   const removals = [
     // Stop the node first, because this step can fail.
     ...nodeRemovals(cli, node, { data, force }),
-    ...(membership === null ? [] : await trustIn(cli, membership.ca_pem)),
-    ...(await ownService(cli)),
+    ...(membership === null ? [] : await caTrustRemovals(cli, membership.ca_pem)),
+    ...(await serviceRemovals(cli)),
     ...(data && hasData ? [await dataRemoval(cli)] : []),
     ...(await linksTo(cli, program.path)),
     ...program.removals,
@@ -57,7 +57,7 @@ export async function uninstall(
   );
   await printList(cli, 'The following will be kept:', stays);
   if (removals.length === 0) return 0;
-  if (!yes && !(await isWanted(cli, 'uninstalling requires confirmation'))) return 1;
+  if (!yes && !(await requireConfirmation(cli, 'uninstalling requires confirmation'))) return 1;
   for (const { remove } of removals) await remove();
   await cli.note('uninstall complete');
   return 0;
@@ -218,7 +218,10 @@ async function linksTo({ env }: Cli, path: string): Promise<readonly Removal[]> 
 
 function executableRemoval(path: string): Removal {
   const { what, remove } = fileRemoval(path);
-  return { what, remove: async () => void (await Promise.all([remove(), removeLeftovers(path)])) };
+  return {
+    what,
+    remove: async () => void (await Promise.all([remove(), removeUpgradeTemporaries(path)])),
+  };
 }
 
 function fileRemoval(path: string): Removal {

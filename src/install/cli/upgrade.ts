@@ -9,17 +9,17 @@ import { text } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import { promisify } from 'node:util';
 import { type Cli, commandName } from '../../cli/cli.ts';
-import { cleaningUp } from '../../cli/environment.ts';
+import { withInterruptCleanup } from '../../cli/environment.ts';
 import { showTransfer } from '../../cli/progress.ts';
-import { onDiskOf, saveOutput } from '../../client/files.ts';
+import { saveOutput, withDiskFullHint } from '../../client/files.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { MusterError } from '../../lib/errors.ts';
 import {
+  checksumTrailer,
+  checksumTrailerBytes,
+  executableFileName,
   isSingleExecutable,
   type Platform,
-  programName,
-  programSeal,
-  programSealBytes,
   version,
 } from '../../lib/executable.ts';
 import type { ExecutableView } from '../api.ts';
@@ -53,7 +53,7 @@ export async function upgrade(
     return cli.note(`already up to date: Muster ${version}`);
   }
   if (isBefore(candidate.version, version) && !mayBeOlder) throw downgradeError(candidate);
-  await cleaningUp(cli.guest, (signal) => replace(cli, executable, candidate, signal));
+  await withInterruptCleanup(cli.guest, (signal) => replace(cli, executable, candidate, signal));
   await cli.note(`upgraded ${executable} from Muster ${version} to ${candidate.version}`);
   if (await restartService(cli)) return cli.note('restarted the local node');
   await cli.note(
@@ -70,7 +70,7 @@ async function replace(
 ): Promise<void> {
   const { sha256, sizeBytes: size_bytes } = candidate;
   const file = { path: basename(executable), sha256, size_bytes, mode: 0o755 };
-  await removeLeftovers(executable);
+  await removeUpgradeTemporaries(executable);
   const directory = `${executable}.new-${process.pid}`;
   await mkdir(directory, { mode: 0o700 });
   const bar = showTransfer(cli, 'downloading', size_bytes);
@@ -87,7 +87,7 @@ async function replace(
     signal.throwIfAborted();
     await rename(newPath, executable);
   } catch (error) {
-    throw onDiskOf(dirname(executable), error);
+    throw withDiskFullHint(dirname(executable), error);
   } finally {
     await rm(directory, { recursive: true, force: true });
     await bar.end();
@@ -98,7 +98,7 @@ async function replace(
  * Removes the temporary directories of interrupted upgrades. Each can be as large as the
  * executable.
  */
-export async function removeLeftovers(executable: string): Promise<void> {
+export async function removeUpgradeTemporaries(executable: string): Promise<void> {
   for (const name of await readdir(dirname(executable))) {
     const [, before, pid] = /^(.*)\.new-(\d{1,7})$/.exec(name) ?? [];
     if (before !== basename(executable) || isRunning(Number(pid))) continue;
@@ -172,9 +172,9 @@ async function candidateFromFile(path: string): Promise<Candidate> {
 
 /** Verifies the trailing checksum. Running `--version` would rarely reveal a corrupt byte. */
 async function verifyChecksum(path: string, sizeBytes: number): Promise<void> {
-  const end = sizeBytes - programSealBytes;
+  const end = sizeBytes - checksumTrailerBytes;
   const trailer = end > 0 ? await text(createReadStream(path, { start: end })) : '';
-  if (trailer !== '' && trailer === programSeal(await hashOf(path, end))) return;
+  if (trailer !== '' && trailer === checksumTrailer(await hashOf(path, end))) return;
   throw new MusterError('INVALID_ARGUMENT', 'the file is not a Muster executable, or is corrupt', {
     details: `${path} does not end with its own SHA-256`,
     suggestion: 'download or copy the file again',
@@ -194,7 +194,7 @@ async function versionOf(path: string): Promise<string> {
       'the file is not a Muster executable for this platform',
       {
         details: `the file failed to start: ${error instanceof Error ? error.message : path}`,
-        suggestion: `this machine needs ${programName(await localPlatform())}, made executable with chmod +x`,
+        suggestion: `this machine needs ${executableFileName(await localPlatform())}, made executable with chmod +x`,
         cause: error,
       },
     );

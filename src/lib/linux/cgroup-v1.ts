@@ -13,8 +13,8 @@ import {
   type GroupLimits,
   type GroupUsage,
   killGroup,
+  locateCgroup,
   makeGroup,
-  placeInTree,
   readControl,
   removeEmptyGroups,
   removeGroup,
@@ -215,7 +215,7 @@ async function writableDirectory(
   membership: string,
   controller: Controller | 'cpuacct',
 ): Promise<string | undefined> {
-  const location = placeInTree(mounts, membership, controller);
+  const location = locateCgroup(mounts, membership, controller);
   if (location === undefined) return undefined;
   const { mountPoint, path = '' } = location;
   for (const directory of [join(mountPoint, path), mountPoint]) {

@@ -13,8 +13,8 @@ import {
   type GroupLimits,
   type GroupUsage,
   killGroup,
+  locateCgroup,
   makeGroup,
-  placeInTree,
   readControl,
   removeEmptyGroups,
   removeGroup,
@@ -170,7 +170,7 @@ export async function findCgroupsV2(
   name: string,
   clock: Clock,
 ): Promise<CgroupsV2 | undefined> {
-  const location = placeInTree(mounts, membership, '');
+  const location = locateCgroup(mounts, membership, '');
   if (location === undefined) return undefined;
   const { mountPoint, path = '/' } = location;
   for (const parent of [await privateGroup(join(mountPoint, path)), mountPoint]) {

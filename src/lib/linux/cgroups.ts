@@ -172,7 +172,7 @@ export async function removeEmptyGroups(directory: string, clock: Clock): Promis
  * @param membership Content of /proc/PID/cgroup.
  * @param controller Selects a v1 hierarchy. Empty selects the v2 hierarchy.
  */
-export function placeInTree(
+export function locateCgroup(
   mounts: string,
   membership: string,
   controller: string,
@@ -195,7 +195,7 @@ export function usageOfGroupOf(pid: number): Partial<GroupUsage> {
   const mounts = read('proc/self/mounts');
   const membership = read(`proc/${pid}/cgroup`);
   const directoryOf = (controller: string): string => {
-    const { mountPoint = '', path } = placeInTree(mounts, membership, controller) ?? {};
+    const { mountPoint = '', path } = locateCgroup(mounts, membership, controller) ?? {};
     return path === undefined ? '' : join(mountPoint, path);
   };
   const number = (directory: string, file: string) =>

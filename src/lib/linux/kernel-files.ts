@@ -33,7 +33,7 @@ export class KernelFiles {
    * Like `read`, but synchronous and with a cached descriptor, for `/proc` files that are polled.
    * The kernel generates them in memory, so a read takes microseconds and never waits for a device.
    */
-  readKept(path: string): string | undefined {
+  readPolled(path: string): string | undefined {
     try {
       const cached = this.#descriptors.get(path);
       const descriptor = cached ?? openSync(join(this.#root, path), 'r');

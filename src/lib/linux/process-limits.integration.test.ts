@@ -1,12 +1,12 @@
 /** Tests for reading a process's cgroup limits. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { readOwnLimits } from './process-limits.ts';
+import { readProcessLimits } from './process-limits.ts';
 
 const gib = 2 ** 30;
 const unlimited = { cpus: Infinity, memoryBytes: Infinity, memoryFreeBytes: Infinity };
 const limitsIn = (files: Readonly<Record<string, string>>) =>
-  readOwnLimits((path) => files[path.replace(/^\//, '')]);
+  readProcessLimits((path) => files[path.replace(/^\//, '')]);
 
 test('the tightest limit among a service and its ancestors applies', () => {
   const at = 'sys/fs/cgroup';

@@ -10,7 +10,7 @@ export type ReadFile = (path: string) => string | undefined;
 const readLocalFile: ReadFile = (path) => readControl('/', path);
 
 /** The resources that this process may use. Infinity means unlimited. */
-export interface OwnLimits {
+export interface ProcessLimits {
   readonly cpus: number;
   readonly memoryBytes: number;
   /** The part of `memoryBytes` that is currently available for new work. */
@@ -21,7 +21,7 @@ export interface OwnLimits {
  * Returns the tightest limits among this process's cgroups and their ancestors, in both v1 and v2.
  * A container, service or session can be limited at any level.
  */
-export function readOwnLimits(read: ReadFile = readLocalFile): OwnLimits {
+export function readProcessLimits(read: ReadFile = readLocalFile): ProcessLimits {
   const groups = processGroups(read).map(({ directory, ...has }) => {
     const readHere: ReadFile = (name) => read(join(directory, name));
     return {
@@ -44,7 +44,7 @@ interface Group {
   readonly memory: boolean;
 }
 
-type Memory = Omit<OwnLimits, 'cpus'>;
+type Memory = Omit<ProcessLimits, 'cpus'>;
 const unlimitedMemory: Memory = {
   memoryBytes: Number.POSITIVE_INFINITY,
   memoryFreeBytes: Number.POSITIVE_INFINITY,
@@ -101,7 +101,7 @@ function processGroups(read: ReadFile): readonly Group[] {
  * Returns the machine's memory, or the limit of the node's container or service if that is lower.
  */
 export function usableMemoryBytes(): number {
-  return Math.min(totalmem(), readOwnLimits().memoryBytes);
+  return Math.min(totalmem(), readProcessLimits().memoryBytes);
 }
 
 /**
@@ -109,5 +109,5 @@ export function usableMemoryBytes(): number {
  * is 1, because most tasks do not request less.
  */
 export function usableCpus(): number {
-  return Math.min(availableParallelism(), Math.max(1, readOwnLimits().cpus));
+  return Math.min(availableParallelism(), Math.max(1, readProcessLimits().cpus));
 }

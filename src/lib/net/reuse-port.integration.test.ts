@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { connect } from 'node:net';
 import { test } from 'node:test';
 import { createSystemClock } from '../system/clock.ts';
-import { passPortsOn } from './reuse-port.ts';
+import { handOverPorts } from './reuse-port.ts';
 
 test('after a handover, all new connections reach the next listener and none is lost', async (t) => {
   const counts: [number, number] = [0, 0];
@@ -33,12 +33,12 @@ test('after a handover, all new connections reach the next listener and none is 
     await once(socket.resume(), 'close');
   };
   // Without a successor, the old listener keeps accepting connections.
-  await passPortsOn(createSystemClock(), [old]);
+  await handOverPorts(createSystemClock(), [old]);
   await connectOnce();
   assert.deepEqual(counts, [1, 0]);
   const next = listen(1, old.port);
   t.after(() => next.stop(true));
-  const mayClose = passPortsOn(createSystemClock(), [old]);
+  const mayClose = handOverPorts(createSystemClock(), [old]);
   await Promise.all(Array.from({ length: 50 }, connectOnce));
   assert.deepEqual(counts, [1, 50]);
   await mayClose;

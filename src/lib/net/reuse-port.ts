@@ -23,7 +23,7 @@ let libc: ReturnType<typeof openLibc> | undefined;
  *
  * @param listeners The old listeners. Their successors must have been opened with `reusePort`.
  */
-export async function passPortsOn(
+export async function handOverPorts(
   clock: Clock,
   listeners: readonly (Bun.Listener | Server)[],
 ): Promise<void> {

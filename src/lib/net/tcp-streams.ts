@@ -62,8 +62,8 @@ export class TcpStreams implements Streams {
     };
     socket.on('data', (chunk) => evict(this.#unread.take(from, socket, chunk.length)));
     socket.on('close', () => {
-      this.#accepted.giveBack(socket);
-      this.#unread.giveBack(socket);
+      this.#accepted.release(socket);
+      this.#unread.release(socket);
     });
     evict(this.#accepted.take(from, socket));
   }

@@ -1,7 +1,7 @@
 /** Interfaces for writing and reading the daemon's structured log. */
 import type {
   LogLevel,
-  LogLinesWanted,
+  LogLinesQuery,
   LogLineView,
 } from '../../observability/logs/model/log-line.ts';
 
@@ -45,5 +45,5 @@ export interface NodeLog {
    * Yields the matching lines, oldest first. In follow mode, continues until the signal aborts. A
    * reader that falls behind misses the oldest lines.
    */
-  read(query: LogLinesWanted, signal: AbortSignal): AsyncIterable<LogLineView>;
+  read(query: LogLinesQuery, signal: AbortSignal): AsyncIterable<LogLineView>;
 }

@@ -95,7 +95,7 @@ export interface Lan {
 }
 
 /** Allocates and probes the loopback ports on which this node's attempts listen. */
-export interface OwnPorts {
+export interface LocalPorts {
   /**
    * Returns a port for each name: the requested number, or else a free one. Rejects with
    * UNAVAILABLE if a requested port is in use.
@@ -110,7 +110,7 @@ export interface OwnPorts {
    * Reports a port that is held by a process outside the attempt in `directory`. Returns null if
    * there is none.
    */
-  strangerAt(ports: readonly number[], directory: string): Promise<string | null>;
+  findPortConflict(ports: readonly number[], directory: string): Promise<string | null>;
   /** Connects to a port, allowing half-close. Rejects with UNAVAILABLE if nothing is listening. */
   connect(port: number): Promise<Duplex>;
   /**
@@ -118,7 +118,7 @@ export interface OwnPorts {
    * @param path An HTTP path that must return a status below 400. If omitted, a TCP connection is
    *   enough.
    */
-  ask(port: number, timeoutMs: number, path?: string): Promise<string | null>;
+  probe(port: number, timeoutMs: number, path?: string): Promise<string | null>;
 }
 
 /** Callbacks for the events of a `PlainStream`. */
@@ -252,7 +252,7 @@ export interface ChannelAcceptor {
  * This machine's addresses and names. They are looked up on each call, because machines change
  * networks.
  */
-export interface Whereabouts {
+export interface LocalAddresses {
   /**
    * IP addresses at which others can reach this node's servers, best first. Empty if there is no
    * network.
@@ -261,7 +261,7 @@ export interface Whereabouts {
   /** The addresses to advertise: the same as `reachable`, or loopback if there is no network. */
   advertised(): readonly string[];
   /** Every IP address on which this node's servers listen and which Muster's CA may certify. */
-  vouchable(): readonly string[];
+  certifiable(): readonly string[];
   /** All interface addresses except those that are usable only on this machine. */
   interfaces(): readonly { readonly name: string; readonly address: string }[];
   /** The local network's domain, such as `lan`, or null if it has none. */
@@ -273,14 +273,14 @@ export interface Whereabouts {
 }
 
 /** Lets a controller probe the names and nodes on its local network. No method rejects. */
-export interface Neighbourhood {
+export interface LanProbe {
   /** The local network's domain, such as `lan`, or null if it has none. */
   domain(): string | null;
   /** Returns whether the given node responds over HTTPS at `to` and proves its identity. */
-  isAt(nodeId: string, to: Endpoint): Promise<boolean>;
+  isNodeAt(nodeId: string, to: Endpoint): Promise<boolean>;
   /**
    * Resolves a name as other machines on the network would. Returns an empty list if the name is
    * unused.
    */
-  whoHas(name: string): Promise<readonly string[]>;
+  resolveName(name: string): Promise<readonly string[]>;
 }

@@ -6,7 +6,7 @@ import type { Duplex, Readable } from 'node:stream';
 import type { Platform } from '../executable.ts';
 
 /** The standalone Muster executable for one platform. */
-export interface ProgramFile {
+export interface ExecutableFile {
   readonly sizeBytes: number;
   /** Lower-case hex. */
   readonly sha256: string;
@@ -14,12 +14,12 @@ export interface ProgramFile {
 }
 
 /** Provides the executable of the running Muster version for each platform. */
-export interface ProgramFiles {
+export interface ExecutableFiles {
   /**
    * Returns the executable, building it if necessary. A build takes seconds, or minutes if the
    * runtime must be downloaded first. Rejects with UNAVAILABLE if that download fails.
    */
-  get(platform: Platform): Promise<ProgramFile>;
+  get(platform: Platform): Promise<ExecutableFile>;
 }
 
 /** The daemon's resource usage and event loop delay. */
@@ -34,7 +34,7 @@ export interface ProcessUsage {
   readonly eventLoopDelayP99Seconds?: number;
 }
 
-export interface OwnProcess {
+export interface ProcessMonitor {
   /** The machine's memory, or the limit of this process's container or service if that is lower. */
   readonly memoryBytesMax: number;
   /** Returns the current usage. The first call starts event loop monitoring. */
@@ -92,7 +92,7 @@ export interface ConsoleFiles {
 
 /** A connection to a Muster subprocess that outlives the daemon. */
 export interface DetachedProcess<To, From> {
-  tell(message: To): void;
+  send(message: To): void;
   /** Sends the final message. It is delivered even if the process was suspended with SIGSTOP. */
   end(message: To): void;
   /**

@@ -4,11 +4,11 @@
  */
 import { readFileSync } from 'node:fs';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
-import { defectOf } from '../errors.ts';
+import { uncaughtErrorLogEntry } from '../errors.ts';
 import { usableMemoryBytes } from '../linux/process-limits.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Log } from '../ports/log.ts';
-import type { OwnProcess, ProcessUsage } from '../ports/process.ts';
+import type { ProcessMonitor, ProcessUsage } from '../ports/process.ts';
 
 const checkMs = 15_000;
 /**
@@ -58,8 +58,8 @@ function heapBytes(): number {
  * Logs uncaught exceptions and unhandled rejections instead of exiting. Each one is a bug, but it
  * should fail only the operation involved and not the node's tasks, servers or cluster.
  */
-export function survive(log: Pick<Log, 'error'>): void {
-  const logError = (error: unknown) => log.error(...defectOf(error));
+export function logUncaughtErrors(log: Pick<Log, 'error'>): void {
+  const logError = (error: unknown) => log.error(...uncaughtErrorLogEntry(error));
   process.on('uncaughtException', logError);
   process.on('unhandledRejection', logError);
 }
@@ -87,7 +87,7 @@ const endMs = 2000;
  * Call after shutdown. Forces an exit if a leaked handle keeps the process alive for longer than
  * `endMs`.
  */
-export function endSoon(log: Log & { flush(): void }): void {
+export function forceExitAfterShutdown(log: Log & { flush(): void }): void {
   log.flush();
   const end = () => {
     const kept = process.getActiveResourcesInfo();
@@ -104,7 +104,7 @@ export function endSoon(log: Log & { flush(): void }): void {
 const resolutionMs = 20;
 
 /** Reads this process's usage through the Node.js APIs. */
-export class NodeProcess implements OwnProcess {
+export class NodeProcess implements ProcessMonitor {
   readonly memoryBytesMax = usableMemoryBytes();
   #delay: ReturnType<typeof monitorEventLoopDelay> | undefined;
 

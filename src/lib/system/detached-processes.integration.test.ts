@@ -47,7 +47,7 @@ for (const kind of ['gw', 'mem'] as const) {
       () => report.resolve('the connection closed'),
     );
     // The message handler throws when it reads a property of null.
-    child.tell(null);
+    child.send(null);
     assert.match(String(await report.promise), /TypeError/);
     const found = await processes.find();
     for (const each of found) each.release();

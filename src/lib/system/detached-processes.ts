@@ -13,7 +13,7 @@ import { MusterError } from '../errors.ts';
 import { longRunningEnvironment, subprocessArguments } from '../executable.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { DetachedProcess, DetachedProcesses, UncaughtErrorReport } from '../ports/process.ts';
-import { survive } from './current-process.ts';
+import { logUncaughtErrors } from './current-process.ts';
 import { sendSignal } from './process-table.ts';
 
 /**
@@ -110,7 +110,7 @@ export function detachedProcesses<To, From>(
  * Runs in a detached process and accepts connections from daemons. Resolves when the process should
  * exit: `ended` has resolved, or its socket has been deleted.
  */
-export async function outliveDaemon(
+export async function serveDaemonConnections(
   home: string,
   kind: Kind,
   clock: Clock,
@@ -130,7 +130,7 @@ export async function outliveDaemon(
   await once(server.listen(path), 'listening');
   await chmod(path, 0o600);
   // Not earlier: a process that fails to start must exit, because the daemon waits for that.
-  survive({
+  logUncaughtErrors({
     error(_message, fields) {
       const report: UncaughtErrorReport = {
         kind: 'uncaught_error',
@@ -164,7 +164,7 @@ async function attach<To, From>(path: string): Promise<DetachedProcess<To, From>
     const waking = setInterval(wake, wakeMs).unref();
     socket.on('close', () => clearInterval(waking));
     return {
-      tell: (message) => writeJsonLine(socket, message),
+      send: (message) => writeJsonLine(socket, message),
       end(message) {
         writeJsonLine(socket, message);
         wake();

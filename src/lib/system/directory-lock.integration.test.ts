@@ -6,7 +6,7 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { lockHome } from './directory-lock.ts';
+import { lockDataDirectory } from './directory-lock.ts';
 
 test('a node in another container keeps the lock while its socket accepts connections', async (t) => {
   const home = await mkdtemp(join(tmpdir(), 'muster-lock-'));
@@ -16,13 +16,13 @@ test('a node in another container keeps the lock while its socket accepts connec
   const other = createServer().listen(join(home, 'muster.sock'));
   t.after(() => other.close());
   await once(other, 'listening');
-  await assert.rejects(lockHome(home), {
+  await assert.rejects(lockDataDirectory(home), {
     code: 'CONFLICT',
     details: 'the daemon runs in another container',
   });
 
   other.close();
   await once(other, 'close');
-  const unlock = await lockHome(home);
+  const unlock = await lockDataDirectory(home);
   await unlock();
 });

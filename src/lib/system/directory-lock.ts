@@ -18,7 +18,7 @@ const triesMax = 10;
  * pid and start time, so a stale lock is detected even if the pid has been reused. Rejects with
  * CONFLICT if another daemon is running.
  */
-export async function lockHome(home: string): Promise<() => Promise<void>> {
+export async function lockDataDirectory(home: string): Promise<() => Promise<void>> {
   const path = join(home, lockFileName);
   const temporary = `${path}.${process.pid}`;
   const bootId = await readBootId();
@@ -54,7 +54,7 @@ async function tryLink(from: string, to: string): Promise<boolean> {
 
 async function readOwner(path: string): Promise<ProcessIdentity | undefined> {
   try {
-    // Written by `lockHome`, in a directory that only this user can write to.
+    // Written by `lockDataDirectory`, in a directory that only this user can write to.
     return JSON.parse(await readFile(path, 'utf8')) as ProcessIdentity;
   } catch {
     return undefined;

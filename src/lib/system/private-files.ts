@@ -46,7 +46,7 @@ export async function readPrivateFile(path: string): Promise<string | undefined>
 }
 
 /** Returns the hex secret stored at `path`, creating it if necessary. */
-export async function ownSecret(path: string, random: RandomSource): Promise<string> {
+export async function readOrCreateSecret(path: string, random: RandomSource): Promise<string> {
   const existing = (await readPrivateFile(path))?.trim();
   if (existing !== undefined && existing !== '') return existing;
   const secret = toHex(random.bytes(secretBytes));

@@ -11,7 +11,7 @@ import { MusterError } from '../errors.ts';
  * Returns the user that this process runs as, or a fallback if it has no passwd entry, as in a
  * container.
  */
-export function ownAccount(): {
+export function currentUnixAccount(): {
   readonly username: string;
   readonly homedir: string;
   readonly shell: string;

@@ -7,7 +7,7 @@ import type { ControllerEndpoints } from '../../platform/controller/module.ts';
 import { cappedCaller, requireRole } from '../../platform/http/api/caller.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';
-import { lifeOf } from '../../platform/http/streams.ts';
+import { requestAbortSignal } from '../../platform/http/streams.ts';
 import type { ToolContext } from './tools.ts';
 
 const path = '/mcp';
@@ -44,7 +44,7 @@ export function mcpRoutes(
       const { query, body, raw } = request;
       const caller = cappedCaller(request.caller, query.role ?? 'operator');
       requireRole(caller, 'viewer');
-      const signal = lifeOf(reply, stopping);
+      const signal = requestAbortSignal(reply, stopping);
       const mcpRequest = new Request(`https://${raw.headers.host ?? 'localhost'}${path}`, {
         method: 'POST',
         headers: headersOf(raw.rawHeaders),
@@ -57,7 +57,7 @@ export function mcpRoutes(
         caller,
         log,
         life: signal,
-        ask: (at, input) => endpoints.ask(at, input, { caller, life: () => signal }),
+        callEndpoint: (at, input) => endpoints.invoke(at, input, { caller, life: () => signal }),
       };
       const response = await serveMcp(mcpRequest, body, context, version);
       reply.code(response.status).headers(Object.fromEntries(response.headers));

@@ -16,7 +16,7 @@ import {
 import { outputTail, TestWorker } from '../../daemon/testing/worker.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Caller } from '../../platform/http/api/caller.ts';
-import { askedBy } from '../../platform/http/api/handlers.ts';
+import { contextForCaller } from '../../platform/http/api/handlers.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
 import { lines } from './tools.ts';
 
@@ -179,10 +179,10 @@ test('a viewer can neither list nor call tools that make changes', async () => {
 test('a scoped API key lists only the tools in its scopes', async () => {
   const keySpec = { name: 'metrics-only', role: 'operator', scopes: ['nodes'] } as const;
   const { endpoints: answers } = cluster;
-  const { key } = await answers.ask(
+  const { key } = await answers.invoke(
     'POST /keys',
     { ...keySpec, scopes: ['nodes'] },
-    askedBy(admin),
+    contextForCaller(admin),
   );
   const names = (await (await assistant(key)).listTools()).tools.map(({ name }) => name);
   assert.deepEqual(names, ['list_nodes', 'show_node', 'list_gpus', 'node_metrics']);

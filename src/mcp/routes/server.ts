@@ -11,7 +11,7 @@ import {
 } from '@modelcontextprotocol/server';
 import { hasRole } from '../../accounts/model/roles.ts';
 import { toMusterError } from '../../lib/errors.ts';
-import { mayUse } from '../../platform/http/api/caller.ts';
+import { hasScopeFor } from '../../platform/http/api/caller.ts';
 import { allTools, errorLine, type Tool, type ToolContext } from './tools.ts';
 
 const instructions =
@@ -31,7 +31,7 @@ function createServer(context: ToolContext, version: string): McpServer {
   const server = new McpServer({ name: 'muster', version }, { instructions });
   const { role } = context.caller.principal;
   const tools = compiledTools.filter(
-    ({ needs, tag }) => hasRole(role, needs) && mayUse(context.caller, tag),
+    ({ needs, tag }) => hasRole(role, needs) && hasScopeFor(context.caller, tag),
   );
   for (const tool of tools) register(server, tool, context);
   const toolsByName = new Map(tools.map((tool) => [tool.name, tool]));

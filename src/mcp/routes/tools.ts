@@ -8,7 +8,7 @@ import type { Log } from '../../lib/ports/log.ts';
 import { printable } from '../../lib/printable.ts';
 import { type Static, type TSchema, Type } from '../../lib/schema.ts';
 import { eventKinds } from '../../observability/events/model/event-log.ts';
-import type { KnownCaller } from '../../platform/http/api/caller.ts';
+import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
 import type { OutputStreamName } from '../../tasks/api/logs.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
@@ -18,7 +18,7 @@ import type { TaskOperations } from '../../tasks/controller/tasks.ts';
 import { TaskSpec } from '../../tasks/model/spec.ts';
 import { isTerminal, taskStates } from '../../tasks/model/states.ts';
 
-export const Nothing = Type.Object({}, closed);
+export const NoToolArguments = Type.Object({}, closed);
 
 const nodeField = Type.String({
   minLength: 1,
@@ -56,8 +56,8 @@ const clusterStatus = readOnlyTool({
     'Returns a cluster summary: node and task counts by state, total and reserved CPUs, memory and GPUs, ' +
     'and open alerts. A good first call.',
   tag: 'cluster',
-  input: Nothing,
-  run: async ({ ask }) => [json(await ask('GET /status', {}))],
+  input: NoToolArguments,
+  run: async ({ callEndpoint: ask }) => [json(await ask('GET /status', {}))],
 });
 
 const listEvents = readOnlyTool({
@@ -78,7 +78,7 @@ const listEvents = readOnlyTool({
     },
     closed,
   ),
-  run: async ({ ask }, { limit = eventsDefault, ...kind }) => [
+  run: async ({ callEndpoint: ask }, { limit = eventsDefault, ...kind }) => [
     json({ events: await ask('GET /events', { limit, ...kind }) }),
   ],
 });
@@ -94,7 +94,7 @@ const listNodes = readOnlyTool({
     '`cause` explains why a node is not online.',
   tag: 'nodes',
   input: Type.Object({ state: Type.Optional(Type.Enum([...nodeStates])), ...pageFields }, closed),
-  run: async ({ ask }, query) => {
+  run: async ({ callEndpoint: ask }, query) => {
     const { items: nodes, total } = await ask('GET /nodes', withPageSize(query));
     return [json({ total, nodes })];
   },
@@ -108,7 +108,7 @@ const showNode = readOnlyTool({
     'detected tools and current status.',
   tag: 'nodes',
   input: Type.Object({ node: nodeField }, closed),
-  run: async ({ ask }, { node }) => [json(await ask('GET /nodes/:id', { id: node }))],
+  run: async ({ callEndpoint: ask }, { node }) => [json(await ask('GET /nodes/:id', { id: node }))],
 });
 
 const listGpus = readOnlyTool({
@@ -119,7 +119,7 @@ const listGpus = readOnlyTool({
     'PCIe bottleneck and, for an unusable GPU, the reason.',
   tag: 'nodes',
   input: Type.Object({ node: Type.Optional(nodeField), ...pageFields }, closed),
-  run: async ({ ask }, query) => {
+  run: async ({ callEndpoint: ask }, query) => {
     const { items: gpus, total } = await ask('GET /gpus', withPageSize(query));
     return [json({ total, gpus })];
   },
@@ -141,7 +141,7 @@ const nodeMetrics = readOnlyTool({
     },
     closed,
   ),
-  run: async ({ ask }, { node: id, minutes = minutesDefault }) => {
+  run: async ({ callEndpoint: ask }, { node: id, minutes = minutesDefault }) => {
     const { node, metrics, loads, recent } = await ask('GET /nodes/:id/metrics', { id });
     const last = summaries(recent, minutes * minuteMs);
     return [json({ node, now: metrics, task_loads: loads, minutes, series: last })];
@@ -184,7 +184,7 @@ const listTasks = readOnlyTool({
     },
     closed,
   ),
-  run: async ({ ask }, { states: query = [], ...others }) => {
+  run: async ({ callEndpoint: ask }, { states: query = [], ...others }) => {
     const state = query.length === 0 ? {} : { state: query.join(',') };
     const { items, total } = await ask('GET /tasks', withPageSize({ ...others, ...state }));
     return [json({ total, tasks: items.map(taskSummary) })];
@@ -203,7 +203,7 @@ const showTask = readOnlyTool({
   description: 'Returns the spec, state, reason, attempts and resource usage of one task.',
   tag: 'tasks',
   input: Type.Object({ task: taskField }, closed),
-  run: async ({ ask }, { task }) => [
+  run: async ({ callEndpoint: ask }, { task }) => [
     json(withoutSecrets(await ask('GET /tasks/:id', { id: task }))),
   ],
 });
@@ -215,7 +215,9 @@ const explainTask = readOnlyTool({
     'Explains why a task is not running yet: the scheduling rules that each node passes or fails.',
   tag: 'tasks',
   input: Type.Object({ task: taskField }, closed),
-  run: async ({ ask }, { task }) => [json(await ask('GET /tasks/:id/why', { id: task }))],
+  run: async ({ callEndpoint: ask }, { task }) => [
+    json(await ask('GET /tasks/:id/why', { id: task })),
+  ],
 });
 
 const taskOutput = readOnlyTool({
@@ -338,7 +340,7 @@ const cancelTask = tool({
   effect: 'destroys',
   input: Type.Object({ task: taskField }, closed),
   run: async (context, { task }) =>
-    await taskTexts(context, await context.ask('POST /tasks/:id/cancel', { id: task })),
+    await taskTexts(context, await context.callEndpoint('POST /tasks/:id/cancel', { id: task })),
 });
 
 const retryTask = tool({
@@ -357,7 +359,7 @@ const retryTask = tool({
 
 async function waitAndReport(context: ToolContext, id: string, seconds = waitSecondsDefault) {
   const query = { id, timeout_ms: seconds * 1000 };
-  return await taskTexts(context, await context.ask('GET /tasks/:id/wait', query));
+  return await taskTexts(context, await context.callEndpoint('GET /tasks/:id/wait', query));
 }
 
 /** All tools, in the order in which they are listed to assistants. */
@@ -433,9 +435,9 @@ async function taskTexts(context: ToolContext, task: TaskView): Promise<readonly
 /** The dependencies of a tool for one request. */
 export interface ToolContext {
   readonly operations: { readonly tasks: TaskOperations; readonly logs: LogOperations };
-  readonly caller: KnownCaller;
+  readonly caller: AuthenticatedCaller;
   /** Calls an API endpoint with the caller's permissions. */
-  ask<Where extends Route>(at: Where, input: InputOf<Where>): Promise<OutputOf<Where>>;
+  callEndpoint<Where extends Route>(at: Where, input: InputOf<Where>): Promise<OutputOf<Where>>;
   readonly log: Log;
   /** Aborts when the client disconnects. */
   readonly life: AbortSignal;

@@ -45,7 +45,7 @@ export async function read(
   { offset, length }: { readonly offset?: number; readonly length?: number },
 ): Promise<void> {
   const { memory } = await cli.client();
-  for await (const chunk of memory.readPieces(handle, offset, length)) await cli.out.write(chunk);
+  for await (const chunk of memory.readChunks(handle, offset, length)) await cli.out.write(chunk);
 }
 
 interface RegionRow {

@@ -47,7 +47,7 @@ export function define(program: MusterCommand, run: Run): void {
 
   leaf(mem, 'list', 'list regions with their owners and nodes', [
     ['muster mem list', 'handles are visible only to owners and operators'],
-  ]).guestAction(run(async () => (await actions()).list));
+  ]).remoteAction(run(async () => (await actions()).list));
 
   leaf(mem, 'stat <handle>', 'show a region’s size and lease', [
     ['muster mem stat HANDLE', 'includes your permissions'],

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MusterError } from '../../lib/errors.ts';
-import { Memory, namedByHandles } from './memory.ts';
+import { addressableNodes, Memory } from './memory.ts';
 
 type MemoryDeps = ConstructorParameters<typeof Memory>[0];
 type MemoryList = ReturnType<Memory['operations']>['list'];
@@ -15,7 +15,7 @@ test("a node cannot take over another node's regions with a colliding id prefix"
     { id: 'abce04', joinedAt: 4 },
   ];
   assert.deepEqual(
-    namedByHandles(nodes).map(({ id }) => id),
+    addressableNodes(nodes).map(({ id }) => id),
     ['abcd02', 'abce04'],
   );
 });

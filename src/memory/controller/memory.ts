@@ -12,9 +12,9 @@ import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { formatSize } from '../../lib/size.ts';
-import type { KnownCaller } from '../../platform/http/api/caller.ts';
+import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
-import type { AnswerTo } from '../../platform/link/api.ts';
+import type { LinkResponse } from '../../platform/link/api.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
@@ -22,7 +22,7 @@ import type { DispatcherView } from '../../tasks/controller/reconciler.ts';
 import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
 import type { memory as endpoints, MemoryAccessView } from '../api.ts';
 import { gpuKeyMin, parseHandle } from '../model/frames.ts';
-import { type ReplicaClaim, replicaMark } from '../model/replica-record.ts';
+import { type ReplicaClaim, replicaPrefix } from '../model/replica-record.ts';
 import type { ReplicaRecords } from './replica-records.ts';
 
 /** How long to wait for a failover. The backup normally takes over within a few seconds. */
@@ -37,7 +37,7 @@ interface MemoryDeps {
   readonly tasks: Pick<DispatcherView, 'task'>;
   readonly queue: Pick<Queue, 'nodes'>;
   readonly links: Pick<Links, 'request'>;
-  readonly identities: Pick<Identities, 'ofKey' | 'roleOfOwner'>;
+  readonly identities: Pick<Identities, 'findByKey' | 'roleOfOwner'>;
   readonly replicas: ReplicaRecords;
   readonly clock: Clock;
   record(nodeId: string): NodeRecord | undefined;
@@ -48,7 +48,7 @@ interface MemoryDeps {
 interface Found {
   readonly node: NodeStatus;
   readonly host: string;
-  readonly way: AnswerTo<'memory_access_request'>;
+  readonly way: LinkResponse<'memory_access_request'>;
 }
 
 /**
@@ -76,13 +76,13 @@ export class Memory {
   callerOf(
     { key, node_id: nodeId, name }: DataOf<'auth_request'>,
     at: string,
-  ): AnswerTo<'auth_request'> {
+  ): LinkResponse<'auth_request'> {
     const { identities, members } = this.#deps;
-    const primary = name?.startsWith(replicaMark) ? name.slice(replicaMark.length) : '';
+    const primary = name?.startsWith(replicaPrefix) ? name.slice(replicaPrefix.length) : '';
     if (name !== undefined && this.#deps.record(primary)?.state === 'active') return { name };
     if (name !== undefined && hasRole(roleOfAnyOwner(name, identities, members()), 'submitter'))
       return { name };
-    const identity = key === undefined ? undefined : identities.ofKey(key);
+    const identity = key === undefined ? undefined : identities.findByKey(key);
     const isInScope = identity?.scopes === undefined || scopesAllow(identity.scopes, 'memory');
     if (identity && isInScope && hasRole(identity.role, 'submitter')) {
       const owner = `key:${identity.name}`;
@@ -111,7 +111,7 @@ export class Memory {
    * Returns the address of the memory server that holds a region, or that has capacity for a new
    * one.
    */
-  async placeFor({
+  async routeFor({
     node,
     size_bytes: size,
     handle,
@@ -150,7 +150,7 @@ export class Memory {
     else if (record.primary !== nodeId) throw notPrimary();
     const { epoch, owner } = record ?? { epoch: 0, owner: named };
     const others = this.#nodes().filter(({ id }) => id !== nodeId);
-    const principal = `${replicaMark}${nodeId}\n${handle}\n${epoch}\n${owner}`;
+    const principal = `${replicaPrefix}${nodeId}\n${handle}\n${epoch}\n${owner}`;
     const found = await this.#byFreeCapacity(mostFree(others, freeBytes), { principal, handle });
     const best = found.find(({ way }) => way.holding !== undefined);
     if (best !== undefined && freeCapacity(best) >= size) return this.#accessTo(best);
@@ -184,7 +184,7 @@ export class Memory {
 
   /** Returns the online nodes that can hold regions. */
   #nodes(): readonly NodeStatus[] {
-    return namedByHandles(this.#deps.queue.nodes()).filter(({ state }) => state === 'online');
+    return addressableNodes(this.#deps.queue.nodes()).filter(({ state }) => state === 'online');
   }
 
   #accessTo({ node, host, way: { port, ticket } }: Found): MemoryAccessView {
@@ -215,7 +215,7 @@ export class Memory {
     const isCandidate = ({ id }: NodeStatus) => only === null || only.id === id;
     const query = { principal, ...(isGpu && { is_gpu: true }) };
     if (handle !== null) {
-      const named = namedByHandles(this.#deps.queue.nodes()).filter(isCandidate);
+      const named = addressableNodes(this.#deps.queue.nodes()).filter(isCandidate);
       const home = named.find(({ id }) => id.startsWith(handle.slice(0, 4)));
       return await this.#findAt(home, query);
     }
@@ -381,7 +381,7 @@ export class Memory {
  * id, and a node can choose its id. If prefixes collide, only the node that joined first may hold
  * regions, even while it is offline.
  */
-export function namedByHandles<Node extends Pick<NodeStatus, 'id' | 'joinedAt'>>(
+export function addressableNodes<Node extends Pick<NodeStatus, 'id' | 'joinedAt'>>(
   nodes: readonly Node[],
 ): readonly Node[] {
   const named = new Map<string, Node>();
@@ -393,7 +393,7 @@ export function namedByHandles<Node extends Pick<NodeStatus, 'id' | 'joinedAt'>>
   return [...named.values()];
 }
 
-function maySee({ principal }: KnownCaller, owner: string | null): boolean {
+function maySee({ principal }: AuthenticatedCaller, owner: string | null): boolean {
   return principal.actor === owner || hasRole(principal.role, 'operator');
 }
 

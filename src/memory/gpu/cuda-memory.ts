@@ -1,7 +1,7 @@
 /** Region storage in GPU memory, through the CUDA driver API. */
 import { dlopen } from 'bun:ffi';
 import { MusterError } from '../../lib/errors.ts';
-import type { FarBytes, FarMemory } from '../model/region-memory.ts';
+import type { DeviceBuffer, DeviceMemory } from '../model/region-memory.ts';
 
 /** CUresult (cuda.h). */
 const success = 0;
@@ -32,7 +32,7 @@ type Driver = ReturnType<typeof openDriver>;
  * The memory of one NVIDIA GPU. Driver calls can block, hang or crash, so use this only in a
  * dedicated process.
  */
-export class CudaMemory implements FarMemory {
+export class CudaMemory implements DeviceMemory {
   readonly #driver: Driver;
   /** The code of the first failed call. The GPU is not used after that. */
   #failure: number | null = null;
@@ -93,7 +93,7 @@ export class CudaMemory implements FarMemory {
     return Math.max(0, Number(free[0]) - Number(total[0]) * reservedShare);
   }
 
-  take(size: number): FarBytes | null {
+  take(size: number): DeviceBuffer | null {
     if (this.#failure !== null) return null;
     const driver = this.#driver;
     const pointer = new BigUint64Array(1);

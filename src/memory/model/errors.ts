@@ -3,7 +3,7 @@ import { limits } from '../../lib/limits.ts';
 import { type Allocation, leases, memoryErrors } from './frames.ts';
 
 /** The default text for each error code. */
-export const usualTexts: Readonly<Partial<Record<number, string>>> = {
+export const defaultErrorTexts: Readonly<Partial<Record<number, string>>> = {
   [memoryErrors.NOMEM]: 'not enough lendable memory on this node',
   [memoryErrors.INVALID]: 'invalid request',
   [memoryErrors.CORRUPT]: 'the region is corrupt on disk and its content is lost: free the region',
@@ -25,7 +25,7 @@ export const processTexts: Readonly<Partial<Record<number, string>>> = {
 };
 
 /** Returns the text for a failed ALLOC or REALLOC, or undefined if the default text applies. */
-export function problemOf(
+export function allocationErrorText(
   code: number,
   allocation: Allocation,
   name: string | null,
@@ -47,34 +47,35 @@ function invalidAllocationText({ size, lease, seconds }: Allocation): string {
   return 'the lease must be 0 (connection), 1 (timed) or 2 (until freed)';
 }
 
-export const notBoth = 'a region cannot be both persistent and replicated: choose one';
-export const notFar = 'a region in GPU memory cannot be persistent or replicated';
-export const notOnGpu =
+export const persistentAndReplicatedText =
+  'a region cannot be both persistent and replicated: choose one';
+export const gpuNotDurableText = 'a region in GPU memory cannot be persistent or replicated';
+export const gpuRequirementsText =
   'GPU memory requires AUTH with an API key and lease 1 or 2, and cannot be allocated in a BATCH';
 const anonymousLeaseText =
   'send AUTH first: without authentication, a region cannot outlive its connection';
-export const tooFar =
+export const forwardTooLargeText =
   'the region is on another node: forwarded reads and writes are limited to 1 MiB';
-export const notWhom =
+export const invalidGrantText =
   'a grant needs rights 0 (none), 1 (read), 2 (write) or 3 (both), and a name such as user:anna or key:ci';
-export const notStored =
+export const storeFailedText =
   'the change was not persisted: the disk is full or not writable; it may stay visible until a reboot';
-export const notCopied =
+export const noBackupCapacityText =
   'no other node has capacity for a backup: allocate the region with one replica instead';
-export const notKnown =
+export const outcomeUnknownText =
   'the backup is unreachable and the cluster is not responding: the request may have taken effect';
 /** The texts for replication errors other than lack of capacity. */
-export const copyTexts: Readonly<Partial<Record<number, string>>> = {
-  [memoryErrors.TIMEOUT]: notKnown,
+export const replicationErrorTexts: Readonly<Partial<Record<number, string>>> = {
+  [memoryErrors.TIMEOUT]: outcomeUnknownText,
   [memoryErrors.DENIED]:
     'the cluster has no record of this client on this node: reconnect with an API key or a new ticket',
 };
-export const lost =
+export const gpuLostText =
   'the GPU that held this region was reset or removed, and the content is lost: free the region';
-export const gone =
+export const regionsLostText =
   'region not found: this node lost its regions because its memory process exited or its disk failed';
-export const notBack = 'the region is being loaded from disk or resized: try again shortly';
-export const notLong = 'a region larger than 64 KiB cannot be resized in a BATCH';
+export const regionBusyText = 'the region is being loaded from disk or resized: try again shortly';
+export const batchResizeText = 'a region larger than 64 KiB cannot be resized in a BATCH';
 const noSpaceText = 'not enough lendable memory or disk space on this node';
-export const notLetIn =
+export const invalidKeyText =
   'the API key is invalid or not allowed to use memory: it needs the submitter role';

@@ -6,21 +6,21 @@ import * as fc from '../../../tests/support/properties.ts';
 import {
   commands,
   decodeAllocation,
-  decodeFacts,
+  decodeErrorPayload,
   decodeGrant,
-  decodeMemoryFacts,
-  decodeRefusal,
+  decodeMemoryStats,
+  decodeRegionInfo,
   decodeSpawn,
   encodeAllocation,
-  encodeFacts,
+  encodeErrorPayload,
   encodeFrame,
   encodeGpu,
   encodeGrant,
-  encodeMemoryFacts,
+  encodeMemoryStats,
   encodeOutput,
   encodeProcessState,
   encodeRead,
-  encodeRefusal,
+  encodeRegionInfo,
   encodeSpawn,
   encodeWords,
   encodeWrite,
@@ -112,7 +112,7 @@ const frames: Readonly<Record<string, Uint8Array>> = {
   'LIST 7': encodeFrame({ command: commands.LIST, requestId: 7 }, Buffer.alloc(4)),
   'OK 7 to LIST: one region': encodeFrame(
     { command: commands.OK, requestId: 7 },
-    Buffer.concat([Buffer.alloc(4), encodeFacts({ ...region, handle, rights: all })]),
+    Buffer.concat([Buffer.alloc(4), encodeRegionInfo({ ...region, handle, rights: all })]),
   ),
   'WRITE 7: hello at 16': encodeFrame(
     { command: commands.WRITE, ...withHandle },
@@ -135,19 +135,19 @@ const frames: Readonly<Record<string, Uint8Array>> = {
   'STAT 7 of a region': encodeFrame({ command: commands.STAT, ...withHandle }),
   'OK 7 to STAT of a region': encodeFrame(
     { command: commands.OK, ...withHandle },
-    encodeFacts({ ...region, handle, rights: all }),
+    encodeRegionInfo({ ...region, handle, rights: all }),
   ),
   'OK 7 to STAT of a region that survives a reboot': encodeFrame(
     { command: commands.OK, ...withHandle },
-    encodeFacts({ ...region, handle, rights: all, isPersistent: true }),
+    encodeRegionInfo({ ...region, handle, rights: all, isPersistent: true }),
   ),
   'OK 7 to STAT: on two machines, one of which is missing': encodeFrame(
     { command: commands.OK, ...withHandle },
-    encodeFacts({ ...region, handle, rights: all, replicas: 2 }),
+    encodeRegionInfo({ ...region, handle, rights: all, replicas: 2 }),
   ),
   'OK 7 to STAT without a handle': encodeFrame(
     { command: commands.OK, requestId: 7 },
-    encodeMemoryFacts({
+    encodeMemoryStats({
       lentBytes: 2 ** 33,
       usedBytes: 4096,
       regions: 2,
@@ -205,7 +205,7 @@ const frames: Readonly<Record<string, Uint8Array>> = {
   'ROUTE_REQUEST 7 for a region': encodeFrame({ command: commands.ROUTE_REQUEST, ...withHandle }),
   'ERROR 7: DENIED': encodeFrame(
     { command: commands.ERROR, ...withHandle },
-    encodeRefusal({ code: memoryErrors.DENIED, text: 'not yours' }),
+    encodeErrorPayload({ code: memoryErrors.DENIED, text: 'not yours' }),
   ),
 };
 
@@ -274,7 +274,7 @@ test('encoding and decoding round-trip', () => {
         assert.equal(frame.length, headerBytes);
         assert.deepEqual(readHeader(viewOf(frame), 0), head);
         assert.deepEqual(parseHandle(handleText(head.handle)), head.handle);
-        assert.deepEqual(decodeFacts(Buffer.concat(regions.map(encodeFacts))), regions);
+        assert.deepEqual(decodeRegionInfo(Buffer.concat(regions.map(encodeRegionInfo))), regions);
         const allocation = {
           size: anySize,
           seconds,
@@ -288,7 +288,7 @@ test('encoding and decoding round-trip', () => {
         const grant = { rights: 3, whom: `user:${anyLabel}` };
         assert.deepEqual(decodeGrant(encodeGrant(grant)), grant);
         const errorPayload = { code: -7, text: anyLabel };
-        assert.deepEqual(decodeRefusal(encodeRefusal(errorPayload)), errorPayload);
+        assert.deepEqual(decodeErrorPayload(encodeErrorPayload(errorPayload)), errorPayload);
         const node = {
           lentBytes: anySize,
           usedBytes: seconds,
@@ -296,21 +296,21 @@ test('encoding and decoding round-trip', () => {
           ownBytes: anySize,
           ownBytesMax: anySize,
         };
-        assert.deepEqual(decodeMemoryFacts(encodeMemoryFacts(node)), node);
+        assert.deepEqual(decodeMemoryStats(encodeMemoryStats(node)), node);
       },
     ),
   );
 });
 
 test('truncated payloads and invalid handles are rejected', () => {
-  const entry = encodeFacts({ ...region, handle, rights: all });
-  assert.equal(decodeFacts(entry.subarray(0, -1)), null);
-  assert.equal(decodeFacts(entry.subarray(0, 5)), null);
+  const entry = encodeRegionInfo({ ...region, handle, rights: all });
+  assert.equal(decodeRegionInfo(entry.subarray(0, -1)), null);
+  assert.equal(decodeRegionInfo(entry.subarray(0, 5)), null);
   assert.deepEqual(decodeSpawn(encodeSpawn(spawned)), spawned);
   assert.equal(decodeSpawn(encodeSpawn(spawned).subarray(0, -1)), null);
   assert.equal(decodeSpawn(encodeSpawn({ ...spawned, command: [] })), null);
   const short = new Uint8Array(5);
-  const decoders = [decodeAllocation, decodeMemoryFacts, decodeRefusal];
+  const decoders = [decodeAllocation, decodeMemoryStats, decodeErrorPayload];
   assert.deepEqual(
     decoders.map((decode) => decode(short)),
     [null, null, null],

@@ -266,7 +266,7 @@ export function encodeWords(offset: number | null, ...words: readonly bigint[]):
 }
 
 /** The metadata of one region: the response to STAT, and each entry of LIST. */
-export interface RegionFacts {
+export interface RegionInfo {
   readonly handle: Handle;
   readonly size: number;
   /** Time left on a timed lease. 0 for other leases. */
@@ -289,7 +289,7 @@ const replicatedBit = 16;
 /** The region is replicated but has no backup in sync. */
 const degradedBit = 32;
 
-export function encodeFacts(info: RegionFacts): Uint8Array {
+export function encodeRegionInfo(info: RegionInfo): Uint8Array {
   return withTail(regionInfoBytes, info.label, (view) => {
     writeHandle(view, 0, info.handle);
     writeUint64(view, 8, info.size);
@@ -305,9 +305,9 @@ export function encodeFacts(info: RegionFacts): Uint8Array {
 }
 
 /** Decodes consecutive entries. Returns null if the last one is truncated. */
-export function decodeFacts(payload: Uint8Array): readonly RegionFacts[] | null {
+export function decodeRegionInfo(payload: Uint8Array): readonly RegionInfo[] | null {
   const view = viewOf(payload);
-  const found: RegionFacts[] = [];
+  const found: RegionInfo[] = [];
   for (let at = 0; at < payload.length; ) {
     if (at + regionInfoBytes > payload.length) return null;
     const end = at + regionInfoBytes + view.getUint8(at + 22);
@@ -331,7 +331,7 @@ export function decodeFacts(payload: Uint8Array): readonly RegionFacts[] | null 
 }
 
 /** The memory statistics of a node: the response to STAT without a handle. */
-export interface MemoryFacts {
+export interface MemoryStats {
   /** The memory that the node lends for regions. */
   readonly lentBytes: number;
   /** The memory used by all regions. */
@@ -343,7 +343,7 @@ export interface MemoryFacts {
 }
 const memoryStatsBytes = 40;
 
-export function encodeMemoryFacts(info: MemoryFacts): Uint8Array {
+export function encodeMemoryStats(info: MemoryStats): Uint8Array {
   const { lentBytes, usedBytes, regions, ownBytes, ownBytesMax } = info;
   return withTail(memoryStatsBytes, '', (view) => {
     const numbers = [lentBytes, usedBytes, regions, ownBytes, ownBytesMax];
@@ -351,7 +351,7 @@ export function encodeMemoryFacts(info: MemoryFacts): Uint8Array {
   });
 }
 
-export function decodeMemoryFacts(payload: Uint8Array): MemoryFacts | null {
+export function decodeMemoryStats(payload: Uint8Array): MemoryStats | null {
   if (payload.length < memoryStatsBytes) return null;
   const view = viewOf(payload);
   return {
@@ -418,7 +418,7 @@ export function encodeOutput(mayMoreCome: boolean, bytes: Uint8Array): Uint8Arra
 }
 
 /** The response to GPU_INFO. The fields match Ether's `ether_gpu_info_t`, in the same order. */
-export interface GpuFacts {
+export interface GpuInfoPayload {
   readonly index: number;
   readonly name: string;
   readonly totalBytes: number;
@@ -433,7 +433,7 @@ export interface GpuFacts {
 const gpuNameBytes = 256;
 const gpuInfoBytes = 4 + gpuNameBytes + 28;
 
-export function encodeGpu(gpu: GpuFacts): Uint8Array {
+export function encodeGpu(gpu: GpuInfoPayload): Uint8Array {
   return withTail(gpuInfoBytes, '', (view) => {
     view.setInt32(0, gpu.index);
     // The last byte stays zero to terminate the name.
@@ -449,20 +449,20 @@ export function encodeGpu(gpu: GpuFacts): Uint8Array {
 }
 
 /** The payload of an ERROR response in version 2. Version 1 errors have no payload. */
-export interface Refusal {
+export interface ErrorPayload {
   /** A value of `memoryErrors`. Later versions may add others. */
   readonly code: number;
   readonly text: string;
 }
 
-export function encodeRefusal({ code, text }: Refusal): Uint8Array {
+export function encodeErrorPayload({ code, text }: ErrorPayload): Uint8Array {
   return withTail(6, text, (view) => {
     view.setInt32(0, code);
     view.setUint16(4, view.byteLength - 6);
   });
 }
 
-export function decodeRefusal(payload: Uint8Array): Refusal | null {
+export function decodeErrorPayload(payload: Uint8Array): ErrorPayload | null {
   if (payload.length < 6) return null;
   const view = viewOf(payload);
   return { code: view.getInt32(0), text: decodeText(payload.subarray(6, 6 + view.getUint16(4))) };

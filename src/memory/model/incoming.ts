@@ -32,12 +32,12 @@ export class Incoming {
   }
 
   /** The number of bytes that this buffer holds. */
-  get keptBytes(): number {
-    return this.#held.length + this.left;
+  get bufferedBytes(): number {
+    return this.#held.length + this.unreadBytes;
   }
 
   /** The number of unread bytes in the current chunk. */
-  get left(): number {
+  get unreadBytes(): number {
     return this.#end - this.#at;
   }
 
@@ -48,15 +48,15 @@ export class Incoming {
 
   /** Adds the first `length` bytes of `chunk`. `view` must be a view of `chunk`. */
   add(chunk: Uint8Array, length: number, view: DataView): void {
-    if (this.left > 0) {
-      const all = joined(this.rest(this.left), chunk.subarray(0, length));
+    if (this.unreadBytes > 0) {
+      const all = joined(this.rest(this.unreadBytes), chunk.subarray(0, length));
       this.#replace(all, all.length, viewOf(all));
     } else this.#replace(chunk, length, view);
   }
 
   /** Copies the unread bytes, so that the caller can reuse the chunk's buffer. */
   keep(): void {
-    if (this.left === 0) this.#replace(empty, 0, emptyView);
+    if (this.unreadBytes === 0) this.#replace(empty, 0, emptyView);
     else {
       const unread = copyOf(this.#chunk, this.#at, this.#end);
       this.#replace(unread, unread.length, viewOf(unread));
@@ -72,7 +72,7 @@ export class Incoming {
 
   /** Discards up to `skipped` bytes. Returns whether any were discarded. */
   skip(): boolean {
-    const count = Math.min(this.left, this.skipped);
+    const count = Math.min(this.unreadBytes, this.skipped);
     this.skipped -= count;
     this.#at += count;
     return count > 0;
@@ -83,15 +83,15 @@ export class Incoming {
    * and returns false.
    */
   take(count: number): boolean {
-    if (this.#heldLength === 0 && this.left >= count) {
+    if (this.#heldLength === 0 && this.unreadBytes >= count) {
       this.bytes = this.#chunk;
       this.view = this.#chunkView;
       this.start = this.#at;
       this.#at += count;
       return true;
     }
-    if (this.left === 0) return false;
-    const taken = Math.min(this.left, count - this.#heldLength);
+    if (this.unreadBytes === 0) return false;
+    const taken = Math.min(this.unreadBytes, count - this.#heldLength);
     const length = this.#heldLength + taken;
     if (length > this.#held.length) {
       const held = new Uint8Array(Math.min(count, Math.max(firstHeldBytes, length * 2)));
@@ -119,7 +119,7 @@ export class Incoming {
 
   /** Like `take`, but does not consume or buffer anything. */
   peek(count: number): boolean {
-    if (this.isPartial || this.left < count) return false;
+    if (this.isPartial || this.unreadBytes < count) return false;
     this.bytes = this.#chunk;
     this.view = this.#chunkView;
     this.start = this.#at;

@@ -1,9 +1,9 @@
 /** The output buffers of memory protocol connections. */
 import { copyOf } from '../../lib/bytes.ts';
-import { usualTexts } from './errors.ts';
+import { defaultErrorTexts } from './errors.ts';
 import {
   commands,
-  encodeRefusal,
+  encodeErrorPayload,
   type Header,
   headerBytes,
   memoryErrors,
@@ -15,7 +15,7 @@ import { copyBytes, joined } from './incoming.ts';
 /**
  * Responses are coalesced up to this size. It is also the size limit for the response to a BATCH.
  */
-export const gatheredBytesMax = 1 << 20;
+export const responseBufferBytesMax = 1 << 20;
 /** Extra capacity for the responses without data that one batch can still produce at the limit. */
 const spareBytes = 1 << 20;
 const empty: Uint8Array = new Uint8Array(0);
@@ -23,8 +23,8 @@ const empty: Uint8Array = new Uint8Array(0);
 /**
  * Coalesces responses into one write. All sessions share one buffer, so each must leave it empty.
  */
-export class Answers {
-  readonly bytes = new Uint8Array(gatheredBytesMax + spareBytes);
+export class ResponseBuffer {
+  readonly bytes = new Uint8Array(responseBufferBytesMax + spareBytes);
   readonly view = viewOf(this.bytes);
   length = 0;
   /** Offset of the last response. */
@@ -58,14 +58,14 @@ export class Answers {
 
 /** The output of one connection. Buffers the bytes that the socket does not accept. */
 export class Outgoing {
-  readonly answers: Answers;
-  /** See `MemoryWire`. */
+  readonly answers: ResponseBuffer;
+  /** See `MemoryTransport`. */
   readonly #wire: { write(bytes: Uint8Array, length: number): number };
   #unsent = empty;
   /** Whether responses are being collected into the response to a BATCH. */
   isInBatch = false;
 
-  constructor(answers: Answers, wire: { write(bytes: Uint8Array, length: number): number }) {
+  constructor(answers: ResponseBuffer, wire: { write(bytes: Uint8Array, length: number): number }) {
     this.answers = answers;
     this.#wire = wire;
   }
@@ -75,7 +75,7 @@ export class Outgoing {
   }
 
   /** Whether the socket is applying backpressure. */
-  get isStuck(): boolean {
+  get hasBackpressure(): boolean {
     return this.#unsent.length > 0;
   }
 
@@ -87,7 +87,7 @@ export class Outgoing {
   }
 
   /** Sends a response whose payload is `length` bytes of `bytes`, starting at `start`. */
-  answer(
+  respond(
     head: Header,
     bytes: Uint8Array,
     command: number = commands.OK,
@@ -95,7 +95,7 @@ export class Outgoing {
     length = bytes.length,
   ): void {
     const { answers } = this;
-    if (!this.canAnswer(head, length)) return;
+    if (!this.canRespond(head, length)) return;
     this.reserve(headerBytes + length);
     answers.putHeader(head, command, length);
     if (length === 0) return;
@@ -111,15 +111,19 @@ export class Outgoing {
    * If a payload of this length does not fit in the current batch, sends an error and returns
    * false.
    */
-  canAnswer(head: Header, length: number): boolean {
-    if (!this.isInBatch || this.answers.length + length <= gatheredBytesMax) return true;
-    this.refuse(head, memoryErrors.OVERFLOW, 'the responses to a BATCH may total at most 1 MiB');
+  canRespond(head: Header, length: number): boolean {
+    if (!this.isInBatch || this.answers.length + length <= responseBufferBytesMax) return true;
+    this.respondError(
+      head,
+      memoryErrors.OVERFLOW,
+      'the responses to a BATCH may total at most 1 MiB',
+    );
     return false;
   }
 
   /** Sends an ERROR response. Version 1 cannot carry the code or the text. */
-  refuse(head: Header, code: number, text = usualTexts[code] ?? ''): void {
-    const payload = head.version === 1 ? empty : encodeRefusal({ code, text });
+  respondError(head: Header, code: number, text = defaultErrorTexts[code] ?? ''): void {
+    const payload = head.version === 1 ? empty : encodeErrorPayload({ code, text });
     this.reserve(headerBytes + payload.length);
     this.answers.putHeader(head, commands.ERROR, payload.length);
     this.answers.put(payload);

@@ -2,16 +2,16 @@
  * Tracks which regions are persistent and which of their changes still have to be written to disk.
  */
 import { copyOf } from '../../lib/bytes.ts';
-import type { RegionFacts } from './frames.ts';
+import type { RegionInfo } from './frames.ts';
 import type { PersistedRegionTable } from './region-table.ts';
 
 /** Persistent regions are stored in chunks of this size. */
-export const pieceBytes = 16 << 10;
+export const storedChunkBytes = 16 << 10;
 /** The chunk index that stands for a region's metadata. */
 const metadataChunk = -1;
 
 /** The stored metadata of a region. */
-export interface StoredRegion extends Pick<RegionFacts, 'size' | 'lease' | 'seconds' | 'label'> {
+export interface StoredRegion extends Pick<RegionInfo, 'size' | 'lease' | 'seconds' | 'label'> {
   readonly key: number;
   readonly owner: string;
   readonly grants: readonly (readonly [whom: string, rights: number])[];
@@ -118,7 +118,7 @@ interface Persistent {
 }
 
 /** A batch of changes that is being written to disk. */
-export interface Storing {
+export interface StoreBatch {
   readonly changes: readonly StoredChange[];
   /** Keys of freed regions. If there are any, `changes` is empty. */
   readonly freed: readonly number[];
@@ -165,37 +165,37 @@ export class PersistentRegions {
    */
   storeLeasesAgain(): void {
     for (const slot of this.#bySlot.keys())
-      if (this.#regions.isLeased(slot)) this.factsChanged(slot);
+      if (this.#regions.isLeased(slot)) this.metadataChanged(slot);
   }
 
-  factsChanged(slot: number): void {
+  metadataChanged(slot: number): void {
     if (this.#bySlot.has(slot)) this.changes.add(this.#keyOf(slot), metadataChunk);
   }
 
   changed(slot: number, offset: number, length: number): void {
     if (this.#bySlot.size === 0 || length === 0 || !this.#bySlot.has(slot)) return;
-    const last = Math.floor((offset + length - 1) / pieceBytes);
-    for (let piece = Math.floor(offset / pieceBytes); piece <= last; piece++)
+    const last = Math.floor((offset + length - 1) / storedChunkBytes);
+    for (let piece = Math.floor(offset / storedChunkBytes); piece <= last; piece++)
       this.changes.add(this.#keyOf(slot), piece);
   }
 
   /**
    * Records a resize. Truncated data must not reappear from disk, even if the region grows again.
    */
-  cut(slot: number, sizeBefore: number): void {
+  resized(slot: number, sizeBefore: number): void {
     const persistent = this.#bySlot.get(slot);
     if (!persistent) return;
     const size = this.#regions.sizeOf(slot);
     this.#bytes += size - sizeBefore;
     if (size >= sizeBefore) return;
     persistent.keptBytes = Math.min(persistent.keptBytes, size);
-    this.factsChanged(slot);
+    this.metadataChanged(slot);
     this.changes.postpone(this.#keyOf(slot));
     this.changed(slot, size - 1, 1);
   }
 
   /** Returns the next batch of at most `max` chunks, or null if nothing is dirty. */
-  nextToStore(max: number, now: number): Storing | null {
+  nextToStore(max: number, now: number): StoreBatch | null {
     const isFreed = ({ key }: DirtyChunk) => this.#slotOf(key) < 0;
     const taken = this.changes.take(max, (one, other) => isFreed(one) === isFreed(other));
     const [first] = taken;
@@ -210,7 +210,7 @@ export class PersistentRegions {
     const slot = this.#slotOf(key);
     const size = regions.sizeOf(slot);
     if (piece === metadataChunk) {
-      const { lease, seconds, label } = regions.factsOf(slot, null, now);
+      const { lease, seconds, label } = regions.infoOf(slot, null, now);
       const metadata = { key, owner: regions.ownerNameOf(slot) ?? '', size, lease, seconds, label };
       const persistent = this.#bySlot.get(slot);
       const keptBytes = persistent?.keptBytes ?? size;
@@ -219,11 +219,11 @@ export class PersistentRegions {
         { kind: 'region', region: { ...metadata, grants: regions.grantsOf(slot) }, keptBytes },
       ];
     }
-    const offset = piece * pieceBytes;
+    const offset = piece * storedChunkBytes;
     // The region has shrunk since this chunk changed.
     if (offset >= size) return [];
     const start = regions.memory.startOf(slot) + offset;
-    const end = start + Math.min(pieceBytes, size - offset);
+    const end = start + Math.min(storedChunkBytes, size - offset);
     const bytes = copyOf(regions.memory.bytesOf(slot), start, end);
     return [{ kind: 'piece', key, piece, bytes }];
   }

@@ -17,7 +17,7 @@ const firstSlots = 64;
 const none = 0xffffffff;
 
 /** Storage for one region: a slab address, a dedicated buffer or a device buffer. */
-export type Piece = number | Uint8Array | FarBytes;
+export type RegionStorage = number | Uint8Array | DeviceBuffer;
 
 /** An incremental copy of a large region into a buffer of a different size. */
 interface Move {
@@ -34,12 +34,12 @@ interface Move {
  */
 export class RegionMemory {
   /** The device that holds all regions. Undefined for host memory. */
-  readonly #device: FarMemory | undefined;
+  readonly #device: DeviceMemory | undefined;
   readonly #slabs = new Slabs();
   /** The slab address of each slot, or `none` if the region is not in a slab. */
   #slabAddresses = new Uint32Array(firstSlots);
   readonly #large = new Map<number, Uint8Array>();
-  readonly #deviceBuffers = new Map<number, FarBytes>();
+  readonly #deviceBuffers = new Map<number, DeviceBuffer>();
   #largeBytes = 0;
   /** Freed buffers that still have to be wiped from `doneBytes` onwards. */
   readonly #wipeQueue: { bytes: Uint8Array; doneBytes: number }[] = [];
@@ -50,12 +50,12 @@ export class RegionMemory {
   #syncWipeSteps = 0;
   readonly #moves = new Map<number, Move>();
 
-  constructor(source?: FarMemory) {
+  constructor(source?: DeviceMemory) {
     this.#device = source;
   }
 
   /** Whether the regions are in device memory, which only a driver can access. */
-  get areFar(): boolean {
+  get isDeviceMemory(): boolean {
     return this.#device !== undefined;
   }
 
@@ -66,11 +66,11 @@ export class RegionMemory {
 
   /** Returns how much more system memory a new region of this size would need. */
   growthFor(size: number): number {
-    return size > slabUnitBytesMax || this.areFar ? size : this.#slabs.growthFor(size);
+    return size > slabUnitBytesMax || this.isDeviceMemory ? size : this.#slabs.growthFor(size);
   }
 
-  /** Allocates storage to pass to `keep`. Returns null if the allocation fails. */
-  take(size: number): Piece | null {
+  /** Allocates storage to pass to `assign`. Returns null if the allocation fails. */
+  take(size: number): RegionStorage | null {
     if (this.#device) return this.#device.take(size);
     try {
       return size > slabUnitBytesMax ? new Uint8Array(size) : this.#slabs.take(size);
@@ -79,7 +79,7 @@ export class RegionMemory {
     }
   }
 
-  keep(slot: number, storage: Piece): void {
+  assign(slot: number, storage: RegionStorage): void {
     if (slot >= this.#slabAddresses.length) {
       const wider = new Uint32Array(this.#slabAddresses.length * 2);
       wider.set(this.#slabAddresses);
@@ -94,7 +94,7 @@ export class RegionMemory {
       return;
     }
     // The caller frees the slot's previous device buffer.
-    this.#largeBytes -= this.farOf(slot)?.length ?? 0;
+    this.#largeBytes -= this.deviceBufferOf(slot)?.length ?? 0;
     this.#deviceBuffers.set(slot, storage);
   }
 
@@ -102,8 +102,8 @@ export class RegionMemory {
    * Returns whether resizing from `size` to `newSize` synchronously would block other clients for
    * too long.
    */
-  isLong(slot: number, size: number, newSize: number): boolean {
-    if (this.areFar || size === newSize || Math.min(size, newSize) <= syncCopyBytesMax)
+  isSlowResize(slot: number, size: number, newSize: number): boolean {
+    if (this.isDeviceMemory || size === newSize || Math.min(size, newSize) <= syncCopyBytesMax)
       return false;
     return this.movedTo(slot) !== newSize;
   }
@@ -178,13 +178,13 @@ export class RegionMemory {
    * Resizes a region's storage and preserves its content. Returns 0 or a code from `memoryErrors`.
    */
   resize(slot: number, size: number, newSize: number): number {
-    const deviceBuffer = this.farOf(slot);
+    const deviceBuffer = this.deviceBufferOf(slot);
     const move = this.#moveOf(slot);
     if (move && this.movedTo(slot) === newSize) {
       this.#moves.delete(slot);
-      // `keep` counts it again.
+      // `assign` counts it again.
       this.#largeBytes -= newSize;
-      this.keep(slot, move.to);
+      this.assign(slot, move.to);
       this.#discard(none, move.from);
       return 0;
     }
@@ -194,21 +194,21 @@ export class RegionMemory {
     if (deviceBuffer !== null) {
       if (!isDeviceBuffer(storage)) return memoryErrors.NOMEM;
       const isCopied = storage.copy(deviceBuffer, length);
-      if (isCopied) this.keep(slot, storage);
+      if (isCopied) this.assign(slot, storage);
       (isCopied ? deviceBuffer : storage).free();
       return isCopied ? 0 : memoryErrors.CORRUPT;
     }
     const bytes = this.bytesOf(slot);
     const start = this.startOf(slot);
     const slabAddress = this.#slabAddresses[slot] ?? none;
-    this.keep(slot, storage);
+    this.assign(slot, storage);
     this.bytesOf(slot).set(bytes.subarray(start, start + length), this.startOf(slot));
     this.#discard(slabAddress, bytes);
     return 0;
   }
 
   free(slot: number): void {
-    const deviceBuffer = this.farOf(slot);
+    const deviceBuffer = this.deviceBufferOf(slot);
     const large = this.#large.get(slot);
     this.#large.delete(slot);
     if (deviceBuffer === null) this.#discard(this.#slabAddresses[slot] ?? none, large);
@@ -220,12 +220,12 @@ export class RegionMemory {
   }
 
   #discard(slabAddress: number, bytes: Uint8Array | undefined): void {
-    if (slabAddress !== none) this.#slabs.giveBack(slabAddress);
+    if (slabAddress !== none) this.#slabs.release(slabAddress);
     else if (bytes) this.#wipeQueue.push({ bytes, doneBytes: 0 });
   }
 
   /** Returns the region's device buffer, or null if the region is in host memory. */
-  farOf(slot: number): FarBytes | null {
+  deviceBufferOf(slot: number): DeviceBuffer | null {
     return this.#deviceBuffers.size === 0 ? null : (this.#deviceBuffers.get(slot) ?? null);
   }
 
@@ -284,7 +284,7 @@ export class RegionMemory {
    * Runs one wipe step for a waiting allocation. Returns false if nothing is left or the step
    * budget is used up.
    */
-  hurry(): boolean {
+  wipeNow(): boolean {
     this.#syncWipeSteps += 1;
     return this.#syncWipeSteps <= syncWipeStepsMax && this.#wipe();
   }
@@ -304,7 +304,7 @@ export class RegionMemory {
   }
 }
 
-function isDeviceBuffer(storage: Piece): storage is FarBytes {
+function isDeviceBuffer(storage: RegionStorage): storage is DeviceBuffer {
   return typeof storage === 'object' && !(storage instanceof Uint8Array);
 }
 
@@ -312,7 +312,7 @@ function isDeviceBuffer(storage: Piece): storage is FarBytes {
  * A buffer that only a driver can access, such as GPU memory. Methods return false if the content
  * is lost.
  */
-export interface FarBytes {
+export interface DeviceBuffer {
   readonly length: number;
   /** The device address. It is only meaningful to the driver. */
   readonly address: bigint;
@@ -320,12 +320,12 @@ export interface FarBytes {
   read(offset: number, into: Uint8Array): boolean;
   write(offset: number, from: Uint8Array): boolean;
   /** Copies the first `length` bytes of `from` within the device. */
-  copy(from: FarBytes, length: number): boolean;
+  copy(from: DeviceBuffer, length: number): boolean;
   /** Wipes and releases the buffer. */
   free(): void;
 }
 
-export interface FarMemory {
+export interface DeviceMemory {
   /** Allocates a zeroed buffer. Returns null if there is not enough free memory. */
-  take(size: number): FarBytes | null;
+  take(size: number): DeviceBuffer | null;
 }

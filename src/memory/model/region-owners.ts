@@ -40,14 +40,14 @@ export class RegionOwners {
    */
   newUser(name: string | null): RegionUser {
     this.#userCount = (this.#userCount + 1) >>> 0;
-    return { owner: this.take(name), number: this.#userCount, keys: [] };
+    return { owner: this.acquire(name), number: this.#userCount, keys: [] };
   }
 
   /** Sets the connection's identity after AUTH. The connection must not have any regions yet. */
   rename(user: RegionUser, name: string): void {
     const before = user.owner;
-    user.owner = this.take(name);
-    this.letGo(before);
+    user.owner = this.acquire(name);
+    this.release(before);
   }
 
   /**
@@ -55,14 +55,14 @@ export class RegionOwners {
    * @param from For a backup, the primary node. The backup is charged to that node, whichever owner
    *   it names.
    */
-  take(name: string | null, from: string | null = null): RegionOwner {
+  acquire(name: string | null, from: string | null = null): RegionOwner {
     const key = keyOf(name, from);
     const existing = key === null ? undefined : this.#byName.get(key);
     if (existing) {
       existing.uses += 1;
       return existing;
     }
-    const payer = from === null ? null : this.take(from);
+    const payer = from === null ? null : this.acquire(from);
     const number = this.#freeNumbers.pop() ?? this.#byNumber.length;
     const account = payer?.account ?? (name === null ? this.#anonymous : { bytes: 0 });
     const owner = { name, account, payer, number, uses: 1 };
@@ -71,14 +71,14 @@ export class RegionOwners {
     return owner;
   }
 
-  letGo(owner: RegionOwner): void {
+  release(owner: RegionOwner): void {
     owner.uses -= 1;
     if (owner.uses > 0) return;
     this.#byNumber[owner.number] = null;
     this.#freeNumbers.push(owner.number);
     const key = keyOf(owner.name, owner.payer?.name ?? null);
     if (key !== null) this.#byName.delete(key);
-    if (owner.payer !== null) this.letGo(owner.payer);
+    if (owner.payer !== null) this.release(owner.payer);
   }
 
   at(number: number): RegionOwner | null {

@@ -1,11 +1,11 @@
 /** The operations on regions that replication and persistence use. `Regions` implements them. */
 
-import type { Allocation, Handle, RegionFacts } from './frames.ts';
+import type { Allocation, Handle, RegionInfo } from './frames.ts';
 import type { RegionMemory } from './region-memory.ts';
 import type { RegionUser } from './region-owners.ts';
 
 /** The metadata that a backup needs. */
-export interface FollowedFacts extends Allocation {
+export interface BackupMetadata extends Allocation {
   readonly epoch: number;
 }
 
@@ -15,7 +15,7 @@ export interface RegionTable {
   slotOf(handle: Handle): number;
   sizeOf(slot: number): number;
   ownerNameOf(slot: number): string | null;
-  factsOf(slot: number, user: RegionUser | null, now: number): RegionFacts;
+  infoOf(slot: number, user: RegionUser | null, now: number): RegionInfo;
   grantsOf(slot: number): readonly (readonly [grantee: string, rights: number])[];
 }
 
@@ -28,16 +28,16 @@ export interface PersistedRegionTable extends RegionTable {
 
 /** What replication needs in addition. */
 export interface ReplicatedRegionTable extends RegionTable {
-  follow(
+  addBackup(
     handle: Handle,
-    facts: FollowedFacts & { readonly owner: string },
+    facts: BackupMetadata & { readonly owner: string },
     from: string,
     now: number,
   ): number;
-  adjust(handle: Handle, facts: FollowedFacts, now: number): number;
+  updateBackup(handle: Handle, facts: BackupMetadata, now: number): number;
   overwrite(handle: Handle, offset: number, bytes: Uint8Array): number;
   grant(slot: number, grantee: string, rights: number): number;
   replicated(handle: Handle, replicasNow: number): void;
   drop(handle: Handle): void;
-  wake(key: number): void;
+  activate(key: number): void;
 }

@@ -77,7 +77,7 @@ class Model {
       this.expected = this.expected.filter((each) => each.session !== session);
     } else if (one.kind === 'wait') {
       this.now += one.seconds;
-      regions.endDue(this.now);
+      regions.freeExpired(this.now);
       regions.memory.work();
       this.expected = this.expected.filter(({ end }) => end > this.now);
     } else if (chosen !== undefined) this.#change(one, chosen);
@@ -184,7 +184,7 @@ test("a backup belongs to the region's owner but counts against the primary's qu
   const anna = regions.owners.newUser('user:anna');
   const copy = (key: number, mebibytes: number, owner = 'user:anna') => {
     const metadata = { ...untilFreed(mebibytes << 20), label: '', epoch: 1, owner };
-    return regions.follow({ node: 7, key }, metadata, 'replica:7', 0);
+    return regions.addBackup({ node: 7, key }, metadata, 'replica:7', 0);
   };
   assert.equal(copy(1001, 50), 0);
   assert.equal(copy(1002, 30, 'user:ben'), 0);
@@ -193,7 +193,7 @@ test("a backup belongs to the region's owner but counts against the primary's qu
   assert.equal(anna.owner.account.bytes, 0);
   const own = regions.allocate(anna, untilFreed(15 << 20), '', 0);
   assert.ok(own >= 0);
-  regions.wake(1001);
+  regions.activate(1001);
   const slot = regions.find({ node: 7, key: 1001 }, anna, rights.own);
   assert.ok(slot >= 0);
   assert.equal(regions.find({ node: 7, key: 1001 }, regions.owners.newUser('user:ben'), 1), DENIED);
@@ -283,7 +283,7 @@ class Disk {
     for (const { facts: metadata, pieces } of this.regions.values()) {
       regions.restore(metadata, 0);
       for (const [piece, bytes] of pieces) regions.fill(metadata.key, piece, bytes);
-      regions.wake(metadata.key);
+      regions.activate(metadata.key);
     }
     return regions;
   }
@@ -372,7 +372,7 @@ test('a loading region reports BUSY, and a corrupt region can be freed', () => {
   const ben = after.owners.newUser('user:ben');
   const [loading = { node, key: 0 }, damaged = loading] = slots.map((it) => before.handleOf(it));
   after.fill(damaged.key, 1, null);
-  after.wake(damaged.key);
+  after.activate(damaged.key);
   assert.equal(after.find(loading, anna, rights.read), memoryErrors.BUSY);
   assert.equal(after.find(loading, anna, rights.own), memoryErrors.BUSY);
   assert.equal(after.find(damaged, anna, rights.read), memoryErrors.CORRUPT);

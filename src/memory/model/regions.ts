@@ -11,15 +11,15 @@ import {
   type Handle,
   leases,
   memoryErrors,
-  type RegionFacts,
+  type RegionInfo,
   rights,
   sameLease,
 } from './frames.ts';
 import { KeyIndex } from './key-index.ts';
-import { PersistentRegions, pieceBytes, type StoredRegion } from './persistent-regions.ts';
-import { type FarMemory, type Piece, RegionMemory } from './region-memory.ts';
+import { PersistentRegions, type StoredRegion, storedChunkBytes } from './persistent-regions.ts';
+import { type DeviceMemory, RegionMemory, type RegionStorage } from './region-memory.ts';
 import { type RegionOwner, RegionOwners, type RegionUser } from './region-owners.ts';
-import type { FollowedFacts } from './region-table.ts';
+import type { BackupMetadata } from './region-table.ts';
 import type { Replication } from './replication.ts';
 import { slabUnitBytesMax, unitBytesFor } from './slabs.ts';
 
@@ -66,7 +66,7 @@ export interface RegionsDeps {
    */
   isStorable?(bytes: number): boolean;
   /** The device that holds all regions. Absent for host memory. */
-  readonly far?: FarMemory;
+  readonly far?: DeviceMemory;
 }
 
 /**
@@ -144,12 +144,12 @@ export class Regions {
       key = this.#deps.newKey();
     user.owner.uses += 1;
     const slot = this.#add(key, user.owner, size, label);
-    this.memory.keep(slot, piece);
+    this.memory.assign(slot, piece);
     this.#index.add(slot);
     this.#lease(slot, user, requested, now);
     if (isPersistent) {
       this.persistent.begin(slot, false);
-      this.persistent.factsChanged(slot);
+      this.persistent.metadataChanged(slot);
     }
     if (replicas > 1) {
       this.#replicated.set(slot, { node: this.#deps.node, replicasNow: 1 });
@@ -186,8 +186,8 @@ export class Regions {
     const resized = isSameSize ? 0 : this.#resize(slot, requested.size);
     if (resized < 0) return resized;
     if (requested.lease !== sameLease) this.#lease(slot, user, requested, now);
-    this.persistent.factsChanged(slot);
-    if (this.#replicated.has(slot)) this.replicas?.factsChanged(this.handleOf(slot));
+    this.persistent.metadataChanged(slot);
+    if (this.#replicated.has(slot)) this.replicas?.metadataChanged(this.handleOf(slot));
     return slot;
   }
 
@@ -199,7 +199,7 @@ export class Regions {
     const account = this.#ownerOf(slot)?.account;
     if (account) account.bytes += costOf(requested) - costOf(size);
     this.#sizes[slot] = requested;
-    this.persistent.cut(slot, size);
+    this.persistent.resized(slot, size);
     return 0;
   }
 
@@ -208,7 +208,7 @@ export class Regions {
     if (owner) {
       owner.account.bytes -= costOf(this.sizeOf(slot)) + (this.#labels.has(slot) ? labelBytes : 0);
       this.#countGrants(slot, -(this.#grants.get(slot)?.size ?? 0));
-      this.owners.letGo(owner);
+      this.owners.release(owner);
     }
     this.memory.free(slot);
     this.#labels.delete(slot);
@@ -216,7 +216,7 @@ export class Regions {
     const key = this.#keys[slot] ?? 0;
     if (!this.#removeInactive(key)) this.#index.delete(slot);
     this.#noteFreed(key);
-    this.persistent.factsChanged(slot);
+    this.persistent.metadataChanged(slot);
     this.persistent.forget(slot);
     if (this.#replicated.has(slot)) {
       const handle = this.handleOf(slot);
@@ -242,9 +242,9 @@ export class Regions {
   }
 
   /** Returns whether the region may be on another node, or in this node's other memory process. */
-  isAway(handle: Handle): boolean {
+  mayBeRemote(handle: Handle): boolean {
     if (this.#slotOf(handle.key) < 0 || !this.#matchesNode(handle)) return !this.wasFreed(handle);
-    return this.replicas?.isElsewhere(handle) ?? false;
+    return this.replicas?.hasRemotePrimary(handle) ?? false;
   }
 
   /**
@@ -297,7 +297,7 @@ export class Regions {
     this.#countGrants(slot, grants.size - before);
     if (grants.size === 0) this.#grants.delete(slot);
     else this.#grants.set(slot, grants);
-    this.persistent.factsChanged(slot);
+    this.persistent.metadataChanged(slot);
     if (this.#replicated.has(slot)) this.replicas?.granted(this.handleOf(slot), grantee, allowed);
     return slot;
   }
@@ -331,12 +331,12 @@ export class Regions {
   }
 
   /**
-   * Registers a stored region. It stays inactive until `fill` has loaded its data and `wake` is
+   * Registers a stored region. It stays inactive until `fill` has loaded its data and `activate` is
    * called.
    */
   restore({ key, owner, size, lease, seconds, label, grants }: StoredRegion, now: number): void {
     const piece = this.memory.take(size);
-    const slot = this.#addInactive(key, this.owners.take(owner), size, piece, label);
+    const slot = this.#addInactive(key, this.owners.acquire(owner), size, piece, label);
     this.#endAt(slot, lease, now + seconds);
     if (grants.length > 0) this.#grants.set(slot, new Map(grants));
     this.#countGrants(slot, grants.length);
@@ -360,34 +360,34 @@ export class Regions {
     key: number,
     owner: RegionOwner,
     size: number,
-    piece: Piece | null,
+    piece: RegionStorage | null,
     label: string,
   ): number {
     const code = piece === null ? memoryErrors.NOMEM : memoryErrors.BUSY;
     const slot = this.#add(key, owner, size, label);
-    this.memory.keep(slot, piece ?? new Uint8Array(0));
+    this.memory.assign(slot, piece ?? new Uint8Array(0));
     this.#inactive.set(key, { slot, code, waiting: [] });
     return slot;
   }
 
   /**
-   * Creates the backup of a region. It starts zeroed and stays inactive until `wake` promotes it.
+   * Creates the backup of a region. It starts zeroed and stays inactive until `activate` promotes it.
    * Returns 0 or an error code.
    * @param from The primary's owner name. The backup counts against that quota and no other.
    */
-  follow(
+  addBackup(
     { node, key }: Handle,
-    { owner: name, size, label, lease, seconds }: FollowedFacts & { readonly owner: string },
+    { owner: name, size, label, lease, seconds }: BackupMetadata & { readonly owner: string },
     from: string,
     now: number,
   ): number {
     // A local region has the same key, by chance or through a malicious primary.
     if (key === 0 || this.#slotOf(key) >= 0) return memoryErrors.BUSY;
-    const owner = this.owners.take(name, from);
+    const owner = this.owners.acquire(name, from);
     const problem = this.#capacityError(owner, size);
     const piece = problem < 0 ? null : this.memory.take(size);
     if (piece === null) {
-      this.owners.letGo(owner);
+      this.owners.release(owner);
       return problem || memoryErrors.NOMEM;
     }
     const slot = this.#addInactive(key, owner, size, piece, label);
@@ -397,7 +397,7 @@ export class Regions {
   }
 
   /** Updates the size and lease of a backup. Returns 0 or an error code. */
-  adjust({ key }: Handle, { size, lease, seconds }: FollowedFacts, now: number): number {
+  updateBackup({ key }: Handle, { size, lease, seconds }: BackupMetadata, now: number): number {
     const slot = this.#slotOf(key);
     if (slot < 0) return memoryErrors.NOTFOUND;
     const isSameSize = size === this.sizeOf(slot);
@@ -456,7 +456,7 @@ export class Regions {
       for (const done of found.waiting.splice(0)) done();
       return false;
     }
-    const offset = piece * pieceBytes;
+    const offset = piece * storedChunkBytes;
     const inRange = bytes.subarray(0, Math.max(0, this.sizeOf(found.slot) - offset));
     const start = this.memory.startOf(found.slot) + offset;
     if (inRange.length > 0) this.memory.bytesOf(found.slot).set(inRange, start);
@@ -464,7 +464,7 @@ export class Regions {
   }
 
   /** Activates a region that has finished loading, or a backup that has become the primary. */
-  wake(key: number): void {
+  activate(key: number): void {
     const found = this.#inactive.get(key);
     if (found?.code !== memoryErrors.BUSY) return;
     this.#index.add(found.slot);
@@ -479,14 +479,14 @@ export class Regions {
   }
 
   /** Returns whether the region is being loaded from disk or copied for a resize. */
-  isComing({ key }: Handle): boolean {
+  isLoading({ key }: Handle): boolean {
     const found = this.#inactive.size > 0 ? this.#inactive.get(key) : undefined;
     const isLoading = found?.code === memoryErrors.BUSY && !this.#replicated.has(found.slot);
     return isLoading || (this.memory.isBusy && this.memory.isMoving(this.#slotOf(key)));
   }
 
   /** Calls `done` when the load or copy has finished, successfully or not. */
-  whenBack({ key }: Handle, done: () => void): void {
+  whenLoaded({ key }: Handle, done: () => void): void {
     const found = this.#inactive.get(key);
     if (found && !this.memory.isMoving(found.slot)) found.waiting.push(done);
     else this.memory.whenMoved(this.#slotOf(key), done);
@@ -497,12 +497,12 @@ export class Regions {
    * back when the request should be retried, or null if it need not wait.
    * @param slot The region to resize, or a negative number for a new region.
    */
-  later(slot: number, size: number): ((done: () => void) => void) | null {
+  prepareAllocation(slot: number, size: number): ((done: () => void) => void) | null {
     const { memory } = this;
     const isFull = this.usedBytes + this.#growthOf(slot, size) > this.lentBytes;
     if (isFull && size <= this.lentBytes && memory.isWiping)
       return (done) => memory.whenWiped(done);
-    if (slot < 0 || !memory.isLong(slot, this.sizeOf(slot), size)) return null;
+    if (slot < 0 || !memory.isSlowResize(slot, this.sizeOf(slot), size)) return null;
     // If the move cannot start, the request proceeds and fails immediately.
     const isStarted =
       this.#growthError(slot, size) === 0 && memory.move(slot, this.sizeOf(slot), size);
@@ -518,7 +518,7 @@ export class Regions {
     return this.#sizes[slot] ?? 0;
   }
 
-  factsOf(slot: number, user: RegionUser | null, now: number): RegionFacts {
+  infoOf(slot: number, user: RegionUser | null, now: number): RegionInfo {
     const lease = this.#leases[slot] ?? 0;
     const replicated = this.#replicated.get(slot);
     return {
@@ -535,7 +535,7 @@ export class Regions {
   }
 
   /** Whether listing the regions takes long enough to delay other clients. */
-  get areMany(): boolean {
+  get isListingSlow(): boolean {
     return this.#slotCount > manySlots;
   }
 
@@ -564,11 +564,11 @@ export class Regions {
       const slot = this.#index.find(key);
       if (slot >= 0 && this.#endsWith(slot, user)) this.free(slot);
     }
-    this.owners.letGo(user.owner);
+    this.owners.release(user.owner);
   }
 
   /** Frees the regions whose timed lease has expired. */
-  endDue(now: number): void {
+  freeExpired(now: number): void {
     if (now < this.#nextEnd) return;
     this.#nextEnd = Number.POSITIVE_INFINITY;
     for (let slot = 0; slot < this.#slotCount; slot++) {
@@ -603,7 +603,7 @@ export class Regions {
     if (size < 1 || size > limits.memoryRegionBytesMax) return memoryErrors.INVALID;
     if (this.#count >= limits.memoryRegionsMax) return memoryErrors.QUOTA;
     // Wipe synchronously, so that an allocation right after a free does not have to wait.
-    while (this.usedBytes + growth > this.lentBytes && this.memory.hurry());
+    while (this.usedBytes + growth > this.lentBytes && this.memory.wipeNow());
     if (this.usedBytes + growth > this.lentBytes) return memoryErrors.NOMEM;
     if (growth > 0 && !this.#deps.isFree(growth)) return memoryErrors.NOMEM;
     const chargedBytes = account.bytes - releasedBytes + costOf(size);

@@ -7,7 +7,7 @@
  * Prefix of the name with which a primary authenticates to its backup. The primary's node id
  * follows it.
  */
-export const replicaMark = 'replica:';
+export const replicaPrefix = 'replica:';
 
 /** The details of the controller's permission for a primary to replicate one region. */
 export interface CopyGrant {

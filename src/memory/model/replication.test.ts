@@ -7,7 +7,7 @@ import { copyOf } from '../../lib/bytes.ts';
 import { Random } from '../../lib/testing/random.ts';
 import {
   commands,
-  decodeFacts,
+  decodeRegionInfo,
   encodeAllocation,
   encodeFrame,
   encodeRead,
@@ -21,17 +21,17 @@ import {
   readHeader,
   viewOf,
 } from './frames.ts';
-import { Answers } from './outgoing.ts';
+import { ResponseBuffer } from './outgoing.ts';
 import { Regions } from './regions.ts';
 import { afterClaim, type ReplicaRecord } from './replica-record.ts';
-import { type BackupEvents, type BackupWire, Replication } from './replication.ts';
+import { type BackupEvents, type BackupTransport, Replication } from './replication.ts';
 import { MemorySession } from './session.ts';
 
 const machines = 4;
 const sizeBytes = 200_000;
 /** The counter at this offset spans two replication chunks. */
 const offset = 49_149;
-const answers = new Answers();
+const answers = new ResponseBuffer();
 const anna = { since: 0, owner: 'user:anna' };
 
 /** One incarnation of a node, from its start until it crashes. */
@@ -142,7 +142,7 @@ class World {
     return machine;
   }
 
-  #connect(from: Machine, handle: Handle, events: BackupEvents): BackupWire {
+  #connect(from: Machine, handle: Handle, events: BackupEvents): BackupTransport {
     const to = this.random.pick(this.machines.filter(({ id }) => id !== from.id));
     let isOpen = true;
     const close = () => {
@@ -198,7 +198,7 @@ class World {
       done(reply);
     };
     const unexpected = () => assert.fail('unexpected request to the cluster');
-    const guide = { identify: unexpected, route: unexpected, canAsk: false, askOthers: unexpected };
+    const guide = { identify: unexpected, route: unexpected, canAsk: false, forward: unexpected };
     const wire = {
       write: (bytes: Uint8Array, length: number) => {
         chunks.push(copyOf(bytes, 0, length));
@@ -347,8 +347,8 @@ function play(seed: number): void {
   const holders = () => world.machines.filter(({ regions }) => regions.count > 0);
   world.until('two nodes hold the region', () => {
     const { regions, replicas } = world.primary ?? {};
-    const isWhole = regions?.factsOf(regions.slotOf(handle), null, 0).replicasNow === 2;
-    return replicas?.isLed(handle) === true && isWhole && holders().length === 2;
+    const isWhole = regions?.infoOf(regions.slotOf(handle), null, 0).replicasNow === 2;
+    return replicas?.isPrimary(handle) === true && isWhole && holders().length === 2;
   });
   const observed = Client.observed.get(world);
   const { sum = 0 } = observed ?? {};
@@ -359,7 +359,7 @@ function play(seed: number): void {
   const { primary } = world;
   assert.ok(primary);
   world.send(primary, stat, (reply) => {
-    const [info] = decodeFacts(reply?.payload ?? Buffer.alloc(0)) ?? [];
+    const [info] = decodeRegionInfo(reply?.payload ?? Buffer.alloc(0)) ?? [];
     assert.deepEqual([info?.replicas, info?.replicasNow, info?.label], [2, 2, 'sum']);
   });
   const read = encodeFrame({ command: commands.READ, handle }, encodeRead(end, data.length));
@@ -378,8 +378,8 @@ test('after a failover, the region reports one replica until a new backup is in 
   const [first] = world.machines;
   const copies = () => {
     const { regions, replicas } = world.primary ?? {};
-    if (!replicas?.isLed(handle)) return 0;
-    return regions?.factsOf(regions.slotOf(handle), null, 0).replicasNow;
+    if (!replicas?.isPrimary(handle)) return 0;
+    return regions?.infoOf(regions.slotOf(handle), null, 0).replicasNow;
   };
   world.until('two replicas are in sync', () => copies() === 2);
   for (const other of ['1', '2', 'c']) world.cuts.add(`0,${other}`);
@@ -407,7 +407,7 @@ test('an ALLOC returns its handle even if a failover happens first', () => {
   world.cuts.clear();
   world.until('the ALLOC completes', () => observed !== undefined);
   assert.equal(observed?.command, commands.OK);
-  assert.equal(world.primary?.replicas.isLed(observed.handle), true);
+  assert.equal(world.primary?.replicas.isPrimary(observed.handle), true);
 });
 
 test('a backup on a removed node is replaced', () => {

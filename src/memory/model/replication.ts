@@ -24,12 +24,12 @@ import {
   rights,
   viewOf,
 } from './frames.ts';
-import type { FollowedFacts, ReplicatedRegionTable } from './region-table.ts';
+import type { BackupMetadata, ReplicatedRegionTable } from './region-table.ts';
 import {
   type CopyGrant,
   type ReplicaClaim,
   type ReplicaRecord,
-  replicaMark,
+  replicaPrefix,
 } from './replica-record.ts';
 
 /** Interval of heartbeats and timeout checks. */
@@ -60,13 +60,13 @@ const chunksInFlightMax = 16;
 const unacknowledgedMax = 64;
 
 /** Internal result code: another node is the region's primary. */
-export const elsewhere = -1000;
+export const notPrimaryCode = -1000;
 
 /** The first byte of a COPY payload, which the primary sends to its backup. */
 const opcodes = { heartbeat: 0, begin: 1, metadata: 2, bytes: 3, grant: 4, freed: 5 } as const;
 
 /** The primary's connection to a backup. */
-export interface BackupWire {
+export interface BackupTransport {
   /** Sends a message. Messages are acknowledged in order. */
   send(payload: Uint8Array): void;
   close(): void;
@@ -103,7 +103,7 @@ export interface ReplicasDeps {
     done: (record: ReplicaRecord | null | undefined) => void,
   ): void;
   /** Finds a node with capacity and connects to it. Never emits events synchronously. */
-  open(region: BackedRegion, events: BackupEvents): BackupWire;
+  open(region: BackedRegion, events: BackupEvents): BackupTransport;
 }
 
 interface Waiting {
@@ -115,7 +115,7 @@ interface Waiting {
 
 interface Backup {
   nodeId: string;
-  wire: BackupWire | null;
+  wire: BackupTransport | null;
   sent: number;
   confirmed: number;
   copiedBytes: number;
@@ -176,19 +176,19 @@ export class Replication {
   }
 
   /** Returns whether another node is known to be the region's primary. */
-  isElsewhere({ key }: Handle): boolean {
+  hasRemotePrimary({ key }: Handle): boolean {
     // Fast path: this runs for every request, and both collections are usually empty.
     if (this.#deposedKeys.size + this.#backups.size === 0) return false;
     return this.#deposedKeys.has(key) || this.#backups.has(key);
   }
 
   /** Returns whether this node is the region's primary. */
-  isLed({ key }: Handle): boolean {
+  isPrimary({ key }: Handle): boolean {
     return this.#primaries.has(key);
   }
 
   /** Returns whether this node holds a backup of the region. */
-  isFollowed({ key }: Handle): boolean {
+  isBackup({ key }: Handle): boolean {
     return this.#backups.has(key);
   }
 
@@ -235,13 +235,13 @@ export class Replication {
 
   /**
    * Calls `done` with 0 once all requests so far would survive the loss of one node. Otherwise
-   * calls it with a code from `memoryErrors`, or with `elsewhere`, in which case the pending
+   * calls it with a code from `memoryErrors`, or with `notPrimaryCode`, in which case the pending
    * responses must be discarded.
    */
   whenSafe(handle: Handle, done: (code: number) => void): void {
     const primary = this.#primaries.get(handle.key);
     if (!primary) {
-      done(this.isElsewhere(handle) ? elsewhere : 0);
+      done(this.hasRemotePrimary(handle) ? notPrimaryCode : 0);
       return;
     }
     const { backup } = primary;
@@ -270,7 +270,7 @@ export class Replication {
   }
 
   /** Replicates a change of size or lease. */
-  factsChanged({ key }: Handle): void {
+  metadataChanged({ key }: Handle): void {
     const primary = this.#primaries.get(key);
     if (primary) this.#replicate(primary, opcodes.metadata, this.#metadataOf(primary));
   }
@@ -305,7 +305,7 @@ export class Replication {
       } else {
         this.#primaries.delete(handle.key);
         primary.backup?.wire?.close();
-        this.#release(primary, record === null ? 0 : elsewhere);
+        this.#release(primary, record === null ? 0 : notPrimaryCode);
       }
     });
   }
@@ -445,7 +445,7 @@ export class Replication {
     this.#primaries.delete(key);
     this.#markDeposed(key);
     this.#deps.regions.drop(primary.handle);
-    this.#release(primary, elsewhere);
+    this.#release(primary, notPrimaryCode);
   }
 
   #markDeposed(key: number): void {
@@ -471,7 +471,7 @@ export class Replication {
   #metadataOf(primary: PrimaryRegion): Uint8Array {
     const { regions, nowMs } = this.#deps;
     const slot = regions.slotOf(primary.handle);
-    const metadata = regions.factsOf(slot, null, Math.floor(nowMs() / 1000));
+    const metadata = regions.infoOf(slot, null, Math.floor(nowMs() / 1000));
     return encodeMetadata({ ...metadata, epoch: primary.epoch + 1 });
   }
 
@@ -513,7 +513,7 @@ export class Replication {
       }
       case opcodes.metadata: {
         const metadata = decodeMetadata(payload);
-        return metadata ? regions.adjust(handle, metadata, nowSeconds) : memoryErrors.INVALID;
+        return metadata ? regions.updateBackup(handle, metadata, nowSeconds) : memoryErrors.INVALID;
       }
       case opcodes.grant: {
         const grant = decodeGrant(payload);
@@ -545,7 +545,7 @@ export class Replication {
     if (before) this.#dropBackup(before);
     if (this.isFull) return memoryErrors.QUOTA;
     const now = Math.floor(nowMs() / 1000);
-    const code = regions.follow(handle, { ...metadata, owner }, `${replicaMark}${from}`, now);
+    const code = regions.addBackup(handle, { ...metadata, owner }, `${replicaPrefix}${from}`, now);
     if (code < 0) return code;
     const { epoch } = metadata;
     const state = { heardMs: nowMs(), isClosed: false, isAsking: false };
@@ -579,7 +579,7 @@ export class Replication {
         return;
       }
       this.#backups.delete(handle.key);
-      regions.wake(handle.key);
+      regions.activate(handle.key);
       this.#becomePrimary(handle, record.epoch);
     });
   }
@@ -619,7 +619,7 @@ export class Replication {
   }
 }
 
-function encodeMetadata({ epoch, ...metadata }: FollowedFacts): Uint8Array {
+function encodeMetadata({ epoch, ...metadata }: BackupMetadata): Uint8Array {
   const rest = encodeAllocation({ ...metadata, isPersistent: false, replicas: 1 });
   const payload = new Uint8Array(epochBytes + rest.length);
   viewOf(payload).setUint32(0, epoch);
@@ -631,7 +631,7 @@ function encodeMetadata({ epoch, ...metadata }: FollowedFacts): Uint8Array {
  * Returns the size that a COPY message requests for a new or resized region, or null for other
  * messages.
  */
-export function sizeToldIn(
+export function requestedSizeIn(
   message: Uint8Array,
 ): { readonly size: number; readonly isNew: boolean } | null {
   const isNew = message[0] === opcodes.begin;
@@ -640,7 +640,7 @@ export function sizeToldIn(
   return metadata && { size: metadata.size, isNew };
 }
 
-function decodeMetadata(payload: Uint8Array): FollowedFacts | null {
+function decodeMetadata(payload: Uint8Array): BackupMetadata | null {
   if (payload.length < epochBytes) return null;
   const metadata = decodeAllocation(payload.subarray(epochBytes));
   const isDurable = metadata?.lease === leases.time || metadata?.lease === leases.untilFreed;

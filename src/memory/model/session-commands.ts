@@ -2,16 +2,16 @@
 import { copyOf } from '../../lib/bytes.ts';
 import { limits } from '../../lib/limits.ts';
 import {
-  notBoth,
-  notFar,
-  notLetIn,
-  notLong,
-  notOnGpu,
-  notWhom,
-  problemOf,
+  allocationErrorText,
+  batchResizeText,
+  defaultErrorTexts,
+  forwardTooLargeText,
+  gpuNotDurableText,
+  gpuRequirementsText,
+  invalidGrantText,
+  invalidKeyText,
+  persistentAndReplicatedText,
   processTexts,
-  tooFar,
-  usualTexts,
 } from './errors.ts';
 import {
   allocationBytes,
@@ -19,8 +19,8 @@ import {
   decodeAllocation,
   decodeGrant,
   decodeText,
-  encodeFacts,
-  encodeMemoryFacts,
+  encodeMemoryStats,
+  encodeRegionInfo,
   gpuKeyMin,
   type Header,
   handleText,
@@ -31,9 +31,9 @@ import {
   rights,
   viewOf,
 } from './frames.ts';
-import { replicaMark } from './replica-record.ts';
+import { replicaPrefix } from './replica-record.ts';
 import { empty, forwardedBytesMax, offsetBytes, splitBatch } from './session-framing.ts';
-import type { GuideAnswer, SessionState } from './session-state.ts';
+import type { ForwardedResponse, SessionState } from './session-state.ts';
 import { read, sendRange, storeRange, updateAtomically, write } from './session-transfers.ts';
 
 const labelBytesMax = 64;
@@ -56,7 +56,7 @@ const handlers: Readonly<Partial<Record<number, Handler>>> = {
   [commands.PING]: {
     size: 0,
     allowsUnauthenticated: true,
-    run: (session, head) => session.output.answer(head, empty, commands.PONG),
+    run: (session, head) => session.output.respond(head, empty, commands.PONG),
   },
   [commands.AUTH]: { allowsUnauthenticated: true, isUnbatchable: true, run: authenticate },
   [commands.ALLOC]: { run: allocate },
@@ -97,8 +97,9 @@ export function execute(session: SessionState, head: Header): void {
   if (session.isRemote) {
     const isRead = head.command === commands.READ && head.size === 12;
     const length = isRead ? session.input.view.getUint32(session.input.start + offsetBytes) : 0;
-    if (length > forwardedBytesMax) session.output.refuse(head, memoryErrors.INVALID, tooFar);
-    else forward(session, head, usualTexts, length);
+    if (length > forwardedBytesMax)
+      session.output.respondError(head, memoryErrors.INVALID, forwardTooLargeText);
+    else forward(session, head, defaultErrorTexts, length);
     return;
   }
   executeV2(session, head);
@@ -108,17 +109,17 @@ function executeV2(session: SessionState, head: Header): void {
   const request = handlers[head.command];
   if (request?.allowsUnauthenticated !== true && !session.requireClient(head)) return;
   if (request === undefined)
-    return session.output.refuse(head, memoryErrors.INVALID, 'unknown command');
+    return session.output.respondError(head, memoryErrors.INVALID, 'unknown command');
   const { size } = request;
   if (size === undefined || head.size === size) request.run(session, head);
-  else session.output.refuse(head, memoryErrors.INVALID, sizeText(size));
+  else session.output.respondError(head, memoryErrors.INVALID, sizeText(size));
 }
 
 /** Executes a request of version 1, the protocol of Ether's client. */
 export function executeV1(session: SessionState, head: Header): void {
   const { command, size } = head;
   const regions = session.regions;
-  if (command === commands.PING) session.output.answer(head, empty, commands.PONG);
+  if (command === commands.PING) session.output.respond(head, empty, commands.PONG);
   else if (!session.requireClient(head)) return;
   else if (command === commands.ALLOC) allocateV1(session, head);
   else if (command === commands.FREE) free(session, head);
@@ -130,24 +131,24 @@ export function executeV1(session: SessionState, head: Header): void {
     const slot = session.findRegion(head, rights.write);
     if (slot >= 0 && session.requireRange(head, slot, 0, size))
       storeRange(session, head, slot, 0, { from: session.input.start, length: size });
-  } else session.output.refuse(head, memoryErrors.INVALID);
+  } else session.output.respondError(head, memoryErrors.INVALID);
 }
 
 function free(session: SessionState, head: Header): void {
   const slot = session.findRegion(head, rights.own);
   if (slot < 0) return;
   session.regions.free(slot);
-  session.output.answer(head, empty);
+  session.output.respond(head, empty);
 }
 
 function allocateV1(session: SessionState, head: Header): void {
   const regions = session.regions;
-  const wait = regions.later(-1, head.size);
+  const wait = regions.prepareAllocation(-1, head.size);
   if (wait !== null) return session.waitFor<void>(wait, () => allocateV1(session, head));
   const allocation = { size: head.size, lease: leases.connection, seconds: 0 };
   const slot = regions.allocate(session.user, allocation, '', session.now);
-  if (slot < 0) session.output.refuse(head, slot);
-  else session.output.answer({ ...head, handle: regions.handleOf(slot) }, empty);
+  if (slot < 0) session.output.respondError(head, slot);
+  else session.output.respond({ ...head, handle: regions.handleOf(slot) }, empty);
 }
 
 /** Handles COPY, which a region's primary sends to its backup. */
@@ -155,13 +156,13 @@ function applyCopy(session: SessionState, head: Header): void {
   const { replicas } = session.regions;
   const from = session.primary;
   if (replicas === null || from === null || session.scope?.has(handleText(head.handle)) !== true) {
-    session.output.refuse(head, memoryErrors.DENIED);
+    session.output.respondError(head, memoryErrors.DENIED);
     return;
   }
   session.backedUp = head.handle;
   const code = replicas.received(from, head.handle, session.payload(head), session.copyGrant);
-  if (code < 0) session.output.refuse(head, code);
-  else session.output.answer(head, empty);
+  if (code < 0) session.output.respondError(head, code);
+  else session.output.respond(head, empty);
 }
 
 /** Handles ALLOC and REALLOC. */
@@ -172,11 +173,11 @@ function allocate(session: SessionState, head: Header): void {
   const { isPersistent = false, replicas = 1, isOnGpu = false } = allocation ?? {};
   const hasMore = labelBytes > 0 || isPersistent || replicas > 1 || isOnGpu;
   if (allocation === null || (hasMore && !isNew)) {
-    session.output.refuse(head, memoryErrors.INVALID, 'invalid ALLOC or REALLOC payload');
+    session.output.respondError(head, memoryErrors.INVALID, 'invalid ALLOC or REALLOC payload');
     return;
   }
   if (labelBytes > labelBytesMax) {
-    session.output.refuse(
+    session.output.respondError(
       head,
       memoryErrors.INVALID,
       `a label may have at most ${labelBytesMax} bytes`,
@@ -185,30 +186,38 @@ function allocate(session: SessionState, head: Header): void {
   }
   const isReplicated = replicas > 1;
   if (isReplicated && isPersistent)
-    return session.output.refuse(head, memoryErrors.INVALID, notBoth);
+    return session.output.respondError(head, memoryErrors.INVALID, persistentAndReplicatedText);
   const regions = session.regions;
-  if (isOnGpu && !session.memory.areFar) {
+  if (isOnGpu && !session.memory.isDeviceMemory) {
     const canForward =
       session.guide.canAsk && !session.output.isInBatch && allocation.lease !== leases.connection;
-    if (canForward) forward(session, head, usualTexts);
-    else session.output.refuse(head, memoryErrors.INVALID, notOnGpu);
+    if (canForward) forward(session, head, defaultErrorTexts);
+    else session.output.respondError(head, memoryErrors.INVALID, gpuRequirementsText);
     return;
   }
   // A ticket-scoped session remembers every handle that it allocates, so bound their number.
   if (isNew && (session.scope?.size ?? 0) > limits.memoryFilesPerTaskMax)
-    return session.output.refuse(head, memoryErrors.QUOTA);
+    return session.output.respondError(head, memoryErrors.QUOTA);
   const found = isNew ? 0 : session.findRegion(head, rights.own);
   if (found < 0) return;
   const size = regions.sizeOf(found);
-  if (!isNew && session.output.isInBatch && session.memory.isLong(found, size, allocation.size))
-    return session.output.refuse(head, memoryErrors.INVALID, notLong);
-  if (session.memory.areFar && (isPersistent || isReplicated))
-    return session.output.refuse(head, memoryErrors.INVALID, notFar);
+  if (
+    !isNew &&
+    session.output.isInBatch &&
+    session.memory.isSlowResize(found, size, allocation.size)
+  )
+    return session.output.respondError(head, memoryErrors.INVALID, batchResizeText);
+  if (session.memory.isDeviceMemory && (isPersistent || isReplicated))
+    return session.output.respondError(head, memoryErrors.INVALID, gpuNotDurableText);
   const slot = isNew
     ? regions.allocate(session.user, allocation, allocation.label, session.now)
     : regions.reallocate(found, session.user, allocation, session.now);
   if (slot < 0)
-    session.output.refuse(head, slot, problemOf(slot, allocation, session.user.owner.name));
+    session.output.respondError(
+      head,
+      slot,
+      allocationErrorText(slot, allocation, session.user.owner.name),
+    );
   else {
     const handle = regions.handleOf(slot);
     if (isReplicated) {
@@ -216,7 +225,7 @@ function allocate(session: SessionState, head: Header): void {
       session.isNewReplicated = true;
     }
     session.scope?.set(handleText(handle), rights.read | rights.write | rights.own);
-    session.output.answer({ ...head, handle }, empty);
+    session.output.respond({ ...head, handle }, empty);
   }
 }
 
@@ -225,13 +234,13 @@ function grantRights(session: SessionState, head: Header): void {
   const most = rights.read | rights.write;
   const isName = grant !== null && /^(?:local$|[a-z]+:.)/.test(grant.whom);
   if (!isName || grant.rights > most || head.size > namesBytesMax) {
-    session.output.refuse(head, memoryErrors.INVALID, notWhom);
+    session.output.respondError(head, memoryErrors.INVALID, invalidGrantText);
     return;
   }
   const slot = session.findRegion(head, rights.own);
   const done = slot < 0 ? 0 : session.regions.grant(slot, grant.whom, grant.rights);
-  if (done < 0) session.output.refuse(head, done);
-  else if (slot >= 0) session.output.answer(head, empty);
+  if (done < 0) session.output.respondError(head, done);
+  else if (slot >= 0) session.output.respond(head, empty);
 }
 
 /** Describes a region, or the memory of the node if the request has no handle. */
@@ -240,26 +249,26 @@ function stat(session: SessionState, head: Header): void {
   if (head.handle.key !== 0) {
     const slot = session.findRegion(head, 0);
     if (slot < 0) return;
-    const info = regions.factsOf(slot, session.user, session.now);
+    const info = regions.infoOf(slot, session.user, session.now);
     // A client without rights gets the same error as for a READ.
-    if (info.rights === 0) session.output.refuse(head, memoryErrors.DENIED);
-    else session.output.answer(head, encodeFacts(info));
+    if (info.rights === 0) session.output.respondError(head, memoryErrors.DENIED);
+    else session.output.respond(head, encodeRegionInfo(info));
     return;
   }
   const { lentBytes, usedBytes, count, ownBytesMax } = regions;
   const ownBytes = session.user.owner.account.bytes;
-  session.output.answer(
+  session.output.respond(
     head,
-    encodeMemoryFacts({ lentBytes, usedBytes, regions: count, ownBytes, ownBytesMax }),
+    encodeMemoryStats({ lentBytes, usedBytes, regions: count, ownBytes, ownBytesMax }),
   );
 }
 
 function list(session: SessionState, head: Header): void {
-  if (session.scope !== null) return session.output.refuse(head, memoryErrors.DENIED);
+  if (session.scope !== null) return session.output.respondError(head, memoryErrors.DENIED);
   const cursor = session.input.view.getUint32(session.input.start);
   const { slots, next } = session.regions.list(cursor, session.user, listedMax);
   const info = slots.map((slot) =>
-    encodeFacts(session.regions.factsOf(slot, session.user, session.now)),
+    encodeRegionInfo(session.regions.infoOf(slot, session.user, session.now)),
   );
   const payload = new Uint8Array(info.reduce((sum, { length }) => sum + length, 4));
   viewOf(payload).setUint32(0, next);
@@ -268,12 +277,12 @@ function list(session: SessionState, head: Header): void {
     payload.set(each, at);
     at += each.length;
   }
-  session.output.answer(head, payload);
+  session.output.respond(head, payload);
 }
 
 function authenticate(session: SessionState, head: Header): void {
   if (session.user.keys.length > 0 || head.size > namesBytesMax) {
-    session.output.refuse(
+    session.output.respondError(
       head,
       memoryErrors.INVALID,
       'AUTH must precede any allocation and contain an API key',
@@ -289,9 +298,10 @@ function authenticate(session: SessionState, head: Header): void {
       const [name = '', only, since = 0, owner = ''] = fields;
       session.copyGrant = { since: Number(since), owner };
       session.scope = only === undefined ? null : new Map([[only, rights.read]]);
-      session.primary = name.startsWith(replicaMark) ? name.slice(replicaMark.length) : null;
+      session.primary = name.startsWith(replicaPrefix) ? name.slice(replicaPrefix.length) : null;
       if (typeof response === 'string') session.regions.owners.rename(session.user, name);
-      if (response === memoryErrors.DENIED) session.output.refuse(head, response, notLetIn);
+      if (response === memoryErrors.DENIED)
+        session.output.respondError(head, response, invalidKeyText);
       else respondWithText(session, head, typeof response === 'string' ? name : response);
     },
   );
@@ -301,7 +311,7 @@ function route(session: SessionState, head: Header): void {
   const { node, key } = head.handle;
   const expectedSize = key === 0 ? 8 : 0;
   if (head.size !== expectedSize)
-    return session.output.refuse(head, memoryErrors.INVALID, sizeText(expectedSize));
+    return session.output.respondError(head, memoryErrors.INVALID, sizeText(expectedSize));
   const size = key === 0 ? readUint64(session.input.view, session.input.start) : 0;
   const handle = key === 0 ? '' : handleText(head.handle);
   session.waitFor<string | number>(
@@ -314,26 +324,27 @@ function route(session: SessionState, head: Header): void {
 function forward(
   session: SessionState,
   head: Header,
-  texts: typeof usualTexts,
+  texts: typeof defaultErrorTexts,
   responseBytes = 0,
 ): void {
   const payload = copyOf(session.payload(head));
   session.forwardedBytes = payload.length + responseBytes;
-  session.waitFor<GuideAnswer>(
-    (done) => session.guide.askOthers(head, payload, done),
+  session.waitFor<ForwardedResponse>(
+    (done) => session.guide.forward(head, payload, done),
     (response) => {
       session.forwardedBytes = 0;
-      if (typeof response === 'number') session.output.refuse(head, response, texts[response]);
-      else if ('code' in response) session.output.refuse(head, response.code, response.text);
-      else session.output.answer({ ...head, handle: response.handle }, response.payload);
+      if (typeof response === 'number')
+        session.output.respondError(head, response, texts[response]);
+      else if ('code' in response) session.output.respondError(head, response.code, response.text);
+      else session.output.respond({ ...head, handle: response.handle }, response.payload);
     },
   );
 }
 
 /** A number is an error code. */
 function respondWithText(session: SessionState, head: Header, response: string | number): void {
-  if (typeof response === 'number') session.output.refuse(head, response);
-  else session.output.answer(head, new TextEncoder().encode(response));
+  if (typeof response === 'number') session.output.respondError(head, response);
+  else session.output.respond(head, new TextEncoder().encode(response));
 }
 
 /** Executes the frames of a BATCH without interleaving other clients, and responds with one frame. */
@@ -342,7 +353,7 @@ function batch(session: SessionState, head: Header): void {
   const { bytes, view, start } = input;
   const frames = splitBatch(view, start, start + head.size);
   if (frames === null || frames.some((frame) => handlers[frame.head.command]?.isUnbatchable)) {
-    output.refuse(
+    output.respondError(
       head,
       memoryErrors.INVALID,
       'a batch must consist of complete frames of non-blocking commands',

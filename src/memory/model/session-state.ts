@@ -2,24 +2,24 @@
  * The state that a memory session shares with its command handlers, and the access checks on that state.
  * `session.ts` lists the states and invariants.
  */
-import { gone, notBack } from './errors.ts';
+import { regionBusyText, regionsLostText } from './errors.ts';
 import {
   commands,
+  type ErrorPayload,
   type Handle,
   type Header,
   handleText,
   memoryErrors,
-  type Refusal,
 } from './frames.ts';
 import { Incoming } from './incoming.ts';
-import { type Answers, Outgoing } from './outgoing.ts';
+import { Outgoing, type ResponseBuffer } from './outgoing.ts';
 import type { RegionMemory } from './region-memory.ts';
 import type { RegionUser } from './region-owners.ts';
 import type { Regions } from './regions.ts';
 import type { CopyGrant } from './replica-record.ts';
 
 /** The connection to the client. */
-export interface MemoryWire {
+export interface MemoryTransport {
   /**
    * Writes the first `length` bytes and returns the number accepted. After a short write, the owner must call
    * `MemorySession.drained` when the socket is writable.
@@ -33,7 +33,7 @@ export interface MemoryWire {
 }
 
 /** Requests to the cluster. Each calls back once, possibly synchronously. A number is an error code. */
-export interface MemoryGuide {
+export interface MemoryClusterClient {
   /** Resolves an API key or ticket to the identity of the client. */
   identify(key: string, done: (name: string | number) => void): void;
   /** Returns the `host:port` of the node that has a region, or that has capacity for a new one. */
@@ -41,12 +41,12 @@ export interface MemoryGuide {
   /** True if the client has sent an API key, so that requests can be forwarded on its behalf. */
   readonly canAsk: boolean;
   /** Forwards a process or GPU request, or a request for a region on another node. */
-  askOthers(head: Header, payload: Uint8Array, done: (result: GuideAnswer) => void): void;
+  forward(head: Header, payload: Uint8Array, done: (result: ForwardedResponse) => void): void;
 }
 
-export type GuideAnswer =
+export type ForwardedResponse =
   | number
-  | Refusal
+  | ErrorPayload
   | { readonly handle: Handle; readonly payload: Uint8Array };
 
 export interface Route {
@@ -60,9 +60,9 @@ export interface Route {
 
 export interface SessionDeps {
   readonly regions: Regions;
-  readonly guide: MemoryGuide;
-  readonly answers: Answers;
-  readonly wire: MemoryWire;
+  readonly guide: MemoryClusterClient;
+  readonly answers: ResponseBuffer;
+  readonly wire: MemoryTransport;
 }
 
 /** The progress of a streamed read or write. */
@@ -77,8 +77,8 @@ export interface Transfer {
 export class SessionState {
   readonly regions: Regions;
   readonly memory: RegionMemory;
-  readonly guide: MemoryGuide;
-  readonly wire: MemoryWire;
+  readonly guide: MemoryClusterClient;
+  readonly wire: MemoryTransport;
   readonly user: RegionUser;
   readonly input = new Incoming();
   readonly output: Outgoing;
@@ -125,7 +125,7 @@ export class SessionState {
 
   /** True while a response is only partly sent. */
   get isBlocked(): boolean {
-    return this.output.isStuck || this.streamedRead !== null;
+    return this.output.hasBackpressure || this.streamedRead !== null;
   }
 
   /** True if the session may consume more input. */
@@ -158,7 +158,7 @@ export class SessionState {
 
   /** Returns a wait for a region that is being loaded from disk or resized. */
   untilLoaded(handle: Handle): (done: () => void) => void {
-    return (done) => this.regions.whenBack(handle, done);
+    return (done) => this.regions.whenLoaded(handle, done);
   }
 
   /** Returns the payload of the current request, without copying it. */
@@ -169,11 +169,11 @@ export class SessionState {
   /** Returns true if the peer may send client requests. Otherwise sends an error response. */
   requireClient(head: Header): boolean {
     if (this.primary !== null) {
-      this.output.refuse(head, memoryErrors.DENIED);
+      this.output.respondError(head, memoryErrors.DENIED);
       return false;
     }
     if (this.allowsAnonymous || this.user.owner.name !== null) return true;
-    this.output.refuse(
+    this.output.respondError(
       head,
       memoryErrors.DENIED,
       'not authenticated: send AUTH with an API key first',
@@ -185,19 +185,19 @@ export class SessionState {
   findRegion(head: Header, requested: number): number {
     const allowed = this.scope?.get(handleText(head.handle)) ?? 0;
     if (this.scope !== null && (allowed === 0 || (allowed & requested) !== requested)) {
-      this.output.refuse(head, memoryErrors.DENIED);
+      this.output.respondError(head, memoryErrors.DENIED);
       return memoryErrors.DENIED;
     }
     const slot = this.regions.find(head.handle, this.user, requested);
     if (slot === memoryErrors.NOTFOUND && this.regions.wasFreed(head.handle))
-      this.output.refuse(head, slot, 'this region was freed, or its lease has expired');
-    else if (slot === memoryErrors.BUSY) this.output.refuse(head, slot, notBack);
+      this.output.respondError(head, slot, 'this region was freed, or its lease has expired');
+    else if (slot === memoryErrors.BUSY) this.output.respondError(head, slot, regionBusyText);
     else if (slot === memoryErrors.CORRUPT && this.regions.slotOf(head.handle) < 0) {
       // Freeing a lost region is harmless, and a client that retries treats NOTFOUND as success.
       const isFree = head.command === commands.FREE;
-      this.output.refuse(head, isFree ? memoryErrors.NOTFOUND : slot, gone);
-    } else if (slot < 0) this.output.refuse(head, slot);
-    const isElsewhere = slot < 0 && this.regions.replicas?.isElsewhere(head.handle) === true;
+      this.output.respondError(head, isFree ? memoryErrors.NOTFOUND : slot, regionsLostText);
+    } else if (slot < 0) this.output.respondError(head, slot);
+    const isElsewhere = slot < 0 && this.regions.replicas?.hasRemotePrimary(head.handle) === true;
     if (isElsewhere || this.regions.isReplicated(slot)) this.replicated.push(head.handle);
     return slot;
   }
@@ -206,7 +206,7 @@ export class SessionState {
   requireRange(head: Header, slot: number, offset: number, length: number): boolean {
     const size = this.regions.sizeOf(slot);
     if (offset + length <= size) return true;
-    this.output.refuse(head, memoryErrors.OVERFLOW, `the region ends at ${size} bytes`);
+    this.output.respondError(head, memoryErrors.OVERFLOW, `the region ends at ${size} bytes`);
     return false;
   }
 }

@@ -1,6 +1,6 @@
 /** Handlers for the commands that access the content of a region: READ, WRITE, CAS and ADD. */
 import { copyOf } from '../../lib/bytes.ts';
-import { lost, notKnown } from './errors.ts';
+import { gpuLostText, outcomeUnknownText } from './errors.ts';
 import {
   commands,
   type Header,
@@ -12,8 +12,8 @@ import {
   viewOf,
 } from './frames.ts';
 import { copyBytes } from './incoming.ts';
-import { gatheredBytesMax } from './outgoing.ts';
-import { elsewhere } from './replication.ts';
+import { responseBufferBytesMax } from './outgoing.ts';
+import { notPrimaryCode } from './replication.ts';
 import { bufferedBytesMax, empty } from './session-framing.ts';
 import type { SessionState, Transfer } from './session-state.ts';
 
@@ -24,7 +24,7 @@ export function read(session: SessionState, head: Header): void {
   const offset = readUint64(session.input.view, session.input.start);
   const length = session.input.view.getUint32(session.input.start + 8);
   if (length > payloadBytesMax)
-    session.output.refuse(head, memoryErrors.INVALID, 'a READ may request at most 16 MiB');
+    session.output.respondError(head, memoryErrors.INVALID, 'a READ may request at most 16 MiB');
   else if (session.requireRange(head, slot, offset, length))
     sendRange(session, head, slot, offset, length);
 }
@@ -38,18 +38,18 @@ export function sendRange(
   length: number,
 ): void {
   const regions = session.regions;
-  const deviceBuffer = session.memory.farOf(slot);
+  const deviceBuffer = session.memory.deviceBufferOf(slot);
   const isSmall = length <= bufferedBytesMax || session.output.isInBatch;
   if (deviceBuffer !== null) {
-    if (isSmall && !session.output.canAnswer(head, length)) return;
+    if (isSmall && !session.output.canRespond(head, length)) return;
     // Detect a lost device before the response starts.
     const first = new Uint8Array(isSmall ? length : 1);
     if (!deviceBuffer.read(offset, first))
-      return session.output.refuse(head, memoryErrors.CORRUPT, lost);
-    if (isSmall) return session.output.answer(head, first);
+      return session.output.respondError(head, memoryErrors.CORRUPT, gpuLostText);
+    if (isSmall) return session.output.respond(head, first);
   } else if (isSmall) {
     const start = session.memory.startOf(slot) + offset;
-    session.output.answer(head, session.memory.bytesOf(slot), commands.OK, start, length);
+    session.output.respond(head, session.memory.bytesOf(slot), commands.OK, start, length);
     return;
   }
   // Send data with the header, so that the client does not wake up for the header alone.
@@ -67,12 +67,12 @@ export function sendRange(
   session.replicated.length = 0;
   const transfer = { head, offset: offset + first, left: length - first };
   session.streamedRead = transfer;
-  if (!session.output.isStuck) continueRead(session, transfer);
+  if (!session.output.hasBackpressure) continueRead(session, transfer);
 }
 
 /** Streams a large response until the socket is full. The region may move, so each chunk looks it up. */
 export function continueRead(session: SessionState, transfer: Transfer): void {
-  while (transfer.left > 0 && !session.output.isStuck) {
+  while (transfer.left > 0 && !session.output.hasBackpressure) {
     const { handle } = transfer.head;
     const slot = session.regions.find(handle, session.user, rights.read);
     if (slot === memoryErrors.BUSY)
@@ -85,7 +85,7 @@ export function continueRead(session: SessionState, transfer: Transfer): void {
       session.end();
       return;
     }
-    const count = Math.min(transfer.left, gatheredBytesMax);
+    const count = Math.min(transfer.left, responseBufferBytesMax);
     const chunk = chunkOf(session, slot, transfer.offset, count);
     if (chunk === null) return session.end();
     if (session.regions.isReplicated(slot))
@@ -121,7 +121,7 @@ function chunkOf(
   offset: number,
   length: number,
 ): Uint8Array | null {
-  const deviceBuffer = session.memory.farOf(slot);
+  const deviceBuffer = session.memory.deviceBufferOf(slot);
   if (deviceBuffer === null) {
     const start = session.memory.startOf(slot) + offset;
     return session.memory.bytesOf(slot).subarray(start, start + length);
@@ -135,7 +135,7 @@ export function write(session: SessionState, head: Header): void {
   const slot = session.findRegion(head, rights.write);
   if (slot < 0) return;
   if (head.size < 8) {
-    session.output.refuse(
+    session.output.respondError(
       head,
       memoryErrors.INVALID,
       'a WRITE payload must start with an 8-byte offset',
@@ -163,9 +163,9 @@ export function storeRange(
   { from, length }: ByteRange,
 ): void {
   const isStored = copyIntoRegion(session, slot, offset, session.input.bytes, { from, length });
-  if (!isStored) return session.output.refuse(head, memoryErrors.CORRUPT, lost);
+  if (!isStored) return session.output.respondError(head, memoryErrors.CORRUPT, gpuLostText);
   session.regions.changed(slot, offset, length);
-  session.output.answer(head, empty);
+  session.output.respond(head, empty);
 }
 
 /** Returns false if the device that held the region is lost. */
@@ -176,7 +176,7 @@ function copyIntoRegion(
   bytes: Uint8Array,
   { from, length }: ByteRange,
 ): boolean {
-  const deviceBuffer = session.memory.farOf(slot);
+  const deviceBuffer = session.memory.deviceBufferOf(slot);
   if (deviceBuffer !== null) return deviceBuffer.write(offset, bytes.subarray(from, from + length));
   const to = session.memory.startOf(slot) + offset;
   copyBytes(bytes, from, length, session.memory.bytesOf(slot), to);
@@ -210,7 +210,7 @@ export function continueWrite(
   if (slot < 0 || transfer.offset + transfer.left > session.regions.sizeOf(slot)) {
     session.streamedWrite = null;
     session.input.skipped = transfer.left;
-    session.output.refuse(
+    session.output.respondError(
       transfer.head,
       memoryErrors.NOTFOUND,
       'the region was freed during the write',
@@ -223,7 +223,7 @@ export function continueWrite(
   if (!copyIntoRegion(session, slot, transfer.offset, bytes, { from: 0, length: bytes.length })) {
     session.streamedWrite = null;
     session.input.skipped = transfer.left;
-    session.output.refuse(transfer.head, memoryErrors.CORRUPT, lost);
+    session.output.respondError(transfer.head, memoryErrors.CORRUPT, gpuLostText);
     return true;
   }
   session.input.pass(bytes.length);
@@ -241,7 +241,7 @@ export function continueWrite(
   const length = version === 1 ? size : size - 8;
   if (isReplicated) session.replicated.push(handle);
   else session.regions.changed(slot, transfer.offset - length, length);
-  session.output.answer(transfer.head, empty);
+  session.output.respond(transfer.head, empty);
   return true;
 }
 
@@ -250,11 +250,11 @@ function awaitBackup(session: SessionState, transfer: Transfer): void {
   session.waitFor<number>(
     (done) => session.regions.replicas?.whenSafe(transfer.head.handle, done),
     (code) => {
-      if (code === elsewhere) session.end();
+      if (code === notPrimaryCode) session.end();
       else if (code < 0) {
         session.streamedWrite = null;
         session.input.skipped = transfer.left;
-        session.output.refuse(transfer.head, code, notKnown);
+        session.output.respondError(transfer.head, code, outcomeUnknownText);
       }
     },
   );
@@ -267,10 +267,10 @@ export function updateAtomically(session: SessionState, head: Header): void {
   const { view, start: at } = session.input;
   const offset = slot < 0 ? 0 : readUint64(view, at);
   if (slot < 0 || !session.requireRange(head, slot, offset, 8)) return;
-  const deviceBuffer = session.memory.farOf(slot);
+  const deviceBuffer = session.memory.deviceBufferOf(slot);
   const copy = deviceBuffer === null ? empty : new Uint8Array(8);
   if (deviceBuffer?.read(offset, copy) === false)
-    return session.output.refuse(head, memoryErrors.CORRUPT, lost);
+    return session.output.respondError(head, memoryErrors.CORRUPT, gpuLostText);
   const region = viewOf(deviceBuffer === null ? session.memory.bytesOf(slot) : copy);
   const start = deviceBuffer === null ? session.memory.startOf(slot) + offset : 0;
   const before = region.getBigUint64(start);
@@ -279,7 +279,7 @@ export function updateAtomically(session: SessionState, head: Header): void {
   if (!isCas) region.setBigUint64(start, sum);
   else if (before === first) region.setBigUint64(start, view.getBigUint64(at + 16));
   if (deviceBuffer?.write(offset, copy) === false)
-    return session.output.refuse(head, memoryErrors.CORRUPT, lost);
+    return session.output.respondError(head, memoryErrors.CORRUPT, gpuLostText);
   session.regions.changed(slot, offset, 8);
   session.output.reserve(headerBytes + 8);
   session.output.answers.putHeader(head, commands.OK, 8);

@@ -6,9 +6,9 @@ import { copyOf } from '../../lib/bytes.ts';
 import { limits } from '../../lib/limits.ts';
 import {
   commands,
-  decodeFacts,
-  decodeMemoryFacts,
-  decodeRefusal,
+  decodeErrorPayload,
+  decodeMemoryStats,
+  decodeRegionInfo,
   decodeText,
   encodeAllocation,
   encodeFrame,
@@ -27,10 +27,10 @@ import {
   readHeader,
   viewOf,
 } from './frames.ts';
-import { Answers } from './outgoing.ts';
+import { ResponseBuffer } from './outgoing.ts';
 import { Regions } from './regions.ts';
 import { MemorySession } from './session.ts';
-import type { MemoryGuide } from './session-state.ts';
+import type { MemoryClusterClient } from './session-state.ts';
 
 const { NOTFOUND, DENIED, OVERFLOW, INVALID, TIMEOUT } = memoryErrors;
 const defaults = { size: 1024, lease: 0, seconds: 0, label: '' };
@@ -100,7 +100,7 @@ class Client {
   codeOf(...args: Parameters<Client['request']>): number {
     const { head, payload } = this.request(...args);
     if (head.command !== commands.ERROR) return 0;
-    const errorPayload = decodeRefusal(payload);
+    const errorPayload = decodeErrorPayload(payload);
     assert.ok(errorPayload && errorPayload.text !== '');
     return errorPayload.code;
   }
@@ -113,13 +113,13 @@ class Client {
   }
 }
 
-type Node = { regions: Regions; answers: Answers; guide: MemoryGuide };
-const answers = new Answers();
-const guide: MemoryGuide = {
+type Node = { regions: Regions; answers: ResponseBuffer; guide: MemoryClusterClient };
+const answers = new ResponseBuffer();
+const guide: MemoryClusterClient = {
   identify: (key, done) => done(key === 'good' ? 'key:ci' : DENIED),
   route: (_, done) => done('10.0.0.1:9999'),
   canAsk: false,
-  askOthers: ({ handle }, payload, done) => done({ handle, payload }),
+  forward: ({ handle }, payload, done) => done({ handle, payload }),
 };
 
 function newNode(): Node {
@@ -151,7 +151,7 @@ test('a region can be written, read, updated atomically, resized, listed and fre
   assert.equal(client.request(commands.READ, handle, encodeRead(15, 1)).payload[0], 7);
   const larger = encodeAllocation({ ...defaults, size: 100_000, lease: 255 });
   assert.deepEqual(client.request(commands.REALLOC, handle, larger).head.handle, handle);
-  const list = decodeFacts(
+  const list = decodeRegionInfo(
     client.request(commands.LIST, noHandle, Buffer.alloc(4)).payload.subarray(4),
   );
   const info = {
@@ -166,8 +166,8 @@ test('a region can be written, read, updated atomically, resized, listed and fre
     replicasNow: 1,
   };
   assert.deepEqual(list, [info]);
-  assert.deepEqual(decodeFacts(client.request(commands.STAT, handle).payload), [info]);
-  const all = decodeMemoryFacts(client.request(commands.STAT).payload);
+  assert.deepEqual(decodeRegionInfo(client.request(commands.STAT, handle).payload), [info]);
+  const all = decodeMemoryStats(client.request(commands.STAT).payload);
   assert.ok(all?.regions === 1 && all.ownBytes >= 100_000 && all.lentBytes === 1 << 30);
   assert.equal(client.codeOf(commands.FREE, handle), 0);
   assert.equal(client.codeOf(commands.FREE, handle), NOTFOUND);
@@ -213,7 +213,7 @@ test('an invalid allocation gets a specific error text', () => {
   ] as const) {
     const payload = encodeAllocation({ ...defaults, ...wanted });
     assert.match(
-      decodeRefusal(anna.request(commands.ALLOC, noHandle, payload).payload)?.text ?? '',
+      decodeErrorPayload(anna.request(commands.ALLOC, noHandle, payload).payload)?.text ?? '',
       pattern,
     );
   }
@@ -224,7 +224,8 @@ test('a ticket-scoped session can access only its region and its own allocations
   const owner = new Client(node, 'key:ci');
   const wanted = owner.allocate({ lease: 2 });
   const other = owner.allocate({ lease: 2 });
-  const identify: MemoryGuide['identify'] = (_, done) => done(`key:ci\n${handleText(wanted)}`);
+  const identify: MemoryClusterClient['identify'] = (_, done) =>
+    done(`key:ci\n${handleText(wanted)}`);
   const helper = new Client({ ...node, guide: { ...guide, identify } }, null, false);
   assert.equal(decodeText(helper.request(commands.AUTH).payload), 'key:ci');
   const codes = [wanted, other, helper.allocate({ lease: 2 })].map((handle) =>
@@ -330,7 +331,7 @@ test('an invalid header gets an error and closes the connection', () => {
     const client = new Client(newNode(), 'user:anna');
     const [pong, error, ...more] = client.send(ping, frame, ping);
     assert.equal(pong?.head.command, commands.PONG);
-    assert.equal(decodeRefusal(error?.payload ?? Buffer.alloc(0))?.code, INVALID);
+    assert.equal(decodeErrorPayload(error?.payload ?? Buffer.alloc(0))?.code, INVALID);
     assert.ok(client.isEnded && more.length === 0);
   }
 });
@@ -397,7 +398,7 @@ test('responses do not depend on how input and output are split', () => {
         }
         at += length;
       }
-      assert.ok(!client.session.isBusy && client.session.keptBytes === 0);
+      assert.ok(!client.session.isBusy && client.session.bufferedBytes === 0);
       assert.deepEqual(client.responses(), whole);
     }),
     { numRuns: 50 },
@@ -414,7 +415,7 @@ test('changes to a persistent region are acknowledged once stored, and fail if s
     return client
       .responses()
       .map(({ head: { command }, payload }) =>
-        command === commands.ERROR ? decodeRefusal(payload)?.code : command,
+        command === commands.ERROR ? decodeErrorPayload(payload)?.code : command,
       );
   };
   const submit = (command: number, handle = noHandle, payload?: Uint8Array) =>
@@ -459,11 +460,11 @@ test('a request waits while its region is loaded from disk', () => {
     );
   assert.deepEqual(read(5), []);
   node.regions.fill(5, 0, Buffer.from('hello'));
-  node.regions.wake(5);
+  node.regions.activate(5);
   assert.equal(decodeText(client.responses()[0]?.payload ?? Buffer.of()), 'he');
   assert.deepEqual(read(6), []);
   node.regions.fill(6, 0, null);
-  const [refused] = client.responses().map(({ payload }) => decodeRefusal(payload));
+  const [refused] = client.responses().map(({ payload }) => decodeErrorPayload(payload));
   assert.equal(refused?.code, memoryErrors.CORRUPT);
 });
 
@@ -537,7 +538,7 @@ test('an arbitrary request gets exactly one response and does not affect others'
       );
       const [{ head, payload } = assert.fail()] = replies;
       if (head.command !== commands.ERROR) return;
-      const errorPayload = decodeRefusal(payload);
+      const errorPayload = decodeErrorPayload(payload);
       assert.ok(errorPayload && errorPayload.code < 0 && errorPayload.text !== '');
     }),
     { numRuns: 5000 },

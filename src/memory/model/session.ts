@@ -24,11 +24,16 @@
  * - A streamed transfer looks up its region for every chunk, because the region may be freed or resized.
  */
 import { copyOf } from '../../lib/bytes.ts';
-import { copyTexts, notCopied, notStored, tooFar } from './errors.ts';
+import {
+  forwardTooLargeText,
+  noBackupCapacityText,
+  replicationErrorTexts,
+  storeFailedText,
+} from './errors.ts';
 import {
   commands,
   decodeAllocation,
-  encodeRefusal,
+  encodeErrorPayload,
   frameMagic,
   type Header,
   headerBytes,
@@ -39,7 +44,7 @@ import {
   rights,
   viewOf,
 } from './frames.ts';
-import { elsewhere, sizeToldIn } from './replication.ts';
+import { notPrimaryCode, requestedSizeIn } from './replication.ts';
 import { execute, executeV1 } from './session-commands.ts';
 import {
   bufferedBytesMax,
@@ -81,9 +86,9 @@ export class MemorySession {
   }
 
   /** Bytes buffered for this connection. */
-  get keptBytes(): number {
+  get bufferedBytes(): number {
     const { input, output, forwardedBytes } = this.#state;
-    return input.keptBytes + output.unsentBytes + forwardedBytes;
+    return input.bufferedBytes + output.unsentBytes + forwardedBytes;
   }
 
   /**
@@ -102,7 +107,8 @@ export class MemorySession {
   drained(now: number): void {
     const state = this.#state;
     // With nothing to send, a pending wait resumes the session through its own callback.
-    if (!state.isBlocked || state.isEnded || (state.isWaiting && !state.output.isStuck)) return;
+    if (!state.isBlocked || state.isEnded || (state.isWaiting && !state.output.hasBackpressure))
+      return;
     state.output.drained();
     if (state.streamedRead !== null && !state.isWaiting) continueRead(state, state.streamedRead);
     this.#process(now);
@@ -124,7 +130,7 @@ export class MemorySession {
     const isNew = state.isNewReplicated && handles.length === 1;
     state.isNewReplicated = false;
     const { persistent, replicas } = state.regions;
-    let text = notStored;
+    let text = storeFailedText;
     state.waitFor<number>(
       (done) => {
         const copied = (code: number) => {
@@ -132,7 +138,7 @@ export class MemorySession {
             done(code);
             return;
           }
-          text = notCopied;
+          text = noBackupCapacityText;
           replicas.whenAllSafe(handles, done);
         };
         if (isStored) copied(0);
@@ -140,10 +146,10 @@ export class MemorySession {
       },
       (code) => {
         // An ALLOC response holds only the handle, which stays valid after a failover.
-        if (code === elsewhere && !isNew) state.end();
-        else if (code < 0 && code !== elsewhere) {
-          const problem = copyTexts[code] ?? text;
-          for (const head of headersOf(answers)) state.output.refuse(head, code, problem);
+        if (code === notPrimaryCode && !isNew) state.end();
+        else if (code < 0 && code !== notPrimaryCode) {
+          const problem = replicationErrorTexts[code] ?? text;
+          for (const head of headersOf(answers)) state.output.respondError(head, code, problem);
         } else {
           state.output.reserve(answers.length);
           state.output.answers.put(answers);
@@ -200,7 +206,7 @@ export class MemorySession {
   /** Advances the state machine by one step. Returns false if more input is needed. */
   #step(): boolean {
     const state = this.#state;
-    const { left } = state.input;
+    const { unreadBytes: left } = state.input;
     if (this.#stray > 0 && left > 0) {
       // Stray bytes start with a malloc chunk size, whose low four bits never match the magic.
       if (state.input.first !== frameMagic >>> 24) state.input.skipped = this.#stray;
@@ -217,7 +223,7 @@ export class MemorySession {
     }
     if (this.#head === null) return state.input.take(headerBytes) && this.#acceptHeader();
     const head = this.#head;
-    const isLoading = !state.isRemote && state.regions.isComing(head.handle);
+    const isLoading = !state.isRemote && state.regions.isLoading(head.handle);
     if (isLoading && head.command !== commands.STAT) {
       state.waitFor<void>(state.untilLoaded(head.handle), () => {});
       return true;
@@ -234,7 +240,7 @@ export class MemorySession {
   /** Postpones a request that needs slow preparation, so that other connections are served meanwhile. */
   #executeOrPostpone(head: Header, hasWaited = false): void {
     const state = this.#state;
-    const isList = head.command === commands.LIST && state.regions.areMany && !hasWaited;
+    const isList = head.command === commands.LIST && state.regions.isListingSlow && !hasWaited;
     const untilTurn = isList ? (done: () => void) => state.memory.whenTurn(done) : null;
     const wait = state.isRemote ? null : (untilTurn ?? this.#untilCapacity(head));
     if (wait === null) return execute(state, head);
@@ -253,8 +259,8 @@ export class MemorySession {
       // The connection closes next, so the payload cannot confuse a version 1 client.
       const version = head.version === 1 ? 1 : 2;
       const echoed = isFrame ? head : { ...head, handle: noHandle, requestId: 0 };
-      const payload = encodeRefusal({ code: memoryErrors.INVALID, text: problem });
-      state.output.answer({ ...echoed, version }, payload, commands.ERROR);
+      const payload = encodeErrorPayload({ code: memoryErrors.INVALID, text: problem });
+      state.output.respond({ ...echoed, version }, payload, commands.ERROR);
       state.end();
       return false;
     }
@@ -264,9 +270,9 @@ export class MemorySession {
       executeV1(state, head);
     } else {
       state.isRemote =
-        isAboutRegion(head) && state.guide.canAsk && state.regions.isAway(head.handle);
+        isAboutRegion(head) && state.guide.canAsk && state.regions.mayBeRemote(head.handle);
       if (state.isRemote && size > offsetBytes + forwardedBytesMax) {
-        state.output.refuse(head, memoryErrors.INVALID, tooFar);
+        state.output.respondError(head, memoryErrors.INVALID, forwardTooLargeText);
         state.input.skipped = size;
         return true;
       }
@@ -289,9 +295,12 @@ export class MemorySession {
       const slot = isNew ? -1 : regions.find(handle, state.user, rights.own);
       return allocation === null || (!isNew && slot < 0)
         ? null
-        : regions.later(slot, allocation.size);
+        : regions.prepareAllocation(slot, allocation.size);
     }
-    const declared = state.primary === null ? null : sizeToldIn(payload);
-    return declared && regions.later(declared.isNew ? -1 : regions.slotOf(handle), declared.size);
+    const declared = state.primary === null ? null : requestedSizeIn(payload);
+    return (
+      declared &&
+      regions.prepareAllocation(declared.isNew ? -1 : regions.slotOf(handle), declared.size)
+    );
   }
 }

@@ -51,7 +51,7 @@ export class Slabs {
     return ((number << unitBits) | (slab.free[slab.freeCount] ?? 0)) >>> 0;
   }
 
-  giveBack(address: number): void {
+  release(address: number): void {
     const number = address >>> unitBits;
     const slab = this.#slabAt(number);
     const { bytes, unitBytes, free } = slab;

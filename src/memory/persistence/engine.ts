@@ -10,10 +10,14 @@ import type { DatabaseSync } from 'node:sqlite';
 import { createNonceSource, makeAesGcmKey } from '../../cluster/gossip/cipher.ts';
 import type { CipherKey } from '../../cluster/gossip/model/wire/key-ring.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { Reserve, withRoom } from '../../platform/store/sqlite/ballast.ts';
+import { Ballast, retryOnDiskFull } from '../../platform/store/sqlite/ballast.ts';
 import { openDatabase, transact } from '../../platform/store/sqlite/database.ts';
-import { transactionsBehindDamage } from '../../platform/store/sqlite/wal-corruption.ts';
-import { pieceBytes, type StoredChange, type StoredRegion } from '../model/persistent-regions.ts';
+import { transactionsAfterCorruption } from '../../platform/store/sqlite/wal-corruption.ts';
+import {
+  type StoredChange,
+  type StoredRegion,
+  storedChunkBytes,
+} from '../model/persistent-regions.ts';
 
 export interface RegionsFile {
   readonly path: string;
@@ -80,7 +84,7 @@ export interface RegionsEngine {
 /** Opens or creates the database. Throws SQLite errors, system errors and MusterError. */
 export function openRegions(file: RegionsFile): RegionsEngine {
   const { path } = file;
-  const lost = transactionsBehindDamage(path);
+  const lost = transactionsAfterCorruption(path);
   if (lost > 0) {
     // SQLite would silently roll back to the last transaction before the corruption.
     throw new MusterError('INTERNAL', 'the write-ahead log of persistent regions is corrupt', {
@@ -88,13 +92,13 @@ export function openRegions(file: RegionsFile): RegionsEngine {
       suggestion: 'to recover the earlier state, run muster down --kill-tasks and delete that file',
     });
   }
-  const reserve = new Reserve(path);
-  const database = withRoom(() => openDatabase(path), [() => reserve.spend()]);
+  const reserve = new Ballast(path);
+  const database = retryOnDiskFull(() => openDatabase(path), [() => reserve.release()]);
   try {
     // Overwrite the data key when a region is freed, so that leftover chunks cannot be decrypted.
     database.exec('pragma secure_delete = fast');
-    withRoom(() => database.exec(tables), [() => reserve.spend()]);
-    reserve.make();
+    retryOnDiskFull(() => database.exec(tables), [() => reserve.release()]);
+    reserve.ensure();
     return new SqliteRegions(file, database, reserve);
   } catch (error) {
     database.close();
@@ -145,12 +149,12 @@ class SqliteRegions implements RegionsEngine {
   readonly #nodeId: string;
   readonly #seal: RowCipher;
   readonly #database: DatabaseSync;
-  readonly #reserve: Reserve;
+  readonly #reserve: Ballast;
   readonly #sql: ReturnType<typeof statementsOf>;
   /** By region key, the 48-bit part of the handle. */
   readonly #rows = new Map<number, Row>();
 
-  constructor({ nodeId, key }: RegionsFile, database: DatabaseSync, reserve: Reserve) {
+  constructor({ nodeId, key }: RegionsFile, database: DatabaseSync, reserve: Ballast) {
     this.#nodeId = nodeId;
     this.#seal = new RowCipher(key);
     this.#database = database;
@@ -218,7 +222,7 @@ class SqliteRegions implements RegionsEngine {
     this.#sql.describe.run(this.#seal.close(`${this.#nodeId} ${id}`, text), id);
     if (keptBytes === Number.POSITIVE_INFINITY) return;
     const [first, last] = chunkIdRange(id);
-    this.#sql.cut.run(first + Math.ceil(keptBytes / pieceBytes), last, -1);
+    this.#sql.cut.run(first + Math.ceil(keptBytes / storedChunkBytes), last, -1);
   }
 
   #cacheRow(key: number, id: number, dataKey: string): Row {
@@ -237,7 +241,7 @@ class SqliteRegions implements RegionsEngine {
           this.#sql.leave.run(id);
         }
       });
-    withRoom(work, [() => this.#checkpoint('passive'), () => this.#reserve.spend()]);
+    retryOnDiskFull(work, [() => this.#checkpoint('passive'), () => this.#reserve.release()]);
     for (const key of keys) this.#rows.delete(key);
   }
 
@@ -246,7 +250,7 @@ class SqliteRegions implements RegionsEngine {
     if (id === undefined) {
       // The write-ahead log also contains the erased data keys.
       this.#checkpoint('truncate');
-      this.#reserve.make();
+      this.#reserve.ensure();
       return false;
     }
     transact(this.#database, () => {
@@ -268,7 +272,7 @@ class SqliteRegions implements RegionsEngine {
 
   close(): void {
     this.#database.close();
-    this.#reserve.keep();
+    this.#reserve.reclaim();
   }
 }
 

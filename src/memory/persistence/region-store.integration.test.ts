@@ -13,7 +13,7 @@ import type { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
-import { createDisk, whyNoDisks } from '../../platform/store/testing/disk.ts';
+import { createDisk, testDiskSkipReason } from '../../platform/store/testing/disk.ts';
 import { type Handle, leases, memoryErrors, rights } from '../model/frames.ts';
 import { Regions } from '../model/regions.ts';
 import { RegionStore } from './region-store.ts';
@@ -148,7 +148,7 @@ test('an invalid database is reported, and requests for its regions get CORRUPT'
   assert.equal(second.regions.count, 0);
 });
 
-const skip = whyNoDisks();
+const skip = testDiskSkipReason();
 
 test('on a full disk, writes fail, regions can be freed, and changes are stored later', {
   skip,
@@ -227,16 +227,16 @@ test('a wrong wall clock at startup does not expire leases', async (context) => 
     });
     const { regions, anna } = second;
     const survivors = handles.map((handle) => {
-      regions.endDue(now() + limits.clockSettlesMs / 1000);
+      regions.freeExpired(now() + limits.clockSettlesMs / 1000);
       return regions.find(handle, anna, rights.read) >= 0;
     });
     assert.deepEqual(survivors, [true, true]);
     offMs = 0;
     settle();
-    regions.endDue(now());
+    regions.freeExpired(now());
     const slots = handles.map((handle) => regions.find(handle, anna, rights.read));
     assert.equal(slots[1], memoryErrors.NOTFOUND);
-    const { seconds } = regions.factsOf(slots[0] ?? -1, anna, now());
+    const { seconds } = regions.infoOf(slots[0] ?? -1, anna, now());
     assert.ok(seconds > 3000 && seconds <= 3600, String(seconds));
   }
 });

@@ -6,10 +6,10 @@ import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
-import { ownSecret } from '../../lib/system/private-files.ts';
+import { readOrCreateSecret } from '../../lib/system/private-files.ts';
 import { ThreadClient } from '../../platform/store/sqlite/thread-client.ts';
 import { leases, memoryErrors } from '../model/frames.ts';
-import type { StoredChange, Storing } from '../model/persistent-regions.ts';
+import type { StoreBatch, StoredChange } from '../model/persistent-regions.ts';
 import type { Regions } from '../model/regions.ts';
 import type { PersistedChange, PersistedRegion, RegionsEngine, RegionsFile } from './engine.ts';
 
@@ -145,7 +145,7 @@ export class RegionStore {
         if (!pieces.every(([piece, bytes]) => regions.fill(key, piece, bytes))) return;
         from = last + 1;
       }
-      regions.wake(key);
+      regions.activate(key);
     } catch (error) {
       regions.fill(key, 0, null);
       report(toMusterError(error));
@@ -175,7 +175,7 @@ export class RegionStore {
     await mkdir(this.#directory, { recursive: true });
     // Set the mode explicitly, because this process's umask is meant for files, not directories.
     await chmod(this.#directory, 0o700);
-    const key = Buffer.from(await ownSecret(join(this.#directory, 'key'), random), 'hex');
+    const key = Buffer.from(await readOrCreateSecret(join(this.#directory, 'key'), random), 'hex');
     const file: RegionsFile = { path: this.#path, key, nodeId };
     const thread: Thread = new ThreadClient('memory/persistence/thread', file, () => {
       this.#thread = null;
@@ -224,7 +224,7 @@ export class RegionStore {
   }
 
   /** Writes one batch. Resolves with 0 or a code from `memoryErrors`. Never rejects. */
-  async #store({ changes, freed }: Storing): Promise<number> {
+  async #store({ changes, freed }: StoreBatch): Promise<number> {
     return await this.#try(async (thread) => {
       if (freed.length === 0) await thread.call('store', changes.map(this.#toPersisted));
       else {

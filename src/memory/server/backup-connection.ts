@@ -2,7 +2,7 @@
 import type { MemoryClient } from '../../client/memory-client.ts';
 import type { MemoryAccessView } from '../api.ts';
 import { commands, type Handle, memoryErrors } from '../model/frames.ts';
-import type { BackupEvents, BackupWire } from '../model/replication.ts';
+import type { BackupEvents, BackupTransport } from '../model/replication.ts';
 
 /** A backup that is silent for this long is considered failed. */
 const silenceTimeoutMs = 4000;
@@ -20,7 +20,7 @@ export function connectBackup(
   handle: Handle,
   access: Promise<string | number>,
   events: BackupEvents,
-): BackupWire {
+): BackupTransport {
   let client: MemoryClient | null = null;
   let isClosed = false;
   const close = (code: number) => {

@@ -5,7 +5,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { connect } from '../../client/connect.ts';
 import type { FollowedEvent } from '../../client/follow.ts';
-import { MemoryRefusal } from '../../client/memory-client.ts';
+import { MemoryServerError } from '../../client/memory-client.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { type ErrorCode, toMusterError } from '../../lib/errors.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
@@ -19,7 +19,7 @@ import {
   memoryErrors,
   processStates,
 } from '../model/frames.ts';
-import type { GuideAnswer } from '../model/session-state.ts';
+import type { ForwardedResponse } from '../model/session-state.ts';
 
 /** Maximum number of cached API clients. There is one per API key. */
 const clientsMax = 64;
@@ -48,15 +48,16 @@ export class RemoteProcesses {
    * Executes one command. On failure, resolves with an error payload or a code from `memoryErrors`.
    * Never rejects.
    */
-  async answer(
+  async execute(
     apiKey: string,
     command: number,
     handle: Handle,
     payload: Uint8Array,
-  ): Promise<GuideAnswer> {
+  ): Promise<ForwardedResponse> {
     try {
       const client = await this.#client(apiKey);
-      if (command <= commands.STAT) return await client.memory.pass(command, handle, payload);
+      if (command <= commands.STAT)
+        return await client.memory.forwardRequest(command, handle, payload);
       if (command === commands.SPAWN) return await spawn(client, payload);
       if (command === commands.GPU_COUNT || command === commands.GPU_INFO)
         return await describeGpu(client, handle, payload);
@@ -65,7 +66,7 @@ export class RemoteProcesses {
         payload: await this.#executeOnTask(client, apiKey, command, handle, payload),
       };
     } catch (error) {
-      if (error instanceof MemoryRefusal) return { code: error.number, text: error.message };
+      if (error instanceof MemoryServerError) return { code: error.number, text: error.message };
       return codes[toMusterError(error).code] ?? memoryErrors.TIMEOUT;
     }
   }
@@ -124,7 +125,7 @@ export class RemoteProcesses {
   }
 }
 
-async function spawn(client: MusterClient, payload: Uint8Array): Promise<GuideAnswer> {
+async function spawn(client: MusterClient, payload: Uint8Array): Promise<ForwardedResponse> {
   const spec = decodeSpawn(payload);
   if (spec === null) return memoryErrors.INVALID;
   const { command, memoryMb, cpuCores, gpuCount, timeoutSeconds } = spec;
@@ -150,7 +151,7 @@ async function describeGpu(
   client: MusterClient,
   handle: Handle,
   payload: Uint8Array,
-): Promise<GuideAnswer> {
+): Promise<ForwardedResponse> {
   const gpus = (await client.all('GET /gpus')).filter(({ state = 'ok' }) => state === 'ok');
   const countView = new DataView(new ArrayBuffer(4));
   countView.setUint32(0, gpus.length);

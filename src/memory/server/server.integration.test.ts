@@ -33,9 +33,9 @@ async function testServer(context: TestContext, socketsMax: number, name?: strin
     regions,
     clock,
     socketsMax,
-    ask: (_, done) =>
+    requestCluster: (_, done) =>
       void setImmediate(() => done(name ?? assert.fail('unexpected authentication request'))),
-    askOthers: () => assert.fail('unexpected cluster request'),
+    forward: () => assert.fail('unexpected cluster request'),
   });
   const { caPem, node } = await testCertificates();
   const { nodeId, credentials } = await node();

@@ -7,18 +7,18 @@ import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { tlsServerOptions } from '../../lib/tls-options.ts';
 import { memoryErrors } from '../model/frames.ts';
-import { Answers, gatheredBytesMax } from '../model/outgoing.ts';
+import { ResponseBuffer, responseBufferBytesMax } from '../model/outgoing.ts';
 import type { Regions } from '../model/regions.ts';
 import { MemorySession } from '../model/session.ts';
-import type { MemoryGuide } from '../model/session-state.ts';
-import { type MemoryQuestion, ticketMark } from '../ports.ts';
+import type { MemoryClusterClient } from '../model/session-state.ts';
+import { type MemoryClusterRequest, ticketPrefix } from '../ports.ts';
 import { TlsConnection } from './tls-connection.ts';
 
 /** The first byte of a TLS handshake record. No memory frame starts with it. */
 const tlsHandshakeByte = 0x16;
 const tickMs = 1000;
 /** A connection yields to the event loop after writing this much. A 1 MiB response fits in one turn. */
-const turnBytesMax = gatheredBytesMax + (16 << 10);
+const turnBytesMax = responseBufferBytesMax + (16 << 10);
 const never = Number.POSITIVE_INFINITY;
 /** Interval at which the credentials of open connections are validated again. */
 const revalidateSeconds = 5;
@@ -36,9 +36,9 @@ type Socket = Bun.Socket<Connection | null>;
 export interface MemoryServerDeps {
   readonly regions: Regions;
   readonly clock: Clock;
-  ask(question: MemoryQuestion, done: (result: string | number) => void): void;
+  requestCluster(question: MemoryClusterRequest, done: (result: string | number) => void): void;
   /** Forwards a request to the cluster on behalf of the client with this API key. */
-  askOthers(key: string, ...args: Parameters<MemoryGuide['askOthers']>): void;
+  forward(key: string, ...args: Parameters<MemoryClusterClient['forward']>): void;
   /** Maximum number of sockets that this process can open. */
   readonly socketsMax: number;
 }
@@ -49,7 +49,7 @@ export interface MemoryServerDeps {
  */
 export class MemoryServer {
   readonly #deps: MemoryServerDeps;
-  readonly #answers = new Answers();
+  readonly #answers = new ResponseBuffer();
   /** Open sockets, by client address. */
   readonly #connections: FairShare<Socket>;
   /** Bytes buffered for partial requests and unsent responses, by client address. */
@@ -129,7 +129,7 @@ export class MemoryServer {
       connectError: () => {},
       close: (socket) => {
         this.#count -= 1;
-        this.#connections.giveBack(socket);
+        this.#connections.release(socket);
         this.#callers.delete(socket);
         this.#unauthenticated.delete(socket);
         this.#settled(socket);
@@ -211,7 +211,7 @@ export class MemoryServer {
     const account = () => {
       if (isClosed) return;
       const unsentBytes = tls?.unsentBytes ?? 0;
-      const bufferedBytes = session.keptBytes + unsentBytes;
+      const bufferedBytes = session.bufferedBytes + unsentBytes;
       const isBusy = session.isBusy || unsentBytes > 0;
       // The stall timeout does not apply while the session waits for the cluster.
       if (isBusy || bufferedBytes > 0)
@@ -231,8 +231,8 @@ export class MemoryServer {
     };
   }
 
-  #clusterClientFor(socket: Socket, tls: TlsConnection | null): MemoryGuide {
-    const { ask, askOthers } = this.#deps;
+  #clusterClientFor(socket: Socket, tls: TlsConnection | null): MemoryClusterClient {
+    const { requestCluster: ask, forward } = this.#deps;
     let apiKey: string | null = null;
     return {
       get canAsk() {
@@ -246,7 +246,7 @@ export class MemoryServer {
           if (typeof result === 'string' && socket.data !== null) {
             const [name = ''] = result.split('\n');
             // Sending the key also lets a restarted controller learn which clients are connected.
-            const question: MemoryQuestion =
+            const question: MemoryClusterRequest =
               apiKey === null ? { kind: 'still', name } : { kind: 'key', key: apiKey };
             this.#callers.set(socket, JSON.stringify(question));
             this.#unauthenticated.delete(socket);
@@ -256,7 +256,7 @@ export class MemoryServer {
         if (key !== '') {
           ask({ kind: 'key', key }, (name) => {
             // A client with a ticket connects to other nodes directly and needs no forwarding.
-            if (typeof name === 'string' && !key.startsWith(ticketMark)) apiKey = key;
+            if (typeof name === 'string' && !key.startsWith(ticketPrefix)) apiKey = key;
             onResult(name);
           });
           return;
@@ -267,22 +267,22 @@ export class MemoryServer {
         else done(memoryErrors.DENIED);
       },
       route: (query, done) => ask({ kind: 'route', ...query }, done),
-      askOthers: (head, payload, done) => {
+      forward: (head, payload, done) => {
         if (apiKey === null) done(memoryErrors.DENIED);
-        else askOthers(apiKey, head, payload, done);
+        else forward(apiKey, head, payload, done);
       },
     };
   }
 
   #recordProgress(socket: Socket, bufferedBytes: number, now: number): void {
     this.#busy.set(socket, now);
-    this.#buffered.giveBack(socket);
+    this.#buffered.release(socket);
     const group = addressGroup(socket.remoteAddress ?? '');
     for (const each of this.#buffered.take(group, socket, bufferedBytes)) each.terminate();
   }
 
   #settled(socket: Socket): void {
-    if (this.#busy.delete(socket)) this.#buffered.giveBack(socket);
+    if (this.#busy.delete(socket)) this.#buffered.release(socket);
   }
 
   /** Returns the time in seconds. */
@@ -293,7 +293,7 @@ export class MemoryServer {
   #tick(): void {
     const { regions, clock } = this.#deps;
     const now = this.#now();
-    regions.endDue(now);
+    regions.freeExpired(now);
     if (regions.memory.isBusy) this.#work();
     for (const [socket, since] of this.#busy) {
       if (now - since > limits.memoryStalledSeconds) socket.terminate();
@@ -314,7 +314,7 @@ export class MemoryServer {
     this.#revalidations += 1;
     for (const caller of callers.slice(first, first + revalidatedMax)) {
       // `#clusterClientFor` serialised this value.
-      this.#deps.ask(JSON.parse(caller) as MemoryQuestion, (result) => {
+      this.#deps.requestCluster(JSON.parse(caller) as MemoryClusterRequest, (result) => {
         if (result !== memoryErrors.DENIED) return;
         for (const [socket, credential] of this.#callers)
           if (credential === caller) socket.terminate();

@@ -30,8 +30,8 @@ test('an alert is listed, notified, acknowledged and silenced', async () => {
   const rule = changed.json.data as AlertRuleView;
   assert.deepEqual([rule.hold_ms, rule.is_modified, rule.threshold], [0, true, 0]);
   const failure = { kind: 'task', what: 'failed', node: null, nodeId: null } as const;
-  cluster.alerts.heard([{ ...failure, taskId: 'x', cause: null, at: 0 }]);
-  await cluster.alerts.look();
+  cluster.alerts.onClusterEvents([{ ...failure, taskId: 'x', cause: null, at: 0 }]);
+  await cluster.alerts.evaluate();
   const [alert] = (await call('GET', '')).json.data as readonly AlertView[];
   assert.ok(alert);
   assert.deepEqual([alert.rule, alert.state, alert.node], ['tasks_failed', 'firing', null]);

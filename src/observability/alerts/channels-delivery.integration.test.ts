@@ -53,9 +53,9 @@ test('a webhook error, redirect or connection failure is reported without secret
   const hook = await testWebhook(t);
   const other = await testWebhook(t);
   const channel = createWebhookChannel({ url: hook.url, secret: 's3cret', clock });
-  hook.answer(500);
+  hook.respondWith(500);
   await assert.rejects(channel.send(message, never), { details: 'HTTP 500: not now' });
-  hook.answer(307, { location: other.url });
+  hook.respondWith(307, { location: other.url });
   await assert.rejects(channel.send(message, never), {
     message: 'the webhook responded with a redirect',
   });

@@ -35,7 +35,7 @@ export function alertsModule(
     nodes: () => queue.nodes(),
     services: () => serviceCounts(services, queue.dispatcher, clock.wallNow()),
     certificates: () => certificates.expiries,
-    happened: (all) => events.record(all),
+    publishEvents: (all) => events.record(all),
     consoleOrigin,
   });
   const module: ControllerModule = {

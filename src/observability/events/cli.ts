@@ -7,7 +7,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import type { EventView } from './api.ts';
 import type { EventKind } from './model/event-log.ts';
-import { tellingEvents } from './model/notable-events.ts';
+import { notableEvents } from './model/notable-events.ts';
 
 interface EventOptions {
   readonly follow?: boolean;
@@ -27,7 +27,7 @@ export async function showEvents(
   const past = limit === 0 ? [] : await client.request('GET /events', { limit, kind });
   if (!follow) {
     // Only the table is filtered; machine-readable formats include every event.
-    const shown = cli.format === 'table' ? tellingEvents(past) : past;
+    const shown = cli.format === 'table' ? notableEvents(past) : past;
     return cli.showList(eventListView, shown, 'no events since the controller started');
   }
   if (cli.format === 'csv' || cli.format === 'tsv') throw unsupportedFollowFormat(cli.format);

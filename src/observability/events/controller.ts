@@ -3,7 +3,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import { Notifier } from '../../lib/notifier.ts';
 import { isoTime } from '../../lib/wall-time.ts';
-import type { KnownCaller } from '../../platform/http/api/caller.ts';
+import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import { countDefault, type EventView, type events as endpoints } from './api.ts';
@@ -158,7 +158,7 @@ export class EventOperations {
    *   are sent.
    */
   async follow(
-    caller: KnownCaller,
+    caller: AuthenticatedCaller,
     {
       lastId,
       kind,
@@ -177,7 +177,7 @@ export class EventOperations {
       if (followed.type === 'gap') await emit(followed);
       else await emit({ type: 'event', event: this.#view(followed.event) });
     };
-    await this.#quota.during(caller, () =>
+    await this.#quota.withSlot(caller, () =>
       this.#events.follow(from, kindsOf(kind), { begun, emit: send }, signal),
     );
   }

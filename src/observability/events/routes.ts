@@ -1,11 +1,11 @@
 /** The `/stream/events` route, which streams cluster events as server-sent events. */
 import { Type } from '../../lib/schema.ts';
-import { knownCaller } from '../../platform/http/api/caller.ts';
+import { authenticatedCaller } from '../../platform/http/api/caller.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import { lastIdOf, liveFields } from '../../platform/http/live-stream.ts';
-import { about, answersContent } from '../../platform/http/route-schema.ts';
-import { keepOpen, lifeOf, SseStream } from '../../platform/http/streams.ts';
+import { contentResponses, routeMetadata } from '../../platform/http/route-schema.ts';
+import { disableIdleTimeout, requestAbortSignal, SseStream } from '../../platform/http/streams.ts';
 import { EventKind } from './api.ts';
 import type { EventOperations, FollowedView } from './controller.ts';
 
@@ -17,7 +17,7 @@ export function eventStream(app: App, events: EventOperations, stopping: AbortSi
     '/stream/events',
     {
       schema: {
-        ...about(
+        ...routeMetadata(
           'cluster',
           'Stream cluster events',
           'viewer',
@@ -25,19 +25,19 @@ export function eventStream(app: App, events: EventOperations, stopping: AbortSi
             'A `gap` event means that some earlier events are no longer available.',
         ),
         querystring: FollowQuery,
-        response: answersContent('Server-sent events', 'text/event-stream'),
+        response: contentResponses('Server-sent events', 'text/event-stream'),
       },
     },
     async (request, reply) => {
       const lastId = lastIdOf(request);
       const { kind: kindFilter, limit = Number.POSITIVE_INFINITY } = request.query;
       const limitReached = new AbortController();
-      const signal = AbortSignal.any([lifeOf(reply, stopping), limitReached.signal]);
+      const signal = AbortSignal.any([requestAbortSignal(reply, stopping), limitReached.signal]);
       const sse = new SseStream(reply, signal);
       let remaining = limit;
       const follower = {
         begun: () => {
-          keepOpen(request.raw);
+          disableIdleTimeout(request.raw);
           sse.open();
           if (remaining === 0) limitReached.abort();
         },
@@ -50,7 +50,7 @@ export function eventStream(app: App, events: EventOperations, stopping: AbortSi
       };
       try {
         await events.follow(
-          knownCaller(request.caller),
+          authenticatedCaller(request.caller),
           { lastId, kind: kindFilter },
           follower,
           signal,

@@ -5,11 +5,11 @@ import { findNode } from '../../cluster/nodes/controller.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { NodeLog } from '../../lib/ports/log.ts';
-import type { KnownCaller } from '../../platform/http/api/caller.ts';
+import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import type { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import type { Logs } from '../../tasks/controller/logs/logs.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
-import { type LogLinesWanted, type LogLineView, parseLogLine } from './model/log-line.ts';
+import { type LogLinesQuery, type LogLineView, parseLogLine } from './model/log-line.ts';
 
 /** Receives log lines until the signal aborts. */
 export interface LogLineReader {
@@ -22,14 +22,14 @@ export interface LogLineReader {
 /**
  * Reads this daemon's log. The log contains addresses and paths, so it requires the operator role.
  */
-export class OwnLogOperations {
+export class LocalLogOperations {
   readonly #nodeLog: NodeLog;
 
   constructor(nodeLog: NodeLog) {
     this.#nodeLog = nodeLog;
   }
 
-  async read(query: LogLinesWanted, { begun, emit, signal }: LogLineReader): Promise<void> {
+  async read(query: LogLinesQuery, { begun, emit, signal }: LogLineReader): Promise<void> {
     begun();
     for await (const line of this.#nodeLog.read(query, signal)) await emit(line);
   }
@@ -43,7 +43,7 @@ export class NodeLogOperations {
     readonly places: CallerQuota;
     readonly ownId: string;
   };
-  readonly own: OwnLogOperations;
+  readonly own: LocalLogOperations;
 
   constructor(deps: {
     readonly queue: Queue;
@@ -54,22 +54,22 @@ export class NodeLogOperations {
     readonly places: CallerQuota;
   }) {
     this.#deps = { ...deps, ownId: deps.node().id };
-    this.own = new OwnLogOperations(deps.nodeLog);
+    this.own = new LocalLogOperations(deps.nodeLog);
   }
 
   /**
    * Rejects with NOT_FOUND, or with UNAVAILABLE if the node is disconnected or does not respond.
    */
   async read(
-    caller: KnownCaller,
+    caller: AuthenticatedCaller,
     nameOrId: string,
-    query: LogLinesWanted,
+    query: LogLinesQuery,
     reader: LogLineReader,
   ): Promise<void> {
     const { queue, logs, places, ownId } = this.#deps;
     const { id } = findNode(queue, nameOrId);
     if (id === ownId) return await this.own.read(query, reader);
-    await places.during(caller, () => readNodeLog(logs, id, query, reader));
+    await places.withSlot(caller, () => readNodeLog(logs, id, query, reader));
   }
 }
 
@@ -81,7 +81,7 @@ export class NodeLogOperations {
 async function readNodeLog(
   logs: Logs,
   nodeId: string,
-  { sinceMs, ...query }: LogLinesWanted,
+  { sinceMs, ...query }: LogLinesQuery,
   { begun, emit, signal }: LogLineReader,
 ): Promise<void> {
   const since = sinceMs === null ? {} : { since_ms: sinceMs };

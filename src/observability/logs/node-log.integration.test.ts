@@ -7,12 +7,12 @@ import { type TestContext, test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import { limits } from '../../lib/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
-import type { LogLinesWanted, LogLineView } from './model/log-line.ts';
-import { createBoundedLog, createTappedLog, OwnLog } from './node-log.ts';
+import type { LogLinesQuery, LogLineView } from './model/log-line.ts';
+import { createRateLimitedLog, createTappedLog, LocalLog } from './node-log.ts';
 import { createPinoLog, LogRotation } from './pino-log.ts';
 
 const clock = createSystemClock();
-const query: LogLinesWanted = { level: 'debug', sinceMs: null, lines: 1000, follow: false };
+const query: LogLinesQuery = { level: 'debug', sinceMs: null, lines: 1000, follow: false };
 const never = new AbortController().signal;
 
 async function logIn(t: TestContext, bytesMax: number | null) {
@@ -22,7 +22,7 @@ async function logIn(t: TestContext, bytesMax: number | null) {
   await writeFile(path, '');
   const rotation = new LogRotation(path, { bytesMax: bytesMax ?? 1e9, kept: 3 });
   const log = createTappedLog(createPinoLog('info', path, rotation), clock, 5);
-  return { path, log, own: (file: string | null) => new OwnLog({ tap: log, path: file, clock }) };
+  return { path, log, own: (file: string | null) => new LocalLog({ tap: log, path: file, clock }) };
 }
 
 async function all(lines: AsyncIterable<LogLineView>): Promise<readonly LogLineView[]> {
@@ -52,7 +52,7 @@ test('lines are filtered by level and age, secrets are redacted, and unstructure
   await writeFile(path, `${JSON.stringify(old)}\nTypeError: it broke\n    at somewhere\n`);
   log.info('to be read', { password: 't0p', name: 'x' });
   log.warn('to be seen');
-  const texts = async (overrides: Partial<LogLinesWanted>) =>
+  const texts = async (overrides: Partial<LogLinesQuery>) =>
     (await all(localLog(path).read({ ...query, ...overrides }, never))).map(
       ({ message }) => message,
     );
@@ -103,7 +103,7 @@ test('a repeated message is rate-limited on its own and reports the number suppr
   const manual = new ManualClock();
   const lines: unknown[] = [];
   const add = (message: string, fields: unknown) => void lines.push([message, fields]);
-  const log = createBoundedLog({ debug: add, info: add, warn: add, error: add }, manual);
+  const log = createRateLimitedLog({ debug: add, info: add, warn: add, error: add }, manual);
   const flood = () => {
     for (let port = 0; port < 10_000; port++) log.warn('a link was refused', { port });
   };

@@ -5,10 +5,10 @@ import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log, LogFields, LogLevel, LogLine, LogTap, NodeLog } from '../../lib/ports/log.ts';
 import {
-  isLineWanted,
-  type LogLinesWanted,
+  type LogLinesQuery,
   type LogLineView,
   logLineView,
+  matchesLogQuery,
   parseLogLine,
 } from './model/log-line.ts';
 
@@ -25,16 +25,16 @@ interface LocalLogDeps {
 /**
  * Reads past lines from the log files, or from memory if there are none, and can follow new lines.
  */
-export class OwnLog implements NodeLog {
+export class LocalLog implements NodeLog {
   readonly #deps: LocalLogDeps;
 
   constructor(deps: LocalLogDeps) {
     this.#deps = deps;
   }
 
-  async *read(query: LogLinesWanted, signal: AbortSignal): AsyncGenerator<LogLineView> {
+  async *read(query: LogLinesQuery, signal: AbortSignal): AsyncGenerator<LogLineView> {
     const { tap, clock } = this.#deps;
-    const matches = (line: LogLineView) => isLineWanted(line, query, clock.wallNow());
+    const matches = (line: LogLineView) => matchesLogQuery(line, query, clock.wallNow());
     const queue = new LineQueue(signal);
     const stop = query.follow ? tap.follow((line) => queue.add(viewOf(line))) : () => {};
     try {
@@ -207,7 +207,7 @@ interface Bucket {
  * push all other lines out of the log. Variable data belongs in fields, so the set of messages is
  * bounded.
  */
-export function createBoundedLog(log: Log, clock: Clock): Log {
+export function createRateLimitedLog(log: Log, clock: Clock): Log {
   const buckets = new Map<string, Bucket>();
   const write =
     (level: LogLevel) =>

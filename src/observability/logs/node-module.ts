@@ -6,7 +6,7 @@ import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import type { ControllerFiles } from '../../tasks/ports/controller-client.ts';
-import { type LogLinesWanted, logLineJson } from './model/log-line.ts';
+import { type LogLinesQuery, logLineJson } from './model/log-line.ts';
 
 export function nodeLogModule(
   { nodeLog, log }: NodeContext,
@@ -40,7 +40,7 @@ export function nodeLogModule(
 
 async function* jsonLines(
   nodeLog: NodeLog,
-  filter: LogLinesWanted,
+  filter: LogLinesQuery,
   signal: AbortSignal,
 ): AsyncGenerator<Buffer> {
   // An empty line shows the reader at once that the stream is open.

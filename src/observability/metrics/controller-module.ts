@@ -1,11 +1,11 @@
 /** Controller module for Prometheus metrics. */
 
-import type { OwnProcess } from '../../lib/ports/process.ts';
+import type { ProcessMonitor } from '../../lib/ports/process.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import { type Counts, PrometheusOperations, type PrometheusOperationsDeps } from './controller.ts';
 
 export interface MetricsAdapters {
-  readonly ownProcess: OwnProcess;
+  readonly ownProcess: ProcessMonitor;
   /** The gossip counters of the local node. Empty while gossip is not running. */
   gossipCounts(): Counts;
 }

@@ -1,10 +1,10 @@
 /** Collects the samples that the controller exports to Prometheus. */
 import type { StatusView } from '../../cluster/api.ts';
 import type { Gpu } from '../../cluster/inventory/model/schemas.ts';
-import type { GatewayFigures, Gateways } from '../../gateway/controller/reports.ts';
-import { answerClasses, durationBounds } from '../../gateway/model/access-log.ts';
+import type { GatewayMetrics, Gateways } from '../../gateway/controller/reports.ts';
+import { durationBounds, responseClasses } from '../../gateway/model/access-log.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import type { OwnProcess, ProcessUsage } from '../../lib/ports/process.ts';
+import type { ProcessMonitor, ProcessUsage } from '../../lib/ports/process.ts';
 import type { LiveCounts } from '../../platform/http/controller/live-feed.ts';
 import { type Services, serviceCounts } from '../../services/controller/services.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
@@ -31,7 +31,7 @@ export interface PrometheusOperationsDeps {
   readonly gateways: Gateways;
   /** The number of rejected control link messages, by reason. */
   linkCounts(): Counts;
-  readonly ownProcess: OwnProcess;
+  readonly ownProcess: ProcessMonitor;
 }
 
 /** Builds the samples for the metrics endpoint. */
@@ -45,7 +45,7 @@ export class PrometheusOperations {
   async samples(): Promise<readonly Sample[]> {
     const { queue, services, events, alerts, live } = this.#deps;
     const { gossipCounts, linkCounts, ownProcess, clock } = this.#deps;
-    const gateways = await this.#deps.gateways.figures();
+    const gateways = await this.#deps.gateways.metrics();
     const status = await this.#deps.status();
     const members = queue.nodes().filter(({ state }) => state !== 'removed');
     return [
@@ -152,10 +152,10 @@ function alertSamples({ pending, firing, channels }: Alerts): readonly Sample[] 
   ];
 }
 
-function gatewaySamples({ connections, services }: GatewayFigures): readonly Sample[] {
+function gatewaySamples({ connections, services }: GatewayMetrics): readonly Sample[] {
   const serviceSamples = [...services].flatMap(
     ([service, { answers, bytes, durations, seconds }]) => [
-      ...answerClasses.map((status, at) =>
+      ...responseClasses.map((status, at) =>
         sample('muster_service_requests_total', answers[at] ?? 0, { service, status }),
       ),
       sample('muster_service_sent_bytes_total', bytes, { service }),

@@ -1,7 +1,7 @@
 /** The Prometheus `/metrics` route, and the request metrics of the API server. */
 import type { FastifyRequest } from 'fastify';
 import type { App } from '../../platform/http/app-types.ts';
-import { about, answersContent } from '../../platform/http/route-schema.ts';
+import { contentResponses, routeMetadata } from '../../platform/http/route-schema.ts';
 import type { PrometheusOperations } from './controller.ts';
 import { exposition, expositionType, Histogram, type Sample } from './model/exposition.ts';
 
@@ -74,8 +74,8 @@ export function metricsRoutes(app: App, { prometheus, requests }: MetricsRoutesD
     '/metrics',
     {
       schema: {
-        ...about('metrics', 'Get cluster metrics in Prometheus format', 'viewer'),
-        response: answersContent('Prometheus text format 0.0.4', expositionType),
+        ...routeMetadata('metrics', 'Get cluster metrics in Prometheus format', 'viewer'),
+        response: contentResponses('Prometheus text format 0.0.4', expositionType),
       },
     },
     async (_request, reply) => {

@@ -20,7 +20,7 @@ import { createSystemClock } from '../../lib/system/clock.ts';
 import { Forwarder } from './forwarder.ts';
 import { ApiServer } from './server.ts';
 import { serverTiming } from './server-timing.ts';
-import { clientLife } from './streams.ts';
+import { clientClosedSignal } from './streams.ts';
 import { openApp } from './testing/app.ts';
 import { RawHttp2 } from './testing/http2.ts';
 
@@ -110,7 +110,7 @@ for (const version of ['1.1', '2']) {
     await app.ready();
     app.routing(raw.req, raw);
     const { reply } = await routed.promise;
-    assert.ok(clientLife(reply).aborted);
+    assert.ok(clientClosedSignal(reply).aborted);
     const file = new PassThrough();
     reply.send(file);
     assert.ok(file.destroyed);

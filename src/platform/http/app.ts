@@ -9,18 +9,18 @@ import Fastify, {
 } from 'fastify';
 import { hasRole } from '../../accounts/model/roles.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { requestFor } from '../../lib/legacy-names.ts';
+import { replacementForLegacyPath } from '../../lib/legacy-names.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { type Caller, requireScope, requireSignedIn } from './api/caller.ts';
-import { requireNeeds } from './api/handlers.ts';
+import { requireAccess } from './api/handlers.ts';
 import type { App } from './app-types.ts';
 import type { Authenticator } from './authenticate.ts';
 import type { BodyDeadline } from './body-deadline.ts';
 import { pageHeaders, securityHeaders } from './browser-security.ts';
 import { errorHandler } from './error-handler.ts';
-import { requireSeal } from './forwarder.ts';
+import { requireForwarderToken } from './forwarder.ts';
 import { errorPage } from './page.ts';
 import { acceptJson, limitBodies } from './read-body.ts';
 import { compileValidator } from './validation.ts';
@@ -64,7 +64,7 @@ export function createApp({ authenticator, bodies, clock, log }: AppDeps): App {
   // Runs before the body is read, so a rejected client cannot make the server buffer one.
   app.addHook('onRequest', (request, reply, done) => {
     reply.headers(securityHeaders);
-    requireSeal(request.raw);
+    requireForwarderToken(request.raw);
     requireHost(request.raw);
     authenticate(authenticator, request);
     if (request.is404) rejectUnknownRoute(request, reply);
@@ -118,7 +118,7 @@ function authenticate(authenticator: Authenticator, request: FastifyRequest): vo
   request.caller = { ...caller, mayStill: () => server.mayStill({ raw, caller }) };
   requireSignedIn(request.caller);
   if (!config.checksScopes) requireScope(request.caller, schema?.tags?.[0]);
-  if (!config.checksRole) requireNeeds(request.caller, schema?.needs ?? 'admin');
+  if (!config.checksRole) requireAccess(request.caller, schema?.needs ?? 'admin');
 }
 
 function isStillAuthorised(
@@ -158,7 +158,7 @@ function rejectUnknownRoute(request: FastifyRequest, reply: FastifyReply): void 
   }
   const error = new MusterError('NOT_FOUND', 'no endpoint exists at this path', {
     details: path.slice(0, 200),
-    suggestion: requestFor(path) ?? 'see the API: /docs',
+    suggestion: replacementForLegacyPath(path) ?? 'see the API: /docs',
   });
   if (request.headers.accept?.includes('text/html') !== true) throw error;
   reply.code(404).headers(pageHeaders).send(errorPage(error));

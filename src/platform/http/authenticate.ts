@@ -60,7 +60,7 @@ export class Authenticator {
     const forwarder = this.#forwarder(request);
     const source = this.#source(request, forwarder);
     const session = sessionOf(headers.cookie);
-    const found = session === undefined ? undefined : this.#deps.identities.ofSession(session);
+    const found = session === undefined ? undefined : this.#deps.identities.findBySession(session);
     if (found !== undefined) {
       requireSameOrigin(request);
       const principal = {
@@ -80,7 +80,7 @@ export class Authenticator {
 
   #byKey(request: IncomingMessage, key: string): Caller {
     const source = this.#source(request, this.#forwarder(request));
-    const found = this.#deps.identities.ofKey(key);
+    const found = this.#deps.identities.findByKey(key);
     if (found !== undefined) {
       const { name, keyId, role, user, scopes } = found;
       const principal = { kind: 'key', actor: `key:${name}`, keyId, role, user, scopes } as const;
@@ -168,7 +168,7 @@ const callers = new WeakMap<object, Caller>();
 /**
  * Marks a connection as coming from the Unix group socket. All group members share one identity.
  */
-export function isOfGroup(socket: Socket, nodeId: string): void {
+export function registerGroupSocket(socket: Socket, nodeId: string): void {
   const principal = { kind: 'forwarded', actor: 'group', role: 'submitter', nodeId } as const;
   callers.set(socket, { principal, source: 'group' });
 }
@@ -182,7 +182,7 @@ function assignedCallerOf({ socket }: IncomingMessage): Caller | undefined {
  * Returns a function that opens an in-process connection to the app. Every request on the
  * connection has the identity, permissions and quotas of the given caller.
  */
-export function innerConnections(app: App): (caller: Caller) => Duplex {
+export function inProcessConnector(app: App): (caller: Caller) => Duplex {
   const server = createServer((request, response) => app.routing(request, response));
   return (caller) => {
     const [clientEnd, serverEnd] = duplexPair();
@@ -206,14 +206,14 @@ interface VerifiedPeer {
  * Returns the node that a certificate identifies.
  * @throws UNAUTHENTICATED if the node is unknown or was removed.
  */
-export type MemberOf = (certificate: PeerCertificate) => NodeRecord;
+export type NodeOfCertificate = (certificate: PeerCertificate) => NodeRecord;
 
 /** Maps connections to nodes by their client certificates. */
 export class Peers {
-  readonly #memberOf: MemberOf;
+  readonly #memberOf: NodeOfCertificate;
   readonly #verified = new WeakMap<Socket, VerifiedPeer | null>();
 
-  constructor(memberOf: MemberOf) {
+  constructor(memberOf: NodeOfCertificate) {
     this.#memberOf = memberOf;
   }
 

@@ -29,7 +29,7 @@ export class BodyDeadline {
   }
 
   /** Starts the deadline and reserves `bytes`, the largest size that the body can have. */
-  gather(request: IncomingMessage, sender: string, bytes: number): void {
+  watchBuffered(request: IncomingMessage, sender: string, bytes: number): void {
     this.watch(request);
     for (const excess of this.#bytes.take(sender, request, bytes)) excess.destroy();
   }
@@ -47,7 +47,7 @@ export class BodyDeadline {
    * client that is still sending miss the response.
    */
   discard(request: IncomingMessage): void {
-    this.#bytes.giveBack(request);
+    this.#bytes.release(request);
     if (request.complete) return;
     this.watch(request);
     // A leftover `readable` listener would keep the stream paused.
@@ -63,7 +63,7 @@ export class BodyDeadline {
 
   #forget(request: IncomingMessage): void {
     this.#waiting.delete(request);
-    this.#bytes.giveBack(request);
+    this.#bytes.release(request);
   }
 
   #checkLater(): () => void {

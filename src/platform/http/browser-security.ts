@@ -27,11 +27,11 @@ export const pageHeaders = {
  * must come from a page of this origin. Throws PERMISSION_DENIED.
  */
 export function requireSameOrigin(request: IncomingMessage): void {
-  if (request.method !== 'GET' && request.method !== 'HEAD') requireOwnPage(request);
+  if (request.method !== 'GET' && request.method !== 'HEAD') requireSameOriginForAnyMethod(request);
 }
 
 /** The same check for any method. WebSockets need it, because any page can open one with GET. */
-export function requireOwnPage({ headers }: IncomingMessage): void {
+export function requireSameOriginForAnyMethod({ headers }: IncomingMessage): void {
   const site = headers['sec-fetch-site'];
   const isSame =
     headers.origin === undefined
@@ -48,7 +48,7 @@ export function requireOwnPage({ headers }: IncomingMessage): void {
  * CSRF check for signing in, when there is no cookie yet. It accepts requests without origin headers, as
  * sent by text browsers and programs. Throws PERMISSION_DENIED.
  */
-export function refuseOtherOrigin(request: IncomingMessage): void {
+export function rejectCrossOrigin(request: IncomingMessage): void {
   const { origin, 'sec-fetch-site': site } = request.headers;
   if (origin !== undefined || site !== undefined) requireSameOrigin(request);
 }

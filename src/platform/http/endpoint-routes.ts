@@ -2,20 +2,20 @@
 import type { FastifyRequest } from 'fastify';
 import { type TSchema, Type } from '../../lib/schema.ts';
 import { type ApiEndpoint, closed, type Page } from './api/endpoint.ts';
-import type { Asked } from './api/handlers.ts';
+import type { EndpointContext } from './api/handlers.ts';
 import type { App } from './app-types.ts';
-import { type PageWanted, success, successPage } from './envelope.ts';
-import { about, answers, answersPage } from './route-schema.ts';
-import { lifeOf } from './streams.ts';
+import { type PageSelection, success, successPage } from './envelope.ts';
+import { jsonResponses, pagedResponses, routeMetadata } from './route-schema.ts';
+import { requestAbortSignal } from './streams.ts';
 
 /** Lists the API endpoints and dispatches calls to their handlers. */
-export interface Answerer {
+export interface EndpointDispatcher {
   endpoints(): readonly ApiEndpoint[];
-  answer(at: string, input: object, asked: Asked): Promise<unknown>;
+  invokeUntyped(at: string, input: object, asked: EndpointContext): Promise<unknown>;
 }
 
 /** Middleware for individual endpoints, keyed by route. Used to throttle password checks. */
-export type Around = Readonly<
+export type EndpointMiddleware = Readonly<
   Partial<
     Record<
       string,
@@ -27,9 +27,9 @@ export type Around = Readonly<
 /** Registers one route for each endpoint. */
 export function endpointRoutes(
   app: App,
-  dispatcher: Answerer,
+  dispatcher: EndpointDispatcher,
   stopping: AbortSignal,
-  middleware: Around = {},
+  middleware: EndpointMiddleware = {},
 ): void {
   for (const endpoint of dispatcher.endpoints()) {
     const [method = '', url = ''] = endpoint.route.split(' ');
@@ -43,14 +43,14 @@ export function endpointRoutes(
         const { params, query, body, caller } = request;
         // Path parameters come last, so that the body or query cannot override them.
         const input = Object.assign({}, method === 'POST' ? body : query, params);
-        const getSignal = () => lifeOf(reply, stopping);
+        const getSignal = () => requestAbortSignal(reply, stopping);
         const data = await wrap(request, input, () =>
-          dispatcher.answer(endpoint.route, input, { caller, life: getSignal }),
+          dispatcher.invokeUntyped(endpoint.route, input, { caller, life: getSignal }),
         );
         if (endpoint.creates) reply.statusCode = 201;
         if (!endpoint.isPaged) return success(request, data);
         // The schema's defaults have filled in `page` and `page_size`.
-        return successPage(request, input as PageWanted, data as Page<unknown>);
+        return successPage(request, input as PageSelection, data as Page<unknown>);
       },
     });
   }
@@ -63,12 +63,12 @@ function schemaOf(endpoint: ApiEndpoint, method: string, url: string) {
   const others = Object.fromEntries(fields.filter((field) => !isInPath(field)));
   const rest = Type.Object(others, closed);
   return {
-    ...about(endpoint.part, endpoint.summary, endpoint.role, endpoint.description),
+    ...routeMetadata(endpoint.part, endpoint.summary, endpoint.role, endpoint.description),
     ...(Object.keys(inPath).length > 0 && { params: Type.Object(inPath) }),
     // Set the schema even if it has no fields. Otherwise unknown fields would pass unvalidated.
     ...(method === 'POST' ? { body: rest } : { querystring: rest }),
     response: endpoint.isPaged
-      ? answersPage(endpoint.output)
-      : answers(endpoint.creates ? 201 : 200, endpoint.output),
+      ? pagedResponses(endpoint.output)
+      : jsonResponses(endpoint.creates ? 201 : 200, endpoint.output),
   };
 }

@@ -29,14 +29,14 @@ export function failure(clock: Clock, requestId: string, error: MusterError): Er
 }
 
 /** Selects one page of a list. `page` starts at 1. */
-export interface PageWanted {
+export interface PageSelection {
   readonly page: number;
   readonly page_size: number;
 }
 
 export function successPage<Item>(
   request: EnvelopeRequest,
-  { page, page_size }: PageWanted,
+  { page, page_size }: PageSelection,
   { items, total }: { readonly items: readonly Item[]; readonly total: number },
 ): SuccessEnvelope<readonly Item[]> {
   const pages = Math.ceil(total / page_size);

@@ -4,13 +4,17 @@ import { errorMeanings, MusterError, toMusterError } from '../../lib/errors.ts';
 import { failure, RetryLater } from './envelope.ts';
 
 /** Sends the body of an error response. The status and the headers are already set. */
-export type ShowError = (reply: FastifyReply, error: MusterError, request: FastifyRequest) => void;
+export type ErrorSender = (
+  reply: FastifyReply,
+  error: MusterError,
+  request: FastifyRequest,
+) => void;
 
-const sendEnvelope: ShowError = (reply, error, { id, server }) =>
+const sendEnvelope: ErrorSender = (reply, error, { id, server }) =>
   void reply.send(failure(server.clock, id, error));
 
 /** Returns a Fastify error handler. By default it sends the JSON error envelope. */
-export function errorHandler(sendError: ShowError = sendEnvelope) {
+export function errorHandler(sendError: ErrorSender = sendEnvelope) {
   return (thrown: unknown, request: FastifyRequest, reply: FastifyReply): void => {
     const code = thrown instanceof Error && 'code' in thrown ? String(thrown.code) : '';
     // The client disconnected before the first byte of a streamed response.

@@ -140,7 +140,7 @@ export class Forwarder {
     if (requestSignal.aborted) throw toMusterError(requestSignal.reason);
     const call = new AbortController();
     const end = () => {
-      this.#calls.giveBack(call);
+      this.#calls.release(call);
       call.abort(requestSignal.reason);
     };
     requestSignal.addEventListener('abort', end, { once: true });
@@ -229,7 +229,10 @@ class Exchange {
 }
 
 /** Streams a controller's response to the client. */
-export async function passBack(upstream: IncomingMessage, response: ServerResponse): Promise<void> {
+export async function relayResponse(
+  upstream: IncomingMessage,
+  response: ServerResponse,
+): Promise<void> {
   for (const [name, value] of Object.entries(upstream.headers)) {
     if (value !== undefined && !strippedHeaders.test(name)) response.setHeader(name, value);
   }
@@ -368,7 +371,7 @@ const tokens = new WeakMap<object, unknown>();
  * permissions, and its response would reach the wrong client.
  * @throws UNAUTHENTICATED, after closing the connection.
  */
-export function requireSeal({ socket, headers }: IncomingMessage): void {
+export function requireForwarderToken({ socket, headers }: IncomingMessage): void {
   // An external reverse proxy also shares a connection between clients, but has no node
   // certificate.
   if (!(socket instanceof TLSSocket && socket.authorized)) return;

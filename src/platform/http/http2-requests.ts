@@ -33,7 +33,7 @@ export class Http2Requests {
       this.#streams.set(stream, from);
       stream.once('close', () => {
         this.#streams.delete(stream);
-        this.#open.giveBack(stream);
+        this.#open.release(stream);
       });
       this.#open.take(from, stream).forEach(resetStream);
       this.#scheduleCheck();

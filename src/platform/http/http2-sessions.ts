@@ -27,7 +27,7 @@ import { Http2Requests, streamWindowBytes } from './http2-requests.ts';
 interface Http2Options {
   readonly clock: Clock;
   readonly headBytesMax: number;
-  /** Idle timeout for connections and requests. `keepOpen` disables it for one request. */
+  /** Idle timeout for connections and requests. `disableIdleTimeout` disables it for one request. */
   readonly idleMs: number;
 }
 

@@ -25,7 +25,7 @@ import type { TaskView } from '../../tasks/api/tasks.ts';
 import { Http2Sessions } from './http2-sessions.ts';
 import type { ApiServer } from './server.ts';
 import { serverTiming } from './server-timing.ts';
-import { frameTypes, packed, RawHttp2 } from './testing/http2.ts';
+import { encodeHpackHeaders, frameTypes, RawHttp2 } from './testing/http2.ts';
 
 /** Only for the timeout tests. On a busy machine, well-behaved clients could hit these too. */
 const shortTimeouts = { ...serverTiming, headMs: 1000, bodyMs: 1000, idleMs: 2000, checkMs: 50 };
@@ -165,7 +165,7 @@ test('idle connections and slow headers time out', async () => {
   const silent = await RawHttp2.open(strictCluster.door);
   const slow = await RawHttp2.open(strictCluster.door);
   // Send a header block that never ends, one byte at a time.
-  slow.frame(frameTypes.headers, 0, 1, packed({ ':method': 'GET' }));
+  slow.frame(frameTypes.headers, 0, 1, encodeHpackHeaders({ ':method': 'GET' }));
   const drip = setInterval(() => slow.frame(9, 0, 1, Buffer.from([0])), 40);
   await Promise.all([silent.closed(), slow.closed()]);
   clearInterval(drip);

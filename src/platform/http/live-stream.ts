@@ -11,7 +11,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { Type } from '../../lib/schema.ts';
 import { closed } from './api/endpoint.ts';
 import type { Frame, FrameFollower } from './model/live-table.ts';
-import { keepOpen, lifeOf, sseHeaders } from './streams.ts';
+import { disableIdleTimeout, requestAbortSignal, sseHeaders } from './streams.ts';
 
 /** Heartbeat interval of an idle stream. */
 const heartbeatMs = 15_000;
@@ -38,7 +38,7 @@ export async function sendLive(
   follow: (follower: FrameFollower, signal: AbortSignal) => Promise<void>,
 ): Promise<FastifyReply> {
   const finished = new AbortController();
-  const abortSignal = AbortSignal.any([lifeOf(reply, stopping), finished.signal]);
+  const abortSignal = AbortSignal.any([requestAbortSignal(reply, stopping), finished.signal]);
   const isGzip = Number.isFinite(framesMax) ? false : acceptsGzip(request);
   const reader = new Reader(reply, isGzip, abortSignal);
   let remaining = request.method === 'HEAD' ? 0 : framesMax;
@@ -53,7 +53,7 @@ export async function sendLive(
     await follow(
       {
         begun: () => {
-          keepOpen(request.raw);
+          disableIdleTimeout(request.raw);
           reader.open();
           beat();
           if (remaining === 0) finished.abort();

@@ -6,7 +6,7 @@ import { Type } from '../../lib/schema.ts';
 import type { StoreHealth } from '../../tasks/controller/queue.ts';
 import type { App } from './app-types.ts';
 import { success } from './envelope.ts';
-import { about, answers } from './route-schema.ts';
+import { jsonResponses, routeMetadata } from './route-schema.ts';
 
 const Up = Type.Object({ up: Type.Literal(true) });
 
@@ -17,8 +17,8 @@ export function healthRoutes(app: App, storeHealth: () => StoreHealth): void {
     {
       config: { open: true },
       schema: {
-        ...about('health', 'Liveness check', 'public'),
-        response: answers(200, Up),
+        ...routeMetadata('health', 'Liveness check', 'public'),
+        response: jsonResponses(200, Up),
       },
     },
     async (request) => success(request, { up: true }),
@@ -28,13 +28,13 @@ export function healthRoutes(app: App, storeHealth: () => StoreHealth): void {
     {
       config: { open: true },
       schema: {
-        ...about(
+        ...routeMetadata(
           'health',
           'Readiness check',
           'public',
           'Returns 503 while the store is not writable.',
         ),
-        response: answers(200, Up),
+        response: jsonResponses(200, Up),
       },
     },
     async (request) => {
@@ -57,7 +57,7 @@ const pemType = 'application/x-pem-file';
  * Serves the cluster CA certificate as PEM, and as DER for Windows and phones. It is not secret, so
  * every node serves it without authentication.
  */
-export function authorityRoutes(app: App, authorities: () => ClusterAuthorities): void {
+export function caCertificateRoutes(app: App, authorities: () => ClusterAuthorities): void {
   app.get('/ca.pem', options, async (_request, reply) =>
     reply.type(pemType).send(authorities().ca_pem),
   );

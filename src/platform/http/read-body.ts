@@ -4,7 +4,7 @@ import type { FastifyRequest } from 'fastify';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { addressGroup } from '../../lib/fair-share.ts';
 import { isTooDeep } from '../../lib/json-depth.ts';
-import { requireStill } from './api/caller.ts';
+import { requireStillAuthorised } from './api/caller.ts';
 import type { App } from './app-types.ts';
 
 /** Makes the routes of a scope accept JSON bodies. */
@@ -36,12 +36,12 @@ export function limitBodies(app: App): void {
     const { bodyLimit, config } = routeOptions;
     if (!config.streams && hasBody(raw)) {
       const bytes = Math.min(Number(raw.headers['content-length'] ?? bodyLimit), bodyLimit);
-      app.bodies.gather(raw, caller.principal?.actor ?? addressGroup(caller.source), bytes);
+      app.bodies.watchBuffered(raw, caller.principal?.actor ?? addressGroup(caller.source), bytes);
     }
     done();
   });
   app.addHook('preValidation', (request, _reply, done) => {
-    if (app.bodies.done(request.raw) > slowBodyMs) requireStill(request.caller);
+    if (app.bodies.done(request.raw) > slowBodyMs) requireStillAuthorised(request.caller);
     if (request.routeOptions.config.takesNoBody) request.body ??= {};
     done();
   });

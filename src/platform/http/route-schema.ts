@@ -2,22 +2,22 @@
 import { limits } from '../../lib/limits.ts';
 import { Time, type TSchema, Type } from '../../lib/schema.ts';
 import { roleRequirements as needsTexts, type RoleRequirement, refTo } from './api/endpoint.ts';
-import { ErrorAnswer, Pagination } from './api/envelope.ts';
+import { ErrorResponse, Pagination } from './api/envelope.ts';
 
 /** The content type of arbitrary binary data. */
-export const octets = 'application/octet-stream';
+export const octetStreamType = 'application/octet-stream';
 
 /** Returns a route's OpenAPI metadata and its required role, which the app enforces. */
-export function about(tag: string, summary: string, needs: RoleRequirement, details = '') {
+export function routeMetadata(tag: string, summary: string, needs: RoleRequirement, details = '') {
   const description = [needsTexts[needs], details].filter((text) => text !== '').join(' ');
   return { tags: [tag], summary, description, needs, ...(needs === 'public' && { security: [] }) };
 }
 
 const done = { description: 'Successful response' };
-const error = { description: 'Error response', ...refTo(ErrorAnswer) };
+const error = { description: 'Error response', ...refTo(ErrorResponse) };
 
 /** Returns the response schemas of a JSON route: the data in its envelope, or an error. */
-export function answers(status: 200 | 201, data: TSchema) {
+export function jsonResponses(status: 200 | 201, data: TSchema) {
   const envelope = {
     status: Type.Literal('success'),
     timestamp: Time,
@@ -28,7 +28,7 @@ export function answers(status: 200 | 201, data: TSchema) {
 }
 
 /** Returns the response schemas of a paginated list. */
-export function answersPage(item: TSchema) {
+export function pagedResponses(item: TSchema) {
   const envelope = {
     status: Type.Literal('success'),
     timestamp: Time,
@@ -40,7 +40,7 @@ export function answersPage(item: TSchema) {
 }
 
 /** Returns the response schemas of a route that does not return JSON. */
-export function answersContent(description: string, ...contentTypes: readonly string[]) {
+export function contentResponses(description: string, ...contentTypes: readonly string[]) {
   const bytes = { schema: { type: 'string', format: 'binary' } };
   const content = Object.fromEntries(contentTypes.map((type) => [type, bytes]));
   return { 200: { description, content }, '4xx': error, '5xx': error };

@@ -11,7 +11,7 @@ import {
   testForwardingServer,
 } from '../../daemon/testing/cluster.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
-import { type Answering, ApiServer } from './server.ts';
+import { ApiServer, type RequestRouter } from './server.ts';
 import { serverTiming } from './server-timing.ts';
 import { TestClient } from './testing/client.ts';
 
@@ -195,9 +195,9 @@ test('a connection with a no longer trusted certificate is closed, and others st
   browser.destroy();
 });
 
-const stubApp: Answering = { routing: (_request, response) => void response.end('here') };
+const stubApp: RequestRouter = { routing: (_request, response) => void response.end('here') };
 
-async function lazyServer(host: string, makeApp: () => Promise<Answering>): Promise<ApiServer> {
+async function lazyServer(host: string, makeApp: () => Promise<RequestRouter>): Promise<ApiServer> {
   const { credentials } = await cluster.join(`at-${host.replace(/\W/g, '-')}`);
   return new ApiServer({
     makeApp,

@@ -27,7 +27,7 @@ import type { ChannelAcceptor } from '../../lib/ports/network.ts';
 import type { ConsoleFiles } from '../../lib/ports/process.ts';
 import { tlsServerOptions } from '../../lib/tls-options.ts';
 import type { App } from './app-types.ts';
-import { isOfGroup } from './authenticate.ts';
+import { registerGroupSocket } from './authenticate.ts';
 import { failure } from './envelope.ts';
 import type { Http2Sessions } from './http2-sessions.ts';
 import { oneAtATime } from './pipelining.ts';
@@ -41,11 +41,11 @@ const headBytesMax = 16 << 10;
 const closeIdleMs = 20;
 
 /** The part of the app that handles requests. */
-export type Answering = Pick<App, 'routing'>;
+export type RequestRouter = Pick<App, 'routing'>;
 
 interface ServerDeps {
   /** Creates the app. Called once, unless it fails. */
-  makeApp(): Promise<Answering>;
+  makeApp(): Promise<RequestRouter>;
   /** Defers `makeApp` until the first request, which saves memory on nodes that receive none. */
   readonly isLazy: boolean;
   readonly clock: Clock;
@@ -69,7 +69,7 @@ export class ApiServer {
   readonly #sockets = new Set<Socket>();
   /** The sockets that can carry requests. For TLS, this is after the handshake. */
   readonly #established = new Set<Socket>();
-  #app: Promise<Answering> | null = null;
+  #app: Promise<RequestRouter> | null = null;
   /** Passes each connection to `#http1` or `#http2`, depending on ALPN. */
   #tls: TlsServer | null = null;
   /** The SNI names for which a separate certificate has been installed. */
@@ -156,7 +156,7 @@ export class ApiServer {
     this.#http2.accept(socket);
   }
 
-  #ready(): Promise<Answering> {
+  #ready(): Promise<RequestRouter> {
     this.#app ??= this.#deps.makeApp().catch((error: unknown) => {
       // Loading modules fails when file descriptors run out, so retry on the next request.
       this.#app = null;
@@ -166,7 +166,7 @@ export class ApiServer {
   }
 
   /** If the app cannot be created, which is an internal error, the client gets no response. */
-  #withApp(client: ServerResponse | Duplex, use: (app: Answering) => void): void {
+  #withApp(client: ServerResponse | Duplex, use: (app: RequestRouter) => void): void {
     void this.#ready()
       .then(use)
       .catch((error: unknown) => void client.destroy(toMusterError(error)));
@@ -232,7 +232,7 @@ export class ApiServer {
   async #listenToGroup({ path, gid, nodeId }: GroupSocket): Promise<void> {
     await rm(path, { force: true });
     this.#group = createSocketServer((socket) => {
-      isOfGroup(socket, nodeId);
+      registerGroupSocket(socket, nodeId);
       this.#http1?.emit('connection', socket);
     });
     await this.#listen(this.#group, { path });
@@ -247,7 +247,7 @@ export class ApiServer {
     const open = new FairShare<Socket>(limits.httpConnectionsMax);
     server.on('connection', (socket: Socket) => {
       track(this.#sockets, socket);
-      socket.once('close', () => open.giveBack(socket));
+      socket.once('close', () => open.release(socket));
       const excess = open.take(addressGroup(socket.remoteAddress ?? ''), socket);
       for (const evicted of excess) evicted.destroy();
     });

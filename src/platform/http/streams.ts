@@ -24,8 +24,8 @@ export function streamingRoutes(app: App, addRoutes: (scope: App) => void): void
       route.config = { ...route.config, streams: true };
     });
     scope.addHook('onRequest', (request, reply, done) => {
-      keepOpen(request.raw);
-      cutWithoutRights(reply);
+      disableIdleTimeout(request.raw);
+      abortOnPermissionLoss(reply);
       done();
     });
     addRoutes(scope);
@@ -42,10 +42,10 @@ function whenClosed({ raw }: FastifyReply, listener: () => void): void {
  * Returns a signal that aborts when the response completes or the client disconnects. The client is
  * disconnected if the caller loses its permissions.
  */
-export function clientLife(reply: FastifyReply): AbortSignal {
+export function clientClosedSignal(reply: FastifyReply): AbortSignal {
   const closed = new AbortController();
   whenClosed(reply, () => closed.abort(disconnectedError()));
-  cutWithoutRights(reply);
+  abortOnPermissionLoss(reply);
   return closed.signal;
 }
 
@@ -53,16 +53,16 @@ function disconnectedError(): MusterError {
   return new MusterError('UNAVAILABLE', 'the client disconnected');
 }
 
-/** Like `clientLife`, but the signal also aborts when the server stops. */
-export function lifeOf(reply: FastifyReply, stopping: AbortSignal): AbortSignal {
-  return AbortSignal.any([clientLife(reply), stopping]);
+/** Like `clientClosedSignal`, but the signal also aborts when the server stops. */
+export function requestAbortSignal(reply: FastifyReply, stopping: AbortSignal): AbortSignal {
+  return AbortSignal.any([clientClosedSignal(reply), stopping]);
 }
 
 /** Aborts the response if the caller's key is revoked, its session ends or its role is reduced. */
-export function cutWithoutRights(reply: FastifyReply): void {
+export function abortOnPermissionLoss(reply: FastifyReply): void {
   whenClosed(
     reply,
-    watchRights(reply.request, () => reply.raw.destroy()),
+    watchPermissions(reply.request, () => reply.raw.destroy()),
   );
 }
 
@@ -70,7 +70,7 @@ export function cutWithoutRights(reply: FastifyReply): void {
  * Calls `onLost` once the caller has fewer permissions than at the start. Returns a cancel
  * function.
  */
-export function watchRights(request: FastifyRequest, onLost: () => void): () => void {
+export function watchPermissions(request: FastifyRequest, onLost: () => void): () => void {
   const { server, caller } = request;
   // An unauthenticated client has no permissions to lose.
   if (caller.principal === null) return () => {};
@@ -83,7 +83,7 @@ export function watchRights(request: FastifyRequest, onLost: () => void): () => 
 }
 
 /** Writes and waits on backpressure. Rejects with UNAVAILABLE if the signal aborts. */
-export async function writeOut(
+export async function writeWithBackpressure(
   raw: ServerResponse,
   bytes: Uint8Array | string,
   signal: AbortSignal,
@@ -98,25 +98,25 @@ export async function writeOut(
  * Disables the idle timeout, because a stream may idle for hours. TCP keep-alive detects dead
  * peers.
  */
-export function keepOpen(request: IncomingMessage): void {
+export function disableIdleTimeout(request: IncomingMessage): void {
   request.setTimeout(0);
 }
 
-export type Take = (chunk: Uint8Array) => Promise<void>;
+export type ResponseChunkWriter = (chunk: Uint8Array) => Promise<void>;
 
 /**
  * Streams the chunks that `read` produces. An error before the first chunk becomes a normal error
  * response.
  * @param isSlow Sends the headers immediately and disables the idle timeout.
  */
-export async function sendPieces(
+export async function sendChunks(
   reply: FastifyReply,
   headers: OutgoingHttpHeaders,
-  read: (write: Take, aborted: AbortSignal) => Promise<void>,
+  read: (write: ResponseChunkWriter, aborted: AbortSignal) => Promise<void>,
   stopping: AbortSignal,
   isSlow = false,
 ): Promise<FastifyReply> {
-  const aborted = lifeOf(reply, stopping);
+  const aborted = requestAbortSignal(reply, stopping);
   const { raw, request } = reply;
   const begin = () => {
     if (reply.sent) return;
@@ -125,10 +125,10 @@ export async function sendPieces(
   };
   const write = async (chunk: Uint8Array) => {
     begin();
-    await writeOut(raw, chunk, aborted);
+    await writeWithBackpressure(raw, chunk, aborted);
   };
   if (isSlow) {
-    keepOpen(request.raw);
+    disableIdleTimeout(request.raw);
     begin();
     raw.flushHeaders();
   }
@@ -181,7 +181,7 @@ export class SseStream {
     const idLine = id === undefined ? '' : `id: ${id}\n`;
     // Serialised JSON contains no line breaks, so it fits in one `data` line.
     const text = `event: ${event}\n${idLine}data: ${JSON.stringify(data)}\n\n`;
-    await writeOut(this.#reply.raw, text, this.#signal);
+    await writeWithBackpressure(this.#reply.raw, text, this.#signal);
   }
 
   end(): void {

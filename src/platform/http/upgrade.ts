@@ -5,7 +5,7 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import { MusterError } from '../../lib/errors.ts';
 import type { Channel, ChannelAcceptor } from '../../lib/ports/network.ts';
 import type { App } from './app-types.ts';
-import { watchRights } from './streams.ts';
+import { watchPermissions } from './streams.ts';
 
 /** A connection whose client has requested a protocol upgrade. */
 export interface Upgrade {
@@ -72,7 +72,7 @@ export async function acceptChannel(
   const channel = await channels.accept(request.raw, socket, head);
   const close = () => channel.close();
   stopping.addEventListener('abort', close, { once: true });
-  const stopWatching = watchRights(request, close);
+  const stopWatching = watchPermissions(request, close);
   void channel.closed.then(() => {
     stopWatching();
     stopping.removeEventListener('abort', close);

@@ -3,7 +3,7 @@
  */
 import { mostSimilar } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { fieldFor } from '../../lib/legacy-names.ts';
+import { replacementForLegacyField } from '../../lib/legacy-names.ts';
 import type { JsonSchema, TSchema } from '../../lib/schema.ts';
 import { findViolation, type Violation } from '../../lib/validate.ts';
 import { describeViolation, inUnits } from '../../lib/validation-message.ts';
@@ -117,7 +117,10 @@ function unknownField(
 }
 
 function suggestionFor(name: string, known: readonly string[]): string | undefined {
-  return (known.includes('command') ? fieldFor(name) : undefined) ?? mostSimilar(name, known);
+  return (
+    (known.includes('command') ? replacementForLegacyField(name) : undefined) ??
+    mostSimilar(name, known)
+  );
 }
 
 /** Formats a value for an error message, truncated to `valueLengthMax`. */

@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
-import { freelyLent } from '../../cluster/lending/model/rules.ts';
+import { unrestrictedLending } from '../../cluster/lending/model/rules.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { message } from '../../tasks/testing/cluster.ts';
-import { handle, type LinkHandlers, Questions } from './api.ts';
+import { handle, type LinkHandlers, PendingLinkRequests } from './api.ts';
 import type { OutgoingMessage } from './model/messages.ts';
 
 const lendingRequest = { change: { is_on: false }, actor: 'key:ci', source: '10.0.0.1' };
@@ -15,16 +15,16 @@ const state = {
   next_change_at: null,
   cpus: 4,
   memory_bytes: 1,
-  rules: freelyLent,
+  rules: unrestrictedLending,
 };
 
 /** Returns the requesting end of a link and the messages that it has sent. */
 function requester() {
   const clock = new ManualClock();
   const sent: OutgoingMessage[] = [];
-  const questions = new Questions((ms, run) => clock.after(ms, run), 'b');
+  const questions = new PendingLinkRequests((ms, run) => clock.after(ms, run), 'b');
   const ask = () =>
-    questions.ask('a', 'lending_request', lendingRequest, (outgoing) => {
+    questions.request('a', 'lending_request', lendingRequest, (outgoing) => {
       sent.push(outgoing);
     });
   return { clock, sent, questions, ask };
@@ -45,10 +45,10 @@ test('a request resolves with the result of the handler, and responses from othe
   const { sent, questions, ask } = requester();
   const pending = ask();
   const response = message(await responseTo({ lending_request: async () => state }, sent[0]));
-  assert.equal(questions.take('b', response), false);
-  assert.equal(questions.take('a', response), true);
+  assert.equal(questions.acceptResponse('b', response), false);
+  assert.equal(questions.acceptResponse('a', response), true);
   assert.deepEqual(await pending, state);
-  assert.equal(questions.take('a', response), false);
+  assert.equal(questions.acceptResponse('a', response), false);
 });
 
 test('an error thrown by the handler rejects the request with the same code and suggestion', async () => {
@@ -59,7 +59,7 @@ test('an error thrown by the handler rejects the request with the same code and 
       throw new MusterError('PERMISSION_DENIED', 'no', { suggestion: 'ask its owner' });
     },
   };
-  questions.take('a', message(await responseTo(handlers, sent[0])));
+  questions.acceptResponse('a', message(await responseTo(handlers, sent[0])));
   await assert.rejects(pending, { code: 'PERMISSION_DENIED', suggestion: 'ask its owner' });
 });
 
@@ -78,7 +78,7 @@ test('a disconnect, timeout, unknown request type or invalid response rejects wi
     const about = { original_message_id: sent[0]?.message_id };
     const kind = 'code' in data ? 'error' : 'ack';
     // The message has only the fields that are read.
-    questions.take(
+    questions.acceptResponse(
       'a',
       message({ message_type: kind, data: { ...about, ...data } } as OutgoingMessage),
     );
@@ -120,15 +120,15 @@ test('invalid list entries in a response are dropped and reported, and the other
     seconds: 1,
   };
   const reports: unknown[] = [];
-  const questions = new Questions(
+  const questions = new PendingLinkRequests(
     () => () => {},
     'b',
     (dropped) => reports.push(dropped),
   );
   const respond = (kind: 'access_log_request' | 'region_list_request', result: unknown) =>
-    questions.ask('a', kind, { lines: 10 }, ({ message_id: id = '' }) => {
+    questions.request('a', kind, { lines: 10 }, ({ message_id: id = '' }) => {
       const data = { original_message_id: id, result };
-      questions.take('a', message({ message_type: 'ack', data }));
+      questions.acceptResponse('a', message({ message_type: 'ack', data }));
     });
   const log = { connections: 1, services: {}, lines: [line, line] };
   const lines = [line, { ...line, method: 'A'.repeat(33) }, line];

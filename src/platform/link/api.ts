@@ -8,7 +8,7 @@ import { limits } from '../../lib/limits.ts';
 import { Count, type Static, Type } from '../../lib/schema.ts';
 import { dropInvalidEntries, matches } from '../../lib/validate.ts';
 import { MemoryAccess } from '../../memory/api.ts';
-import { KeptFiles } from '../../tasks/model/outcome.ts';
+import { RetainedFileList } from '../../tasks/model/outcome.ts';
 import type { DataOf, LinkMessage, MessageType, OutgoingMessage } from './model/messages.ts';
 
 /** Timeout for a response from the peer. */
@@ -20,7 +20,7 @@ const responseTimeoutMs = 10_000;
 const responseSchemas = {
   // Handled by a node.
   lending_request: LendingState,
-  retained_list_request: KeptFiles,
+  retained_list_request: RetainedFileList,
   volume_deleted: Type.Object({}),
   cache_deleted: Type.Object({}),
   // Handled by a controller.
@@ -89,10 +89,10 @@ const responseSchemas = {
   memory_route_request: Type.Object({ address: Type.String() }),
 } as const;
 
-export type Question = keyof typeof responseSchemas;
+export type LinkRequestType = keyof typeof responseSchemas;
 
 /** Responses that are listings for display, and are therefore still useful when an entry is missing. */
-const listings: ReadonlySet<Question> = new Set([
+const listings: ReadonlySet<LinkRequestType> = new Set([
   'access_log_request',
   'region_list_request',
   'retained_list_request',
@@ -102,13 +102,13 @@ const listings: ReadonlySet<Question> = new Set([
 export interface DroppedEntries {
   /** Id of the node that sent the listing. */
   readonly node: string;
-  readonly request: Question;
+  readonly request: LinkRequestType;
   readonly count: number;
   /** JSON Pointer of the first invalid value. */
   readonly first: string;
 }
 
-export type AnswerTo<Kind extends Question> = Static<(typeof responseSchemas)[Kind]>;
+export type LinkResponse<Kind extends LinkRequestType> = Static<(typeof responseSchemas)[Kind]>;
 
 /**
  * The message handlers of one end of a link. For a request, the return value is sent as an `ack`
@@ -119,7 +119,7 @@ export type LinkHandlers<From> = {
   readonly [Kind in MessageType]?: (
     data: DataOf<Kind>,
     from: From,
-  ) => Kind extends Question ? Promise<AnswerTo<Kind>> : void;
+  ) => Kind extends LinkRequestType ? Promise<LinkResponse<Kind>> : void;
 };
 
 /** Combines the handlers of several modules. Throws if two modules handle the same message type. */
@@ -137,7 +137,7 @@ export function mergeLinkHandlers<From>(
 }
 
 /** Whether this message type expects a response. */
-export function isQuestion(kind: MessageType): kind is Question {
+export function isLinkRequest(kind: MessageType): kind is LinkRequestType {
   return Object.hasOwn(responseSchemas, kind);
 }
 
@@ -152,7 +152,7 @@ export function handle<From>(
   const handler = handlers[kind] as ((data: unknown, from: From) => unknown) | undefined;
   if (handler === undefined) return false;
   const result = handler(data, from);
-  if (isQuestion(kind)) void toResponse(id, Promise.resolve(result)).then(reply);
+  if (isLinkRequest(kind)) void toResponse(id, Promise.resolve(result)).then(reply);
   return true;
 }
 
@@ -175,7 +175,7 @@ interface PendingRequest {
 }
 
 /** Tracks the requests that one end of a link has sent and that await a response. */
-export class Questions {
+export class PendingLinkRequests {
   readonly #after: (delayMs: number, run: () => void) => () => void;
   readonly #boot: string;
   readonly #pending = new Map<string, PendingRequest>();
@@ -202,12 +202,12 @@ export class Questions {
    * not support the request or sends an invalid response.
    * @param send Writes the request to the link. Throws if the link is down.
    */
-  async ask<Kind extends Question>(
+  async request<Kind extends LinkRequestType>(
     peerId: string,
     kind: Kind,
     data: DataOf<Kind>,
     send: (draft: OutgoingMessage) => void,
-  ): Promise<AnswerTo<Kind>> {
+  ): Promise<LinkResponse<Kind>> {
     this.#count += 1;
     const id = `ask-${this.#boot}-${this.#count}`;
     const { promise, resolve, reject } = Promise.withResolvers<unknown>();
@@ -218,17 +218,17 @@ export class Questions {
       send({ message_type: kind, message_id: id, data } as OutgoingMessage);
       const response = await promise;
       const answer = listings.has(kind) ? this.#validEntries(peerId, kind, response) : response;
-      const schema: (typeof responseSchemas)[Question] = responseSchemas[kind];
+      const schema: (typeof responseSchemas)[LinkRequestType] = responseSchemas[kind];
       if (!matches(schema, answer)) throw noResponse();
       // Validated against the response schema above.
-      return answer as AnswerTo<Kind>;
+      return answer as LinkResponse<Kind>;
     } finally {
       cancel();
       this.#pending.delete(id);
     }
   }
 
-  #validEntries(node: string, request: Question, response: unknown): unknown {
+  #validEntries(node: string, request: LinkRequestType, response: unknown): unknown {
     const { value, dropped } = dropInvalidEntries(responseSchemas[request], response);
     // The pointer can contain a key of any length that the peer chose.
     const first = dropped[0]?.slice(0, 256);
@@ -237,7 +237,7 @@ export class Questions {
   }
 
   /** Settles the pending request that this message responds to. Returns false if there is none. */
-  take(peerId: string, message: LinkMessage): boolean {
+  acceptResponse(peerId: string, message: LinkMessage): boolean {
     if (message.message_type !== 'ack' && message.message_type !== 'error') return false;
     const pending = this.#pending.get(message.data.original_message_id ?? '');
     if (pending?.peerId !== peerId) return false;

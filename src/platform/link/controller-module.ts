@@ -49,7 +49,7 @@ export function linkModule(
     clock,
     log,
     handlers,
-    measured: (nodeId, measurement) => metrics.record(nodeId, measurement),
+    onMetrics: (nodeId, measurement) => metrics.record(nodeId, measurement),
     registered: (nodeId, registration) =>
       modules().flatMap((module) => module.onRegister?.(nodeId, registration) ?? []),
   });

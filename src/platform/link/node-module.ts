@@ -3,7 +3,7 @@
 import type { ControllerAddress } from '../../cluster/enrolment/model/join-messages.ts';
 import { splitHostPort } from '../../cluster/gossip/model/swim/address.ts';
 import type { ControllerTarget } from '../../tasks/ports/controller-client.ts';
-import { paceOf } from '../config/model/config.ts';
+import { timingOf } from '../config/model/config.ts';
 import type { NodeContext, NodeWorkerDeps } from '../node/context.ts';
 import type { NodeModule } from '../node/module.ts';
 import { handle, mergeLinkHandlers } from './api.ts';
@@ -54,7 +54,7 @@ export function linkModule(
     clock,
     random,
     log,
-    heartbeatMs: paceOf(config).heartbeatMs,
+    heartbeatMs: timingOf(config).heartbeatMs,
     handlers: {
       register: () => later().register(),
       heartbeat() {
@@ -85,7 +85,7 @@ export function linkModule(
       if (isNewCertificate) link.renew();
     },
     // Runs before the tasks are killed, so that the controller does not place them here again.
-    endWorkloads: () => link.sayGoodbye(),
+    endWorkloads: () => link.announceShutdown(),
   };
   return { ...module, link, apiTarget, isConnected: () => connectedTo !== null };
 }

@@ -13,7 +13,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { DialLine, LineConnection, LineTarget } from '../../lib/ports/network.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
-import { type AnswerTo, type Question, Questions } from './api.ts';
+import { type LinkRequestType, type LinkResponse, PendingLinkRequests } from './api.ts';
 import { decodeLine, type LinkEnvelope } from './model/line-codec.ts';
 import {
   type DataOf,
@@ -98,7 +98,7 @@ export class LinkClient {
   /** The controller's reason for rejecting the registration, or null if it gave none. */
   #rejection: DataOf<'error'> | null = null;
   #otherDaemonAt: string | null = null;
-  readonly #requests: Questions;
+  readonly #requests: PendingLinkRequests;
   /** Counts dials, so that events from an abandoned connection can be recognised. */
   #dials = 0;
   /** The number of the dial that opened the current connection, or 0 if there is no connection. */
@@ -107,7 +107,10 @@ export class LinkClient {
   constructor(deps: LinkClientDeps) {
     this.#deps = deps;
     const { clock, random } = deps;
-    this.#requests = new Questions((ms, run) => clock.after(ms, run), random.uint32().toString(16));
+    this.#requests = new PendingLinkRequests(
+      (ms, run) => clock.after(ms, run),
+      random.uint32().toString(16),
+    );
   }
 
   /**
@@ -131,7 +134,7 @@ export class LinkClient {
    * Reports a deliberate shutdown, so that the controller assigns no new work and waits for the
    * node.
    */
-  sayGoodbye(): void {
+  announceShutdown(): void {
     const data = { ...this.#deps.handlers.heartbeat(), status: 'stopping' as const };
     this.send({ message_type: 'heartbeat', data });
   }
@@ -142,7 +145,7 @@ export class LinkClient {
     this.#isStopped = true;
     this.#cancelTimer();
     if (!this.#connection) return;
-    this.sayGoodbye();
+    this.announceShutdown();
     this.#connection.close();
     this.#closeReplaced();
   }
@@ -175,7 +178,7 @@ export class LinkClient {
     const connection = this.#connection;
     if (!connection || connection.backlogBytes > limits.linkBacklogBytesMax) return false;
     const { envelope, clock } = this.#deps;
-    const { line, messageId } = envelope.seal(outgoing, connection.peerNodeId, clock.wallNow());
+    const { line, messageId } = envelope.wrap(outgoing, connection.peerNodeId, clock.wallNow());
     if (outgoing.message_type === 'heartbeat' || outgoing.message_type === 'register') {
       this.#unacked.set(messageId, clock.now());
     }
@@ -184,9 +187,12 @@ export class LinkClient {
   }
 
   /** Rejects with the controller's error, or with UNAVAILABLE if the link is down or closes. */
-  request<Kind extends Question>(kind: Kind, data: DataOf<Kind>): Promise<AnswerTo<Kind>> {
+  request<Kind extends LinkRequestType>(
+    kind: Kind,
+    data: DataOf<Kind>,
+  ): Promise<LinkResponse<Kind>> {
     const controllerId = this.#connection?.peerNodeId ?? '';
-    return this.#requests.ask(controllerId, kind, data, (outgoing) => {
+    return this.#requests.request(controllerId, kind, data, (outgoing) => {
       if (!this.send(outgoing))
         throw new MusterError('UNAVAILABLE', 'this node is not connected to a controller');
     });
@@ -343,7 +349,7 @@ export class LinkClient {
 
   /** Handles a message that the controller sent on a replaced connection. */
   #handleLate(message: LinkMessage): void {
-    if (this.#requests.take(this.#connection?.peerNodeId ?? '', message)) return;
+    if (this.#requests.acceptResponse(this.#connection?.peerNodeId ?? '', message)) return;
     if (!resentOnRegister.has(message.message_type)) this.#deps.handlers.message(message);
   }
 
@@ -365,7 +371,7 @@ export class LinkClient {
         return;
       }
     }
-    if (this.#requests.take(this.#connection?.peerNodeId ?? '', message)) return;
+    if (this.#requests.acceptResponse(this.#connection?.peerNodeId ?? '', message)) return;
     if (message.message_type === 'error') {
       if (!this.#isRegistered) {
         this.#rejection = message.data;

@@ -25,9 +25,9 @@ import type {
   DialLine,
   Endpoint,
   Lan,
-  OwnPorts,
+  LocalAddresses,
+  LocalPorts,
   Streams,
-  Whereabouts,
 } from '../../lib/ports/network.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
 import type { MemoryProcesses, RegionFiles } from '../../memory/ports.ts';
@@ -45,7 +45,7 @@ export interface NodeDeps {
   readonly config: Config;
   readonly clock: Clock;
   readonly random: RandomSource;
-  readonly place: Whereabouts;
+  readonly place: LocalAddresses;
   /** The local networks that the configuration selects. */
   readonly lan: Lan;
   readonly beaconCrypto: BeaconCrypto;
@@ -86,7 +86,7 @@ export interface NodeWorkerDeps {
   readonly gpus: GpuProbe;
   readonly driver: Driver;
   readonly directories: AttemptDirectories;
-  readonly ownPorts: OwnPorts;
+  readonly ownPorts: LocalPorts;
   /** Downloaded input files. */
   readonly cache: Blobs;
   readonly ptys: PtyOpener;

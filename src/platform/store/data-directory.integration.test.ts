@@ -4,34 +4,34 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { test } from 'node:test';
-import { createSmallDisk, whyNoSmallDisks } from '../../../tests/support/small-disk.ts';
-import { makeRoomToStart, pathOfTasks, startReserve } from './data-directory.ts';
+import { createSmallDisk, smallDiskSkipReason } from '../../../tests/support/small-disk.ts';
+import { freeSpaceForStartup, startupBallast, taskSearchPath } from './data-directory.ts';
 
 test('startup on a full disk deletes the least useful data first, and no more than necessary', {
-  skip: whyNoSmallDisks,
+  skip: smallDiskSkipReason,
 }, async (t) => {
   const disk = createSmallDisk(64);
   t.after(() => disk.remove());
   const home = disk.directory;
   const store = join(home, 'store.sqlite');
-  startReserve(home).make();
+  startupBallast(home).ensure();
   const reserve = join(home, 'start-reserve');
   const cached = join(home, 'cache', 'input');
   mkdirSync(join(home, 'cache'));
   writeFileSync(cached, Buffer.alloc(3 << 20));
 
-  await makeRoomToStart(home, store);
+  await freeSpaceForStartup(home, store);
   assert.ok(existsSync(cached), 'nothing is deleted while there is enough space');
   disk.fill();
-  await makeRoomToStart(home, store);
+  await freeSpaceForStartup(home, store);
   assert.deepEqual([existsSync(cached), existsSync(reserve)], [false, true]);
   disk.fill();
-  await makeRoomToStart(home, store);
+  await freeSpaceForStartup(home, store);
   assert.equal(existsSync(reserve), false);
 });
 
 test('finished attempts are deleted only from the disk that is full', {
-  skip: whyNoSmallDisks,
+  skip: smallDiskSkipReason,
 }, async (t) => {
   const full = createSmallDisk(64);
   const other = createSmallDisk(64);
@@ -47,7 +47,7 @@ test('finished attempts are deleted only from the disk that is full', {
   }
   full.fill();
   const attempts = [full, other].map(({ directory }) => join(directory, 'attempts'));
-  await makeRoomToStart(home, join(home, 'store.sqlite'), attempts);
+  await freeSpaceForStartup(home, join(home, 'store.sqlite'), attempts);
   assert.deepEqual(outputs.map(existsSync), [false, true]);
 });
 
@@ -58,6 +58,6 @@ test('the task PATH omits directories that tasks cannot access', {
   t.after(() => rmSync(directory, { recursive: true }));
   const closed = join(directory, 'ann', 'bin');
   mkdirSync(closed, { recursive: true });
-  assert.equal(await pathOfTasks(`${closed}:/usr/bin:/none:/usr/bin:/bin`), '/usr/bin:/bin');
-  assert.equal(await pathOfTasks(closed), await pathOfTasks(undefined));
+  assert.equal(await taskSearchPath(`${closed}:/usr/bin:/none:/usr/bin:/bin`), '/usr/bin:/bin');
+  assert.equal(await taskSearchPath(closed), await taskSearchPath(undefined));
 });

@@ -19,7 +19,7 @@ import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { removeTree } from '../../lib/system/remove-tree.ts';
 import type { ConfigSources } from '../config/model/config.ts';
 import type { Store } from './ports.ts';
-import { Reserve, reservePath } from './sqlite/ballast.ts';
+import { Ballast, ballastPath } from './sqlite/ballast.ts';
 import type { SqliteStoreOptions } from './sqlite/store.ts';
 
 /** The store's file name, in the data directory and in a backup. */
@@ -53,18 +53,18 @@ const startBytesMin = 1 << 20;
 const startFilesMin = 100;
 
 /** The ballast file that lets a node without a store start on a full disk. A store has its own. */
-export function startReserve(home: string): Reserve {
-  return new Reserve(join(home, 'start'), 2 * startBytesMin);
+export function startupBallast(home: string): Ballast {
+  return new Ballast(join(home, 'start'), 2 * startBytesMin);
 }
 
 /**
  * On a full disk, deletes expendable data one item at a time until there is enough space to start.
  * A node that cannot start could not free any space.
  */
-export async function makeRoomToStart(
+export async function freeSpaceForStartup(
   home: string,
   store: string,
-  attemptsDirectories = [join(home, 'attempts'), attemptsElsewhere(home)],
+  attemptsDirectories = [join(home, 'attempts'), externalAttemptsDirectory(home)],
 ): Promise<void> {
   const oldLogs = (await readdir(join(home, 'logs')).catch(() => []))
     .filter((name) => /\.\d+$/.test(name))
@@ -73,7 +73,7 @@ export async function makeRoomToStart(
     join(directory, 'trash'),
     join(directory, 'ended'),
   ]);
-  const reserves = [store, join(home, 'start')].map(reservePath);
+  const reserves = [store, join(home, 'start')].map(ballastPath);
   for (const path of [join(home, 'cache'), ...attempts, ...oldLogs, ...reserves]) {
     if (await isFull(dirname(path))) await rm(path, { recursive: true, force: true });
   }
@@ -92,7 +92,7 @@ async function isFull(directory: string): Promise<boolean> {
 export async function removeState(home: string): Promise<void> {
   const names = await readdir(home);
   const inHome = names.map((name) => join(home, name));
-  for (const path of [attemptsElsewhere(home), ...inHome]) {
+  for (const path of [externalAttemptsDirectory(home), ...inHome]) {
     await removeTree(path);
   }
   // This fails if the directory is a mount point, which then stays.
@@ -121,7 +121,7 @@ export async function readConfigFile(
 }
 
 /** The attempts directory to use when task users cannot reach the data directory. */
-export function attemptsElsewhere(home: string): string {
+export function externalAttemptsDirectory(home: string): string {
   const name = createHash('sha256').update(home).digest('hex').slice(0, 16);
   return join('/var/lib/muster-attempts', name);
 }
@@ -137,7 +137,7 @@ export async function attemptsRoot(home: string): Promise<string> {
   await mkdir(home, { recursive: true, mode: 0o711 });
   await chmod(home, 0o711);
   if (await isReachable(home)) return join(home, 'attempts');
-  const external = attemptsElsewhere(home);
+  const external = externalAttemptsDirectory(home);
   await mkdir(external, { recursive: true, mode: 0o711 });
   return external;
 }
@@ -146,7 +146,7 @@ export async function attemptsRoot(home: string): Promise<string> {
  * Returns the PATH for tasks. Under a root daemon, tasks run as separate uids, so directories that
  * they cannot access are removed, which also keeps those names private.
  */
-export async function pathOfTasks(path: string | undefined): Promise<string> {
+export async function taskSearchPath(path: string | undefined): Promise<string> {
   const defaultPath = '/usr/local/bin:/usr/bin:/bin';
   if (path === undefined || process.getuid?.() !== 0) return path ?? defaultPath;
   const directories = [...new Set(path.split(':'))];

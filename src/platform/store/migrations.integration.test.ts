@@ -4,13 +4,13 @@ import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { ownMigrations, pendingMigrations } from './sqlite/migrate.ts';
+import { bundledMigrations, pendingMigrations } from './sqlite/migrate.ts';
 
 test('the migrations match the numbered files in the directory, in order and by SHA-256', () => {
   const directory = join(import.meta.dirname, 'sqlite', 'migrations');
   const files = readdirSync(directory).toSorted();
   assert.deepEqual(
-    ownMigrations().map(({ number, name, sha256 }) => ({ number, name, sha256 })),
+    bundledMigrations().map(({ number, name, sha256 }) => ({ number, name, sha256 })),
     files.map((file, index) => ({
       number: index + 1,
       name: file.replace(/\.sql$/, ''),

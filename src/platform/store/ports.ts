@@ -63,7 +63,7 @@ export interface TaskPage extends Page {
 }
 
 /** Selects a range of a job array's elements. */
-export interface ElementsWanted {
+export interface ElementsQuery {
   /**
    * `rank` is the order of completion. `index` returns only the latest task for each array index.
    */
@@ -129,7 +129,7 @@ export interface Store {
   /** Tasks whose id starts with the prefix, at most `limit`, newest first. */
   tasksByPrefix(prefix: string, limit: number): Promise<readonly TaskRecord[]>;
   tasks(filter: TaskFilter, page: TaskPage): Promise<Paged<TaskRecord>>;
-  elements(groupId: string, query: ElementsWanted): Promise<readonly TaskRecord[]>;
+  elements(groupId: string, query: ElementsQuery): Promise<readonly TaskRecord[]>;
   /** Returns all unfinished tasks, oldest first. A controller loads them at startup. */
   activeTasks(): Promise<readonly TaskRecord[]>;
   /** Returns the number of tasks in each state. States without tasks may be absent. */

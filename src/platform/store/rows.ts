@@ -346,7 +346,7 @@ function optionalJson(value: unknown): string | null {
  * number is reduced so that the table can always shrink to `max`.
  * @param held The number of rows of each owner.
  */
-export function spareRows(
+export function evictableRows(
   held: ReadonlyMap<string, number>,
   { max, ownMin }: { readonly max: number; readonly ownMin: number },
 ): Map<string, number> {
@@ -359,7 +359,7 @@ export function spareRows(
 }
 
 /** Decrements the owner's count of prunable rows. Returns false if the owner has none left. */
-export function takeSpare(evictable: Map<string, number>, owner: string): boolean {
+export function takeEvictable(evictable: Map<string, number>, owner: string): boolean {
   const left = evictable.get(owner) ?? 0;
   if (left > 1) evictable.set(owner, left - 1);
   else evictable.delete(owner);

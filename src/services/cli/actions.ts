@@ -2,7 +2,7 @@
 
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Cli, listing } from '../../cli/cli.ts';
-import { notPossible } from '../../cli/command.ts';
+import { invalidFlagValue } from '../../cli/command.ts';
 import type { Output } from '../../cli/output.ts';
 import { confirm } from '../../cli/prompt.ts';
 import { ago, columnsOf, viewOf } from '../../cli/render/column.ts';
@@ -16,7 +16,7 @@ import { portsOf, type RunOptions } from '../../tasks/cli/spec.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import type { AccessLogEntryView, ServiceView } from '../api.ts';
 import { commandColumn, ready, serviceListView, state } from './columns.ts';
-import { countOf, untilReady } from './deployment.ts';
+import { replicaCountFields, untilReady } from './deployment.ts';
 
 type Arguments = readonly string[];
 
@@ -48,7 +48,7 @@ export async function deploy(
   const spec = await serviceSpec(cli, command, options);
   const client = await cli.client();
   const { replicas, adopt } = options;
-  const input = { name, spec, ...countOf(replicas), ...(adopt && { adopt }) };
+  const input = { name, spec, ...replicaCountFields(replicas), ...(adopt && { adopt }) };
   const service = await client.request('POST /services', input);
   return await showDeployed(cli, client, service, options);
 }
@@ -105,7 +105,7 @@ function publishedPorts(
   for (const text of texts) {
     const number = Number(/^(\d{1,5})(?::tcp)?$/.exec(text)?.[1]);
     if (!(number >= 1 && number <= 65_535)) {
-      throw notPossible('--publish', text, { suggestion: 'use the form --publish 5432:tcp' });
+      throw invalidFlagValue('--publish', text, { suggestion: 'use the form --publish 5432:tcp' });
     }
     const names = Object.keys(ports);
     const name = names.find((each) => ports[each]?.number === number) ?? names[0];
@@ -130,7 +130,7 @@ function healthOf({ health, healthStart }: DeployOptions) {
   const path = /^http:(\/.*)$/.exec(health ?? '')?.[1];
   const script = /^cmd:(.*\S.*)$/s.exec(health ?? '')?.[1];
   if (health !== undefined && health !== 'tcp' && path === undefined && script === undefined) {
-    throw notPossible('--health', health, {
+    throw invalidFlagValue('--health', health, {
       suggestion: 'use --health http:/PATH, --health "cmd:COMMAND" or --health tcp',
     });
   }
@@ -172,7 +172,7 @@ export async function scaleService(cli: Cli, [id = '', count = '']: Arguments): 
     });
   }
   const client = await cli.client();
-  const input = countOf(count === 'each' ? count : Number(count));
+  const input = replicaCountFields(count === 'each' ? count : Number(count));
   const service = await client.request('POST /services/:id/scale', { id, ...input });
   return await showUntilReady(cli, client, service);
 }
@@ -191,7 +191,7 @@ export async function rollBack(
   );
 }
 
-export function change(action: 'restart' | 'stop' | 'start') {
+export function serviceActionHandler(action: 'restart' | 'stop' | 'start') {
   return async (cli: Cli, [id = '']: Arguments): Promise<number> => {
     const client = await cli.client();
     return await showUntilReady(
@@ -311,16 +311,17 @@ function labelled(output: Output, label: string) {
   const lineBytesMax = 64 << 10;
   return {
     async write(bytes: Uint8Array): Promise<void> {
-      if (label === '') return output.writeOfTask(bytes);
+      if (label === '') return output.writeTaskOutput(bytes);
       rest = Buffer.concat([rest, bytes]);
       const end = rest.length > lineBytesMax ? rest.length : rest.lastIndexOf(10) + 1;
       if (end === 0) return;
       const lines = rest.toString('latin1', 0, end).replace(/^(?=.)/gms, label);
       rest = rest.subarray(end);
-      await output.writeOfTask(Buffer.from(lines, 'latin1'));
+      await output.writeTaskOutput(Buffer.from(lines, 'latin1'));
     },
     async end(): Promise<void> {
-      if (rest.length > 0) await output.writeOfTask(Buffer.from(`${label}${rest.toString()}\n`));
+      if (rest.length > 0)
+        await output.writeTaskOutput(Buffer.from(`${label}${rest.toString()}\n`));
     },
   };
 }

@@ -8,7 +8,11 @@ import {
   type Run,
 } from '../../cli/command.ts';
 import { limits } from '../../lib/limits.ts';
-import { defineInputs, definePlace, defineResources } from '../../tasks/cli/run-commands.ts';
+import {
+  defineInputs,
+  definePlacementFlags,
+  defineResources,
+} from '../../tasks/cli/run-commands.ts';
 
 const replicasRange = { min: 0, max: limits.serviceReplicasMax };
 
@@ -21,17 +25,17 @@ export function define(program: MusterCommand, run: Run): void {
 
   leaf(services, 'list', 'list services', [
     ['muster services list', 'state, ready replicas and URL'],
-  ]).guestAction(run(async () => (await actions()).listServices));
+  ]).remoteAction(run(async () => (await actions()).listServices));
 
   leaf(services, 'show <service>', 'show a service’s details and replicas', [
     ['muster services show web', 'includes why a replica is not ready'],
-  ]).guestAction(run(async () => (await actions()).showService));
+  ]).remoteAction(run(async () => (await actions()).showService));
 
   defineLogs(services, run);
 
   leaf(services, 'scale <service> <replicas>', 'set the number of replicas', [
     ['muster services scale web 3', 'replicas are spread across nodes'],
-  ]).guestAction(run(async () => (await actions()).scaleService));
+  ]).remoteAction(run(async () => (await actions()).scaleService));
 
   const update = leaf(
     services,
@@ -44,7 +48,7 @@ export function define(program: MusterCommand, run: Run): void {
     ],
   );
   defineService(update);
-  update.guestAction(
+  update.remoteAction(
     run(async () => (await actions()).updateService),
     '--env-from',
     '--input',
@@ -68,7 +72,7 @@ export function define(program: MusterCommand, run: Run): void {
       ]).makeOptionMandatory(),
     )
     .option('--domain <domain>', 'public domain of the services, e.g. example.org')
-    .guestAction(run(async () => (await import('../export/cli/export.ts')).exportServices));
+    .remoteAction(run(async () => (await import('../export/cli/export.ts')).exportServices));
 
   const changes = [
     ['restart', 'restart a service, one replica at a time'],
@@ -78,7 +82,7 @@ export function define(program: MusterCommand, run: Run): void {
   for (const [name, summary] of changes) {
     leaf(services, `${name} <service>`, summary, [
       [`muster services ${name} web`, summary],
-    ]).guestAction(run(async () => (await actions()).change(name)));
+    ]).remoteAction(run(async () => (await actions()).serviceActionHandler(name)));
   }
 
   defineRollback(services, run);
@@ -88,7 +92,7 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster services remove web --yes', 'skip the prompt'],
   ])
     .option('-y, --yes', 'skip the confirmation prompt')
-    .guestAction(run(async () => (await actions()).removeService));
+    .remoteAction(run(async () => (await actions()).removeService));
 }
 
 function defineRollback(services: MusterCommand, run: Run): void {
@@ -97,7 +101,7 @@ function defineRollback(services: MusterCommand, run: Run): void {
     ['muster services rollback web --to 3', 'for versions, see: muster services show web'],
   ])
     .number('--to <version>', 'version to roll back to', { min: 1, max: 1_000_000_000 })
-    .guestAction(run(async () => (await import('./actions.ts')).rollBack));
+    .remoteAction(run(async () => (await import('./actions.ts')).rollBack));
 }
 
 function defineLogs(services: MusterCommand, run: Run): void {
@@ -115,7 +119,7 @@ function defineLogs(services: MusterCommand, run: Run): void {
       min: 1,
       max: limits.accessLinesMax,
     })
-    .guestAction(run(async () => (await import('./actions.ts')).serviceLogs));
+    .remoteAction(run(async () => (await import('./actions.ts')).serviceLogs));
 }
 
 function defineForward(program: MusterCommand, run: Run): void {
@@ -140,7 +144,7 @@ function defineService(command: MusterCommand): void {
     )
     .duration('--grace <duration>', 'grace period between SIGTERM and SIGKILL (default: 10s)')
     .option('-d, --detach', 'do not wait until the service is ready');
-  definePlace(command);
+  definePlacementFlags(command);
   defineResources(command);
   defineInputs(command);
 }
@@ -172,7 +176,7 @@ function defineDeploy(program: MusterCommand, run: Run): void {
     .repeated('--publish <port:tcp>', 'publish a TCP port on every node, e.g. for a database')
     .option('--adopt', 'take over services and volumes that do not belong to this Compose project')
     .option('-f, --file <compose>', 'deploy the services of a Compose file');
-  command.guestAction(
+  command.remoteAction(
     run(async () => (await import('./actions.ts')).deploy),
     '--env-from',
     '--input',

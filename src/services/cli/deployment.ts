@@ -13,7 +13,7 @@ const pollMs = 300;
 const gatewayMsMax = 10_000;
 
 /** Converts a replica count to the API's request fields. */
-export function countOf(replicas: number | 'each' | undefined) {
+export function replicaCountFields(replicas: number | 'each' | undefined) {
   if (replicas === 'each') return { each_node: true };
   return replicas === undefined ? {} : { replicas };
 }

@@ -1,6 +1,6 @@
 /** Handlers for `muster secrets`, `volumes` and `certificates`. */
 import { type Cli, listing, showing } from '../../cli/cli.ts';
-import { confirm, readGiven, readSecret } from '../../cli/prompt.ts';
+import { confirm, readFileArgument, readSecret } from '../../cli/prompt.ts';
 import { viewOf, yesNo } from '../../cli/render/column.ts';
 import type { CertificateView } from '../../gateway/api.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -114,8 +114,8 @@ export async function setCertificate(
   cli: Cli,
   [name = '', certificatePath = '', keyPath = '']: Arguments,
 ): Promise<void> {
-  const pem = String(await readGiven(certificatePath));
-  const upload = { name, certificate_pem: pem, key_pem: String(await readGiven(keyPath)) };
+  const pem = String(await readFileArgument(certificatePath));
+  const upload = { name, certificate_pem: pem, key_pem: String(await readFileArgument(keyPath)) };
   await cli.showOne(certificateView, await cli.request('POST /certificates', upload));
   if (pem.split('BEGIN CERTIFICATE').length > 2) return;
   await cli.note(

@@ -18,18 +18,18 @@ export function define(program: MusterCommand, run: Run): void {
 
   leaf(secrets, 'list', 'list secrets, without their values', [
     ['muster secrets list', 'includes the services that use them'],
-  ]).guestAction(run(async () => (await actions()).listSecrets));
+  ]).remoteAction(run(async () => (await actions()).listSecrets));
 
   leaf(secrets, 'remove <name>', 'remove an unused secret', [
     ['muster secrets remove DB_PASSWORD', 'this cannot be undone'],
-  ]).guestAction(run(async () => (await actions()).removeSecret));
+  ]).remoteAction(run(async () => (await actions()).removeSecret));
 
   const volumes = group(program, 'volumes', 'manage persistent volumes and caches');
 
   leaf(volumes, 'list', 'list volumes and caches with their nodes', [
     ['muster deploy db --volume data:/data -- ./db', 'create a volume'],
     ['muster volumes list', 'see which node holds it'],
-  ]).guestAction(run(async () => (await actions()).listVolumes));
+  ]).remoteAction(run(async () => (await actions()).listVolumes));
 
   leaf(volumes, 'remove <name>', 'delete a volume or cache and its files', [
     ['muster volumes remove data', 'prompt for confirmation'],
@@ -37,7 +37,7 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster volumes remove local/pip@nas', 'delete the pip cache on node nas'],
   ])
     .option('-y, --yes', 'skip the confirmation prompt')
-    .guestAction(run(async () => (await actions()).removeVolume));
+    .remoteAction(run(async () => (await actions()).removeVolume));
 
   const certificates = group(program, 'certificates', 'manage TLS certificates for custom domains');
   const certificateActions = () => import('./storage-actions.ts');
@@ -67,9 +67,9 @@ export function define(program: MusterCommand, run: Run): void {
 
   leaf(certificates, 'list', 'list uploaded certificates with their hostnames and expiry dates', [
     ['muster certificates list', 'certificates from the cluster CA renew automatically'],
-  ]).guestAction(run(async () => (await certificateActions()).listCertificates));
+  ]).remoteAction(run(async () => (await certificateActions()).listCertificates));
 
   leaf(certificates, 'remove <name>', 'remove an uploaded certificate', [
     ['muster certificates remove home', 'its hostnames fall back to the cluster CA'],
-  ]).guestAction(run(async () => (await certificateActions()).removeCertificate));
+  ]).remoteAction(run(async () => (await certificateActions()).removeCertificate));
 }

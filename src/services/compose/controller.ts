@@ -3,7 +3,12 @@ import { isDeepStrictEqual } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import type { Services } from '../controller/services.ts';
-import { type ServiceRecord, specOfNumbered, usesSecret, usesVolume } from '../model/service.ts';
+import {
+  type ServiceRecord,
+  specForReplicaNumber,
+  usesSecret,
+  usesVolume,
+} from '../model/service.ts';
 import type { Volumes } from '../volumes/controller.ts';
 import { type ComposeProject, isSameProject } from './model/project.ts';
 
@@ -59,7 +64,7 @@ export function checkSecretProject(
 /** The volumes of all replicas. */
 export function volumeNamesOf({ spec, replicas }: Planned): readonly string[] {
   return Array.from({ length: Math.max(1, replicas) }, (_, index) =>
-    Object.keys(specOfNumbered(spec, index + 1).volumes ?? {}),
+    Object.keys(specForReplicaNumber(spec, index + 1).volumes ?? {}),
   ).flat();
 }
 

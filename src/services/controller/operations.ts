@@ -8,9 +8,9 @@ import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
-import { type KnownCaller, requireRole } from '../../platform/http/api/caller.ts';
+import { type AuthenticatedCaller, requireRole } from '../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
-import { noSuch, refuseTooMany, type Step } from '../../platform/store/controller/collection.ts';
+import { checkOwnerQuota, noSuch, type Step } from '../../platform/store/controller/collection.ts';
 import type { DispatcherView } from '../../tasks/controller/reconciler.ts';
 import { servicesUse } from '../../tasks/controller/spec-references.ts';
 import { specWithoutSecrets } from '../../tasks/controller/task-views.ts';
@@ -27,17 +27,17 @@ import {
 } from '../compose/controller.ts';
 import { inProject, isSameProject } from '../compose/model/project.ts';
 import {
-  changed,
   earlierVersions,
   type GroupMember,
+  rolledBack,
   type ServiceRecord,
   type ServiceVersion,
-  specOfNumbered,
+  specForReplicaNumber,
   stateOf,
-  takenBack,
+  withNewVersion,
 } from '../model/service.ts';
 import type { Volumes } from '../volumes/controller.ts';
-import { membersOf, publishedBy, replicasOf, type Services } from './services.ts';
+import { desiredReplicaCount, membersOf, publishedPortsOf, type Services } from './services.ts';
 
 /**
  * Resolves an image name to a reference pinned by its current digest. Resolves with null if there
@@ -55,7 +55,7 @@ export interface ServiceOperationsDeps {
   readonly queue: {
     readonly dispatcher: DispatcherView;
     nodes(): readonly { readonly id: string; readonly name: string }[];
-    refuseImpossible(spec: TaskSpec): void;
+    checkSatisfiable(spec: TaskSpec): void;
   };
 }
 
@@ -77,7 +77,7 @@ export class ServiceOperations {
     visits: async ({ service, limit = 100 }, { caller }) => {
       if (service === undefined) requireRole(caller, 'operator');
       else this.#findAuthorised(caller, service);
-      return [...(await this.#deps.gateways.visits(limit, service))];
+      return [...(await this.#deps.gateways.accessLog(limit, service))];
     },
     show: async ({ id }, { caller }) => {
       const service = this.#find(id);
@@ -100,7 +100,7 @@ export class ServiceOperations {
       const find = () => {
         const found = this.#deps.services.find(name) && this.#findAuthorised(caller, name);
         const other = `choose another name, or change the existing service with \`muster services update ${name}\``;
-        if (found) this.#deps.tasks.refuseGift(caller, found, `the service ${name}`, other);
+        if (found) this.#deps.tasks.checkNoDisclosure(caller, found, `the service ${name}`, other);
         if (!adopt) checkServiceProject(found, project);
         return found;
       };
@@ -169,7 +169,7 @@ export class ServiceOperations {
       }),
     restart: async ({ id }, { caller, commit }) => {
       const service = this.#findAuthorised(caller, id);
-      return await this.#save(changed(service, service.spec, service.image ?? null), {
+      return await this.#save(withNewVersion(service, service.spec, service.image ?? null), {
         caller,
         commit,
       });
@@ -180,13 +180,13 @@ export class ServiceOperations {
       const isLast = version === undefined || version === last?.generation;
       if (!known.isProven && last !== undefined && isLast) {
         const reason = `rolled back by ${caller.principal.actor}`;
-        const next = takenBack(known, reason, this.#deps.clock.wallNow());
+        const next = rolledBack(known, reason, this.#deps.clock.wallNow());
         return await this.#save(next, { caller, commit });
       }
       const { spec, image = null } = versionOf(known, version);
       // The input files and secrets of that version may have been deleted since.
       await this.#checked(caller, known.name, spec, known);
-      const next = changed(this.#findAuthorised(caller, id), spec, image);
+      const next = withNewVersion(this.#findAuthorised(caller, id), spec, image);
       return await this.#save(next, { caller, commit });
     },
     stop: async ({ id }, { caller, commit }) =>
@@ -212,7 +212,7 @@ export class ServiceOperations {
    * @param known The existing service, if any.
    */
   async #checked(
-    caller: KnownCaller,
+    caller: AuthenticatedCaller,
     name: string,
     requested: TaskSpec,
     known: ServiceRecord | undefined,
@@ -221,8 +221,8 @@ export class ServiceOperations {
     await this.#deps.tasks.check(spec);
     this.#checkReferences(caller, spec, known);
     const alreadyPublished =
-      known === undefined ? [] : publishedBy(known.spec).map(({ port }) => port);
-    const privileged = publishedBy(spec).find(
+      known === undefined ? [] : publishedPortsOf(known.spec).map(({ port }) => port);
+    const privileged = publishedPortsOf(spec).find(
       ({ port }) => port < firstUnprivilegedPort && !alreadyPublished.includes(port),
     );
     if (privileged !== undefined && !hasRole(caller.principal.role, 'operator')) {
@@ -236,7 +236,7 @@ export class ServiceOperations {
    * during the registry request.
    */
   async #imageFor(
-    caller: KnownCaller,
+    caller: AuthenticatedCaller,
     spec: TaskSpec,
     name: string | undefined,
     known: ServiceRecord | undefined,
@@ -251,9 +251,13 @@ export class ServiceOperations {
    * an operator changes a service, it keeps its existing references even if its owner has lost
    * access to them.
    */
-  #checkReferences(caller: KnownCaller, spec: TaskSpec, service: ServiceRecord | undefined): void {
+  #checkReferences(
+    caller: AuthenticatedCaller,
+    spec: TaskSpec,
+    service: ServiceRecord | undefined,
+  ): void {
     const known = service && this.#deps.services.find(service.name);
-    this.#deps.tasks.refuseForeign(caller, spec, service, (kind, name) => {
+    this.#deps.tasks.checkSpecAccess(caller, spec, service, (kind, name) => {
       return known !== undefined && servicesUse[kind](known, name);
     });
   }
@@ -266,8 +270,8 @@ export class ServiceOperations {
     const known = (spec.image === service.spec.image && service.image) || null;
     const image = resolvedImage ?? known;
     if (image === known && isDeepStrictEqual(service.spec, spec)) return service;
-    this.#deps.queue.refuseImpossible(spec);
-    return changed(service, spec, image);
+    this.#deps.queue.checkSatisfiable(spec);
+    return withNewVersion(service, spec, image);
   }
 
   #find(name: string): ServiceRecord {
@@ -278,7 +282,7 @@ export class ServiceOperations {
     throw noSuch('service', name, names);
   }
 
-  #findAuthorised(caller: KnownCaller, name: string): ServiceRecord {
+  #findAuthorised(caller: AuthenticatedCaller, name: string): ServiceRecord {
     const service = this.#find(name);
     if (!this.#deps.tasks.isOwner(caller, service)) requireRole(caller, 'operator');
     return service;
@@ -290,11 +294,11 @@ export class ServiceOperations {
     version: Pick<ServiceRecord, 'spec' | 'image' | 'isEach'>,
   ): ServiceRecord {
     const { services, queue, clock } = this.#deps;
-    refuseTooMany('services', services.all, owner, limits.servicesMax);
+    checkOwnerQuota('services', services.all, owner, limits.servicesMax);
     if (queue.nodes().some((node) => node.name === name)) throw namedLikeNode(name);
     const why = reservedNames.get(name);
     if (why !== undefined) throw reservedName(name, why);
-    queue.refuseImpossible(version.spec);
+    queue.checkSatisfiable(version.spec);
     const about = { id: services.newId(), name, owner, createdAt: clock.wallNow(), replicas: 1 };
     const state = { isStopped: false, isProven: false, earlier: [], failure: null };
     return { ...about, ...state, generation: 1, lastGeneration: 1, ...version };
@@ -316,7 +320,7 @@ export class ServiceOperations {
       this.#deps.tasks.checkLinks(caller, service.spec);
     if (service.spec.volumes !== undefined && !service.isStopped) {
       for (let number = 2; number <= service.replicas; number++)
-        this.#checkReferences(caller, specOfNumbered(service.spec, number), service);
+        this.#checkReferences(caller, specForReplicaNumber(service.spec, number), service);
     }
     this.#checkPublishedPorts(service);
     await this.#deps.services.save(service, commit, related);
@@ -327,11 +331,11 @@ export class ServiceOperations {
    * Throws if a published port is already in use, or if the cluster has too many published ports.
    */
   #checkPublishedPorts({ name, spec }: ServiceRecord): void {
-    const own = publishedBy(spec).map(({ port }) => port);
+    const own = publishedPortsOf(spec).map(({ port }) => port);
     if (own.length === 0) return;
     const others = this.#deps.services.all.filter((other) => other.name !== name);
     const taken = others.flatMap((other) =>
-      publishedBy(other.spec).map(({ port }) => ({ port, by: other.name })),
+      publishedPortsOf(other.spec).map(({ port }) => ({ port, by: other.name })),
     );
     const duplicate = own.find((port, at) => own.indexOf(port) !== at);
     const conflict = taken.find(({ port }) => own.includes(port));
@@ -357,11 +361,11 @@ export class ServiceOperations {
    * `reason`, because clients cannot reach the service there even if it is healthy.
    */
   async #viewsWithPorts(services: readonly ServiceRecord[]): Promise<ServiceView[]> {
-    const isPublished = services.some(({ spec }) => publishedBy(spec).length > 0);
+    const isPublished = services.some(({ spec }) => publishedPortsOf(spec).length > 0);
     const taken = isPublished ? await this.#deps.gateways.takenPorts() : new Map<number, string>();
     return services.map((service) => {
       const view = this.#view(service);
-      const [problem = null] = publishedBy(service.spec).flatMap(
+      const [problem = null] = publishedPortsOf(service.spec).flatMap(
         ({ port }) => taken.get(port) ?? [],
       );
       return { ...view, reason: view.reason ?? problem };
@@ -371,7 +375,7 @@ export class ServiceOperations {
   #view(service: ServiceRecord): ServiceView {
     const { dispatcher } = this.#deps.queue;
     const { failure, spec } = service;
-    const replicas = replicasOf(service, dispatcher);
+    const replicas = desiredReplicaCount(service, dispatcher);
     return {
       name: service.name,
       ...stateOf({ ...service, replicas }, this.#members(service)),
@@ -467,7 +471,7 @@ function scaled(service: ServiceRecord, replicas?: number, eachNode?: boolean): 
   const isEach = eachNode ?? (wasEach && replicas === undefined);
   // A mode change needs a new version, because each-node replicas are pinned to their nodes.
   const { spec, image = null } = service;
-  const next = isEach === wasEach ? service : changed(service, spec, image);
+  const next = isEach === wasEach ? service : withNewVersion(service, spec, image);
   const count = isEach ? Math.max(1, service.replicas) : (replicas ?? service.replicas);
   return { ...next, replicas: count, isEach, isStopped: false };
 }

@@ -22,31 +22,31 @@ import {
 import type { Store } from '../../platform/store/ports.ts';
 import type {
   DispatcherView,
+  ReconcileChanges,
   ReconcileResult,
   Reconciler,
-  WhatChanged,
 } from '../../tasks/controller/reconciler.ts';
-import { lastWords } from '../../tasks/model/outcome.ts';
+import { describeExit } from '../../tasks/model/outcome.ts';
 import { pinned, pinOf } from '../../tasks/model/placement/selector.ts';
 import { isPrivatePort, linkedPortName, publicPortNames } from '../../tasks/model/port-spec.ts';
 import type { ActiveTask } from '../../tasks/model/scheduler/active-task.ts';
-import type { PlacesLeft } from '../../tasks/model/scheduler/active-tasks.ts';
+import type { QueueSlotBudget } from '../../tasks/model/scheduler/active-tasks.ts';
 import type { Dispatcher } from '../../tasks/model/scheduler/dispatcher.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import { defaultTiming, type Moment } from '../../tasks/model/timing.ts';
 import {
   type GroupMember,
-  numberAmong,
-  type Places,
+  type ReplicaSlots,
   readService,
   reconcile,
   reconcileEach,
+  remainingMinReadyMs,
+  replicaNumberOf,
   replicaSpec,
+  rolledBack,
   type ServiceCount,
   type ServiceRecord,
-  specOfNumbered,
-  steadyInMs,
-  takenBack,
+  specForReplicaNumber,
 } from '../model/service.ts';
 
 /** Delay before retrying replicas that did not fit in the task queue. */
@@ -61,7 +61,7 @@ export interface ServicesDeps {
   /** The address at which other nodes reach this node, or undefined if it is unknown. */
   addressOf(nodeId: string): string | undefined;
   /** Sends the routing table to the nodes. Called whenever the table changes. */
-  tellRoutes(routes: ServiceRoutes): void;
+  publishRoutes(routes: ServiceRoutes): void;
 }
 
 /**
@@ -148,7 +148,7 @@ export class Services implements Reconciler {
     return Math.min(Number.POSITIVE_INFINITY, ...this.#due.values());
   }
 
-  reconcile(at: Moment, tasks: Dispatcher, changed: WhatChanged): ReconcileResult {
+  reconcile(at: Moment, tasks: Dispatcher, changed: ReconcileChanges): ReconcileResult {
     const { isFleetChanged, changedGroups, places } = changed;
     const due = new Set([...this.#due].flatMap(([id, atMs]) => (atMs <= at.nowMs ? [id] : [])));
     if (due.size === 0 && changedGroups.size === 0 && !isFleetChanged) return noChanges;
@@ -171,7 +171,7 @@ export class Services implements Reconciler {
     at: Moment,
     tasks: Dispatcher,
     service: ServiceRecord,
-    inQueue: PlacesLeft,
+    inQueue: QueueSlotBudget,
     out: ReconcileResult,
   ): void {
     const { id, owner, replicas, isStopped, isProven, earlier } = service;
@@ -185,7 +185,7 @@ export class Services implements Reconciler {
     const members = membersOf(tasks, id, at).map((member) => {
       if (service.isEach || !isExclusive) return member;
       const spec = tasks.task(member.taskId)?.spec ?? service.spec;
-      const number = numberAmong(service, spec);
+      const number = replicaNumberOf(service, spec);
       const hasPlace = member.state === 'queued' && openNodesFor(spec, tasks).length > 0;
       return { ...member, hasPlace, home: number === undefined ? null : String(number) };
     });
@@ -195,7 +195,7 @@ export class Services implements Reconciler {
     const each = service.isEach || isExclusive ? reconcileEach(shape, places, members) : null;
     const steps = each ?? { ...reconcile(shape, members), startOn: null };
     if (steps.failure !== null) {
-      const old = takenBack(service, steps.failure, at.wallMs);
+      const old = rolledBack(service, steps.failure, at.wallMs);
       out.steps.push(this.#services.put(old.name, old));
       return this.#reconcileOne(at, tasks, old, inQueue, out);
     }
@@ -216,7 +216,9 @@ export class Services implements Reconciler {
     if (count < homes.length) this.#due.set(id, at.nowMs + queueFullRetryMs);
     for (const home of homes.slice(0, count)) {
       const pin = service.isEach && home !== undefined && { requirements: pinned(spec, home) };
-      const wanted = service.isEach ? { ...spec, ...pin } : specOfNumbered(spec, Number(home ?? 1));
+      const wanted = service.isEach
+        ? { ...spec, ...pin }
+        : specForReplicaNumber(spec, Number(home ?? 1));
       out.start.push({ owner, spec: wanted, group });
     }
     const reason =
@@ -267,7 +269,7 @@ export class Services implements Reconciler {
         const replicas = replicasAt((replica) => gatewayPortName(spec, replica));
         routes.push({ name, replicas, ...stopped });
       }
-      for (const { name: portName, port } of publishedBy(spec)) {
+      for (const { name: portName, port } of publishedPortsOf(spec)) {
         const replicas = replicasAt((it) => (isPrivatePort(it, portName) ? undefined : portName));
         routes.push({ name, port, replicas, ...stopped });
       }
@@ -285,7 +287,7 @@ export class Services implements Reconciler {
     const next = { services: routes, ...(links.length > 0 && { links }) };
     if (isDeepStrictEqual(next, this.#routes)) return;
     this.#routes = next;
-    this.#deps.tellRoutes(this.#routes);
+    this.#deps.publishRoutes(this.#routes);
   }
 
   /** Returns an empty list if the replica has no such port or is stopping. */
@@ -328,14 +330,14 @@ interface PublishedPort {
 /**
  * The gateway ports that a spec publishes, each with the name of the task port that it forwards to.
  */
-export function publishedBy({ ports = {} }: TaskSpec): readonly PublishedPort[] {
+export function publishedPortsOf({ ports = {} }: TaskSpec): readonly PublishedPort[] {
   return Object.entries(ports).flatMap(([name, { publish: port }]) =>
     port === undefined ? [] : [{ name, port }],
   );
 }
 
 /** The nodes on which an each-node service should run, and the nodes that are offline. */
-function placesOf({ spec }: ServiceRecord, tasks: DispatcherView): Places {
+function placesOf({ spec }: ServiceRecord, tasks: DispatcherView): ReplicaSlots {
   const here = openNodesFor(spec, tasks);
   const away = [...tasks.nodes()].filter(({ online, removed }) => !online && !removed);
   return { here: here.map(({ id }) => id), away: away.map(({ id }) => id) };
@@ -348,7 +350,7 @@ function openNodesFor(spec: TaskSpec, tasks: DispatcherView) {
 }
 
 /** The desired number of replicas. */
-export function replicasOf(service: ServiceRecord, tasks: DispatcherView): number {
+export function desiredReplicaCount(service: ServiceRecord, tasks: DispatcherView): number {
   if (service.isStopped || service.replicas === 0) return 0;
   // Report at least 1 when no node matches, so that the service does not appear stopped.
   return service.isEach ? Math.max(1, placesOf(service, tasks).here.length) : service.replicas;
@@ -372,7 +374,7 @@ export function membersOf(
     const isReady = isUsable(task, at.wallMs);
     const failures = record.retries + Math.max(0, record.losses - toleratedLosses);
     const outcome = record.state === 'pending' ? record.outcome : null;
-    const now = record.reason ?? (outcome && lastWords(outcome));
+    const now = record.reason ?? (outcome && describeExit(outcome));
     // While a replica is restarting, report why its previous attempt ended.
     const why = now ?? (isReady || failures === 0 ? null : task.endedBefore);
     const times = failures > 1 && !isReady ? `${failures} times in a row` : null;
@@ -396,7 +398,7 @@ export function membersOf(
 
 /** Whether a replica is serving, is not stopping, and has run for its minimum ready time. */
 function isUsable({ record, isServing }: Readonly<ActiveTask>, wallMs: number): boolean {
-  return isServing && record.cancelReason === null && steadyInMs(record, wallMs) === 0;
+  return isServing && record.cancelReason === null && remainingMinReadyMs(record, wallMs) === 0;
 }
 
 /**
@@ -405,7 +407,9 @@ function isUsable({ record, isServing }: Readonly<ActiveTask>, wallMs: number): 
  */
 function nextReadyInMs(tasks: DispatcherView, groupId: string, { wallMs }: Moment): number {
   const running = tasks.membersOf(groupId).filter(({ isServing }) => isServing);
-  const waits = running.map(({ record }) => steadyInMs(record, wallMs)).filter((ms) => ms > 0);
+  const waits = running
+    .map(({ record }) => remainingMinReadyMs(record, wallMs))
+    .filter((ms) => ms > 0);
   return Math.min(Number.POSITIVE_INFINITY, ...waits);
 }
 
@@ -417,7 +421,7 @@ export function serviceCounts(
 ): readonly ServiceCount[] {
   return services.all.map((service) => {
     const ready = tasks.membersOf(service.id).filter((task) => isUsable(task, wallMs)).length;
-    return { name: service.name, ready, replicas: replicasOf(service, tasks) };
+    return { name: service.name, ready, replicas: desiredReplicaCount(service, tasks) };
   });
 }
 

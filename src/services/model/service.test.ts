@@ -3,18 +3,18 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
 import {
-  changed,
   earlierVersions,
   type GroupMember,
-  numberAmong,
   readService,
   reconcile,
   reconcileEach,
+  remainingMinReadyMs,
+  replicaNumberOf,
+  rolledBack,
   type ServiceRecord,
-  specOfNumbered,
-  steadyInMs,
-  takenBack,
+  specForReplicaNumber,
   usesVolume,
+  withNewVersion,
 } from './service.ts';
 
 const version = (volumes: Record<string, string>) => ({
@@ -38,14 +38,17 @@ const service: ServiceRecord = {
 
 test('each replica has its own volumes, whose names identify it', () => {
   for (const number of [1, 2, 17]) {
-    const spec = specOfNumbered(service.spec, number);
+    const spec = specForReplicaNumber(service.spec, number);
     assert.equal(new Set(Object.values(spec.volumes ?? {})).size, 2);
-    assert.equal(numberAmong(service, spec), number);
+    assert.equal(replicaNumberOf(service, spec), number);
   }
-  assert.deepEqual(Object.keys(specOfNumbered(service.spec, 2).volumes ?? {}), ['db.2.2', 'log.2']);
+  assert.deepEqual(Object.keys(specForReplicaNumber(service.spec, 2).volumes ?? {}), [
+    'db.2.2',
+    'log.2',
+  ]);
   // Volume names from the previous version also identify a replica.
-  assert.equal(numberAmong(service, { command: [], volumes: { 'old.3': '/data' } }), 3);
-  assert.equal(numberAmong(service, { command: [], volumes: { other: '/data' } }), undefined);
+  assert.equal(replicaNumberOf(service, { command: [], volumes: { 'old.3': '/data' } }), 3);
+  assert.equal(replicaNumberOf(service, { command: [], volumes: { other: '/data' } }), undefined);
 });
 
 test('usesVolume matches the volumes of all replicas and no others', () => {
@@ -59,20 +62,22 @@ test('the history holds each stable version once and omits failed versions', () 
   const proven = (it: ServiceRecord): ServiceRecord => ({ ...it, isProven: true });
   const known = (it: ServiceRecord) => earlierVersions(it).map(({ spec }) => spec.command[0]);
   const first: ServiceRecord = { ...service, spec: run('a'), earlier: [] };
-  const third = proven(changed(proven(changed(first, run('b'), null)), run('c'), null));
+  const third = proven(
+    withNewVersion(proven(withNewVersion(first, run('b'), null)), run('c'), null),
+  );
   assert.deepEqual(known(third), ['b', 'a']);
-  const back = takenBack(changed(third, run('broken'), null), 'it ended', 0);
+  const back = rolledBack(withNewVersion(third, run('broken'), null), 'it ended', 0);
   assert.deepEqual([back.spec.command, back.generation], [['c'], third.generation]);
   assert.deepEqual(known(back), ['b', 'a']);
   // Roll back to b. A restart then adds no version, and c is the next rollback target.
-  const before = proven(changed(back, run('b'), null));
-  assert.deepEqual(known(proven(changed(before, before.spec, null))), ['c', 'a']);
+  const before = proven(withNewVersion(back, run('b'), null));
+  assert.deepEqual(known(proven(withNewVersion(before, before.spec, null))), ['c', 'a']);
   let many = first;
-  for (let at = 0; at < 30; at++) many = proven(changed(many, run(`v${at}`), null));
+  for (let at = 0; at < 30; at++) many = proven(withNewVersion(many, run(`v${at}`), null));
   assert.deepEqual([known(many).length, known(many)[0]], [10, 'v28']);
   // The whole history is limited to the maximum size of one spec.
   const long = (letter: string) => ({ command: [letter, 'x'.repeat(300_000)] });
-  for (const letter of ['l', 'm', 'n']) many = proven(changed(many, long(letter), null));
+  for (const letter of ['l', 'm', 'n']) many = proven(withNewVersion(many, long(letter), null));
   assert.deepEqual(known(many), ['m']);
 });
 
@@ -85,7 +90,7 @@ test('records in the legacy format are migrated', () => {
 
 test('a replica without ports is ready after a delay that grows with its restarts', () => {
   const left = (retries: number, ranMs: number, ports?: Record<string, object>) =>
-    steadyInMs(
+    remainingMinReadyMs(
       { spec: { command: [], ...(ports && { ports }) }, startedAt: 5000, retries },
       5000 + ranMs,
     );

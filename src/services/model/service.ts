@@ -67,7 +67,7 @@ export function replicaSpec({ spec, image }: ServiceVersion): TaskSpec {
  * processes would corrupt shared files. The first uses the declared name, such as `data`; the
  * second uses `data.2`.
  */
-export function specOfNumbered(spec: TaskSpec, number: number): TaskSpec {
+export function specForReplicaNumber(spec: TaskSpec, number: number): TaskSpec {
   if (number === 1 || spec.volumes === undefined) return spec;
   const volumes = Object.entries(spec.volumes).map(([name, path]) => {
     return [`${name}.${number}`, path] as const;
@@ -87,7 +87,10 @@ function numberOf(volume: string, name: string): number | undefined {
 }
 
 /** A task's replica number, derived from its volume names. Undefined if none of them matches. */
-export function numberAmong({ spec, earlier }: ServiceRecord, task: TaskSpec): number | undefined {
+export function replicaNumberOf(
+  { spec, earlier }: ServiceRecord,
+  task: TaskSpec,
+): number | undefined {
   const names = Object.keys({ ...earlier[0]?.spec.volumes, ...spec.volumes });
   const numbers = Object.keys(task.volumes ?? {}).flatMap((name) =>
     names.flatMap((volume) => numberOf(volume, name) ?? []),
@@ -117,7 +120,7 @@ export function usesLink({ spec, earlier, isProven }: ServiceRecord, name: strin
  * target.
  * @param image The pinned image; see `ServiceVersion`.
  */
-export function changed(
+export function withNewVersion(
   service: ServiceRecord,
   spec: TaskSpec,
   image: string | null,
@@ -140,7 +143,7 @@ export function changed(
  * Rolls back a failed update. The previous generation is restored, so its running replicas are
  * kept.
  */
-export function takenBack(service: ServiceRecord, reason: string, at: number): ServiceRecord {
+export function rolledBack(service: ServiceRecord, reason: string, at: number): ServiceRecord {
   const { generation } = service;
   const [before, ...earlier] = service.earlier;
   if (before === undefined) return service;
@@ -206,7 +209,7 @@ const minReadyMsMax = 60_000;
  * each restart. Without it, a replica that crashes at startup would be ready briefly and its update
  * would succeed.
  */
-export function steadyInMs(
+export function remainingMinReadyMs(
   { spec, startedAt, retries }: Pick<TaskRecord, 'spec' | 'startedAt' | 'retries'>,
   wallMs: number,
 ): number {
@@ -355,7 +358,7 @@ export function reconcile(shape: ServiceShape, members: readonly GroupMember[]):
 /**
  * The slots that should each have a replica (`here`), and offline nodes that may return (`away`).
  */
-export interface Places {
+export interface ReplicaSlots {
   readonly here: readonly string[];
   readonly away: readonly string[];
 }
@@ -366,7 +369,7 @@ export interface Places {
  */
 export function reconcileEach(
   shape: ServiceShape,
-  { here, away }: Places,
+  { here, away }: ReplicaSlots,
   members: readonly GroupMember[],
 ): Omit<Steps, 'start'> & { readonly startOn: readonly string[] } {
   const slotShape = { ...shape, replicas: Math.min(1, shape.replicas) };

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
-import { refuseTooMany } from '../../platform/store/controller/collection.ts';
+import { checkOwnerQuota } from '../../platform/store/controller/collection.ts';
 
 /**
  * Runs during the image lookup. The deploying user may control the registry and delay its response.
@@ -110,7 +110,7 @@ test('an operator can update a service that uses resources its owner may no long
 
 test('one owner cannot use up the limit on secrets, services, volumes or schedules', () => {
   const greedy = Array.from({ length: 50 }, () => ({ owner: 'key:greedy' }));
-  const make = (owner: string) => refuseTooMany('secrets', greedy, owner, 100);
+  const make = (owner: string) => checkOwnerQuota('secrets', greedy, owner, 100);
   assert.throws(() => make('key:greedy'), { code: 'RESOURCE_EXHAUSTED' });
   assert.doesNotThrow(() => make('key:modest'));
 });

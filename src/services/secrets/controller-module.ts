@@ -10,7 +10,7 @@ import type { ControllerContext, ControllerModule } from '../../platform/control
 import { requireRole } from '../../platform/http/api/caller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
-import type { Starters } from '../../tasks/controller/spec-references.ts';
+import type { TaskCreators } from '../../tasks/controller/spec-references.ts';
 import type { TaskOperations } from '../../tasks/controller/tasks.ts';
 import { type SecretView, secrets as secretEndpoints } from './api.ts';
 import { noSuchSecret, type SecretRecord, Secrets } from './controller.ts';
@@ -20,7 +20,7 @@ export interface SecretsAdapters {
 }
 
 interface SecretsModuleDeps {
-  readonly starters: Starters;
+  readonly starters: TaskCreators;
   readonly queue: Queue;
   later(): { readonly tasks: TaskOperations };
 }
@@ -67,7 +67,7 @@ export function secretOperations(deps: {
       const known = secrets.find(name);
       if (known && !tasks.isOwner(caller, known)) requireRole(caller, 'operator');
       const suggestion = `choose another name, or remove the secret first with \`muster secrets remove ${name}\``;
-      if (known) tasks.refuseGift(caller, known, `the secret ${name}`, suggestion);
+      if (known) tasks.checkNoDisclosure(caller, known, `the secret ${name}`, suggestion);
       if (Buffer.byteLength(value) > limits.secretBytesMax) throw tooLong(name);
       const { owner } = known ?? { owner: caller.principal.actor };
       return view(await secrets.set({ name, owner }, value, commit));

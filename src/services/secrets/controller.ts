@@ -7,14 +7,14 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import {
   type AuditedCommit,
   Collection,
-  refuseTooMany,
+  checkOwnerQuota,
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import type { DispatcherView } from '../../tasks/controller/reconciler.ts';
 import {
+  listedUserIds,
   type SpecUsersDeps,
   specUsers,
-  usersTold,
 } from '../../tasks/controller/spec-references.ts';
 
 /** A stored secret. Times are wall-clock milliseconds since 1970. */
@@ -62,7 +62,7 @@ export class Secrets {
   ): Promise<SecretRecord> {
     const { store, clock, box } = this.#deps;
     const known = this.find(name);
-    if (known === undefined) refuseTooMany('secrets', this.all, owner, limits.secretsMax);
+    if (known === undefined) checkOwnerQuota('secrets', this.all, owner, limits.secretsMax);
     const changedAt = clock.wallNow();
     const { createdAt } = known ?? { createdAt: changedAt };
     const secret = { name, owner, createdAt, changedAt, sealed: box.seal(name, value) };
@@ -79,7 +79,7 @@ export class Secrets {
   }
 
   usersOf(name: string): string[] {
-    return usersTold(specUsers(this.#deps, 'secrets', name));
+    return listedUserIds(specUsers(this.#deps, 'secrets', name));
   }
 
   /**

@@ -10,10 +10,10 @@ import type { Links } from '../../platform/link/controller/links.ts';
 import { noSuch } from '../../platform/store/controller/collection.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
 import {
-  type Starters,
+  listedUserIds,
+  listedUsersMax,
   specUsers,
-  usersTold,
-  usersToldMax,
+  type TaskCreators,
 } from '../../tasks/controller/spec-references.ts';
 import type { TaskOperations } from '../../tasks/controller/tasks.ts';
 import type { AccountOf } from '../../tasks/model/scheduler/active-tasks.ts';
@@ -24,7 +24,7 @@ import { type CacheRecord, type VolumeRecord, Volumes } from './controller.ts';
 
 interface VolumesDeps {
   readonly accountOf: AccountOf;
-  later(): Starters & {
+  later(): TaskCreators & {
     readonly services: Services;
     readonly queue: Queue;
     readonly tasks: TaskOperations;
@@ -51,7 +51,7 @@ export function volumesModule(
   return { ...module, volumes };
 }
 
-interface VolumeDeps extends Starters {
+interface VolumeDeps extends TaskCreators {
   readonly volumes: Volumes;
   readonly queue: Pick<Queue, 'dispatcher' | 'nodes'>;
   readonly links: Pick<Links, 'request'>;
@@ -62,7 +62,7 @@ interface VolumeDeps extends Starters {
 export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndpoints, Call> {
   const { volumes, queue, links, tasks } = deps;
   const usersOf = (name: string) =>
-    usersTold(specUsers({ ...deps, tasks: queue.dispatcher }, 'volumes', name));
+    listedUserIds(specUsers({ ...deps, tasks: queue.dispatcher }, 'volumes', name));
   const nodeOf = ({ nodeId }: VolumeRecord) => queue.nodes().find(({ id }) => id === nodeId);
   const view = (volume: VolumeRecord): VolumeView => {
     const node = nodeOf(volume);
@@ -110,7 +110,7 @@ function cacheOperations({ volumes, queue, links, tasks }: VolumeDeps) {
       is_cache: true,
       node: node.name,
       is_reachable: node.state === 'online',
-      used_by: users.slice(0, usersToldMax),
+      used_by: users.slice(0, listedUsersMax),
       created_at: isoTime(cache.createdAt),
     };
   };

@@ -7,7 +7,7 @@ import {
   type Step,
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
-import { VolumePlaces } from '../../tasks/model/placement/volume-locations.ts';
+import { VolumeLocations } from '../../tasks/model/placement/volume-locations.ts';
 import type { TaskRecord } from '../../tasks/model/records.ts';
 import type { AccountOf } from '../../tasks/model/scheduler/active-tasks.ts';
 import { type ComposeProject, inProject } from '../compose/model/project.ts';
@@ -49,7 +49,7 @@ export class Volumes {
   /** Ordered from least to most recently used. */
   readonly #caches = new Collection<CacheRecord>('caches');
   /** The node of each volume, for the scheduler. */
-  readonly places = new VolumePlaces();
+  readonly places = new VolumeLocations();
 
   constructor(store: Store, clock: Clock, accountOf: AccountOf, projectOf: ProjectOf) {
     this.#projectOf = projectOf;
@@ -71,7 +71,7 @@ export class Volumes {
     return this.#volumes.get(name);
   }
 
-  /** The caches that have not expired. Nodes delete expired ones in `VolumeDirectories.tidyCaches`. */
+  /** The caches that have not expired. Nodes delete expired ones in `VolumeDirectories.evictCaches`. */
   get caches(): readonly CacheRecord[] {
     const since = this.#clock.wallNow() - limits.cacheDaysMax * dayMs;
     return this.#caches.all().flatMap(([, cache]) => (cache.usedAt < since ? [] : [cache]));
@@ -81,7 +81,7 @@ export class Volumes {
    * Steps that record the volumes and caches of newly placed tasks, in the same commit as the
    * placement.
    */
-  madeFor(tasks: readonly TaskRecord[]): readonly Step[] {
+  stepsForPlacedTasks(tasks: readonly TaskRecord[]): readonly Step[] {
     return [...this.#volumesOf(tasks), ...this.#cachesOf(tasks)];
   }
 

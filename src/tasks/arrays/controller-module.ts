@@ -1,6 +1,6 @@
 /** Controller module for job arrays. */
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
-import type { Notices } from '../controller/notifications.ts';
+import type { TaskNotifications } from '../controller/notifications.ts';
 import type { Queue } from '../controller/queue.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
 import type { Blobs } from '../ports/blobs.ts';
@@ -9,7 +9,7 @@ import { Groups } from './controller/arrays.ts';
 import { GroupOperations } from './controller/operations.ts';
 
 interface ArraysDeps {
-  readonly notices: Notices;
+  readonly notices: TaskNotifications;
   later(): { readonly queue: Queue; readonly tasks: TaskOperations };
 }
 

@@ -2,12 +2,12 @@
 import { basename } from 'node:path';
 import type { InputOf } from '../../api.ts';
 import type { Cli } from '../../cli/cli.ts';
-import { groupMeant } from '../../cli/find-array.ts';
+import { resolveArrayId } from '../../cli/find-array.ts';
 import { showProgress } from '../../cli/progress.ts';
-import { confirm, isAttended } from '../../cli/prompt.ts';
+import { canPrompt, confirm } from '../../cli/prompt.ts';
 import { columnsOf, viewOf, yesNo } from '../../cli/render/column.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
-import { patiently } from '../../client/reconnecting.ts';
+import { retryWhileUnavailable } from '../../client/reconnecting.ts';
 import { type ErrorCode, MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
@@ -75,7 +75,7 @@ export async function listTasks(cli: Cli, _: Arguments, options: ListOptions): P
 
 export async function showTask(cli: Cli, [id = '']: Arguments): Promise<void> {
   const client = await cli.client();
-  const group = await groupMeant(client, id);
+  const group = await resolveArrayId(client, id);
   if (group !== null) return await showGroup(cli, [group]);
   const task = await client.request('GET /tasks/:id', { id });
   await cli.showOne(taskView, task);
@@ -104,7 +104,7 @@ const verdictColumns = columnsOf<NodeVerdict>({
 
 export async function why(cli: Cli, [id = '']: Arguments): Promise<void> {
   const client = await cli.client();
-  const group = await groupMeant(client, id);
+  const group = await resolveArrayId(client, id);
   const waitingInGroup = { group: group ?? 'none', state: waiting.join(',') };
   const [next] = group === null ? [] : (await client.first('GET /tasks', waitingInGroup, 1)).items;
   if (group !== null && next === undefined) return await showGroup(cli, [group]);
@@ -172,7 +172,7 @@ export async function cancelTasks(
   // With --all, ignore tasks that ended between listing and cancelling.
   const ignored = options.all ? 'CONFLICT' : undefined;
   const work = async (id: string): Promise<TaskEnd> => {
-    const group = await groupMeant(client, id);
+    const group = await resolveArrayId(client, id);
     return group === null
       ? await client.request('POST /tasks/:id/cancel', { id, signal: options.signal })
       : endOfGroup(await client.request('POST /groups/:id/cancel', { id: group }));
@@ -192,7 +192,7 @@ export async function deleteTasks(cli: Cli, ids: Arguments): Promise<void> {
 export async function retryTasks(cli: Cli, ids: Arguments): Promise<void> {
   const client = await cli.client();
   const work = async (id: string): Promise<TaskEnd> => {
-    const group = await groupMeant(client, id);
+    const group = await resolveArrayId(client, id);
     return group === null
       ? await client.retryTask(id)
       : endOfGroup(await client.request('POST /groups/:id/retry', { id: group }));
@@ -250,7 +250,7 @@ export async function prune(
   if (!yes) {
     const { files, bytes } = await cli.request('GET /files/prunable', selection);
     const question = `Delete ${files} files (${formatSize(bytes)}) of finished tasks?`;
-    if (files > 0 && !isAttended(cli)) throw confirmationRequired(question);
+    if (files > 0 && !canPrompt(cli)) throw confirmationRequired(question);
     if (files > 0 && !(await confirm(cli, question, false))) return 1;
   }
   await cli.showOne(prunedView, await cli.request('POST /files/prune', selection));
@@ -289,7 +289,7 @@ export async function waitTasks(
   const queue = ids.entries();
   const waiter = async (): Promise<void> => {
     for (const [index, id] of queue) {
-      const group = await groupMeant(client, id);
+      const group = await resolveArrayId(client, id);
       ended[index] =
         group === null
           ? await waitFor(client, id, deadline)
@@ -322,7 +322,7 @@ export async function waitFor(
   for (;;) {
     const leftMs = Math.max(0, deadline - performance.now());
     const wait = () => client.waitTask(taskId, Math.min(callMsMax, leftMs));
-    const task = await patiently(wait, taskId, leftMs);
+    const task = await retryWhileUnavailable(wait, taskId, leftMs);
     if (isTerminal(task.state)) return task;
     if (performance.now() >= deadline) {
       throw new MusterError('TIMEOUT', 'timed out waiting for the task', {

@@ -29,7 +29,7 @@ export function define(program: MusterCommand, run: Run): void {
   leaf(program, 'why <task>', 'explain why a task is waiting, node by node', [
     ['muster why 01hf3k', 'by ID or ID prefix'],
     ['muster why 01hf3k --format json', 'every placement rule on every node'],
-  ]).guestAction(run(async () => (await import('./actions.ts')).why));
+  ]).remoteAction(run(async () => (await import('./actions.ts')).why));
 
   leaf(program, 'fetch <task> [file...]', 'download the output files of a finished task', [
     ['muster fetch 01hf3k', 'all files, into the current directory'],
@@ -59,7 +59,7 @@ function definePrune(parent: MusterCommand, run: Run, options?: LeafOptions): vo
   )
     .duration('--unused <duration>', 'delete only files unused for this long')
     .option('-y, --yes', 'skip the confirmation prompt')
-    .guestAction(run(async () => (await import('./actions.ts')).prune));
+    .remoteAction(run(async () => (await import('./actions.ts')).prune));
 }
 
 /** @param shortcut Name of the hidden top-level shortcut, if that is what is being defined. */
@@ -85,7 +85,7 @@ function defineList(parent: MusterCommand, run: Run, shortcut?: string): void {
       min: 1,
       max: limits.finishedTasksMax + limits.activeTasksMax,
     })
-    .guestAction(run(async () => (await import('./actions.ts')).listTasks));
+    .remoteAction(run(async () => (await import('./actions.ts')).listTasks));
 }
 
 function shortcutOptions(name: string | undefined): LeafOptions {
@@ -109,7 +109,7 @@ function defineReading(tasks: MusterCommand, run: Run): void {
     .number('--attempt <n>', 'show the output of this attempt', { min: 1, max: 1e6 })
     .addOption(linesOption('show only the last n lines of each stream'))
     .addOption(tailOption())
-    .guestAction(run(async () => (await import('./logs.ts')).showLogs));
+    .remoteAction(run(async () => (await import('./logs.ts')).showLogs));
 
   leaf(tasks, 'outputs <task>', 'list a task’s output files', [
     ['muster tasks outputs 01hf3k', 'includes files retained only on its node'],
@@ -147,7 +147,7 @@ function defineCancel(parent: MusterCommand, run: Run, shortcut?: string): void 
     .option('--all', 'cancel all running and queued tasks')
     .choice('--signal <signal>', 'signal to send first (default: SIGTERM)', signalNames)
     .option('-y, --yes', 'skip the confirmation prompt')
-    .guestAction(run(async () => (await import('./actions.ts')).cancelTasks));
+    .remoteAction(run(async () => (await import('./actions.ts')).cancelTasks));
 }
 
 /** Defines `submit`, which exists both at the top level and under `tasks`. */
@@ -174,7 +174,7 @@ function defineChanging(tasks: MusterCommand, run: Run): void {
     ['muster tasks remove $(muster tasks list --state failed -q)', 'all failed tasks'],
   ])
     .alias('delete')
-    .guestAction(run(async () => (await actions()).deleteTasks));
+    .remoteAction(run(async () => (await actions()).deleteTasks));
 
   defineRetry(tasks, run);
 }
@@ -187,7 +187,7 @@ function defineShow(parent: MusterCommand, run: Run, shortcut?: string): void {
     [`muster ${name} @last`, 'your latest task'],
   ];
   const summary = 'show a task’s details and attempts';
-  leaf(parent, 'show <task>', summary, examples, shortcutOptions(shortcut)).guestAction(
+  leaf(parent, 'show <task>', summary, examples, shortcutOptions(shortcut)).remoteAction(
     run(async () => (await import('./actions.ts')).showTask),
   );
 }
@@ -206,7 +206,7 @@ function defineWait(parent: MusterCommand, run: Run, shortcut?: string): void {
       'exit with the task’s exit code (for several tasks, the first non-zero one)',
     )
     .duration('--timeout <duration>', 'maximum time to wait; exit with 8 if it expires')
-    .guestAction(run(async () => (await import('./actions.ts')).waitTasks));
+    .remoteAction(run(async () => (await import('./actions.ts')).waitTasks));
 }
 
 /** @param shortcut See `defineList`. */
@@ -220,5 +220,5 @@ function defineRetry(parent: MusterCommand, run: Run, shortcut?: string): void {
     'resubmit tasks as new tasks',
     examples,
     shortcutOptions(shortcut),
-  ).guestAction(run(async () => (await import('./actions.ts')).retryTasks));
+  ).remoteAction(run(async () => (await import('./actions.ts')).retryTasks));
 }

@@ -1,6 +1,6 @@
 /** Handlers for `muster fetch` and `muster tasks outputs`. */
 import { type Cli, commandName } from '../../cli/cli.ts';
-import { groupMeant } from '../../cli/find-array.ts';
+import { resolveArrayId } from '../../cli/find-array.ts';
 import { viewOf } from '../../cli/render/column.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -10,9 +10,9 @@ import { isTerminal } from '../model/states.ts';
 import { waitFor } from './actions.ts';
 import {
   fetchHint,
-  fetchKept,
   fetchOutputs,
-  plainGlob,
+  fetchRetainedFiles,
+  normalizeGlob,
   prepareDirectory,
   selectOutputs,
 } from './outputs.ts';
@@ -77,7 +77,7 @@ export async function fetchFiles(
   const directory = outputDir ?? '.';
   await prepareDirectory(directory);
   const client = await cli.client();
-  const group = await groupMeant(client, id);
+  const group = await resolveArrayId(client, id);
   const isExplicit = patterns.length > 0 || outputDir !== undefined;
   if (group !== null) {
     if (!isExplicit) requireOwnTask(await client.request('GET /groups/:id', { id: group }));
@@ -89,14 +89,14 @@ export async function fetchFiles(
   const shown = await client.request('GET /tasks/:id', { id });
   if (!isExplicit) requireOwnTask(shown);
   const task = follow ? await waitFor(client, shown.id, Infinity) : shown;
-  const globs = (patterns.length > 0 ? patterns : (task.spec?.outputs ?? [])).map(plainGlob);
+  const globs = (patterns.length > 0 ? patterns : (task.spec?.outputs ?? [])).map(normalizeGlob);
   const { files, unmatched } = selectOutputs(task.outputs, globs);
   await fetchOutputs(cli, client, task.id, { files, directory, globs });
   if (unmatched.length === 0 && files.length > 0) return;
   if (!task.outputs_missing) throw noSuchOutput(task, unmatched);
   // Without patterns, fetch all retained files, in case `--output` misspelled a name.
   const retained = patterns.length > 0 ? unmatched : [null];
-  for (const glob of retained) await fetchKept(cli, client, task.id, { glob, directory });
+  for (const glob of retained) await fetchRetainedFiles(cli, client, task.id, { glob, directory });
 }
 
 /**

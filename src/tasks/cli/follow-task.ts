@@ -5,14 +5,14 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { type Cli, commandName } from '../../cli/cli.ts';
 import { onInterrupt } from '../../cli/environment.ts';
 import { OutputClosed } from '../../cli/output.ts';
-import { ask, isAttended } from '../../cli/prompt.ts';
+import { canPrompt, promptLine } from '../../cli/prompt.ts';
 import type { FollowedEvent } from '../../client/follow.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import type { TaskView } from '../api/tasks.ts';
 import type { TaskState } from '../model/states.ts';
-import { showCut, tell } from './notices.ts';
+import { disconnectReporter, printStatus } from './notices.ts';
 import type { RunOptions } from './spec.ts';
 
 /** If the task has not started within this time, the CLI prints why it is waiting. */
@@ -29,14 +29,14 @@ const drainMs = 5000;
 type Attach = (task: string, over: AbortSignal) => Promise<boolean>;
 
 /** The ended task, `left` if the user detached, or `unread` if the output pipe was closed. */
-export type Followed = TaskView | 'left' | 'unread';
+export type FollowResult = TaskView | 'left' | 'unread';
 
 /**
  * Streams one task's output until it ends. At a terminal, Ctrl-C prompts whether to cancel or
  * detach. Without a terminal, Ctrl-C or SIGTERM cancels the task and waits for it to end; a second
  * signal exits without waiting.
  */
-export class Following {
+export class TaskFollower {
   readonly #cli: Cli;
   readonly #client: MusterClient;
   readonly #detached = new AbortController();
@@ -46,7 +46,7 @@ export class Following {
   #signal: NodeJS.Signals | undefined;
   #responseTimer: NodeJS.Timeout | undefined;
   #isFinished = false;
-  /** Attaches to the task's terminal once it runs; see `sitAtTask`. */
+  /** Attaches to the task's terminal once it runs; see `stayAttachedToTask`. */
   readonly #attach: Attach | undefined;
   #attachment: Promise<void> | undefined;
   readonly #finished = new AbortController();
@@ -66,7 +66,7 @@ export class Following {
     return this.#signal !== undefined;
   }
 
-  async untilEnd(id: string, stdin: StdinTransfer | undefined): Promise<Followed> {
+  async untilEnd(id: string, stdin: StdinTransfer | undefined): Promise<FollowResult> {
     this.#id = id;
     if (this.#signal) this.#cancel(this.#signal);
     const explainTimer = setTimeout(() => void this.#explainWaiting(id), explainAfterMs);
@@ -94,7 +94,7 @@ export class Following {
 
   async #print(id: string): Promise<TaskView> {
     const signal = this.#detached.signal;
-    const show = showCut(this.#cli);
+    const show = disconnectReporter(this.#cli);
     const onCut = (error: MusterError) => {
       show(error);
       if (this.#signal) this.#startResponseTimer(this.#signal);
@@ -109,11 +109,13 @@ export class Following {
 
   async #show(event: Exclude<FollowedEvent, { type: 'end' }>): Promise<void> {
     if (event.type === 'log') {
-      await (event.stream === 'stderr' ? this.#cli.err : this.#cli.out).writeOfTask(event.bytes);
+      await (event.stream === 'stderr' ? this.#cli.err : this.#cli.out).writeTaskOutput(
+        event.bytes,
+      );
       return;
     }
     if (event.state === 'running' && event.attempt > 1 && this.#state !== 'running') {
-      tell(
+      printStatus(
         this.#cli,
         `muster: attempt ${event.attempt} is running on ${event.node ?? 'another node'}`,
       );
@@ -121,7 +123,7 @@ export class Following {
     this.#state = event.state;
     // The reason of a running task is its progress, or why it is paused.
     if (event.state === 'running' && event.reason !== null && this.#attach === undefined) {
-      tell(this.#cli, `muster: ${printable(event.reason)}`);
+      printStatus(this.#cli, `muster: ${printable(event.reason)}`);
     }
     if (event.state === 'running') this.#attachment ??= this.#attachTerminal();
   }
@@ -140,7 +142,7 @@ export class Following {
       if (this.#id === undefined) process.kill(process.pid, signal);
       return;
     }
-    if (signal === 'SIGINT' && this.#id !== undefined && isAttended(this.#cli)) {
+    if (signal === 'SIGINT' && this.#id !== undefined && canPrompt(this.#cli)) {
       void this.#promptCancel();
       return;
     }
@@ -155,7 +157,7 @@ export class Following {
     if (this.#prompt !== undefined) return;
     this.#prompt = new AbortController();
     const question = '\nmuster: cancel the task? [Y/n] (n: detach and leave it running) ';
-    const answer = await ask(question, this.#prompt.signal);
+    const answer = await promptLine(question, this.#prompt.signal);
     this.#prompt = undefined;
     if (this.#isFinished) return;
     if (!/^n/i.test(answer)) return this.#cancelFor('SIGINT');
@@ -165,13 +167,16 @@ export class Following {
 
   #cancelFor(signal: NodeJS.Signals): void {
     this.#signal = signal;
-    tell(this.#cli, 'muster: cancelling the task; press Ctrl-C again to exit without waiting');
+    printStatus(
+      this.#cli,
+      'muster: cancelling the task; press Ctrl-C again to exit without waiting',
+    );
     this.#startResponseTimer(signal);
     if (this.#id !== undefined) this.#cancel(signal);
   }
 
   #startResponseTimer(signal: NodeJS.Signals): void {
-    // For a remote caller, `runGuestLine` enforces the timeout.
+    // For a remote caller, `runRemoteCommand` enforces the timeout.
     if (this.#cli.guest !== null) return;
     this.#responseTimer ??= setTimeout(() => {
       this.#cli
@@ -197,7 +202,7 @@ export class Following {
         const isUnreachable = code === 'UNAVAILABLE' || code === 'TIMEOUT';
         if (isUnreachable && this.#signal && !this.#detached.signal.aborted) {
           setTimeout(() => this.#isFinished || this.#cancel(signal), retryDelayMs).unref();
-        } else tell(this.#cli, `muster: cannot cancel the task: ${message}`);
+        } else printStatus(this.#cli, `muster: cannot cancel the task: ${message}`);
       },
     );
   }

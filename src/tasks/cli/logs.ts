@@ -3,7 +3,7 @@ import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { type Cli, commandName } from '../../cli/cli.ts';
-import { groupMeant } from '../../cli/find-array.ts';
+import { resolveArrayId } from '../../cli/find-array.ts';
 import type { Paint, Tone } from '../../cli/output.ts';
 import { viewOf } from '../../cli/render/column.ts';
 import { renderJsonLine } from '../../cli/render/json.ts';
@@ -13,15 +13,15 @@ import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import { printable } from '../../lib/printable.ts';
 import {
-  isLineWanted,
   type LogLevel,
   type LogLineView,
   logFieldsText,
+  matchesLogQuery,
   parseLogLine,
 } from '../../observability/logs/model/log-line.ts';
 import type { OutputStreamName } from '../api/logs.ts';
 import { notStarted } from '../model/states.ts';
-import { showCut } from './notices.ts';
+import { disconnectReporter } from './notices.ts';
 
 interface LogOptions {
   readonly follow?: boolean;
@@ -56,7 +56,7 @@ export async function showLogs(
   options: LogOptions,
 ): Promise<void> {
   const { follow = false, attempt, lines = options.tail } = options;
-  const group = await groupMeant(await cli.client(), id);
+  const group = await resolveArrayId(await cli.client(), id);
   if (group !== null) {
     const singleTaskFlags = [lines, attempt, options.stdout, options.stderr];
     if (singleTaskFlags.some((one) => one !== undefined)) throw singleTaskError(group);
@@ -95,7 +95,7 @@ interface StreamQuery extends LogQuery {
 
 async function showTail(cli: Cli, id: string, query: StreamQuery, lines: number): Promise<void> {
   const { bytes } = await readTail(cli, id, query, lines);
-  await (query.stream === 'stderr' ? cli.err : cli.out).writeOfTask(bytes);
+  await (query.stream === 'stderr' ? cli.err : cli.out).writeTaskOutput(bytes);
 }
 
 async function followTail(cli: Cli, id: string, query: StreamQuery, lines: number): Promise<void> {
@@ -141,7 +141,7 @@ async function copy(cli: Cli, id: string, query: LogQuery): Promise<void> {
   const body = await (await cli.client()).readLog(id, query);
   try {
     // Without an encoding, the body yields buffers.
-    for await (const chunk of body) await output.writeOfTask(chunk as Buffer);
+    for await (const chunk of body) await output.writeTaskOutput(chunk as Buffer);
   } catch (error) {
     if (!(error instanceof Error) || !('code' in error)) throw error;
     throw new MusterError('UNAVAILABLE', 'the connection was lost', {
@@ -158,14 +158,14 @@ async function followLogs(cli: Cli, id: string, query: LogQuery, fromLine = fals
   const client = await cli.client();
   // Resolve the ID first: after a reconnection, a name could refer to another task.
   const task = await client.request('GET /tasks/:id', { id });
-  const events = client.followLog(task.id, { ...query, onCut: showCut(cli) });
+  const events = client.followLog(task.id, { ...query, onCut: disconnectReporter(cli) });
   for await (const event of events) {
     if (event.type !== 'log') continue;
     const start = isSkipping ? event.bytes.indexOf(lineFeed) + 1 : 0;
     if (isSkipping && start === 0) continue;
     isSkipping = false;
     const bytes = event.bytes.subarray(start);
-    await (event.stream === 'stderr' ? cli.err : cli.out).writeOfTask(bytes);
+    await (event.stream === 'stderr' ? cli.err : cli.out).writeTaskOutput(bytes);
   }
 }
 
@@ -262,7 +262,7 @@ async function readLogFile(
   return text
     .split('\n')
     .flatMap((line) => parseLogLine(line) ?? [])
-    .filter((line) => isLineWanted(line, { level, sinceMs: sinceMs ?? null }, Date.now()))
+    .filter((line) => matchesLogQuery(line, { level, sinceMs: sinceMs ?? null }, Date.now()))
     .slice(-Math.max(1, lines));
 }
 

@@ -8,19 +8,19 @@ import { printable } from '../../lib/printable.ts';
 import type { TaskView } from '../api/tasks.ts';
 
 /** Prints a status message to stderr, but only if it is a terminal. */
-export function tell(cli: Cli, text: string): void {
+export function printStatus(cli: Cli, text: string): void {
   if (!cli.err.isTty || cli.quiet) return;
   // If the terminal has closed, the command's next write reports it.
   cli.err.write(`${printable(text)}\n`).catch(() => {});
 }
 
 /** Returns a callback that reports only the first of several consecutive disconnections. */
-export function showCut(cli: Cli): (error: MusterError) => void {
+export function disconnectReporter(cli: Cli): (error: MusterError) => void {
   let lastAt = -Infinity;
   const quietMs = 10_000;
   return (error) => {
     const now = performance.now();
-    if (now - lastAt > quietMs) tell(cli, `muster: ${error.message}; reconnecting …`);
+    if (now - lastAt > quietMs) printStatus(cli, `muster: ${error.message}; reconnecting …`);
     lastAt = now;
   };
 }

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { access, constants, mkdir, stat } from 'node:fs/promises';
 import { dirname, posix } from 'node:path';
 import { type Cli, commandName } from '../../cli/cli.ts';
-import { cleaningUp } from '../../cli/environment.ts';
+import { withInterruptCleanup } from '../../cli/environment.ts';
 import { showTransfer } from '../../cli/progress.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { localPath } from '../../lib/byte-names.ts';
@@ -15,7 +15,7 @@ import type { OutputFile } from '../model/spec.ts';
 const namesShownMax = 5;
 
 /** Normalises a glob to the form of output paths: `./out/` becomes `out`. */
-export function plainGlob(glob: string): string {
+export function normalizeGlob(glob: string): string {
   return posix.normalize(glob).replace(/\/$/, '');
 }
 
@@ -91,7 +91,7 @@ export async function fetchOutputs(
       const open = () => client.readOutput(taskId, file.path);
       const isWanted = (path: string) => globs.length === 0 || matchesPatterns(globs, path);
       const options = { onBytes: bar.add, isWanted };
-      await cleaningUp<unknown>(cli.guest, (signal) =>
+      await withInterruptCleanup<unknown>(cli.guest, (signal) =>
         file.packed_files === undefined
           ? saveOutput(open, file, directory, { ...options, signal })
           : saveOutputs(open, file, directory, { ...options, signal }),
@@ -108,7 +108,7 @@ export async function fetchOutputs(
  * Downloads the files retained on the task's node that match the glob. A null glob selects all of
  * them; because these can have any name, existing local files are then not overwritten.
  */
-export async function fetchKept(
+export async function fetchRetainedFiles(
   cli: Cli,
   client: MusterClient,
   taskId: string,
@@ -126,7 +126,7 @@ export async function fetchKept(
     return !exists && matchesPatterns([glob], path);
   };
   try {
-    await cleaningUp(cli.guest, (signal) =>
+    await withInterruptCleanup(cli.guest, (signal) =>
       saveOutputs(async () => archive, { path: glob, size_bytes: sizeBytes }, directory, {
         isWanted,
         signal,
@@ -159,7 +159,11 @@ function withFetchHint(error: unknown, taskId: string): MusterError {
 }
 
 /** Prints the handles of the memory regions that hold a task's `mem:` outputs. */
-export async function tellRegions(cli: Cli, client: MusterClient, taskId: string): Promise<void> {
+export async function printOutputRegions(
+  cli: Cli,
+  client: MusterClient,
+  taskId: string,
+): Promise<void> {
   const regions = (await client.request('GET /memory')).flatMap((node) => node.regions);
   for (const { handle, label } of regions) {
     if (handle === null || !label.startsWith(`${taskId} `)) continue;

@@ -2,10 +2,10 @@
 import { existsSync, statSync } from 'node:fs';
 import { basename, posix } from 'node:path';
 import type { Cli } from '../../cli/cli.ts';
-import { readGiven } from '../../cli/prompt.ts';
+import { readFileArgument } from '../../cli/prompt.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import { collectInputs, splitInput, uploadInputs } from './inputs.ts';
-import { tell } from './notices.ts';
+import { printStatus } from './notices.ts';
 import { localFlags, parseVariables, type RunOptions, taskEnvironment, taskSpec } from './spec.ts';
 
 /** Builds the task spec from the flags and uploads its inputs. */
@@ -20,7 +20,7 @@ export async function prepareSpec(
   const image = imageFile(options.image);
   const mayUploadProgram = options.image === undefined && cli.guest === null;
   const program = mayUploadProgram ? localProgram(command, options) : undefined;
-  if (program !== undefined) tell(cli, `muster: uploading ${program}`);
+  if (program !== undefined) printStatus(cli, `muster: uploading ${program}`);
   const implicitInputs = [program && `${program}:${program}`, image?.input].filter(
     (one) => one !== undefined,
   );
@@ -75,7 +75,7 @@ export async function readEnvironment(
 ): Promise<Record<string, string>> {
   const fromFiles: Record<string, string> = {};
   for (const path of options.envFrom ?? []) {
-    const bytes = await readGiven(path, 'the --env-from file');
+    const bytes = await readFileArgument(path, 'the --env-from file');
     Object.assign(fromFiles, parseVariables(bytes, path));
   }
   return taskEnvironment(options.env ?? [], fromFiles, cli.env);

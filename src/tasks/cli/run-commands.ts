@@ -3,9 +3,9 @@
  * them.
  */
 import { Option } from 'commander';
-import { leaf, type MusterCommand, notPossible, type Run } from '../../cli/command.ts';
+import { invalidFlagValue, leaf, type MusterCommand, type Run } from '../../cli/command.ts';
 import { limits } from '../../lib/limits.ts';
-import { noticeChannels, TaskSpec } from '../model/spec.ts';
+import { TaskSpec, taskNotificationChannels } from '../model/spec.ts';
 import { missedRuns, overlaps } from '../schedules/model/schedule.ts';
 
 /** Schemas that supply the choices of the flags. */
@@ -44,7 +44,7 @@ export function define(program: MusterCommand, run: Run): void {
   ]).passThroughOptions();
 
   defineRun(command);
-  command.guestAction(
+  command.remoteAction(
     run(async () => (await import('./run.ts')).run),
     '--env-from',
     '--input',
@@ -69,14 +69,14 @@ export function define(program: MusterCommand, run: Run): void {
   for (const option of plan.options) {
     if (!placeGroups.has(option.helpGroupHeading ?? '')) option.hideHelp();
   }
-  plan.guestAction(run(async () => (await import('./actions.ts')).plan));
+  plan.remoteAction(run(async () => (await import('./actions.ts')).plan));
 }
 
 /** Flag groups that affect placement. The help of `plan` shows only these. */
 const placeGroups = new Set(['Placement:', 'Resources and isolation:']);
 
 function defineRun(command: MusterCommand): void {
-  definePlace(command);
+  definePlacementFlags(command);
   defineResources(command);
   defineInputs(command);
   command
@@ -90,7 +90,7 @@ function defineRun(command: MusterCommand): void {
     .optionsGroup('Job arrays:')
     .addOption(arrayOption())
     .option('--each', 'run one task on every matching online node');
-  defineMany(command);
+  defineArrayFlags(command);
   defineOutcome(command);
   defineTimes(command);
 }
@@ -121,7 +121,7 @@ export function arrayOption(): Option {
     if (first !== undefined && Number(step) > 0) {
       return { first: Number(first), last: Number(last), step: Number(step) };
     }
-    throw notPossible('--array', text, {
+    throw invalidFlagValue('--array', text, {
       suggestion: 'use --array 1-1000, or --array 0-100:10 for a step of 10',
     });
   };
@@ -132,7 +132,7 @@ export function arrayOption(): Option {
 }
 
 /** Adds the flags that control a job array. */
-export function defineMany(command: MusterCommand): void {
+export function defineArrayFlags(command: MusterCommand): void {
   command
     .optionsGroup('Job arrays:')
     .number('-j, --max-running <n>', 'maximum number of tasks running at once', {
@@ -192,14 +192,14 @@ export function defineOutcome(command: MusterCommand): void {
     .choices(
       '--notify <channel>',
       'notify through an alert channel or the browser when the task ends',
-      [...noticeChannels],
+      [...taskNotificationChannels],
     )
     .choice('--priority <level>', 'scheduling priority', priority.enum)
     .option('-d, --detach', 'print the task ID and return without waiting');
 }
 
 /** Adds the flags that constrain placement. */
-export function definePlace(command: MusterCommand): void {
+export function definePlacementFlags(command: MusterCommand): void {
   command
     .optionsGroup('Placement:')
     .option('--on, --node <selector>', "node name or selector, e.g. 'vram>8g os:debian -rack:2'")

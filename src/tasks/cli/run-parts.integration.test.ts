@@ -9,7 +9,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import { collectInputs, splitInput } from './inputs.ts';
 import { forgottenFiles, taskExitCode } from './notices.ts';
-import { plainGlob, prepareDirectory, selectOutputs } from './outputs.ts';
+import { normalizeGlob, prepareDirectory, selectOutputs } from './outputs.ts';
 import { parseVariables, taskEnvironment, taskSpec } from './spec.ts';
 
 async function makeDirectory(t: TestContext): Promise<string> {
@@ -221,7 +221,7 @@ test('inputs that collide, escape, form cycles or exceed the limit are rejected'
 });
 
 test('only matching outputs are selected, and unmatched globs are reported', () => {
-  const globs = ['./out/*', 'logs/', '*.txt', 'deep/**/x', 'none', 'out/b'].map(plainGlob);
+  const globs = ['./out/*', 'logs/', '*.txt', 'deep/**/x', 'none', 'out/b'].map(normalizeGlob);
   const expected = ['out/a', 'logs/a/b', 'a.txt', 'deep/1/2/x', 'out/dir/file'];
   const others = ['.bashrc', 'other/a', 'a.txt.exe', 'deep/y', 'out'];
   const outputs = [...expected, ...others].map((path) => ({ path, sha256: '', size_bytes: 0 }));

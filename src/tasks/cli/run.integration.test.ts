@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
-import { askCli, runCli, startCli } from '../../cli/testing/run-cli.ts';
+import { runCli, runCliToCompletion, startCli } from '../../cli/testing/run-cli.ts';
 import {
   type SeenRequest,
   sendData,
@@ -96,8 +96,11 @@ test('output is copied unchanged to the matching stream', async (t) => {
 
 test('everything after the flags is passed on as the command', async (t) => {
   const { home, specs } = await setup(t, {});
-  await askCli(['run', '--cpus', '2', '--', 'a', '--cpus', '3', '--', '-x', '', 'b c'], { home });
-  await askCli(['run', 'ls', '-l', '--format', 'json'], { home });
+  await runCliToCompletion(
+    ['run', '--cpus', '2', '--', 'a', '--cpus', '3', '--', '-x', '', 'b c'],
+    { home },
+  );
+  await runCliToCompletion(['run', 'ls', '-l', '--format', 'json'], { home });
   assert.deepEqual(specs(), [
     { command: ['a', '--cpus', '3', '--', '-x', '', 'b c'], resources: { cpus: 2 } },
     { command: ['ls', '-l', '--format', 'json'] },
@@ -124,7 +127,7 @@ test('the exit code is the command’s, and other outcomes are explained on stde
   ];
   for (const [one, expected, pattern] of cases) {
     view = one;
-    const { code, stderr } = await askCli(['run', '--', 'x'], { home });
+    const { code, stderr } = await runCliToCompletion(['run', '--', 'x'], { home });
     assert.equal(code, expected);
     assert.match(stderr, pattern);
   }
@@ -372,10 +375,10 @@ test('an output path outside the directory is rejected', async (t) => {
 
 test('with --detach, the ID is printed and the task is not followed', async (t) => {
   const { home, node } = await setup(t, {});
-  const { stdout, code } = await askCli(['run', '-d', '--', 'x'], { home });
+  const { stdout, code } = await runCliToCompletion(['run', '-d', '--', 'x'], { home });
   assert.deepEqual([stdout, code], [`${id}\n`, 0]);
   assert.equal(node.seen.length, 1);
-  const json = await askCli(['run', '-d', '--format', 'json', '--', 'x'], { home });
+  const json = await runCliToCompletion(['run', '-d', '--format', 'json', '--', 'x'], { home });
   assert.equal(JSON.parse(json.stdout).id, id);
 });
 

@@ -8,23 +8,23 @@ import type { SubmitOptions } from '../../client/client.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { TaskView } from '../api/tasks.ts';
-import { requireTerminal, sitAtTask } from '../terminals/cli/actions.ts';
-import { Following, sendStdin, stdinSource, takesStdin } from './follow-task.ts';
+import { requireTerminal, stayAttachedToTask } from '../terminals/cli/actions.ts';
+import { sendStdin, stdinSource, TaskFollower, takesStdin } from './follow-task.ts';
 import {
   endNotice,
   forgottenFiles,
+  printStatus,
   shellHint,
   signalExitCode,
   taskExitCode,
-  tell,
 } from './notices.ts';
 import {
   fetchHint,
   fetchOutputs,
-  plainGlob,
+  normalizeGlob,
   prepareDirectory,
+  printOutputRegions,
   selectOutputs,
-  tellRegions,
 } from './outputs.ts';
 import { isFile, prepareSpec } from './prepare-spec.ts';
 import { localFlags, type RunOptions } from './spec.ts';
@@ -38,7 +38,7 @@ export async function run(
   requireCommand(command, options);
   if (options.tty) requireTerminal(options);
   if (options.array || options.each) {
-    return await (await import('../arrays/cli/actions.ts')).runMany(cli, command, options);
+    return await (await import('../arrays/cli/actions.ts')).runJobArray(cli, command, options);
   }
   if (options.every !== undefined) return await runEvery(cli, command, options);
   const { maxRunning, keepOrder, failFast } = options;
@@ -48,7 +48,7 @@ export async function run(
       suggestion: 'add --array, for example: --array 1-1000',
     });
   }
-  const globs = localFlags(options.output).map(plainGlob);
+  const globs = localFlags(options.output).map(normalizeGlob);
   const directory = options.outputDir ?? '.';
   if (globs.length > 0 && !options.detach) await prepareDirectory(directory);
   const stdin = !options.tty && (await takesStdin(cli, options));
@@ -56,17 +56,23 @@ export async function run(
   const client = await cli.client();
 
   const attach = options.tty
-    ? (id: string, signal: AbortSignal) => sitAtTask(cli, id, signal)
+    ? (id: string, signal: AbortSignal) => stayAttachedToTask(cli, id, signal)
     : undefined;
-  const following = options.detach ? undefined : new Following(cli, client, attach);
+  const following = options.detach ? undefined : new TaskFollower(cli, client, attach);
   const task = await client.submitTask(spec, submitOptions(options));
   const transfer = stdin ? sendStdin(client, task.id, process.stdin) : undefined;
   if (!following) {
     await printId(cli, task);
     if (options.tty)
-      tell(cli, `muster: the task starts when you attach: ${commandName()} attach ${task.id}`);
+      printStatus(
+        cli,
+        `muster: the task starts when you attach: ${commandName()} attach ${task.id}`,
+      );
     if (globs.length > 0)
-      tell(cli, `muster: when the task has ended, fetch its outputs with: ${fetchHint(task.id)}`);
+      printStatus(
+        cli,
+        `muster: when the task has ended, fetch its outputs with: ${fetchHint(task.id)}`,
+      );
     await transfer?.done;
     return 0;
   }
@@ -79,7 +85,7 @@ export async function run(
   if (end === 'unread') return signalExitCode('SIGPIPE');
   const { files, unmatched } = selectOutputs(end.outputs, globs);
   await fetchOutputs(cli, client, end.id, { files, directory, globs });
-  if (spec.memory_outputs) await tellRegions(cli, client, end.id);
+  if (spec.memory_outputs) await printOutputRegions(cli, client, end.id);
   const unreadBytes = end.usage?.stdin_unread_bytes ?? 0;
   // Only a pipe loses data: a file is read without moving its offset.
   if (unreadBytes > 0 && stdinSource() === 'pipe') {

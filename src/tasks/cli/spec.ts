@@ -1,13 +1,19 @@
 /** Converts the flags of `muster run` to a task spec. */
 import { basename } from 'node:path';
 import { parseEnv } from 'node:util';
-import { notPossible } from '../../cli/command.ts';
+import { invalidFlagValue } from '../../cli/command.ts';
 import type { Environment } from '../../cli/environment.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { parseHandle } from '../../memory/model/frames.ts';
-import type { AfterEnd, FileRef, IsolationName, PriorityName, TaskSpec } from '../model/spec.ts';
+import type {
+  DependencyCondition,
+  FileRef,
+  IsolationName,
+  PriorityName,
+  TaskSpec,
+} from '../model/spec.ts';
 import type { ScheduleView } from '../schedules/api.ts';
-import { plainGlob } from './outputs.ts';
+import { normalizeGlob } from './outputs.ts';
 
 /** The parsed flags of `muster run`. */
 export interface RunOptions {
@@ -177,8 +183,8 @@ function secretsOf(flags: readonly string[]): Record<string, string> {
 function afterOf(flags: readonly string[]): NonNullable<TaskSpec['after']> {
   return recordOf(flags, (flag) => {
     const [, id = flag, end = 'ok'] = /^(.+):(ok|any|failed)$/.exec(flag) ?? [];
-    // The pattern matches only the values of `AfterEnd`.
-    return [id, end as AfterEnd];
+    // The pattern matches only the values of `DependencyCondition`.
+    return [id, end as DependencyCondition];
   });
 }
 
@@ -186,7 +192,7 @@ function volumesOf(flags: readonly string[]): Record<string, string> {
   return recordOf(flags, (flag) => {
     const [, name, path] = /^([^:/]+):(\/.*)$/s.exec(flag) ?? [];
     if (name !== undefined && path !== undefined) return [name, path];
-    throw notPossible('--volume', flag, {
+    throw invalidFlagValue('--volume', flag, {
       details:
         'expected a volume name and an absolute mount path; for a host directory, use --mount',
       suggestion: 'use the form --volume data:/data',
@@ -199,7 +205,7 @@ function mountsOf(flags: readonly string[]): Record<string, string> {
   return recordOf(flags, (flag) => {
     const [, path, target = path] = /^(\/[^:]*?)\/*(?::(\/.*))?$/s.exec(flag) ?? [];
     if (path !== undefined && target !== undefined) return [path, target];
-    throw notPossible('--mount', flag, {
+    throw invalidFlagValue('--mount', flag, {
       details: 'expected the absolute path of a shared directory; see: muster shares',
       suggestion: 'use --mount /mnt/models or --mount /mnt/models:/models',
     });
@@ -212,7 +218,7 @@ function linksOf(texts: readonly string[]): Record<string, number> {
     const [, name, digits = '80'] = /^([a-z0-9-]+)(?::(\d{1,5}))?$/.exec(text) ?? [];
     const port = Number(digits);
     if (name !== undefined && port >= 1 && port <= 65_535) return [name, port];
-    throw notPossible('--link', text, {
+    throw invalidFlagValue('--link', text, {
       suggestion: 'use a service name and a port, for example: --link db:5432',
     });
   });
@@ -227,7 +233,7 @@ export function portsOf(
     const [, name, digits] = /^(?:([a-z][a-z0-9_]*)(?:=(?=\d))?)?(\d{1,5})?$/.exec(text) ?? [];
     const number = Number(digits);
     if ((name ?? digits) === undefined || number > 65_535 || number === 0) {
-      throw notPossible(flag, text, {
+      throw invalidFlagValue(flag, text, {
         details: 'expected a name (lowercase letters and digits), a number up to 65535, or both',
         suggestion: `use ${flag} http, ${flag} 8080 or ${flag} admin=8081`,
       });
@@ -262,7 +268,9 @@ export function taskSpec(
     after: options.after && afterOf(options.after),
     inputs: deps.inputs.length === 0 ? undefined : [...deps.inputs],
     outputs:
-      localFlags(options.output).length > 0 ? localFlags(options.output).map(plainGlob) : undefined,
+      localFlags(options.output).length > 0
+        ? localFlags(options.output).map(normalizeGlob)
+        : undefined,
     ...memoryFields(options),
     resources: definedFields({
       cpus: options.cpus,

@@ -6,15 +6,20 @@ import { parse as parseToml, TomlError } from 'smol-toml';
 import type { Cli } from '../../cli/cli.ts';
 import { MusterCommand } from '../../cli/command.ts';
 import { showProgress } from '../../cli/progress.ts';
-import { isAttended, readGiven, readStdin } from '../../cli/prompt.ts';
+import { canPrompt, readFileArgument, readStdin } from '../../cli/prompt.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { suggestionFor } from '../../lib/compare-names.ts';
 import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
-import { inOrder } from '../model/scheduler/dependencies.ts';
+import { topologicalOrder } from '../model/scheduler/dependencies.ts';
 import { TaskSpec } from '../model/spec.ts';
 import { prepareSpec } from './prepare-spec.ts';
-import { defineInputs, defineOutcome, definePlace, defineResources } from './run-commands.ts';
+import {
+  defineInputs,
+  defineOutcome,
+  definePlacementFlags,
+  defineResources,
+} from './run-commands.ts';
 import type { RunOptions } from './spec.ts';
 
 /** Request size limit, minus an allowance for the batch envelope. */
@@ -26,14 +31,14 @@ export async function submitTasks(
   [file = '-']: readonly string[],
   { idempotencyKey: key }: { readonly idempotencyKey?: string },
 ): Promise<void> {
-  if (file === '-' && isAttended(cli)) await cli.note('enter the tasks as JSON, then press Ctrl-D');
-  const text = file === '-' ? readStdin() : readGiven(file, 'the task file');
+  if (file === '-' && canPrompt(cli)) await cli.note('enter the tasks as JSON, then press Ctrl-D');
+  const text = file === '-' ? readStdin() : readFileArgument(file, 'the task file');
   const specs: TaskSpec[] = [];
   for (const { spec, command, options } of await readJobs(file, String(await text))) {
     specs.push({ ...(await prepareSpec(cli, command, options, false)), ...spec });
   }
   // Submit dependencies first, because they may fall into an earlier batch.
-  const order = inOrder(specs);
+  const order = topologicalOrder(specs);
   const client = await cli.client();
   const bar = showProgress(cli, 'submitting', specs.length, String);
   const ids: string[] = [];
@@ -194,7 +199,8 @@ function tasksIn(value: unknown): readonly Fields[] {
 /** Returns the `muster run` flags that a task file may use as keys. */
 function flagsOf(): ReadonlyMap<string, Command['options'][number]> {
   const command = new MusterCommand();
-  for (const define of [definePlace, defineResources, defineInputs, defineOutcome]) define(command);
+  for (const define of [definePlacementFlags, defineResources, defineInputs, defineOutcome])
+    define(command);
   const commandLineOnly = ['detach', 'output-dir', 'idempotency-key', 'at'];
   const all = command.options.map(
     (option) => [(option.long ?? '').replace('--', ''), option] as const,

@@ -6,13 +6,17 @@ import type { Readable } from 'node:stream';
 import type { Call } from '../../accounts/controller/audit.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { type Caller, type KnownCaller, requireNode } from '../../platform/http/api/caller.ts';
+import {
+  type AuthenticatedCaller,
+  type Caller,
+  requireNode,
+} from '../../platform/http/api/caller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { files as endpoints } from '../api/files.ts';
-import type { KeptFiles } from '../model/outcome.ts';
+import type { RetainedFileList } from '../model/outcome.ts';
 import type { TaskRecord } from '../model/records.ts';
 import type { BlobContent, BlobStored, Blobs } from '../ports/blobs.ts';
 import type { Logs } from './logs/logs.ts';
@@ -58,7 +62,7 @@ export class FileOperations {
     prunable: async ({ unused_ms: unusedMs }) =>
       sizeOfFiles(await this.#deps.retention.prunable(unusedMs)),
     kept: async ({ id }, { caller }) => {
-      const task = await this.#deps.tasks.findToHandle(caller, id);
+      const task = await this.#deps.tasks.findAuthorised(caller, id);
       const { files, files_total } = await this.#queryRetained(task, { path: '*', packed: true });
       return { node: this.#deps.tasks.view(task).node ?? '', files, files_total };
     },
@@ -67,7 +71,7 @@ export class FileOperations {
   };
 
   /** Resolves with the blob's size in bytes. Rejects with NOT_FOUND. */
-  async blobSize({ principal }: KnownCaller, sha256: string): Promise<number> {
+  async blobSize({ principal }: AuthenticatedCaller, sha256: string): Promise<number> {
     const sizeBytes = await this.#deps.uploads.stat(sha256);
     if (sizeBytes === undefined) throw noSuchBlob(sha256);
     if (principal.kind !== 'node') this.#deps.uploads.expect(principal.actor, sha256);
@@ -86,7 +90,7 @@ export class FileOperations {
    * @param taskId The task that produced the blob, if the caller is the node that runs it.
    */
   async storeBlob(
-    caller: KnownCaller,
+    caller: AuthenticatedCaller,
     sha256: string,
     content: Readable,
     taskId?: string,
@@ -105,7 +109,11 @@ export class FileOperations {
   }
 
   /** Opens one of the task's output files. */
-  async openOutput(caller: KnownCaller, taskId: string, path: string): Promise<BlobContent> {
+  async openOutput(
+    caller: AuthenticatedCaller,
+    taskId: string,
+    path: string,
+  ): Promise<BlobContent> {
     const task = await this.#deps.tasks.find(taskId, caller);
     const output = task.outcome?.outputs?.find((file) => file.path === path);
     if (output !== undefined) return await this.openBlob(output.sha256);
@@ -120,13 +128,13 @@ export class FileOperations {
    * an archive of all matches. The working directory also holds the inputs, so permission to view
    * the task is not enough.
    */
-  async openKept(
-    caller: KnownCaller,
+  async openRetained(
+    caller: AuthenticatedCaller,
     taskId: string,
     selection: RetainedSelection,
   ): Promise<RetainedContent> {
     const { tasks, logs, places } = this.#deps;
-    const task = await tasks.findToHandle(caller, taskId);
+    const task = await tasks.findAuthorised(caller, taskId);
     const { stream_bytes: sizeBytes } = await this.#queryRetained(task, selection);
     const nodeId = task.nodeId ?? '';
     const buildRequest = (id: string) =>
@@ -143,7 +151,7 @@ export class FileOperations {
           if (remainingBytes < 0) throw sizeMismatch();
           await onChunk(chunk);
         };
-        await places.during(
+        await places.withSlot(
           caller,
           () => logs.receive(nodeId, buildRequest, signal, forwardChunk),
           nodeId,
@@ -153,7 +161,7 @@ export class FileOperations {
     };
   }
 
-  async #queryRetained(task: TaskRecord, selection: RetainedSelection): Promise<KeptFiles> {
+  async #queryRetained(task: TaskRecord, selection: RetainedSelection): Promise<RetainedFileList> {
     if (task.nodeId !== null && task.outcome?.lacks_outputs === true) {
       return await this.#deps.links.request(
         task.nodeId,
@@ -168,8 +176,12 @@ export class FileOperations {
   }
 
   /** Receives a task's entire stdin and resolves with its size in bytes. See `StdinSpool.write`. */
-  async writeStdin(caller: KnownCaller, taskId: string, content: Readable): Promise<number> {
-    const task = await this.#deps.tasks.findToHandle(caller, taskId);
+  async writeStdin(
+    caller: AuthenticatedCaller,
+    taskId: string,
+    content: Readable,
+  ): Promise<number> {
+    const task = await this.#deps.tasks.findAuthorised(caller, taskId);
     if (task.spec.stdin !== 'stream') {
       throw new MusterError('CONFLICT', 'this task does not accept streamed stdin', {
         suggestion: 'submit the task with "stdin": "stream"',
@@ -194,7 +206,7 @@ export class FileOperations {
   }
 }
 
-function senderOf({ principal }: KnownCaller): Sender {
+function senderOf({ principal }: AuthenticatedCaller): Sender {
   return { account: principal.actor, isBounded: principal.role !== 'admin' };
 }
 

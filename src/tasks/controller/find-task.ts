@@ -3,7 +3,7 @@ import { hasRole } from '../../accounts/model/roles.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { elementOf, isTaskId } from '../../lib/ids.ts';
 import { limits } from '../../lib/limits.ts';
-import { type KnownCaller, userOf } from '../../platform/http/api/caller.ts';
+import { type AuthenticatedCaller, userOf } from '../../platform/http/api/caller.ts';
 import type { Store, TaskFilter } from '../../platform/store/ports.ts';
 import type { Groups } from '../arrays/controller/arrays.ts';
 import type { TaskRecord } from '../model/records.ts';
@@ -36,7 +36,7 @@ interface FindTaskDeps {
 export async function findTask(
   deps: FindTaskDeps,
   text: string,
-  caller?: KnownCaller,
+  caller?: AuthenticatedCaller,
   states?: readonly TaskState[],
 ): Promise<TaskRecord> {
   const { queue, store } = deps;
@@ -87,7 +87,7 @@ async function lastRun({ queue, schedules }: FindTaskDeps, id: string) {
 async function ownTask(
   { queue, groups }: FindTaskDeps,
   text: string,
-  caller: KnownCaller,
+  caller: AuthenticatedCaller,
   states: readonly TaskState[],
 ): Promise<TaskRecord | undefined> {
   const { actor: owner } = caller.principal;

@@ -41,7 +41,7 @@ interface ImageSource {
 }
 
 /** An image whose source node has been chosen. */
-export interface ImageOnItsWay extends ImageSource {
+export interface ImageTransfer extends ImageSource {
   /**
    * Streams the image once the source node has a free transfer slot. Rejects if the transfer fails.
    */
@@ -59,7 +59,7 @@ export class Images {
   }
 
   /** Opens the task's image. Only the node that is running the attempt may call this. */
-  async open(caller: Caller, taskId: string, attempt: number): Promise<ImageOnItsWay> {
+  async open(caller: Caller, taskId: string, attempt: number): Promise<ImageTransfer> {
     const nodeId = requireNode(caller);
     const task = await this.#deps.tasks.find(taskId);
     const { image: name, inputs = [] } = task.spec;

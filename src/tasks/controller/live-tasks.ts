@@ -3,7 +3,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Events } from '../../observability/events/controller.ts';
-import type { KnownCaller } from '../../platform/http/api/caller.ts';
+import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import {
   type FeedTable,
@@ -77,7 +77,7 @@ export class LiveTaskOperations {
    * evict from.
    */
   async follow(
-    caller: KnownCaller,
+    caller: AuthenticatedCaller,
     { filter, page }: { readonly filter: TaskFilter; readonly page: Page },
     lastId: string | undefined,
     follower: FrameFollower,
@@ -85,7 +85,7 @@ export class LiveTaskOperations {
   ): Promise<void> {
     const { feed, over: evicted } = this.#feedFor(caller.principal.actor, filter, page);
     const combined = AbortSignal.any([signal, evicted.signal]);
-    await this.#quota.during(caller, () => feed.follow(lastId, follower, combined));
+    await this.#quota.withSlot(caller, () => feed.follow(lastId, follower, combined));
   }
 
   #feedFor(owner: string, filter: TaskFilter, page: Page): SharedFeed {

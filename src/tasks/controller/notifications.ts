@@ -5,7 +5,7 @@ import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { printable } from '../../lib/printable.ts';
-import { ChannelFeeder } from '../../observability/alerts/controller/delivery.ts';
+import { ChannelSender } from '../../observability/alerts/controller/delivery.ts';
 import type { AlertMessage } from '../../observability/alerts/model/alert.ts';
 import type { AlertChannel } from '../../observability/alerts/ports.ts';
 import type { Events } from '../../observability/events/controller.ts';
@@ -47,7 +47,7 @@ export function browserChannel(clock: Clock, record: Events['record']): AlertCha
   };
 }
 
-export interface NoticesDeps {
+export interface TaskNotificationsDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly log: Log;
@@ -60,22 +60,23 @@ export interface NoticesDeps {
  * Sends notifications through the alert channels. Each one is stored in the same commit as the
  * task's final state, so delivery is at least once.
  */
-export class Notices implements Reconciler {
-  readonly #deps: NoticesDeps;
+export class TaskNotifications implements Reconciler {
+  readonly #deps: TaskNotificationsDeps;
   readonly #pending = new Collection<Notice>('notices');
-  readonly #feeders: readonly ChannelFeeder<readonly [id: string, notice: Notice]>[];
+  readonly #feeders: readonly ChannelSender<readonly [id: string, notice: Notice]>[];
 
-  constructor(deps: NoticesDeps) {
+  constructor(deps: TaskNotificationsDeps) {
     this.#deps = deps;
     const { clock, log } = deps;
     this.#feeders = deps.channels.map(
       (channel) =>
-        new ChannelFeeder({
+        new ChannelSender({
           channel,
           clock,
           log,
-          owed: () => this.#pending.all().filter(([, notice]) => notice.channel === channel.name),
-          told: (notices) => this.#forget(notices.map(([id]) => id)),
+          undelivered: () =>
+            this.#pending.all().filter(([, notice]) => notice.channel === channel.name),
+          recordDelivery: (notices) => this.#forget(notices.map(([id]) => id)),
           messageOf: (notices) => this.#message(notices.map(([, notice]) => notice)),
         }),
     );
@@ -96,7 +97,7 @@ export class Notices implements Reconciler {
   }
 
   /** Throws INVALID_ARGUMENT if the spec names a notification channel that is not configured. */
-  refuseUnknown({ notify = [] }: TaskSpec): void {
+  checkChannels({ notify = [] }: TaskSpec): void {
     const names = this.#deps.channels.map(({ name }) => name);
     const unknown = notify.find((name) =>
       // The browser channel alone does not satisfy `all`, because it reaches only open browsers.
@@ -117,7 +118,7 @@ export class Notices implements Reconciler {
     return Number.POSITIVE_INFINITY;
   }
 
-  counted(at: Moment, { inserts, updates }: Batch): readonly Step[] {
+  stepsForBatch(at: Moment, { inserts, updates }: Batch): readonly Step[] {
     const ended = [...inserts, ...updates].filter(
       // A job array sends one notification, not one per element.
       ({ state, spec, group }) => spec.notify && isTerminal(state) && group?.index === undefined,

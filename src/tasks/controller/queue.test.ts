@@ -8,7 +8,7 @@ import { createSystemClock } from '../../lib/system/clock.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
 import type { DataOf, OutgoingMessage } from '../../platform/link/model/messages.ts';
 import { createMemoryStore, type MemoryStore } from '../../platform/store/testing/memory-store.ts';
-import { refuseTooMany, roomIn } from '../model/scheduler/active-tasks.ts';
+import { checkQueueCapacity, queueCapacityFor } from '../model/scheduler/active-tasks.ts';
 import { isTerminal } from '../model/states.ts';
 import { Queue } from './queue.ts';
 
@@ -253,7 +253,7 @@ test('one owner cannot fill the whole queue', async () => {
   });
   await queue.start();
   const waiting = { ...spec, queue_if_unsatisfiable: true };
-  const all = Array.from({ length: roomIn(memoryBytes).own }, () => waiting);
+  const all = Array.from({ length: queueCapacityFor(memoryBytes).own }, () => waiting);
   const [first] = await queue.submit('greedy', all);
   await assert.rejects(queue.submit('greedy', [waiting]), { code: 'RESOURCE_EXHAUSTED' });
   await queue.submit('modest', [waiting]);
@@ -267,14 +267,14 @@ test('a large spec counts as several tasks against the queue limit', () => {
     placesTaken: 0,
     placesTakenBy: () => limits.ownActiveTasksMax - places,
   });
-  const large = roomIn(8 * 2 ** 30);
-  refuseTooMany(left(4), large, 'greedy', [{ ...spec, env }]);
-  assert.throws(() => refuseTooMany(left(3), large, 'greedy', [{ ...spec, env }]), {
+  const large = queueCapacityFor(8 * 2 ** 30);
+  checkQueueCapacity(left(4), large, 'greedy', [{ ...spec, env }]);
+  assert.throws(() => checkQueueCapacity(left(3), large, 'greedy', [{ ...spec, env }]), {
     code: 'RESOURCE_EXHAUSTED',
   });
-  refuseTooMany(left(3), large, 'greedy', [spec, spec, spec]);
+  checkQueueCapacity(left(3), large, 'greedy', [spec, spec, spec]);
   // A machine with 1 GiB has a lower limit, with the same share per owner.
-  assert.deepEqual(roomIn(2 ** 30), { all: 65_536, own: 58_982 });
+  assert.deepEqual(queueCapacityFor(2 ** 30), { all: 65_536, own: 58_982 });
 });
 
 test('an unknown node name or selector is rejected with a suggestion', async () => {

@@ -41,12 +41,12 @@ import {
 } from '../model/records.ts';
 import {
   type AccountOf,
-  PlacesLeft,
-  type QueueRoom,
-  refuseTooMany,
-  roomIn,
+  checkQueueCapacity,
+  type QueueCapacity,
+  QueueSlotBudget,
+  queueCapacityFor,
 } from '../model/scheduler/active-tasks.ts';
-import { linked } from '../model/scheduler/dependencies.ts';
+import { resolveDependencyNames } from '../model/scheduler/dependencies.ts';
 import { Dispatcher, type DispatcherInput } from '../model/scheduler/dispatcher.ts';
 import type { AccountLimits } from '../model/scheduler/fair-share.ts';
 import type { NodeStatus } from '../model/scheduler/fleet-node.ts';
@@ -82,7 +82,7 @@ export interface StoreHealth {
 interface VolumeTracker {
   readonly places: ConstructorParameters<typeof Dispatcher>[1];
   /** Returns the steps that record the volumes and caches that these tasks have created. */
-  madeFor(tasks: readonly TaskRecord[]): readonly Step[];
+  stepsForPlacedTasks(tasks: readonly TaskRecord[]): readonly Step[];
 }
 
 /**
@@ -107,7 +107,7 @@ export class Queue {
   #messages: DispatcherInput[] = [];
   #sequence: number;
   #fleetVersion = 0;
-  readonly #capacity: QueueRoom;
+  readonly #capacity: QueueCapacity;
 
   constructor(deps: {
     store: Store;
@@ -149,7 +149,7 @@ export class Queue {
     this.#sequence = deps.random.uint32() % 2 ** 20;
     this.#dispatcher = new Dispatcher(deps.timing, deps.volumes?.places, deps.accountOf);
     this.#reconcilers = deps.reconcilers ?? [];
-    this.#capacity = roomIn(deps.memoryBytes ?? Number.POSITIVE_INFINITY);
+    this.#capacity = queueCapacityFor(deps.memoryBytes ?? Number.POSITIVE_INFINITY);
     this.#volumes = deps.volumes ?? null;
     this.#loop = new CommitLoop({
       store: deps.store,
@@ -209,10 +209,12 @@ export class Queue {
     specs: readonly TaskSpec[],
     ids?: readonly string[],
   ): Promise<readonly TaskRecord[]> {
-    refuseTooMany(this.#dispatcher, this.#capacity, owner, specs);
-    for (const spec of specs) this.refuseImpossible(spec);
+    checkQueueCapacity(this.#dispatcher, this.#capacity, owner, specs);
+    for (const spec of specs) this.checkSatisfiable(spec);
     const given = ids ?? specs.map(() => this.#newId(this.#clock.wallNow()));
-    const tasks = linked(specs, given).map((spec, at) => this.#newTask({ owner, spec }, given[at]));
+    const tasks = resolveDependencyNames(specs, given).map((spec, at) =>
+      this.#newTask({ owner, spec }, given[at]),
+    );
     await this.#inputDurably({ type: 'submit', tasks });
     return tasks;
   }
@@ -382,7 +384,7 @@ export class Queue {
    * such daemons would keep replacing each other's link, and restart the node's tasks each time.
    * @param boot The boot id of the daemon that is opening a link.
    */
-  otherDaemon(nodeId: string, boot: string | undefined): string | null {
+  duplicateDaemonAddress(nodeId: string, boot: string | undefined): string | null {
     const open = this.links.get(nodeId);
     const live = this.#dispatcher.node(nodeId);
     const known = live?.registration;
@@ -421,31 +423,31 @@ export class Queue {
   }
 
   /** Sets the complete set of nodes whose beacons are being received. */
-  beaconsHeard(nodeIds: ReadonlySet<string>): void {
+  onBeacons(nodeIds: ReadonlySet<string>): void {
     this.#input({ type: 'beacons', nodeIds });
   }
 
   /** Applies the current gossip member list. `ownName` is the name of the local node. */
-  gossipHeard(members: readonly Member[], ownName: string): void {
+  onGossipMembers(members: readonly Member[], ownName: string): void {
     const nameOf = (nodeId: string) => this.#members.get(nodeId)?.name;
     this.#input({ type: 'gossip', verdicts: gossipVerdicts(members, ownName, nameOf) });
   }
 
   /** Replaces the per-account limits that admins have set. */
-  limit(granted: ReadonlyMap<string, AccountLimits>): void {
+  setAccountLimits(granted: ReadonlyMap<string, AccountLimits>): void {
     this.#input({ type: 'limits', limits: granted });
   }
 
   /** Throws UNSATISFIABLE when no node could ever run this. */
-  refuseImpossible(spec: TaskSpec): void {
+  checkSatisfiable(spec: TaskSpec): void {
     if (spec.queue_if_unsatisfiable) return;
-    const refusal = this.#dispatcher.refusal(spec);
+    const refusal = this.#dispatcher.explainUnsatisfiable(spec);
     if (refusal !== null) throw impossibleTask(refusal, spec.requirements?.node);
   }
 
   /** Throws RESOURCE_EXHAUSTED if the queue has no capacity for this task. */
-  refuseFull(owner: string, spec: TaskSpec): void {
-    refuseTooMany(this.#dispatcher, this.#capacity, owner, [spec]);
+  checkCapacity(owner: string, spec: TaskSpec): void {
+    checkQueueCapacity(this.#dispatcher, this.#capacity, owner, [spec]);
   }
 
   #newId(wallMs: number): string {
@@ -466,7 +468,7 @@ export class Queue {
     const moment = this.#moment();
     this.#compensateForStall(moment);
     this.#dispatcher.handle(moment, input);
-    const news = this.#dispatcher.takeNews();
+    const news = this.#dispatcher.takeNodeChanges();
     const isMeasured = input.type === 'message' && isMeasurement(input.message);
     if (news.length > 0 || !isMeasured) this.#fleetVersion += 1;
     if (news.length > 0 || input.type === 'member') this.#isFleetChanged = true;
@@ -513,8 +515,8 @@ export class Queue {
     const at = this.#moment();
     const batch = this.#dispatcher.drain(at);
     const derived = [
-      ...(this.#volumes?.madeFor([...batch.inserts, ...batch.updates]) ?? []),
-      ...this.#reconcilers.flatMap((one) => one.counted?.(at, batch) ?? []),
+      ...(this.#volumes?.stepsForPlacedTasks([...batch.inserts, ...batch.updates]) ?? []),
+      ...this.#reconcilers.flatMap((one) => one.stepsForBatch?.(at, batch) ?? []),
     ];
     undo.push(...derived.map((step) => step.apply()));
     const steps = [...reconciled, ...derived];
@@ -525,7 +527,7 @@ export class Queue {
       writes,
       isMoreToCome: this.#messages.length > 0,
       release: () => this.#release(batch),
-      takeBack: () => {
+      rollBack: () => {
         this.#dispatcher.undrain(batch);
         for (const takeBack of undo.toReversed()) takeBack();
         this.#isFleetChanged = true;
@@ -543,7 +545,7 @@ export class Queue {
     const isFleetChanged = this.#isFleetChanged;
     this.#isFleetChanged = false;
     const changedGroups = this.#dispatcher.takeChangedGroups();
-    const places = new PlacesLeft(this.#dispatcher, this.#capacity);
+    const places = new QueueSlotBudget(this.#dispatcher, this.#capacity);
     const changed = { isFleetChanged, changedGroups, places };
     return this.#reconcilers.flatMap((one) => {
       const { start, stop, steps, ended = [] } = one.reconcile(at, this.#dispatcher, changed);

@@ -1,7 +1,7 @@
 /** The interface between the queue and the reconcilers for services, job arrays and schedules. */
 import type { Step } from '../../platform/store/controller/collection.ts';
 import type { TaskGroup } from '../model/records.ts';
-import type { PlacesLeft } from '../model/scheduler/active-tasks.ts';
+import type { QueueSlotBudget } from '../model/scheduler/active-tasks.ts';
 import type { Dispatcher } from '../model/scheduler/dispatcher.ts';
 import type { Batch } from '../model/scheduler/outbox.ts';
 import type { TaskSpec } from '../model/spec.ts';
@@ -35,20 +35,20 @@ export interface ReconcileResult {
 }
 
 /** The changes since the previous reconciliation. */
-export interface WhatChanged {
+export interface ReconcileChanges {
   /** A node has connected, disconnected, or changed which work it accepts. */
   readonly isFleetChanged: boolean;
   /** Ids of the groups in which a task has changed. */
   readonly changedGroups: ReadonlySet<string>;
   /** The remaining queue capacity for new tasks. */
-  readonly places: PlacesLeft;
+  readonly places: QueueSlotBudget;
 }
 
 /** Starts and stops tasks to reach a desired state. Runs in every turn of the commit loop. */
 export interface Reconciler {
-  reconcile(at: Moment, tasks: Dispatcher, changed: WhatChanged): ReconcileResult;
+  reconcile(at: Moment, tasks: Dispatcher, changed: ReconcileChanges): ReconcileResult;
   /** Returns additional steps derived from the task changes in `batch`, for the same commit. */
-  counted?(at: Moment, batch: Batch): readonly Step[];
+  stepsForBatch?(at: Moment, batch: Batch): readonly Step[];
   /** When to reconcile even if nothing changes, on the monotonic clock, or Infinity. */
   wakeAt(): number;
 }

@@ -11,7 +11,7 @@ import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
 import { FileBlobs } from '../files/blob-store.ts';
-import { type FilesKept, Retention } from './retention.ts';
+import { type FileRetentionPolicy, Retention } from './retention.ts';
 
 const directories: string[] = [];
 after(() => Promise.all(directories.map((directory) => rm(directory, { recursive: true }))));
@@ -37,7 +37,7 @@ const log = { debug() {}, info() {}, warn() {}, error() {} };
  */
 async function survivingAges(
   daysAgo: readonly number[],
-  filesKept: FilesKept,
+  filesKept: FileRetentionPolicy,
   { isDiskLow = false, isLater = false } = {},
 ) {
   const clock = new ManualClock();

@@ -11,7 +11,7 @@ import { parseSize } from '../../lib/size.ts';
 import { type Config, textOf } from '../../platform/config/model/config.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import type { TaskRecord } from '../model/records.ts';
-import type { BlobFacts, Blobs } from '../ports/blobs.ts';
+import type { BlobInfo, Blobs } from '../ports/blobs.ts';
 import type { Uploads } from './uploads.ts';
 
 /** Interval between pruning rounds. */
@@ -35,7 +35,7 @@ const releaseShare = 1 / 10;
 const pageSize = 100;
 
 /** The retention policy for files that no active task needs. */
-export interface FilesKept {
+export interface FileRetentionPolicy {
   /** Total size limit, enforced by LRU eviction. Null means a quarter of the disk. */
   readonly bytesMax: number | null;
   /** Maximum time since a file was last used. */
@@ -45,7 +45,7 @@ export interface FilesKept {
 }
 
 /** Reads the retention policy from the controller's configuration. */
-export function filesToKeep(config: Config): FilesKept {
+export function fileRetentionPolicy(config: Config): FileRetentionPolicy {
   const sizeOf = (key: 'files.keep_max' | 'files.account_max') => {
     const { text } = config[key];
     return text === null ? null : parseSize(text);
@@ -63,7 +63,7 @@ export interface RetentionDeps {
   readonly uploads: Pick<Uploads, 'isAwaited' | 'release'>;
   readonly clock: Clock;
   readonly log: Log;
-  readonly filesKept: FilesKept;
+  readonly filesKept: FileRetentionPolicy;
   /** Hashes of the files needed by active tasks and by tasks that will be created later. */
   neededFiles(): ReadonlySet<string>;
 }
@@ -140,7 +140,7 @@ export class Retention {
    * The files that no active task needs and that have been unused for `unusedMs`. By default, these
    * are inputs of any age, and outputs that are old enough to have been downloaded.
    */
-  async prunable(unusedMs?: number): Promise<readonly BlobFacts[]> {
+  async prunable(unusedMs?: number): Promise<readonly BlobInfo[]> {
     const { blobs, clock, neededFiles, uploads } = this.#deps;
     const now = clock.wallNow();
     const files = await blobs.list();
@@ -157,13 +157,13 @@ export class Retention {
   }
 
   /** Deletes the files that `prunable` selects, and resolves with them. */
-  async prune(unusedMs?: number): Promise<readonly BlobFacts[]> {
+  async prune(unusedMs?: number): Promise<readonly BlobInfo[]> {
     const usedBefore = this.#deps.clock.wallNow() - (unusedMs ?? 0);
     const toDelete = new Set((await this.prunable(unusedMs)).map(({ sha256 }) => sha256));
     return await this.#sweep(usedBefore, (sha256) => !toDelete.has(sha256));
   }
 
-  async #sweep(...args: Parameters<Blobs['sweep']>): Promise<readonly BlobFacts[]> {
+  async #sweep(...args: Parameters<Blobs['sweep']>): Promise<readonly BlobInfo[]> {
     const deleted = await this.#deps.blobs.sweep(...args);
     this.#deps.uploads.release(deleted.map(({ sha256 }) => sha256));
     return deleted;
@@ -265,7 +265,7 @@ export class Retention {
 }
 
 /** The number of files and their total size on disk. */
-export function sizeOfFiles(files: readonly BlobFacts[]): { files: number; bytes: number } {
+export function sizeOfFiles(files: readonly BlobInfo[]): { files: number; bytes: number } {
   const bytes = files.reduce((sum, { diskBytes }) => sum + diskBytes, 0);
   return { files: files.length, bytes };
 }
@@ -280,7 +280,7 @@ export function filesOf({ spec, outcome }: TaskRecord): readonly string[] {
  * @param files Ordered from least to most recently used.
  */
 function selectEvictions(
-  files: readonly BlobFacts[],
+  files: readonly BlobInfo[],
   needed: ReadonlySet<string>,
   bounds: {
     readonly bytesMax: number;

@@ -7,16 +7,16 @@ import type { Schedules } from '../schedules/controller.ts';
 import type { DispatcherView } from './reconciler.ts';
 
 /** Maximum number of references listed in a response. */
-export const usersToldMax = 10;
+export const listedUsersMax = 10;
 
 /** The components that create tasks automatically. */
-export interface Starters {
+export interface TaskCreators {
   readonly services: Pick<Services, 'all'>;
   readonly groups: Pick<Groups, 'unfinished'>;
   readonly schedules: Pick<Schedules, 'all' | 'find' | 'progressOf'>;
 }
 
-export interface SpecUsersDeps extends Starters {
+export interface SpecUsersDeps extends TaskCreators {
   readonly tasks: Pick<DispatcherView, 'activeTasks'>;
 }
 
@@ -63,6 +63,6 @@ export function* specUsers(
   }
 }
 
-export function usersTold(users: Generator<SpecUser>): string[] {
-  return [...users.take(usersToldMax).map(({ id }) => id)];
+export function listedUserIds(users: Generator<SpecUser>): string[] {
+  return [...users.take(listedUsersMax).map(({ id }) => id)];
 }

@@ -39,7 +39,7 @@ interface Spool {
 }
 
 /** Space accounting for the disk that holds the spool directory. */
-export type SpoolDisk = Pick<Uploads, 'isDiskLow' | 'take' | 'release'>;
+export type SpoolDisk = Pick<Uploads, 'isDiskLow' | 'charge' | 'release'>;
 
 /**
  * Keeps each task's stdin in `<directory>/<task id>` until the task finishes, because a retry reads
@@ -180,7 +180,7 @@ export class StdinSpool {
           uncheckedBytes = 0;
           if (this.#disk.isDiskLow) throw diskFull();
         }
-        this.#disk.take(sender, spool.taskId, chunk.length);
+        this.#disk.charge(sender, spool.taskId, chunk.length);
         await file.writeFile(chunk);
         spool.sizeBytes += chunk.length;
         spool.changes.notify();

@@ -16,14 +16,14 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { Events } from '../../observability/events/controller.ts';
 import { taskEvent } from '../../observability/events/model/event-log.ts';
 import {
-  type KnownCaller,
-  makerOf,
+  type AuthenticatedCaller,
+  creatorOfCaller,
   requireRole,
-  requireStill,
+  requireStillAuthorised,
   userOf,
 } from '../../platform/http/api/caller.ts';
 import { type Operations, sliceOf } from '../../platform/http/api/endpoint.ts';
-import { refuseTooMany } from '../../platform/store/controller/collection.ts';
+import { checkOwnerQuota } from '../../platform/store/controller/collection.ts';
 import type { Paged, Store, TaskFilter, TaskPage } from '../../platform/store/ports.ts';
 import { noSuchSecret, type Secrets } from '../../services/secrets/controller.ts';
 import type { Volumes } from '../../services/volumes/controller.ts';
@@ -31,7 +31,7 @@ import { type tasks as endpoints, type TaskView, waitMsMax } from '../api/tasks.
 import type { Groups } from '../arrays/controller/arrays.ts';
 import { checkSpec } from '../model/check-spec.ts';
 import type { TaskRecord } from '../model/records.ts';
-import { linked } from '../model/scheduler/dependencies.ts';
+import { resolveDependencyNames } from '../model/scheduler/dependencies.ts';
 import { type FileRef, type IsolationName, isolationLevels, type TaskSpec } from '../model/spec.ts';
 import {
   activeStates,
@@ -42,10 +42,10 @@ import {
   taskTransitions,
 } from '../model/states.ts';
 import { findTask } from './find-task.ts';
-import type { Notices } from './notifications.ts';
+import type { TaskNotifications } from './notifications.ts';
 import type { Queue } from './queue.ts';
 import { filesOf, type Retention } from './retention.ts';
-import { type Starters, type servicesUse, specUsers } from './spec-references.ts';
+import { type servicesUse, specUsers, type TaskCreators } from './spec-references.ts';
 import { type NodeNames, taskDetailView, taskView, withoutSecrets } from './task-views.ts';
 import type { Uploads } from './uploads.ts';
 
@@ -53,7 +53,7 @@ type FileSizes = Map<string, number | undefined>;
 /** A resource with an owner. `createdAt` distinguishes owners that have held the same name. */
 type Owned = Pick<TaskRecord, 'owner' | 'createdAt'>;
 
-export interface TaskOperationsDeps extends Starters {
+export interface TaskOperationsDeps extends TaskCreators {
   readonly queue: Queue;
   readonly enrolment: Pick<Enrolment, 'node' | 'listNodes'>;
   readonly keys: Pick<Keys, 'byId'>;
@@ -67,7 +67,7 @@ export interface TaskOperationsDeps extends Starters {
   readonly secrets: Pick<Secrets, 'find'>;
   readonly volumes: Pick<Volumes, 'find' | 'all'>;
   readonly groups: Pick<Groups, 'all' | 'find' | 'unfinished'>;
-  readonly notices: Pick<Notices, 'refuseUnknown'>;
+  readonly notices: Pick<TaskNotifications, 'checkChannels'>;
 }
 
 /** Validates, authorises and executes task requests. */
@@ -84,7 +84,7 @@ export class TaskOperations {
    * Submits one task.
    * @param key An idempotency key; see `SubmitOnce`.
    */
-  async submit(caller: KnownCaller, spec: TaskSpec, key?: string): Promise<TaskView> {
+  async submit(caller: AuthenticatedCaller, spec: TaskSpec, key?: string): Promise<TaskView> {
     await this.check(spec);
     const [task] = await this.#submit(caller, [spec], key);
     if (task === undefined) throw new Error('the queue returned no task for a submission');
@@ -93,7 +93,7 @@ export class TaskOperations {
 
   /** Submits the tasks atomically, and returns their ids in the order of the specs. */
   async submitBatch(
-    caller: KnownCaller,
+    caller: AuthenticatedCaller,
     specs: readonly TaskSpec[],
     key?: string,
   ): Promise<readonly string[]> {
@@ -105,18 +105,18 @@ export class TaskOperations {
 
   /** @param holder The owner of the new tasks, if that is not the caller. */
   async #submit(
-    caller: KnownCaller,
+    caller: AuthenticatedCaller,
     requested: readonly TaskSpec[],
     key: string | undefined,
     holder?: Owned,
   ) {
-    const specs = await this.withWholeIds(caller, requested);
-    requireStill(caller);
-    for (const spec of specs) this.refuseForeign(caller, spec, holder);
+    const specs = await this.resolveDependencies(caller, requested);
+    requireStillAuthorised(caller);
+    for (const spec of specs) this.checkSpecAccess(caller, spec, holder);
     const { actor } = caller.principal;
     const { owner, createdAt: since } = holder ?? {
       owner: actor,
-      createdAt: this.#createdAtOf(makerOf(caller)),
+      createdAt: this.#createdAtOf(creatorOfCaller(caller)),
     };
     const tasks = await (key === undefined
       ? this.#deps.queue.submit(owner, specs)
@@ -134,8 +134,8 @@ export class TaskOperations {
    * Resolves each `after` dependency to a full id, except names of tasks in the same batch. Rejects
    * with NOT_FOUND if a dependency does not exist.
    */
-  async withWholeIds(
-    caller: KnownCaller,
+  async resolveDependencies(
+    caller: AuthenticatedCaller,
     specs: readonly TaskSpec[],
   ): Promise<readonly TaskSpec[]> {
     if (specs.every(({ after }) => after === undefined)) return specs;
@@ -169,12 +169,12 @@ export class TaskOperations {
    * same name.
    */
   async #recheckReferences(
-    caller: KnownCaller,
+    caller: AuthenticatedCaller,
     active: readonly TaskRecord[],
     holder: Owned | undefined,
   ): Promise<void> {
     try {
-      for (const { spec } of active) this.refuseForeign(caller, spec, holder);
+      for (const { spec } of active) this.checkSpecAccess(caller, spec, holder);
     } catch (error) {
       const reason = 'a secret or a linked service changed while the task was being submitted';
       for (const { id } of active) await this.#deps.queue.cancel(id, reason).catch(() => undefined);
@@ -198,7 +198,7 @@ export class TaskOperations {
       const spec = request as TaskSpec;
       const specError = checkSpec(spec);
       if (specError !== undefined) throw specError;
-      this.#deps.queue.refuseImpossible(spec);
+      this.#deps.queue.checkSatisfiable(spec);
       const { queue, clock } = this.#deps;
       return queue.dispatcher.plan(clock.wallNow(), spec, caller.principal.actor);
     },
@@ -220,16 +220,16 @@ export class TaskOperations {
       return await this.#detail(caller, await this.find(task.id));
     },
     cancel: async ({ id, signal }, { caller }) => {
-      const task = await this.findToHandle(caller, id, activeStates);
+      const task = await this.findAuthorised(caller, id, activeStates);
       const reason = `cancelled by ${caller.principal.actor}`;
       return await this.#detail(caller, await this.#deps.queue.cancel(task.id, reason, signal));
     },
     remove: async ({ id }, { caller, commit }) => {
       const { store, events, retention, clock, queue } = this.#deps;
-      const task = await this.findToHandle(caller, id, endedStates);
+      const task = await this.findAuthorised(caller, id, endedStates);
       if (!isTerminal(task.state)) throw notEnded(task);
       const attempts = await queue.attempts(task);
-      const audited = commit.saying({ subject: task.id });
+      const audited = commit.withAuditFields({ subject: task.id });
       await audited.commit(store, [{ kind: 'task.delete', id: task.id }]);
       const cause = `deleted by ${caller.principal.actor}`;
       const node = this.#nodeName(task.nodeId ?? '');
@@ -237,7 +237,7 @@ export class TaskOperations {
       retention.release(filesOf(task));
       for (const { attempt, nodeId } of attempts) {
         const data = { task_id: task.id, attempt };
-        queue.links.tellInTime(nodeId, { message_type: 'attempt_deleted', data });
+        queue.links.sendOrQueue(nodeId, { message_type: 'attempt_deleted', data });
       }
       return this.view(task);
     },
@@ -275,8 +275,8 @@ export class TaskOperations {
    * access the caller's caches and regions.
    * @param key An idempotency key, as for `submit`.
    */
-  async retry(caller: KnownCaller, id: string, key?: string): Promise<TaskView> {
-    const task = await this.findToHandle(caller, id);
+  async retry(caller: AuthenticatedCaller, id: string, key?: string): Promise<TaskView> {
+    const task = await this.findAuthorised(caller, id);
     const { spec, id: fullId } = task;
     if (spec.stdin === 'stream') {
       throw new MusterError('CONFLICT', 'a task with streamed stdin cannot be retried', {
@@ -297,7 +297,7 @@ export class TaskOperations {
   /** Resolves a task reference; see `findTask`. */
   async find(
     text: string,
-    caller?: KnownCaller,
+    caller?: AuthenticatedCaller,
     states?: readonly TaskState[],
   ): Promise<TaskRecord> {
     return await findTask(this.#deps, text, caller, states);
@@ -306,8 +306,8 @@ export class TaskOperations {
   /**
    * Like `find`, but rejects with PERMISSION_DENIED unless the caller is the owner or an operator.
    */
-  async findToHandle(
-    caller: KnownCaller,
+  async findAuthorised(
+    caller: AuthenticatedCaller,
     text: string,
     states?: readonly TaskState[],
   ): Promise<TaskRecord> {
@@ -323,7 +323,7 @@ export class TaskOperations {
   async check(spec: TaskSpec, where = '', sizes: FileSizes = new Map()): Promise<void> {
     const specError = checkSpec(spec, where);
     if (specError !== undefined) throw specError;
-    this.#deps.notices.refuseUnknown(spec);
+    this.#deps.notices.checkChannels(spec);
     for (const input of spec.inputs ?? []) await this.#checkInput(input, where, sizes);
   }
 
@@ -334,8 +334,8 @@ export class TaskOperations {
    * @param has Whether the program already uses a resource, in which case its owner gains no new
    *   access.
    */
-  refuseForeign(
-    caller: KnownCaller,
+  checkSpecAccess(
+    caller: AuthenticatedCaller,
     { secrets = {}, volumes = {}, links = {}, lifetime, isolation }: TaskSpec,
     holder?: Owned,
     has: (kind: keyof typeof servicesUse, name: string) => boolean = () => false,
@@ -349,7 +349,7 @@ export class TaskOperations {
       if (secret === undefined) throw noSuchSecret(name);
       if (!this.isOwner(caller, secret)) requireRole(caller, 'operator');
       if (holder && !belongsToHolder(secret) && !has('secrets', name))
-        this.refuseGift(
+        this.checkNoDisclosure(
           caller,
           holder,
           'the task or service',
@@ -363,12 +363,12 @@ export class TaskOperations {
       const first = this.#deps.volumes.find(name) ?? [...users.take(1)][0];
       if (first === undefined) {
         const { owner } = holder ?? { owner: caller.principal.actor };
-        refuseTooMany('volumes', this.#deps.volumes.all, owner, limits.volumesMax);
+        checkOwnerQuota('volumes', this.#deps.volumes.all, owner, limits.volumesMax);
       }
       if (first && !this.isOwner(caller, first)) requireRole(caller, 'operator');
       // The volume's owner could mount it later and read the service's data.
       if (first && lifetime === 'service' && !belongsToHolder(first) && !has('volumes', name))
-        this.refuseGift(caller, first, `the volume ${name}`, 'choose another name');
+        this.checkNoDisclosure(caller, first, `the volume ${name}`, 'choose another name');
     }
     this.checkLinks(caller, { links });
     for (const name of Object.keys(links)) {
@@ -383,7 +383,7 @@ export class TaskOperations {
   }
 
   /** Throws PERMISSION_DENIED unless the caller owns every linked service or is an operator. */
-  checkLinks(caller: KnownCaller, { links = {} }: Pick<TaskSpec, 'links'>): void {
+  checkLinks(caller: AuthenticatedCaller, { links = {} }: Pick<TaskSpec, 'links'>): void {
     if (hasRole(caller.principal.role, 'operator')) return;
     for (const name of Object.keys(links)) {
       const target = this.#linkTarget(name);
@@ -399,7 +399,7 @@ export class TaskOperations {
    * Links are resolved by name, so a new service would receive the connections of all existing links
    * to its name. Throws CONFLICT if such a link belongs to another user, unless both are operators.
    */
-  checkLinksToNewService(caller: KnownCaller, name: string): void {
+  checkLinksToNewService(caller: AuthenticatedCaller, name: string): void {
     const { actor, role } = caller.principal;
     for (const user of this.#linkUsers(name)) {
       if (this.isOwner(caller, user)) continue;
@@ -428,7 +428,12 @@ export class TaskOperations {
    * non-operator. Names are first come, first served, so an attacker may have claimed one in
    * advance.
    */
-  refuseGift(caller: KnownCaller, thing: Owned, what: string, suggestion: string): void {
+  checkNoDisclosure(
+    caller: AuthenticatedCaller,
+    thing: Owned,
+    what: string,
+    suggestion: string,
+  ): void {
     const { owner } = thing;
     if (this.#mayShareWith(caller, thing)) return;
     throw new MusterError(
@@ -441,7 +446,7 @@ export class TaskOperations {
   }
 
   /** Whether the owner of `thing` is the caller, is an operator, or no longer exists. */
-  #mayShareWith(caller: KnownCaller, thing: Owned): boolean {
+  #mayShareWith(caller: AuthenticatedCaller, thing: Owned): boolean {
     const { identities, enrolment } = this.#deps;
     if (this.isOwner(caller, thing)) return true;
     if (identities.isSamePerson(caller.principal.actor, thing.owner)) return true;
@@ -464,7 +469,7 @@ export class TaskOperations {
     });
   }
 
-  async #detail(caller: KnownCaller, task: TaskRecord): Promise<TaskView> {
+  async #detail(caller: AuthenticatedCaller, task: TaskRecord): Promise<TaskView> {
     const attempts = await this.#deps.queue.attempts(task);
     const found = taskDetailView(task, attempts, this.#nodeName);
     const view = { ...found, reason: this.#pendingCancellation(task) ?? found.reason };
@@ -479,14 +484,16 @@ export class TaskOperations {
    * earlier holder of the name.
    */
   isOwner(
-    caller: KnownCaller,
+    caller: AuthenticatedCaller,
     { owner, createdAt }: Pick<TaskRecord, 'owner' | 'createdAt'>,
   ): boolean {
     const user = userOf(caller);
     if (user !== null && owner === `user:${user}`) {
       return createdAt >= this.#createdAtOf({ kind: 'user', id: user });
     }
-    return owner === caller.principal.actor && createdAt >= this.#createdAtOf(makerOf(caller));
+    return (
+      owner === caller.principal.actor && createdAt >= this.#createdAtOf(creatorOfCaller(caller))
+    );
   }
 
   /** When the key, account or node got its name, in wall-clock ms. 0 if there is no such record. */
@@ -532,7 +539,10 @@ export class TaskOperations {
  * Throws PERMISSION_DENIED if a non-operator requests less isolation than `sandbox`. Such a task
  * runs as an ordinary host process, so only trusted users may submit it.
  */
-function checkIsolationRole({ principal }: KnownCaller, isolation: IsolationName | undefined) {
+function checkIsolationRole(
+  { principal }: AuthenticatedCaller,
+  isolation: IsolationName | undefined,
+) {
   if (isolation === undefined || isolationLevels[isolation] >= isolationLevels.sandbox) return;
   if (hasRole(principal.role, 'operator')) return;
   throw new MusterError(
@@ -654,7 +664,7 @@ class SubmitOnce {
     const known = ids.map((id) => tasks.get(id)).filter((task) => task !== undefined);
     const isSame = isDeepStrictEqual(
       known.map((task) => task.spec),
-      linked(specs, ids),
+      resolveDependencyNames(specs, ids),
     );
     if (isSame && known.length === found.length) return known;
     throw new MusterError('CONFLICT', 'this idempotency key was used for other tasks', {

@@ -90,9 +90,9 @@ export class Uploads {
     this.#uploadCount += 1;
     const uploadName = `coming ${this.#uploadCount}`;
     try {
-      this.take(sender, uploadName, blockBytes);
+      this.charge(sender, uploadName, blockBytes);
       const stored = await this.#deps.blobs.put(sha256, content, limits.blobBytesMax, (bytes) =>
-        this.take(sender, uploadName, bytes),
+        this.charge(sender, uploadName, bytes),
       );
       const share = this.#shares.get(uploadName);
       if (stored.created && share !== undefined) {
@@ -141,7 +141,7 @@ export class Uploads {
    * Charges additional bytes of `name` to the sender. Throws STORAGE_FULL if that exceeds the
    * quota.
    */
-  take({ account, isBounded }: Sender, name: string, bytes: number): void {
+  charge({ account, isBounded }: Sender, name: string, bytes: number): void {
     if (!isBounded) return;
     const share = this.#shares.get(name) ?? {
       account,

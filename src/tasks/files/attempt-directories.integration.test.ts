@@ -23,7 +23,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, test } from 'node:test';
-import { createSmallDisk, whyNoSmallDisks } from '../../../tests/support/small-disk.ts';
+import { createSmallDisk, smallDiskSkipReason } from '../../../tests/support/small-disk.ts';
 import { until } from '../../../tests/support/until.ts';
 import { readDiskSpace } from '../../cluster/inventory/probes/live-metrics.ts';
 import { limits } from '../../lib/limits.ts';
@@ -159,7 +159,7 @@ test('the byte limit on logs holds across restarts, and the newest is always ret
 });
 
 test('retained logs use at most a tenth of the disk, and are evicted when space is low', {
-  skip: whyNoSmallDisks,
+  skip: smallDiskSkipReason,
 }, async (t) => {
   const disk = createSmallDisk(100);
   t.after(() => disk.remove());
@@ -182,7 +182,7 @@ test('retained logs use at most a tenth of the disk, and are evicted when space 
 });
 
 test('retiring an attempt that filled the disk frees the space', {
-  skip: whyNoSmallDisks,
+  skip: smallDiskSkipReason,
 }, async (t) => {
   const disk = createSmallDisk(48);
   t.after(() => disk.remove());
@@ -203,13 +203,13 @@ test('a failure to create a directory is reported as a node error', async (t) =>
   await rm(join(root, 'active'), { recursive: true });
   await writeFile(join(root, 'active'), 'not a directory');
   await assert.rejects(directories.create(assignment('a')), { code: 'UNAVAILABLE' });
-  await directories.makeRoom();
+  await directories.reclaimSpace();
   assert.equal(directories.isWritable, false);
   await rm(join(root, 'active'));
   await mkdir(join(root, 'active'));
-  await directories.makeRoom();
+  await directories.reclaimSpace();
   assert.equal(directories.isWritable, true);
-  if (whyNoSmallDisks) return;
+  if (smallDiskSkipReason) return;
   const disk = createSmallDisk(10);
   t.after(() => disk.remove());
   const onDisk = await started({ root: disk.directory });
@@ -597,7 +597,7 @@ test('retained files can be listed until they are deleted, and globs skip inputs
     await writeFile(join(directory, 'work', name), name);
   }
   const found = async (path: string, isPattern: boolean) =>
-    (await directories.kept(key, path, isPattern)).map((file) => file.path);
+    (await directories.retainedFiles(key, path, isPattern)).map((file) => file.path);
   const notRetained = { code: 'NOT_FOUND', message: /has no retained files/ };
   await assert.rejects(
     found('*', true),

@@ -15,7 +15,7 @@ import {
 } from 'node:fs/promises';
 import { basename, join, posix } from 'node:path';
 import type { Readable } from 'node:stream';
-import { ownDirectory } from '../../drivers/images/writable-directories.ts';
+import { writableCopiesDirectory } from '../../drivers/images/writable-directories.ts';
 import type { AttemptKey } from '../../drivers/ports.ts';
 import { localPath } from '../../lib/byte-names.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
@@ -30,18 +30,18 @@ import { progressFile } from '../model/spec.ts';
 import type {
   AttemptDirectories,
   FailedStart,
-  KeptParts,
-  KeptStream,
   Pauses,
   ProducedFile,
+  RetainedParts,
+  RetainedStream,
   UnfinishedAttempt,
 } from '../ports/attempt-directories.ts';
-import { archiveOf, collectFiles, missingOutputs, packFiles, piecesOf } from './collect-files.ts';
+import { archiveOf, collectFiles, fileChunks, missingOutputs, packFiles } from './collect-files.ts';
 import { whyNotStarted } from './failed-start.ts';
 import { followFile } from './follow-file.ts';
-import { beginOfOutput, type OutputStream } from './oldest-output.ts';
+import { firstRetainedOffset, type OutputStream } from './oldest-output.ts';
 import { openUntrusted } from './open-untrusted.ts';
-import { EndedOutputs, KeptWork } from './retained-outputs.ts';
+import { RetainedLogs, RetainedWork } from './retained-outputs.ts';
 
 /** Delay before the trash is emptied, so that one process deletes many directories. */
 const trashMs = 1000;
@@ -64,8 +64,8 @@ export interface FileAttemptDirectoriesDeps {
 export class FileAttemptDirectories implements AttemptDirectories {
   readonly #root: string;
   readonly #clock: Clock;
-  readonly #ended: EndedOutputs;
-  readonly #keptWork: KeptWork;
+  readonly #ended: RetainedLogs;
+  readonly #keptWork: RetainedWork;
   #isWritable = true;
   #moveCount = 0;
   /** Cancels the timer that empties the trash. Null if no emptying is scheduled. */
@@ -75,12 +75,12 @@ export class FileAttemptDirectories implements AttemptDirectories {
   constructor(deps: FileAttemptDirectoriesDeps) {
     this.#root = deps.root;
     this.#clock = deps.clock;
-    this.#keptWork = new KeptWork({
+    this.#keptWork = new RetainedWork({
       place: join(deps.root, 'ended'),
       clock: deps.clock,
       discard: (directory) => this.clearWork(directory),
     });
-    this.#ended = new EndedOutputs({
+    this.#ended = new RetainedLogs({
       place: join(deps.root, 'ended'),
       countMax: deps.endedMax ?? limits.endedAttemptsMax,
       bytesMax: deps.endedBytesMax ?? limits.endedOutputBytesMax,
@@ -104,7 +104,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     await this.#ended.start();
     await this.#keptWork.start();
     if ((await readdir(join(this.#root, 'trash'))).length > 0) void this.#emptyTrash();
-    await this.makeRoom();
+    await this.reclaimSpace();
   }
 
   stop(): void {
@@ -116,7 +116,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     return this.#isWritable;
   }
 
-  async makeRoom(): Promise<boolean> {
+  async reclaimSpace(): Promise<boolean> {
     if (!this.#isWritable) await this.#probeWritable();
     if (!this.#ended.isDiskLow()) return true;
     // Serialise cleanups, so that each one sees the space that the previous one freed.
@@ -154,7 +154,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
   async create(assignment: Assignment): Promise<string> {
     const directory = this.#active(assignment);
     try {
-      await this.makeRoom();
+      await this.reclaimSpace();
       await mkdir(join(directory, 'work'), { recursive: true, mode: 0o700 });
       const text = JSON.stringify(assignment);
       await writeFile(join(directory, 'assignment.json'), text, { mode: 0o600 });
@@ -246,7 +246,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
   }
 
   beginBytes(directory: string, stream: OutputStream): number {
-    return beginOfOutput(directory, stream);
+    return firstRetainedOffset(directory, stream);
   }
 
   async tail(directory: string, stream: OutputStream): Promise<OutputTail> {
@@ -262,21 +262,21 @@ export class FileAttemptDirectories implements AttemptDirectories {
 
   async clearWork(directory: string): Promise<void> {
     await Promise.all(
-      ['work', 'tmp', ownDirectory].map((name) => this.#discard(join(directory, name))),
+      ['work', 'tmp', writableCopiesDirectory].map((name) => this.#discard(join(directory, name))),
     );
   }
 
-  async retire(key: AttemptKey, keep: KeptParts): Promise<void> {
+  async retire(key: AttemptKey, keep: RetainedParts): Promise<void> {
     await this.#retire(key, keep);
     // The attempt may have filled the disk. Free space now, so that the next task is not rejected.
-    await this.makeRoom();
+    await this.reclaimSpace();
   }
 
-  async #retire(key: AttemptKey, keep: KeptParts): Promise<void> {
+  async #retire(key: AttemptKey, keep: RetainedParts): Promise<void> {
     const directory = this.#active(key);
     if (!keep.output && !keep.work) return this.#discard(directory);
     // Delete temporary files early, because they may be large.
-    const temporary = ['tmp', ownDirectory, 'outputs.tar'];
+    const temporary = ['tmp', writableCopiesDirectory, 'outputs.tar'];
     const unneeded = keep.work ? temporary : [...temporary, 'work'];
     await Promise.all(unneeded.map((name) => this.#discard(join(directory, name))));
     const ended = this.#endedDirectory(key);
@@ -299,7 +299,11 @@ export class FileAttemptDirectories implements AttemptDirectories {
     return missingOutputs(join(directory, 'work'), globs, paths);
   }
 
-  async kept(key: AttemptKey, path: string, isPattern: boolean): Promise<readonly ProducedFile[]> {
+  async retainedFiles(
+    key: AttemptKey,
+    path: string,
+    isPattern: boolean,
+  ): Promise<readonly ProducedFile[]> {
     const directory = this.#endedDirectory(key);
     if (!this.#keptWork.has(directory) || !(await exists(join(directory, 'work'))))
       throw notRetained();
@@ -318,10 +322,10 @@ export class FileAttemptDirectories implements AttemptDirectories {
     });
   }
 
-  stream(files: readonly ProducedFile[], isPacked: boolean): KeptStream {
+  stream(files: readonly ProducedFile[], isPacked: boolean): RetainedStream {
     const [file] = files;
     if (isPacked || file === undefined) return archiveOf(files);
-    return { sizeBytes: file.sizeBytes, content: piecesOf(file) };
+    return { sizeBytes: file.sizeBytes, content: fileChunks(file) };
   }
 
   async delete(key: AttemptKey): Promise<void> {
@@ -339,7 +343,8 @@ export class FileAttemptDirectories implements AttemptDirectories {
   ): Readable {
     // The attempt may be moved to `ended` before the file is opened.
     const later = join(this.#root, 'ended', basename(directory));
-    const begin = () => Math.max(...[directory, later].map((each) => beginOfOutput(each, stream)));
+    const begin = () =>
+      Math.max(...[directory, later].map((each) => firstRetainedOffset(each, stream)));
     const paths = [join(directory, stream), join(later, stream)] as const;
     return followFile(paths, offsetBytes, ended, this.#clock, begin);
   }

@@ -10,7 +10,7 @@ import { buffer } from 'node:stream/consumers';
 import { after, test } from 'node:test';
 import { promisify } from 'node:util';
 import * as fc from '../../../tests/support/properties.ts';
-import { createSmallDisk, whyNoSmallDisks } from '../../../tests/support/small-disk.ts';
+import { createSmallDisk, smallDiskSkipReason } from '../../../tests/support/small-disk.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { FileBlobs } from './blob-store.ts';
 
@@ -197,7 +197,7 @@ test('a full disk rejects with STORAGE_FULL, leaves no file, and still accepts a
   });
 });
 
-test('blobs leave the reserved space free', { skip: whyNoSmallDisks }, async (t) => {
+test('blobs leave the reserved space free', { skip: smallDiskSkipReason }, async (t) => {
   const disk = createSmallDisk(32);
   t.after(() => disk.remove());
   const blobs = new FileBlobs(disk.directory, createSystemClock(), 8 << 20);
@@ -211,7 +211,7 @@ test('blobs leave the reserved space free', { skip: whyNoSmallDisks }, async (t)
 });
 
 test('a disk without free inodes counts as full despite free space', {
-  skip: whyNoSmallDisks,
+  skip: smallDiskSkipReason,
 }, async (t) => {
   const disk = createSmallDisk(32, 400);
   t.after(() => disk.remove());

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import type { BlobContent, BlobFacts, BlobStored, Blobs, BlobUsage } from '../ports/blobs.ts';
+import type { BlobContent, BlobInfo, BlobStored, Blobs, BlobUsage } from '../ports/blobs.ts';
 
 const hashPattern = /^[0-9a-f]{64}$/;
 const privateFile = 0o600;
@@ -122,8 +122,8 @@ export class FileBlobs implements Blobs {
     }
   }
 
-  async list(): Promise<readonly BlobFacts[]> {
-    const found: BlobFacts[] = [];
+  async list(): Promise<readonly BlobInfo[]> {
+    const found: BlobInfo[] = [];
     for await (const sha256 of this.#hashes()) {
       // The file may have been deleted since the directory was listed.
       const stats = await stat(this.pathOf(sha256)).catch(undefinedIfMissing);
@@ -147,8 +147,8 @@ export class FileBlobs implements Blobs {
     await rm(this.pathOf(sha256), { force: true });
   }
 
-  async sweep(olderThan: number, keep: (sha256: string) => boolean): Promise<readonly BlobFacts[]> {
-    const deleted: BlobFacts[] = [];
+  async sweep(olderThan: number, keep: (sha256: string) => boolean): Promise<readonly BlobInfo[]> {
+    const deleted: BlobInfo[] = [];
     for await (const sha256 of this.#hashes()) {
       if (keep(sha256)) continue;
       const path = this.pathOf(sha256);

@@ -10,10 +10,10 @@ import { mostSimilar } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import {
   followPatterns,
-  isReached,
+  isFullyMatched,
+  literalNames,
   matchesPatterns,
-  type PatternPlace,
-  plainNames,
+  type PatternState,
   startPatterns,
 } from '../../lib/glob.ts';
 import { limits } from '../../lib/limits.ts';
@@ -64,7 +64,7 @@ export async function collectFiles(
 interface PendingDirectory {
   /** Relative to the root. Empty for the root itself. */
   readonly directory: string;
-  readonly places: readonly PatternPlace[];
+  readonly places: readonly PatternState[];
   /**
    * The resolved paths of the directories that led here, ending with this one. Used to detect
    * symlink cycles.
@@ -91,10 +91,10 @@ async function* candidates(
   const effort = { steps: 0 };
   let pauseAt = stepsPerTurn;
   for (let visit = todo.pop(); visit !== undefined; visit = todo.pop()) {
-    const isAll = visit.places.some(isReached);
+    const isAll = visit.places.some(isFullyMatched);
     const realDirectory = visit.ancestors.at(-1) ?? '';
     const directory = localPath(root, realDirectory);
-    const names = plainNames(visit.places);
+    const names = literalNames(visit.places);
     // Listing reads the whole directory at once, so reject very large ones.
     const found = names ? undefined : await lstat(directory).catch(() => undefined);
     if (found && found.size > directoryBytesMax) throw searchTooLarge(globs);
@@ -118,7 +118,7 @@ async function* candidates(
       const { realPath, isDirectory } = target;
       if (isDirectory)
         todo.push({ directory: path, places, ancestors: [...visit.ancestors, realPath] });
-      else if (places.some(isReached)) yield { path, realPath };
+      else if (places.some(isFullyMatched)) yield { path, realPath };
     }
   }
 }
@@ -374,7 +374,10 @@ function tooLarge(packedBytes: number): MusterError {
 }
 
 /** Yields a file's content in chunks. */
-export async function* piecesOf({ path, absolutePath }: ProducedFile): AsyncGenerator<Uint8Array> {
+export async function* fileChunks({
+  path,
+  absolutePath,
+}: ProducedFile): AsyncGenerator<Uint8Array> {
   await using file = await openUntrusted(absolutePath);
   if (!file)
     throw new MusterError('INTERNAL', 'an output file no longer exists', { details: path });
@@ -390,7 +393,7 @@ async function* contentOf(files: readonly ProducedFile[]): AsyncGenerator<Uint8A
     const { path, sizeBytes, mode } = file;
     yield tarHeader({ name: bytesOfPath(path), sizeBytes, mode });
     if (sizeBytes === 0) continue;
-    yield* piecesOf(file);
+    yield* fileChunks(file);
     yield new Uint8Array(paddedBytes(sizeBytes) - sizeBytes);
   }
   yield tarEnd;

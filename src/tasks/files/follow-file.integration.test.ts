@@ -9,7 +9,7 @@ import { test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { followFile } from './follow-file.ts';
-import { beginOfOutput, forgetOldest } from './oldest-output.ts';
+import { discardOldestOutput, firstRetainedOffset } from './oldest-output.ts';
 
 test('lines written in quick succession are all delivered without a further write', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'muster-follow-'));
@@ -60,9 +60,10 @@ test('an oversized log loses its oldest lines without disturbing a reader at the
   writeFileSync(join(directory, 'stderr'), '');
   const bound = 1 << 20;
   const before = statSync(join(directory, 'stdout'));
-  const begin = () => beginOfOutput(directory, 'stdout');
+  const begin = () => firstRetainedOffset(directory, 'stdout');
   assert.equal(begin(), 0);
-  if (!(await forgetOldest(directory, bound))) return t.skip('this file system cannot punch holes');
+  if (!(await discardOldestOutput(directory, bound)))
+    return t.skip('this file system cannot punch holes');
   const after = statSync(join(directory, 'stdout'));
   assert.equal(after.size, before.size);
   assert.ok(after.blocks * 512 < bound, `${after.blocks} blocks`);

@@ -14,7 +14,7 @@ const lineBytesMax = 64 << 10;
 const punchHole = 2 | 1;
 
 /** The offset of the first retained byte. */
-export function beginOfOutput(directory: string, stream: OutputStream): number {
+export function firstRetainedOffset(directory: string, stream: OutputStream): number {
   try {
     return Number(readFileSync(beginFile(directory, stream), 'latin1')) || 0;
   } catch {
@@ -28,11 +28,14 @@ export function beginOfOutput(directory: string, stream: OutputStream): number {
  *
  * @returns False if the file system does not support hole punching.
  */
-export async function forgetOldest(directory: string, outputBytes: number): Promise<boolean> {
+export async function discardOldestOutput(
+  directory: string,
+  outputBytes: number,
+): Promise<boolean> {
   for (const stream of ['stdout', 'stderr'] as const) {
     const path = join(directory, stream);
     const { size } = statSync(path);
-    if (size - beginOfOutput(directory, stream) <= outputBytes) continue;
+    if (size - firstRetainedOffset(directory, stream) <= outputBytes) continue;
     // A plain open is safe, because the attempt cannot replace this file.
     await using file = await open(path, 'r+');
     const middle = size - Math.floor(outputBytes / 2);

@@ -12,7 +12,7 @@ const lowShare = 1 / 20;
 const lowBytesMin = 2 * limits.diskFreeBytesMin;
 const lowBytesMax = 128 << 20;
 
-export interface EndedOutputsDeps {
+export interface RetainedLogsDeps {
   /** The directory that holds one subdirectory per finished attempt. */
   readonly place: string;
   readonly countMax: number;
@@ -26,13 +26,13 @@ export interface EndedOutputsDeps {
  * The retained logs of finished attempts, limited by count, bytes and fraction of the disk. The
  * oldest are evicted first. All may be evicted when disk space is low, so that new tasks can run.
  */
-export class EndedOutputs {
-  readonly #deps: EndedOutputsDeps;
+export class RetainedLogs {
+  readonly #deps: RetainedLogsDeps;
   /** Sizes by directory name (`TASK.ATTEMPT`), oldest first. */
   readonly #retained = new Map<string, number>();
   #bytes = 0;
 
-  constructor(deps: EndedOutputsDeps) {
+  constructor(deps: RetainedLogsDeps) {
     this.#deps = deps;
   }
 
@@ -145,7 +145,7 @@ export interface RetainedWorkDeps {
  * retained for a limited time so that users can fetch the files. The oldest are evicted at the
  * count limit, and all of them when the disk is nearly full.
  */
-export class KeptWork {
+export class RetainedWork {
   readonly #deps: RetainedWorkDeps;
   /** The function that cancels each directory's expiry timer, oldest first. */
   readonly #retained = new Map<string, () => void>();

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { limits } from '../../lib/limits.ts';
 import { decodeLine, encodeLine } from '../../platform/link/model/line-codec.ts';
 import { message } from '../testing/cluster.ts';
-import { attemptResult, type Ending, plainResult } from './attempt-result.ts';
+import { attemptResult, type Ending, minimalResult } from './attempt-result.ts';
 import type { AttemptOutcome } from './outcome.ts';
 
 const assignment = {
@@ -88,7 +88,7 @@ test('an unparsable result is replaced with a minimal one that parses', () => {
   const readable = (data: typeof result) =>
     decodeLine(encodeLine(message({ message_type: 'task_result', data }))).ok;
   assert.equal(readable(result), false);
-  const plain = plainResult(result, 'x'.repeat(10_000));
+  const plain = minimalResult(result, 'x'.repeat(10_000));
   assert.equal(readable(plain), true);
   assert.equal(plain.status, 'failed');
   assert.match(plain.result.reason ?? '', /^the controller could not read the task result: x+$/);

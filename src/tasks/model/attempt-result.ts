@@ -38,7 +38,7 @@ export function attemptResult(
 }
 
 /** Returns a minimal failed result to send in place of one that the controller could not parse. */
-export function plainResult(result: AttemptResult, problem: string): AttemptResult {
+export function minimalResult(result: AttemptResult, problem: string): AttemptResult {
   const { exit_code, execution_ms } = result.result;
   const reason = `the controller could not read the task result: ${problem}`.slice(0, 4096);
   return { ...result, status: 'failed', result: { exit_code, execution_ms, reason } };

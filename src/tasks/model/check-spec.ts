@@ -4,7 +4,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import { checkMountPoints } from './mount-points.ts';
 import { needsSandbox } from './placement/demand.ts';
-import { whereOf } from './placement/selector.ts';
+import { parseNodeSelector } from './placement/selector.ts';
 import { inputOfImage, type TaskSpec } from './spec.ts';
 
 /** Excludes `__proto__`, which is unsafe as an object key. */
@@ -68,7 +68,8 @@ function checkCommand(spec: TaskSpec): Violation | undefined {
 }
 
 function checkNodeSelector({ requirements }: TaskSpec): Violation | undefined {
-  const problem = requirements?.node === undefined ? null : whereOf(requirements.node).problem;
+  const problem =
+    requirements?.node === undefined ? null : parseNodeSelector(requirements.node).problem;
   return problem === null ? undefined : violation('requirements/node', problem);
 }
 

@@ -11,7 +11,7 @@
  * expires; a stale attempt reports no result.
  */
 
-import type { ClosingWay } from '../../cluster/lending/model/rules.ts';
+import type { CloseAction } from '../../cluster/lending/model/rules.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import type { DataOf, LinkMessage, OutgoingMessage } from '../../platform/link/model/messages.ts';
 import type { Assignment } from './assignment.ts';
@@ -19,7 +19,7 @@ import {
   type AttemptResult,
   attemptResult,
   type Ending,
-  plainResult,
+  minimalResult,
   type ResultStatus,
 } from './attempt-result.ts';
 import type { AttemptOutcome } from './outcome.ts';
@@ -67,7 +67,7 @@ interface TrackedAttempt {
  * The resources and capabilities that this worker offers. It rejects any assignment that exceeds
  * them.
  */
-export interface Lending extends LentNow {
+export interface Lending extends CurrentLending {
   readonly drivers: ReadonlySet<string>;
   readonly isolationLevels: ReadonlySet<number>;
   /** The owner's limit on the grace period between SIGTERM and SIGKILL. Absent means no limit. */
@@ -336,7 +336,7 @@ export class Executor {
   /**
    * Applies a lending change. Running attempts keep their resources even if the capacity shrinks.
    */
-  #onLendingChanged(nowMs: number, lent: LentNow): void {
+  #onLendingChanged(nowMs: number, lent: CurrentLending): void {
     this.#lending = { ...this.#lending, ...lent };
     for (const tracked of this.#tracked.values()) this.#applyLending(nowMs, tracked);
   }
@@ -448,7 +448,7 @@ export class Executor {
     const tracked = this.#current({ taskId, attempt: Number(attempt) });
     if (kind !== 'result' || !tracked?.result || tracked.isPlain) return;
     tracked.isPlain = true;
-    tracked.result = plainResult(tracked.result, error.detail ?? error.message);
+    tracked.result = minimalResult(tracked.result, error.detail ?? error.message);
     this.#sendResult(nowMs, tracked);
   }
 
@@ -576,12 +576,12 @@ function isExclusive(tracked: TrackedAttempt): boolean {
 }
 
 /** The current lending state of this machine. */
-export interface LentNow {
+export interface CurrentLending {
   readonly capacity: Resources;
   /** Why the node accepts no new attempts, or null if it accepts them. */
   readonly closedBecause: string | null;
   /** What happens to running attempts while lending is closed. */
-  readonly whenClosed: ClosingWay;
+  readonly whenClosed: CloseAction;
 }
 
 /** Events that the executor handles. Times are monotonic ms. */
@@ -632,7 +632,7 @@ export type ExecutorInput =
       readonly interrupted: boolean;
     }
   | { readonly type: 'connected' }
-  | { readonly type: 'lent'; readonly lent: LentNow }
+  | { readonly type: 'lent'; readonly lent: CurrentLending }
   | { readonly type: 'tick' };
 
 /** Commands for the worker. Those for one attempt must be executed in order. */

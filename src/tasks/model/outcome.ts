@@ -48,7 +48,7 @@ export const AttemptOutcome = Type.Object({
 export type AttemptOutcome = Static<typeof AttemptOutcome>;
 
 /** The files that a node retains from an ended attempt. The response to `retained_list_request`. */
-export const KeptFiles = Type.Object({
+export const RetainedFileList = Type.Object({
   /** The files, truncated to fit in the message. `files_total` is the full count. */
   files: Type.Array(
     Type.Object({ path: Type.String({ maxLength: limits.pathLengthMax }), size_bytes: Count }),
@@ -58,7 +58,7 @@ export const KeptFiles = Type.Object({
   /** Size of the stream that a download of the files transfers. */
   stream_bytes: Count,
 });
-export type KeptFiles = Static<typeof KeptFiles>;
+export type RetainedFileList = Static<typeof RetainedFileList>;
 
 /** Returns the outcome without the stdout and stderr tails. */
 export function withoutTails(outcome: AttemptOutcome): AttemptOutcome {
@@ -67,7 +67,12 @@ export function withoutTails(outcome: AttemptOutcome): AttemptOutcome {
 }
 
 /** Describes how an attempt ended: its exit status or signal, and its last line of output. */
-export function lastWords({ exit_code: exitCode, signal, stderr, stdout }: AttemptOutcome): string {
+export function describeExit({
+  exit_code: exitCode,
+  signal,
+  stderr,
+  stdout,
+}: AttemptOutcome): string {
   const tail = Buffer.from((stderr?.tail_base64 || stdout?.tail_base64) ?? '', 'base64');
   const [line = ''] = tail.toString().trimEnd().split('\n').slice(-1);
   const how = exitCode === null ? `was killed by ${signal}` : `exited with status ${exitCode}`;

@@ -85,7 +85,14 @@ export type OutputFile = Static<typeof OutputFile>;
 export const progressFile = '.muster-progress';
 
 /** Notification channels, with the same names as for alerts. */
-export const noticeChannels = ['all', 'browser', 'email', 'ntfy', 'webhook', 'command'] as const;
+export const taskNotificationChannels = [
+  'all',
+  'browser',
+  'email',
+  'ntfy',
+  'webhook',
+  'command',
+] as const;
 
 export const TaskSpec = Type.Object(
   {
@@ -150,7 +157,7 @@ export const TaskSpec = Type.Object(
             'maps a directory that nodes share to a read-only mount point; the task runs on a node that shares it',
         },
       ),
-      notify: Type.Array(Type.Enum([...noticeChannels]), {
+      notify: Type.Array(Type.Enum([...taskNotificationChannels]), {
         maxItems: 4,
         description:
           'notification channels to use when the task ends: the cluster’s alert channels and browsers',
@@ -400,7 +407,7 @@ export const TaskSpec = Type.Object(
 );
 export type TaskSpec = Static<typeof TaskSpec>;
 /** The outcome that a task requires of a dependency. */
-export type AfterEnd = NonNullable<TaskSpec['after']>[string];
+export type DependencyCondition = NonNullable<TaskSpec['after']>[string];
 
 /** Returns the input path of an image (`./site.tar` → `site.tar`), or null for a registry image. */
 export function inputOfImage(image: string): string | null {

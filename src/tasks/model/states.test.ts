@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
   attemptTransitions,
+  canTransition,
   isTerminal,
-  mayBecome,
   type TaskState,
   taskTransitions,
 } from './states.ts';
@@ -14,7 +14,7 @@ const states = Object.keys(taskTransitions) as TaskState[];
 
 test('terminal states have no transitions, and all other states can be cancelled', () => {
   for (const state of states) {
-    const next = states.filter((to) => mayBecome(state, to));
+    const next = states.filter((to) => canTransition(state, to));
     assert.equal(next.length === 0, isTerminal(state), state);
     if (!isTerminal(state)) assert.ok(next.includes('cancelled'), state);
   }
@@ -23,7 +23,7 @@ test('terminal states have no transitions, and all other states can be cancelled
 test('every state is reachable from queued and can reach a terminal state', () => {
   const reach = (from: TaskState): Set<TaskState> => {
     const seen = new Set([from]);
-    for (const state of seen) for (const to of states) if (mayBecome(state, to)) seen.add(to);
+    for (const state of seen) for (const to of states) if (canTransition(state, to)) seen.add(to);
     return seen;
   };
   assert.equal(reach('queued').size, states.length);
@@ -39,5 +39,5 @@ test('attempts that have ended never change', () => {
 });
 
 test('no state has a transition to itself', () => {
-  for (const state of states) assert.equal(mayBecome(state, state), false);
+  for (const state of states) assert.equal(canTransition(state, state), false);
 });

@@ -104,7 +104,7 @@ export const activeStates = taskStates.filter((state) => !isTerminal(state));
 export const endedStates = taskStates.filter(isTerminal);
 
 /** Whether `taskTransitions` allows this transition. */
-export function mayBecome(from: TaskState, to: TaskState): boolean {
+export function canTransition(from: TaskState, to: TaskState): boolean {
   return taskTransitions[from][to] !== undefined;
 }
 

@@ -8,11 +8,11 @@ import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { Assignment } from '../model/assignment.ts';
-import type { AttemptOutcome, KeptFiles, OutputTail } from '../model/outcome.ts';
+import type { AttemptOutcome, OutputTail, RetainedFileList } from '../model/outcome.ts';
 import { isolationLevels, type OutputFile } from '../model/spec.ts';
 import { notStarted } from '../model/states.ts';
 import type { ProducedFile } from '../ports/attempt-directories.ts';
-import { isAway, pauseBeforeRetry } from './feed-stdin.ts';
+import { isUnreachableError, pauseBeforeRetry } from './feed-stdin.ts';
 import type { WorkerDeps } from './worker-deps.ts';
 
 /** The JSON size of one entry in the output list, excluding its path. */
@@ -69,7 +69,7 @@ export async function collectOutcome(
   const outputError = lacking === undefined ? undefined : lacking.slice(0, 3900) + retentionNote;
   const reason = ownReason ?? outputError ?? readError;
   // Free the working directory now, because storing the result may need space on this same disk.
-  if (globs.length === 0 && !lacksOutputs && !(await deps.directories.makeRoom()))
+  if (globs.length === 0 && !lacksOutputs && !(await deps.directories.reclaimSpace()))
     await deps.directories.clearWork(directory);
   return {
     lacksOutputs,
@@ -111,7 +111,7 @@ async function storeInMemory(
         skipped.push(`${path} (${problem})`);
         continue;
       }
-      const access = await deps.wayToRegion(assignment, { size_bytes: sizeBytes });
+      const access = await deps.requestRegionAccess(assignment, { size_bytes: sizeBytes });
       const file = { path: absolutePath, sizeBytes };
       await (await deps.regionFiles()).store(access, file, `${taskId} ${path}`, stopping);
     }
@@ -213,7 +213,7 @@ async function storeWithRetry(
       if (problem.code === 'STORAGE_FULL') {
         fullUntilMs ??= deps.clock.now() + limits.fullDiskTimeoutMs;
         if (deps.clock.now() >= fullUntilMs) throw problem;
-      } else if (!isAway(problem)) throw problem;
+      } else if (!isUnreachableError(problem)) throw problem;
       if (stopping.aborted) throw problem;
       deps.log.warn('output upload failed; retrying', { problem: problem.message });
       await pauseBeforeRetry(deps.clock, stopping);
@@ -222,7 +222,7 @@ async function storeWithRetry(
 }
 
 /** Serves the controller's requests for files of finished attempts that exist only on this node. */
-export class KeptFileSender {
+export class RetainedFileSender {
   readonly #deps: Pick<WorkerDeps, 'directories' | 'files' | 'log'>;
   #count = 0;
 
@@ -231,7 +231,7 @@ export class KeptFileSender {
   }
 
   /** Handles a `retained_list_request` request. Rejects with NOT_FOUND or RESOURCE_EXHAUSTED. */
-  async list(query: DataOf<'retained_list_request'>): Promise<KeptFiles> {
+  async list(query: DataOf<'retained_list_request'>): Promise<RetainedFileList> {
     return await this.#withReaderSlot(async () => {
       const found = await this.#find(query);
       const { sizeBytes } = this.#deps.directories.stream(found, query.packed);
@@ -255,7 +255,7 @@ export class KeptFileSender {
   }
 
   async #find({ task_id: taskId, attempt, path, packed }: DataOf<'retained_list_request'>) {
-    return await this.#deps.directories.kept({ taskId, attempt }, path, packed);
+    return await this.#deps.directories.retainedFiles({ taskId, attempt }, path, packed);
   }
 
   /**
@@ -274,8 +274,8 @@ export class KeptFileSender {
 }
 
 /** As many of the files as fit in one control link message. */
-function boundedList(found: readonly ProducedFile[]): KeptFiles['files'] {
-  const files: KeptFiles['files'] = [];
+function boundedList(found: readonly ProducedFile[]): RetainedFileList['files'] {
+  const files: RetainedFileList['files'] = [];
   let bytes = 0;
   for (const { path, sizeBytes } of found.slice(0, limits.outputsListedMax)) {
     const file = { path, size_bytes: sizeBytes };

@@ -39,7 +39,7 @@ async function open(
     return await files.openStdin(assignment.taskId, assignment.attempt);
   } catch (error) {
     const problem = toMusterError(error);
-    if (isAway(problem)) return null;
+    if (isUnreachableError(problem)) return null;
     await driver.signal(assignment, 'SIGKILL');
     throw problem;
   }
@@ -79,7 +79,7 @@ async function copyStream(
 const retryMs = 2000;
 
 /** Whether the error means that the controller is unreachable, so that a retry may succeed. */
-export function isAway({ code }: MusterError): boolean {
+export function isUnreachableError({ code }: MusterError): boolean {
   return code === 'UNAVAILABLE' || code === 'TIMEOUT';
 }
 

@@ -7,7 +7,7 @@
  */
 import type { Driver } from '../../drivers/ports.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import type { OwnPorts } from '../../lib/ports/network.ts';
+import type { LocalPorts } from '../../lib/ports/network.ts';
 import type { Assignment } from '../model/assignment.ts';
 import type { Readiness } from '../model/outcome.ts';
 import type { TaskSpec } from '../model/spec.ts';
@@ -15,7 +15,7 @@ import type { AttemptDirectories } from '../ports/attempt-directories.ts';
 
 interface HealthWatchDeps {
   readonly clock: Clock;
-  readonly ports: OwnPorts;
+  readonly ports: LocalPorts;
   readonly driver: Pick<Driver, 'check'>;
   /** The attempt's directory. */
   readonly directory: string;
@@ -67,10 +67,10 @@ export class HealthWatch {
     const { ports: ownPorts, driver, directory } = this.#deps;
     const { command, http, timeout_ms: timeoutMs } = settings;
     const found =
-      (await ownPorts.strangerAt(Object.values(ports), directory)) ??
+      (await ownPorts.findPortConflict(Object.values(ports), directory)) ??
       (command
         ? await driver.check({ taskId, attempt }, command, timeoutMs)
-        : await ownPorts.ask(port, timeoutMs, http));
+        : await ownPorts.probe(port, timeoutMs, http));
     // Report the port number that the program listens on, not the mapped host port.
     const programPort = spec.ports?.[name]?.number ?? port;
     const problem = found?.replace(`port ${port}`, `port ${programPort}`) ?? null;

@@ -44,7 +44,7 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
   }
   for (const [path, handle] of Object.entries(assignment.spec.memory_inputs ?? {})) {
     throwIfAborted(abort);
-    const regionAccess = await deps.wayToRegion(assignment, { handle, size_bytes: 0 });
+    const regionAccess = await deps.requestRegionAccess(assignment, { handle, size_bytes: 0 });
     const place = async (source: string) => {
       throwIfAborted(abort);
       await directories.placeInput(directory, path, source, 0o644);
@@ -74,7 +74,7 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
   const image =
     imageName === undefined
       ? undefined
-      : await unlessAborted(abort, driver.bring(source, reportProgress));
+      : await unlessAborted(abort, driver.pullImage(source, reportProgress));
   const secrets = await secretsOf(deps, assignment);
   throwIfAborted(abort);
   const mounts = await mountsOf(deps, preparation);
@@ -232,14 +232,14 @@ function volumesByPath(
  * Whether a task with ports needs outbound network access. It is the default for images, because
  * Docker and Podman always provide it.
  */
-export function needsWayOut({ network, image }: TaskSpec): boolean {
+export function needsEgress({ network, image }: TaskSpec): boolean {
   return network ?? image !== undefined;
 }
 
 function mayUseNetwork(spec: TaskSpec, isContainer: boolean, hasOwnNetwork: boolean): boolean {
   if (spec.ports === undefined) return spec.network ?? (spec.links !== undefined && isContainer);
   // Without its own network namespace, a listener needs the host's network to be reachable.
-  return isContainer || !hasOwnNetwork || needsWayOut(spec);
+  return isContainer || !hasOwnNetwork || needsEgress(spec);
 }
 
 function launchOf(

@@ -3,8 +3,8 @@ import type { GpuProbe } from '../../cluster/inventory/ports.ts';
 import type { AttemptKey, Driver, DriverCapabilities } from '../../drivers/ports.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
-import type { OwnPorts } from '../../lib/ports/network.ts';
-import type { RegionFiles, RegionWay } from '../../memory/ports.ts';
+import type { LocalPorts } from '../../lib/ports/network.ts';
+import type { RegionAccess, RegionFiles } from '../../memory/ports.ts';
 import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
 import type { Lending } from '../model/executor.ts';
 import type { AttemptDirectories } from '../ports/attempt-directories.ts';
@@ -14,7 +14,7 @@ export interface WorkerDeps {
   readonly driver: Driver;
   readonly gpus: Pick<GpuProbe, 'access'>;
   readonly directories: AttemptDirectories;
-  readonly ports: OwnPorts;
+  readonly ports: LocalPorts;
   readonly files: ControllerFiles;
   readonly clock: Clock;
   readonly log: Log;
@@ -34,10 +34,10 @@ export interface WorkerDeps {
   /**
    * Requests access to an input region, or to a new region for an output. Rejects with UNAVAILABLE.
    */
-  wayToRegion(
+  requestRegionAccess(
     key: AttemptKey,
     region: { readonly handle?: string; readonly size_bytes: number },
-  ): Promise<RegionWay>;
+  ): Promise<RegionAccess>;
   /** Called when an attempt cannot start because the disk is full or not writable. */
   cannotWrite(): void;
   /** Registers with the controllers again, to report changed capabilities. */

@@ -12,14 +12,14 @@ import type { AttemptKey, DriverCapabilities, DriverExit } from '../../drivers/p
 import { type ErrorCode, MusterError, toMusterError } from '../../lib/errors.ts';
 import type { DataOf, LinkMessage } from '../../platform/link/model/messages.ts';
 import type { Assignment } from '../model/assignment.ts';
-import { Executor, type ExecutorCommand, type LentNow } from '../model/executor.ts';
+import { type CurrentLending, Executor, type ExecutorCommand } from '../model/executor.ts';
 import type { AttemptOutcome, Readiness } from '../model/outcome.ts';
 import { noResources } from '../model/placement/candidate.ts';
 import { isolationLevels } from '../model/spec.ts';
 import type { Pauses, UnfinishedAttempt } from '../ports/attempt-directories.ts';
 import { collectOutcome } from './collect-outcome.ts';
 import { HealthWatch, ProgressWatch } from './health-checks.ts';
-import { needsWayOut, prepareAttempt } from './prepare-attempt.ts';
+import { needsEgress, prepareAttempt } from './prepare-attempt.ts';
 import type { WorkerDeps } from './worker-deps.ts';
 
 /** The I/O state of an attempt, from its assignment until it is retired. */
@@ -187,7 +187,7 @@ export class Worker {
     const port = Object.hasOwn(ports, to.port) ? ports[to.port] : undefined;
     if (port === undefined)
       throw new MusterError('NOT_FOUND', 'the attempt no longer listens on that port');
-    const problem = await this.#deps.ports.strangerAt([port], directory ?? '');
+    const problem = await this.#deps.ports.findPortConflict([port], directory ?? '');
     if (problem !== null) throw new MusterError('UNAVAILABLE', problem);
     return await this.#deps.ports.connect(port);
   }
@@ -197,7 +197,7 @@ export class Worker {
   }
 
   /** Applies a change in the resources that the owner lends. */
-  lent(lent: LentNow): void {
+  lent(lent: CurrentLending): void {
     this.#handle({ type: 'lent', lent });
   }
 
@@ -333,7 +333,7 @@ export class Worker {
     const usesPortsOrLinks = spec.ports !== undefined || spec.links !== undefined;
     if (!usesPortsOrLinks || isolationLevel < isolationLevels.sandbox) return false;
     const { ownNetworks } = this.#capabilities ?? {};
-    const isPossible = ownNetworks === 'all' || (ownNetworks === 'offline' && !needsWayOut(spec));
+    const isPossible = ownNetworks === 'all' || (ownNetworks === 'offline' && !needsEgress(spec));
     return isPossible || isolationLevel >= isolationLevels.container;
   }
 

@@ -33,7 +33,7 @@ export interface UnfinishedAttempt {
 }
 
 /** The parts of a finished attempt to retain. */
-export interface KeptParts {
+export interface RetainedParts {
   /** Its logs, because the controller has only their tails. */
   readonly output: boolean;
   /** Its working directory, for one day, because declared outputs were not stored. */
@@ -51,7 +51,7 @@ export interface FailedStart {
 }
 
 /** The streamed content of retained files. */
-export interface KeptStream {
+export interface RetainedStream {
   readonly sizeBytes: number;
   readonly content: AsyncIterable<Uint8Array>;
 }
@@ -66,8 +66,8 @@ export interface AttemptDirectories {
    * If disk space is low, evicts the files of finished attempts, oldest first. Resolves with
    * whether there is enough space.
    */
-  makeRoom(): Promise<boolean>;
-  /** Whether the last directory creation succeeded. If not, `makeRoom` probes again. */
+  reclaimSpace(): Promise<boolean>;
+  /** Whether the last directory creation succeeded. If not, `reclaimSpace` probes again. */
   readonly isWritable: boolean;
   /** Bytes that can be written before disk space is low. A negative value is the shortfall. */
   roomBytes(): number;
@@ -116,15 +116,19 @@ export interface AttemptDirectories {
    * Call this once the result is acknowledged. Retains the parts in `keep` and deletes the rest.
    * Retention is limited, and the oldest attempts are evicted first.
    */
-  retire(key: AttemptKey, keep: KeptParts): Promise<void>;
+  retire(key: AttemptKey, keep: RetainedParts): Promise<void>;
   /**
    * Like `collect`, for a finished attempt whose working directory is retained. Input files match
    * only by their exact path. Rejects with NOT_FOUND.
    * @param isPattern Whether `path` is a glob.
    */
-  kept(key: AttemptKey, path: string, isPattern: boolean): Promise<readonly ProducedFile[]>;
+  retainedFiles(
+    key: AttemptKey,
+    path: string,
+    isPattern: boolean,
+  ): Promise<readonly ProducedFile[]>;
   /** Streams the files as an archive, or a single file as it is. */
-  stream(files: readonly ProducedFile[], isPacked: boolean): KeptStream;
+  stream(files: readonly ProducedFile[], isPacked: boolean): RetainedStream;
   /** Deletes everything that is retained of a finished attempt. */
   delete(key: AttemptKey): Promise<void>;
   /**

@@ -33,14 +33,14 @@ export interface Blobs {
   /** Opens the blob. Resolves with undefined if it is not stored. */
   get(sha256: string): Promise<BlobContent | undefined>;
   /** All blobs, least recently used first. */
-  list(): Promise<readonly BlobFacts[]>;
+  list(): Promise<readonly BlobInfo[]>;
   /** Deletes the blob. Succeeds even if it is not stored. */
   remove(sha256: string): Promise<void>;
   /**
    * Deletes the blobs last used before `olderThan` (wall-clock ms) for which `keep` returns false.
    * Resolves with the deleted blobs.
    */
-  sweep(olderThan: number, keep: (sha256: string) => boolean): Promise<readonly BlobFacts[]>;
+  sweep(olderThan: number, keep: (sha256: string) => boolean): Promise<readonly BlobInfo[]>;
 }
 
 export interface BlobStored {
@@ -49,7 +49,7 @@ export interface BlobStored {
   readonly created: boolean;
 }
 
-export interface BlobFacts {
+export interface BlobInfo {
   readonly sha256: string;
   /** Disk usage, which is less than the size for a sparse file. */
   readonly diskBytes: number;

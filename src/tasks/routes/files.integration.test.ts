@@ -21,7 +21,7 @@ const worker = new TestWorker(cluster, await cluster.join('nas'));
 const otherWorker = new TestWorker(cluster, await cluster.join('other'), { drivers: [] });
 
 const hashOf = (bytes: Buffer) => createHash('sha256').update(bytes).digest('hex');
-const disk = { isDiskLow: false, take() {}, release() {} };
+const disk = { isDiskLow: false, charge() {}, release() {} };
 const sender = { account: 'local', isBounded: false };
 const blobPath = (sha256: string) => `/api/v1/blobs/${sha256}`;
 

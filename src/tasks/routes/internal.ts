@@ -6,14 +6,19 @@ import { closed } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import { success } from '../../platform/http/envelope.ts';
 import {
-  about,
-  answers,
-  answersContent,
+  contentResponses,
   IdParams,
-  octets,
+  jsonResponses,
+  octetStreamType,
+  routeMetadata,
   uploadBody,
 } from '../../platform/http/route-schema.ts';
-import { lifeOf, sendPieces, streamingRoutes, type Take } from '../../platform/http/streams.ts';
+import {
+  type ResponseChunkWriter,
+  requestAbortSignal,
+  sendChunks,
+  streamingRoutes,
+} from '../../platform/http/streams.ts';
 import type { FileOperations } from '../controller/files.ts';
 import type { Images } from '../controller/images.ts';
 import type { LogOperations } from '../controller/logs/logs.ts';
@@ -37,11 +42,11 @@ export function internalTaskRoutes(
       '/internal/streams/:id',
       {
         schema: {
-          ...about('internal', 'Upload output that the controller requested', 'node'),
+          ...routeMetadata('internal', 'Upload output that the controller requested', 'node'),
           params: IdParams,
           querystring: StreamQuery,
           body: uploadBody,
-          response: answers(200, Type.Object({})),
+          response: jsonResponses(200, Type.Object({})),
         },
       },
       async (request) => {
@@ -62,10 +67,14 @@ function imageRoute(app: App, operations: InternalOperations, stopping: AbortSig
     {
       exposeHeadRoute: false,
       schema: {
-        ...about('internal', 'Read the image of an attempt from a node that has it', 'node'),
+        ...routeMetadata(
+          'internal',
+          'Read the image of an attempt from a node that has it',
+          'node',
+        ),
         params: IdParams,
         querystring: AttemptQuery,
-        response: answersContent('an archive in the format of `docker save`', octets),
+        response: contentResponses('an archive in the format of `docker save`', octetStreamType),
       },
     },
     async (request, reply) => {
@@ -75,9 +84,9 @@ function imageRoute(app: App, operations: InternalOperations, stopping: AbortSig
         [imageHeaders.digest]: image.digest,
         [imageHeaders.node]: image.node.name,
         [imageHeaders.size]: image.sizeBytes,
-        'content-type': octets,
+        'content-type': octetStreamType,
       };
-      return await sendPieces(reply, headers, (...to) => image.send(...to), stopping, true);
+      return await sendChunks(reply, headers, (...to) => image.send(...to), stopping, true);
     },
   );
 }
@@ -88,23 +97,23 @@ function stdinRoute(app: App, operations: InternalOperations, stopping: AbortSig
     {
       exposeHeadRoute: false,
       schema: {
-        ...about('internal', 'Read the standard input of a running attempt', 'node'),
+        ...routeMetadata('internal', 'Read the standard input of a running attempt', 'node'),
         params: IdParams,
         querystring: AttemptQuery,
-        response: answersContent(
+        response: contentResponses(
           'the input as it arrives; the response ends when the input ends',
-          octets,
+          octetStreamType,
         ),
       },
     },
     async (request, reply) => {
       const { caller, params, query } = request;
-      const signal = lifeOf(reply, stopping);
+      const signal = requestAbortSignal(reply, stopping);
       const chunks = await operations.files.readStdin(caller, params.id, query.attempt, signal);
-      const read = async (take: Take) => {
+      const read = async (take: ResponseChunkWriter) => {
         for await (const chunk of chunks) await take(chunk);
       };
-      return await sendPieces(reply, { 'content-type': octets }, read, stopping, true);
+      return await sendChunks(reply, { 'content-type': octetStreamType }, read, stopping, true);
     },
   );
 }

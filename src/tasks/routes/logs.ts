@@ -5,35 +5,40 @@ import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import { type Static, Type } from '../../lib/schema.ts';
 import type {
+  LocalLogOperations,
   LogLineReader,
   NodeLogOperations,
-  OwnLogOperations,
 } from '../../observability/logs/controller.ts';
 import {
-  type LogLinesWanted,
+  type LogLinesQuery,
   type LogLineView,
   logLevels,
 } from '../../observability/logs/model/log-line.ts';
-import { type Caller, knownCaller } from '../../platform/http/api/caller.ts';
+import { authenticatedCaller, type Caller } from '../../platform/http/api/caller.ts';
 import { closed, refTo } from '../../platform/http/api/endpoint.ts';
-import { requireNeeds } from '../../platform/http/api/handlers.ts';
+import { requireAccess } from '../../platform/http/api/handlers.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import { securityHeaders } from '../../platform/http/browser-security.ts';
 import { success } from '../../platform/http/envelope.ts';
 import {
-  about,
-  answers,
-  answersContent,
+  contentResponses,
   IdParams,
-  octets,
+  jsonResponses,
+  octetStreamType,
+  routeMetadata,
 } from '../../platform/http/route-schema.ts';
-import { keepOpen, lifeOf, SseStream, writeOut } from '../../platform/http/streams.ts';
+import {
+  disableIdleTimeout,
+  requestAbortSignal,
+  SseStream,
+  writeWithBackpressure,
+} from '../../platform/http/streams.ts';
 import { type LogEventView, LogLineSchema, type StateEventView } from '../api/logs.ts';
 import type { TaskView } from '../api/tasks.ts';
 import type {
   LogEvent,
   LogPosition,
-  LogWanted,
+  LogReadOptions,
   OutputEvent,
   OutputStream,
 } from '../controller/logs/log-reader.ts';
@@ -63,7 +68,7 @@ export function logRoutes(app: App, logs: LogOperations, stopping: AbortSignal):
     '/tasks/:id/logs',
     {
       schema: {
-        ...about(
+        ...routeMetadata(
           'tasks',
           'Read or follow the output of a task',
           'viewer',
@@ -72,15 +77,19 @@ export function logRoutes(app: App, logs: LogOperations, stopping: AbortSignal):
         ),
         params: IdParams,
         querystring: LogQuery,
-        response: answersContent('Server-sent events or raw bytes', 'text/event-stream', octets),
+        response: contentResponses(
+          'Server-sent events or raw bytes',
+          'text/event-stream',
+          octetStreamType,
+        ),
       },
     },
     async (request, reply) => {
-      const task = await logs.find(request.params.id, knownCaller(request.caller));
+      const task = await logs.find(request.params.id, authenticatedCaller(request.caller));
       if (request.method === 'HEAD') return reply.send();
-      const abortSignal = lifeOf(reply, stopping);
+      const abortSignal = requestAbortSignal(reply, stopping);
       const isEvents = request.headers.accept?.includes('text/event-stream') ?? false;
-      if (request.query.follow) keepOpen(request.raw);
+      if (request.query.follow) disableIdleTimeout(request.raw);
       if (isEvents) await sendEvents(logs, task, request, reply, abortSignal);
       else await sendBytes(logs, task, request, reply, abortSignal);
       return reply;
@@ -108,7 +117,7 @@ async function sendEvents(
   const events = new LogStream(sse, (changed) => logs.stateView(changed), resume);
   try {
     const view = await logs.read(
-      knownCaller(request.caller),
+      authenticatedCaller(request.caller),
       task,
       options,
       events.emit,
@@ -139,7 +148,7 @@ async function sendBytes(
   const output = new RawLog(reply, abortSignal, options.tailBytes !== null);
   if (options.follow) output.start();
   try {
-    await logs.read(knownCaller(request.caller), task, options, output.emit, abortSignal);
+    await logs.read(authenticatedCaller(request.caller), task, options, output.emit, abortSignal);
     if (abortSignal.aborted) throw new MusterError('UNAVAILABLE', 'this controller is stopping');
     output.end();
   } catch (error) {
@@ -148,7 +157,7 @@ async function sendBytes(
   }
 }
 
-function readOptionsOf(task: TaskRecord, query: Query): Omit<LogWanted, 'streams' | 'resume'> {
+function readOptionsOf(task: TaskRecord, query: Query): Omit<LogReadOptions, 'streams' | 'resume'> {
   return {
     taskId: task.id,
     attempt: query.attempt ?? null,
@@ -195,7 +204,7 @@ class RawLog {
     if (this.#next !== null && event.offsetBytes !== this.#next) throw missingBytes();
     this.#next = event.offsetBytes + event.bytes.length;
     this.start();
-    await writeOut(this.#reply.raw, event.bytes, this.#signal);
+    await writeWithBackpressure(this.#reply.raw, event.bytes, this.#signal);
   };
 
   end(): void {
@@ -216,7 +225,7 @@ class LogStream {
   readonly #sse: SseStream;
   readonly #stateView: (task: TaskRecord) => StateEventView;
   #attempt: number;
-  #chunkers: Readonly<Record<OutputStream, Utf8Pieces>>;
+  #chunkers: Readonly<Record<OutputStream, Utf8Chunker>>;
 
   constructor(
     sse: SseStream,
@@ -255,7 +264,7 @@ class LogStream {
     }
   }
 
-  async #send(stream: OutputStream, chunks: readonly Piece[]): Promise<void> {
+  async #send(stream: OutputStream, chunks: readonly EncodedLogChunk[]): Promise<void> {
     for (const encoded of chunks) {
       const view: LogEventView = { stream, attempt: this.#attempt, ...encoded };
       const { stdout, stderr } = this.#chunkers;
@@ -265,7 +274,7 @@ class LogStream {
 }
 
 function createChunkers(offsets: LogPosition['offsets'] = { stdout: 0, stderr: 0 }) {
-  return { stdout: new Utf8Pieces(offsets.stdout), stderr: new Utf8Pieces(offsets.stderr) };
+  return { stdout: new Utf8Chunker(offsets.stdout), stderr: new Utf8Chunker(offsets.stderr) };
 }
 
 /**
@@ -279,7 +288,7 @@ function positionOf(eventId: string | undefined): LogPosition | null {
 }
 
 /** A chunk of output, encoded for JSON as either text or base64. */
-export interface Piece {
+export interface EncodedLogChunk {
   /** The byte offset of the chunk in its stream. */
   readonly offset: number;
   readonly text?: string;
@@ -290,7 +299,7 @@ export interface Piece {
  * Splits a byte stream into chunks of complete UTF-8 characters, or base64 if the bytes are not
  * UTF-8. An incomplete character at the end of a chunk is buffered until the rest arrives.
  */
-export class Utf8Pieces {
+export class Utf8Chunker {
   #held: Buffer = Buffer.alloc(0);
   #heldOffset: number;
 
@@ -307,7 +316,7 @@ export class Utf8Pieces {
   /**
    * @param offset The byte offset of the chunk. A gap since the previous chunk flushes the buffer.
    */
-  push(offset: number, chunk: Buffer): Piece[] {
+  push(offset: number, chunk: Buffer): EncodedLogChunk[] {
     const chunks = offset === this.#heldOffset + this.#held.length ? [] : this.flush();
     const bytes = this.#held.length === 0 ? chunk : Buffer.concat([this.#held, chunk]);
     const start = offset - (bytes.length - chunk.length);
@@ -321,7 +330,7 @@ export class Utf8Pieces {
   }
 
   /** Returns the buffered bytes as base64. Call it when no continuation will follow. */
-  flush(): Piece[] {
+  flush(): EncodedLogChunk[] {
     if (this.#held.length === 0) return [];
     const encoded = encodeChunk(this.#heldOffset, this.#held, false);
     this.#heldOffset += this.#held.length;
@@ -330,7 +339,7 @@ export class Utf8Pieces {
   }
 }
 
-function encodeChunk(offset: number, bytes: Buffer, isText: boolean): Piece {
+function encodeChunk(offset: number, bytes: Buffer, isText: boolean): EncodedLogChunk {
   return isText
     ? { offset, text: bytes.toString('utf8') }
     : { offset, base64: bytes.toString('base64') };
@@ -392,16 +401,21 @@ export function nodeLogRoutes(app: App, logs: NodeLogOperations, stopping: Abort
     '/nodes/:id/logs',
     {
       schema: {
-        ...about('nodes', 'Read or follow the log of a node’s daemon', 'operator', logContentsNote),
+        ...routeMetadata(
+          'nodes',
+          'Read or follow the log of a node’s daemon',
+          'operator',
+          logContentsNote,
+        ),
         params: IdParams,
         querystring: NodeLogQuery,
-        response: answers(200, Type.Array(refTo(LogLineSchema))),
+        response: jsonResponses(200, Type.Array(refTo(LogLineSchema))),
       },
     },
     async (request, reply) => {
       const { caller, params, query } = request;
-      const read = (options: LogLinesWanted, reader: LogLineReader) =>
-        logs.read(knownCaller(caller), params.id, options, reader);
+      const read = (options: LogLinesQuery, reader: LogLineReader) =>
+        logs.read(authenticatedCaller(caller), params.id, options, reader);
       return await sendLog(request, reply, query, { read, stopping });
     },
   );
@@ -412,25 +426,30 @@ export function nodeLogRoutes(app: App, logs: NodeLogOperations, stopping: Abort
 
 /** The schema of the route at `ownLogPath`. */
 export const ownLogSchema = {
-  ...about('node', 'Read or follow the log of this node’s daemon', 'operator', logContentsNote),
+  ...routeMetadata(
+    'node',
+    'Read or follow the log of this node’s daemon',
+    'operator',
+    logContentsNote,
+  ),
   querystring: NodeLogQuery,
-  response: answers(200, Type.Array(refTo(LogLineSchema))),
+  response: jsonResponses(200, Type.Array(refTo(LogLineSchema))),
 };
 
 /** Sends this daemon's own log. `caller` is the authenticated caller, who must be an operator. */
 export async function sendOwnLog(
-  log: OwnLogOperations,
+  log: LocalLogOperations,
   caller: Caller,
   request: FastifyRequest<{ Querystring: Static<typeof NodeLogQuery> }>,
   { reply, stopping }: { readonly reply: FastifyReply; readonly stopping: AbortSignal },
 ) {
-  requireNeeds(caller, 'operator');
-  const read = (options: LogLinesWanted, reader: LogLineReader) => log.read(options, reader);
+  requireAccess(caller, 'operator');
+  const read = (options: LogLinesQuery, reader: LogLineReader) => log.read(options, reader);
   return await sendLog(request, reply, request.query, { read, stopping });
 }
 
 interface LogSource {
-  read(options: LogLinesWanted, reader: LogLineReader): Promise<void>;
+  read(options: LogLinesQuery, reader: LogLineReader): Promise<void>;
   readonly stopping: AbortSignal;
 }
 
@@ -441,7 +460,7 @@ async function sendLog(
   { read, stopping }: LogSource,
 ) {
   const options = { ...query, sinceMs: sinceMs ?? null };
-  const signal = lifeOf(reply, stopping);
+  const signal = requestAbortSignal(reply, stopping);
   if (!options.follow || request.method === 'HEAD') {
     const lines: LogLineView[] = [];
     await read(options, { begun: () => {}, emit: async (line) => void lines.push(line), signal });
@@ -449,7 +468,7 @@ async function sendLog(
   }
   const sse = new SseStream(reply, signal);
   const begun = () => {
-    keepOpen(request.raw);
+    disableIdleTimeout(request.raw);
     sse.open();
   };
   try {

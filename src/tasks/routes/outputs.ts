@@ -4,23 +4,23 @@
  */
 import { limits } from '../../lib/limits.ts';
 import { Count, Type } from '../../lib/schema.ts';
-import { knownCaller } from '../../platform/http/api/caller.ts';
+import { authenticatedCaller } from '../../platform/http/api/caller.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import { success } from '../../platform/http/envelope.ts';
 import {
-  about,
-  answers,
-  answersContent,
+  contentResponses,
   IdParams,
-  octets,
+  jsonResponses,
+  octetStreamType,
+  routeMetadata,
   uploadBody,
 } from '../../platform/http/route-schema.ts';
 import {
-  cutWithoutRights,
-  sendPieces,
+  abortOnPermissionLoss,
+  type ResponseChunkWriter,
+  sendChunks,
   streamingRoutes,
-  type Take,
 } from '../../platform/http/streams.ts';
 import type { GroupOperations } from '../arrays/controller/operations.ts';
 import type { FileOperations } from '../controller/files.ts';
@@ -37,37 +37,37 @@ export function outputRoutes(app: App, files: FileOperations): void {
     '/tasks/:id/outputs/*',
     {
       schema: {
-        ...about('files', 'Check whether an output file exists', 'viewer'),
+        ...routeMetadata('files', 'Check whether an output file exists', 'viewer'),
         params: OutputParams,
-        response: answersContent('The file exists; Content-Length is its size', octets),
+        response: contentResponses('The file exists; Content-Length is its size', octetStreamType),
       },
     },
     async (request, reply) => {
       const { id, '*': path } = request.params;
-      const file = await files.openOutput(knownCaller(request.caller), id, path);
+      const file = await files.openOutput(authenticatedCaller(request.caller), id, path);
       file.stream.destroy();
-      return reply.header('content-length', file.sizeBytes).type(octets).send();
+      return reply.header('content-length', file.sizeBytes).type(octetStreamType).send();
     },
   );
   app.get(
     '/tasks/:id/outputs/*',
     {
       schema: {
-        ...about('files', 'Download an output file of a task', 'viewer'),
+        ...routeMetadata('files', 'Download an output file of a task', 'viewer'),
         params: OutputParams,
-        response: answersContent('The file contents', octets),
+        response: contentResponses('The file contents', octetStreamType),
       },
     },
     async (request, reply) => {
       const { id, '*': path } = request.params;
-      const file = await files.openOutput(knownCaller(request.caller), id, path);
-      cutWithoutRights(reply);
+      const file = await files.openOutput(authenticatedCaller(request.caller), id, path);
+      abortOnPermissionLoss(reply);
       return (
         reply
           .header('content-length', file.sizeBytes)
           // Task output is untrusted, so make browsers save it instead of rendering it.
           .header('content-disposition', 'attachment')
-          .type(octets)
+          .type(octetStreamType)
           .send(file.stream)
       );
     },
@@ -96,29 +96,32 @@ const RetainedQuery = Type.Object(
 /**
  * Registers the route for files that a task retained on its node when its outputs were not stored.
  */
-export function keptRoutes(app: App, files: FileOperations, stopping: AbortSignal): void {
+export function retainedFileRoutes(app: App, files: FileOperations, stopping: AbortSignal): void {
   app.get(
     '/tasks/:id/retained-files/*',
     {
       schema: {
-        ...about('files', 'Download a file retained on a task’s node', 'owner'),
+        ...routeMetadata('files', 'Download a file retained on a task’s node', 'owner'),
         params: RetainedParams,
         querystring: RetainedQuery,
-        response: answersContent('The file contents', octets, 'application/x-tar'),
+        response: contentResponses('The file contents', octetStreamType, 'application/x-tar'),
       },
     },
     async (request, reply) => {
       const { id, '*': path } = request.params;
       const { archive: packed } = request.query;
-      const file = await files.openKept(knownCaller(request.caller), id, { path, packed });
+      const file = await files.openRetained(authenticatedCaller(request.caller), id, {
+        path,
+        packed,
+      });
       // Task output is untrusted, so make browsers save it instead of rendering it.
       const disposition = packed ? `attachment; filename="${id}.tar"` : 'attachment';
       const headers = {
         'content-length': file.sizeBytes,
-        'content-type': packed ? 'application/x-tar' : octets,
+        'content-type': packed ? 'application/x-tar' : octetStreamType,
         'content-disposition': disposition,
       };
-      return await sendPieces(
+      return await sendChunks(
         reply,
         headers,
         (write, signal) => file.read(write, signal),
@@ -135,7 +138,7 @@ export function groupArchiveRoutes(app: App, groups: GroupOperations, stopping: 
     '/groups/:id/archive',
     {
       schema: {
-        ...about(
+        ...routeMetadata(
           'tasks',
           'Download all results of a job array',
           'viewer',
@@ -143,18 +146,18 @@ export function groupArchiveRoutes(app: App, groups: GroupOperations, stopping: 
             '`MISSING.txt` lists any missing results and the reasons.',
         ),
         params: IdParams,
-        response: answersContent('The ZIP archive', type),
+        response: contentResponses('The ZIP archive', type),
       },
     },
     async (request, reply) => {
-      const archive = groups.openArchive(knownCaller(request.caller), request.params.id);
+      const archive = groups.openArchive(authenticatedCaller(request.caller), request.params.id);
       const headers = {
         'content-type': type,
         'content-disposition': `attachment; filename="${archive.name}"`,
       };
-      const read = (write: Take, signal: AbortSignal) =>
+      const read = (write: ResponseChunkWriter, signal: AbortSignal) =>
         archive.read({ take: write, life: signal });
-      return await sendPieces(reply, headers, read, stopping);
+      return await sendChunks(reply, headers, read, stopping);
     },
   );
 }
@@ -167,29 +170,32 @@ export function blobRoutes(app: App, files: FileOperations): void {
     '/blobs/:sha256',
     {
       schema: {
-        ...about('files', 'Check whether a file is stored', 'submitter or node'),
+        ...routeMetadata('files', 'Check whether a file is stored', 'submitter or node'),
         params: BlobParams,
-        response: answersContent('The file exists; Content-Length is its size', octets),
+        response: contentResponses('The file exists; Content-Length is its size', octetStreamType),
       },
     },
     async (request, reply) => {
-      const sizeBytes = await files.blobSize(knownCaller(request.caller), request.params.sha256);
-      return reply.header('content-length', sizeBytes).type(octets).send();
+      const sizeBytes = await files.blobSize(
+        authenticatedCaller(request.caller),
+        request.params.sha256,
+      );
+      return reply.header('content-length', sizeBytes).type(octetStreamType).send();
     },
   );
   app.get(
     '/blobs/:sha256',
     {
       schema: {
-        ...about('files', 'Download a file', 'operator or node'),
+        ...routeMetadata('files', 'Download a file', 'operator or node'),
         params: BlobParams,
-        response: answersContent('The file contents', octets),
+        response: contentResponses('The file contents', octetStreamType),
       },
     },
     async (request, reply) => {
       const blob = await files.openBlob(request.params.sha256);
-      cutWithoutRights(reply);
-      return reply.header('content-length', blob.sizeBytes).type(octets).send(blob.stream);
+      abortOnPermissionLoss(reply);
+      return reply.header('content-length', blob.sizeBytes).type(octetStreamType).send(blob.stream);
     },
   );
   streamingRoutes(app, (scope) => {
@@ -197,7 +203,7 @@ export function blobRoutes(app: App, files: FileOperations): void {
       '/blobs/:sha256',
       {
         schema: {
-          ...about(
+          ...routeMetadata(
             'files',
             'Upload a file',
             'submitter or node',
@@ -207,15 +213,15 @@ export function blobRoutes(app: App, files: FileOperations): void {
           querystring: Type.Object({ task: Type.Optional(Type.String({ maxLength: 64 })) }),
           body: uploadBody,
           response: {
-            ...answers(201, Type.Object({ size_bytes: Count })),
-            ...answers(200, Type.Object({ size_bytes: Count })),
+            ...jsonResponses(201, Type.Object({ size_bytes: Count })),
+            ...jsonResponses(200, Type.Object({ size_bytes: Count })),
           },
         },
       },
       async (request, reply) => {
         const content = request.raw;
         const stored = await files.storeBlob(
-          knownCaller(request.caller),
+          authenticatedCaller(request.caller),
           request.params.sha256,
           content,
           request.query.task,

@@ -189,7 +189,7 @@ test('a node that takes the name of a removed node does not own its tasks or sec
     );
   });
   assert.equal((await client.call('DELETE', '/api/v1/nodes/desk', { key: admin })).status, 200);
-  await cluster.enrolment.nodeNamesItself(old.nodeId, 'desk');
+  await cluster.enrolment.applyConfiguredName(old.nodeId, 'desk');
   await at(old, async (nodeClient) => {
     assert.doesNotMatch((await nodeClient.call('GET', path)).text, /s3cret/);
     assert.equal((await nodeClient.call('POST', `${path}/cancel`, { json: {} })).status, 403);

@@ -1,17 +1,17 @@
 /** HTTP routes that submit tasks, stream the task list and receive standard input. */
 import { limits } from '../../lib/limits.ts';
 import { Count, Type } from '../../lib/schema.ts';
-import { knownCaller } from '../../platform/http/api/caller.ts';
+import { authenticatedCaller } from '../../platform/http/api/caller.ts';
 import { closed, refTo } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import { success } from '../../platform/http/envelope.ts';
 import { lastIdOf, liveFields, sendLive } from '../../platform/http/live-stream.ts';
 import {
-  about,
-  answers,
-  answersContent,
+  contentResponses,
   IdParams,
+  jsonResponses,
   pageFields,
+  routeMetadata,
   uploadBody,
 } from '../../platform/http/route-schema.ts';
 import { streamingRoutes } from '../../platform/http/streams.ts';
@@ -49,10 +49,15 @@ export function taskRoutes(app: App, tasks: TaskOperations): void {
     '/tasks',
     {
       schema: {
-        ...about('tasks', 'Submit a task', 'submitter', 'Returns once the task is durably stored.'),
+        ...routeMetadata(
+          'tasks',
+          'Submit a task',
+          'submitter',
+          'Returns once the task is durably stored.',
+        ),
         headers: SubmitHeaders,
         body: refTo(Spec),
-        response: answers(201, refTo(Task)),
+        response: jsonResponses(201, refTo(Task)),
       },
     },
     async (request, reply) => {
@@ -60,7 +65,7 @@ export function taskRoutes(app: App, tasks: TaskOperations): void {
       const { caller, body, headers } = request;
       return success(
         request,
-        await tasks.submit(knownCaller(caller), body, headers['idempotency-key']),
+        await tasks.submit(authenticatedCaller(caller), body, headers['idempotency-key']),
       );
     },
   );
@@ -68,7 +73,7 @@ export function taskRoutes(app: App, tasks: TaskOperations): void {
     '/tasks/batch',
     {
       schema: {
-        ...about(
+        ...routeMetadata(
           'tasks',
           'Submit a batch of tasks',
           'submitter',
@@ -76,14 +81,14 @@ export function taskRoutes(app: App, tasks: TaskOperations): void {
         ),
         headers: SubmitHeaders,
         body: Batch,
-        response: answers(201, Type.Object({ ids: Type.Array(Type.String()) })),
+        response: jsonResponses(201, Type.Object({ ids: Type.Array(Type.String()) })),
       },
     },
     async (request, reply) => {
       reply.statusCode = 201;
       const { caller, body, headers } = request;
       const ids = await tasks.submitBatch(
-        knownCaller(caller),
+        authenticatedCaller(caller),
         body.tasks,
         headers['idempotency-key'],
       );
@@ -99,7 +104,7 @@ export function taskStream(app: App, live: LiveTaskOperations, stopping: AbortSi
     '/stream/tasks',
     {
       schema: {
-        ...about(
+        ...routeMetadata(
           'tasks',
           'Stream one page of the task list, newest first',
           'viewer',
@@ -107,7 +112,7 @@ export function taskStream(app: App, live: LiveTaskOperations, stopping: AbortSi
             'tables, then `task_update`. For the events of all tasks, use `/stream/events`.',
         ),
         querystring: FollowQuery,
-        response: answersContent('Server-sent events', 'text/event-stream'),
+        response: contentResponses('Server-sent events', 'text/event-stream'),
       },
     },
     async (request, reply) => {
@@ -118,7 +123,13 @@ export function taskStream(app: App, live: LiveTaskOperations, stopping: AbortSi
         page: { offset: (page - 1) * size, limit: size },
       };
       return await sendLive({ request, reply, stopping, framesMax }, (follower, signal) =>
-        live.follow(knownCaller(request.caller), selection, lastIdOf(request), follower, signal),
+        live.follow(
+          authenticatedCaller(request.caller),
+          selection,
+          lastIdOf(request),
+          follower,
+          signal,
+        ),
       );
     },
   );
@@ -130,11 +141,11 @@ function retryRoute(app: App, tasks: TaskOperations): void {
     {
       config: { takesNoBody: true },
       schema: {
-        ...about('tasks', 'Submit a new task with the same spec', 'owner'),
+        ...routeMetadata('tasks', 'Submit a new task with the same spec', 'owner'),
         params: IdParams,
         headers: SubmitHeaders,
         body: Type.Object({}, closed),
-        response: answers(201, refTo(Task)),
+        response: jsonResponses(201, refTo(Task)),
       },
     },
     async (request, reply) => {
@@ -142,7 +153,7 @@ function retryRoute(app: App, tasks: TaskOperations): void {
       const { caller, params, headers } = request;
       return success(
         request,
-        await tasks.retry(knownCaller(caller), params.id, headers['idempotency-key']),
+        await tasks.retry(authenticatedCaller(caller), params.id, headers['idempotency-key']),
       );
     },
   );
@@ -154,7 +165,7 @@ export function stdinRoutes(app: App, files: FileOperations): void {
       '/tasks/:id/stdin',
       {
         schema: {
-          ...about(
+          ...routeMetadata(
             'files',
             "Send a task's standard input",
             'owner',
@@ -163,14 +174,14 @@ export function stdinRoutes(app: App, files: FileOperations): void {
           ),
           params: IdParams,
           body: uploadBody,
-          response: answers(200, Type.Object({ size_bytes: Count })),
+          response: jsonResponses(200, Type.Object({ size_bytes: Count })),
         },
       },
       async (request) => {
         const { id } = request.params;
         const content = request.raw;
         return success(request, {
-          size_bytes: await files.writeStdin(knownCaller(request.caller), id, content),
+          size_bytes: await files.writeStdin(authenticatedCaller(request.caller), id, content),
         });
       },
     );

@@ -2,15 +2,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
-import { type Piece, Utf8Pieces } from './logs.ts';
+import { type EncodedLogChunk, Utf8Chunker } from './logs.ts';
 
-function bytesOf({ text, base64 }: Piece): Buffer {
+function bytesOf({ text, base64 }: EncodedLogChunk): Buffer {
   return text === undefined ? Buffer.from(base64 ?? '', 'base64') : Buffer.from(text);
 }
 
 /** Splits the bytes at the given positions and pushes each part. */
-function pushInParts(bytes: Buffer, cuts: readonly number[]): Piece[] {
-  const chunks = new Utf8Pieces();
+function pushInParts(bytes: Buffer, cuts: readonly number[]): EncodedLogChunk[] {
+  const chunks = new Utf8Chunker();
   const offsets = [...cuts.map((cut) => cut % (bytes.length + 1)), 0, bytes.length].toSorted(
     (a, b) => a - b,
   );
@@ -56,7 +56,7 @@ test('valid UTF-8 is returned as text wherever it is split', () => {
 });
 
 test('a gap flushes the buffered bytes as base64', () => {
-  const chunks = new Utf8Pieces();
+  const chunks = new Utf8Chunker();
   assert.deepEqual(chunks.push(0, Buffer.from([0x61, 0xe2, 0x82])), [{ offset: 0, text: 'a' }]);
   assert.equal(chunks.offset, 1);
   assert.deepEqual(chunks.push(100, Buffer.from('b')), [

@@ -1,7 +1,7 @@
 /** API schema and endpoints for schedules (recurring tasks). */
 import { Count, nullable, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
-  changesOf,
+  actionEndpointsFor,
   defineEndpoints,
   endpoint,
   Id,
@@ -47,7 +47,7 @@ export const Schedule = namedObject('Schedule', {
 });
 export type ScheduleView = Wire<typeof Schedule>;
 
-const change = changesOf('schedule', refTo(Schedule));
+const change = actionEndpointsFor('schedule', refTo(Schedule));
 
 export const schedules = defineEndpoints('tasks', {
   list: listEndpoint({

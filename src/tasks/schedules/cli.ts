@@ -4,7 +4,7 @@ import { type Cli, listing } from '../../cli/cli.ts';
 import { viewOf } from '../../cli/render/column.ts';
 import { commandText, shellWords } from '../../lib/command-text.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { tell } from '../cli/notices.ts';
+import { printStatus } from '../cli/notices.ts';
 import type { RunOptions } from '../cli/spec.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import type { ScheduleView } from './api.ts';
@@ -22,7 +22,7 @@ export async function createSchedule(cli: Cli, spec: TaskSpec, options: RunOptio
   if (cli.format === 'table') await cli.out.write(`${schedule.id}\n`);
   else await cli.showOne(scheduleView, schedule);
   const next = schedule.next_at === null ? 'never' : localTime(schedule.next_at, schedule.zone);
-  tell(cli, `muster: first run: ${next} (${schedule.zone})`);
+  printStatus(cli, `muster: first run: ${next} (${schedule.zone})`);
 }
 
 /**

@@ -5,9 +5,9 @@ import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
-import { type KnownCaller, requireRole } from '../../platform/http/api/caller.ts';
+import { type AuthenticatedCaller, requireRole } from '../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
-import { noSuch, refuseTooMany } from '../../platform/store/controller/collection.ts';
+import { checkOwnerQuota, noSuch } from '../../platform/store/controller/collection.ts';
 import type { Queue } from '../controller/queue.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
 import type { TaskSpec } from '../model/spec.ts';
@@ -34,12 +34,12 @@ export function scheduleOperations(deps: {
   readonly schedules: Schedules;
   readonly tasks: TaskOperations;
   readonly clock: Clock;
-  readonly queue: Pick<Queue, 'refuseImpossible' | 'refuseFull' | 'decided'>;
+  readonly queue: Pick<Queue, 'checkSatisfiable' | 'checkCapacity' | 'decided'>;
 }): Operations<typeof scheduleEndpoints, Call> {
   const { schedules, tasks, clock, queue } = deps;
   const view = (schedule: ScheduleRecord) =>
     viewOf(schedule, schedules.progressOf(schedule), clock.wallNow());
-  const findForUpdate = (caller: KnownCaller, id: string): ScheduleRecord => {
+  const findForUpdate = (caller: AuthenticatedCaller, id: string): ScheduleRecord => {
     const named = schedules.all.filter(({ spec }) => spec.name === id);
     const own = named.findLast((schedule) => tasks.isOwner(caller, schedule));
     const schedule = schedules.find(id.toLowerCase()) ?? own ?? named.at(-1);
@@ -68,9 +68,9 @@ export function scheduleOperations(deps: {
       const once = (['after', 'start_at', 'stdin'] as const).find((field) => spec[field]);
       if (once !== undefined) throw onlyOnce(once);
       await tasks.check(spec);
-      tasks.refuseForeign(caller, spec);
-      queue.refuseImpossible(spec);
-      refuseTooMany('schedules', schedules.all, caller.principal.actor, limits.schedulesMax);
+      tasks.checkSpecAccess(caller, spec);
+      queue.checkSatisfiable(spec);
+      checkOwnerQuota('schedules', schedules.all, caller.principal.actor, limits.schedulesMax);
       const state = { overlap, missed, isPaused: false };
       const definition = { owner: caller.principal.actor, createdAt, spec, cron, zone, ...state };
       return view(await schedules.add(definition, commit));
@@ -80,7 +80,7 @@ export function scheduleOperations(deps: {
     run: async ({ id }, { caller, commit }) => {
       const schedule = findForUpdate(caller, id);
       tasks.checkLinks(caller, schedule.spec);
-      queue.refuseFull(schedule.owner, schedule.spec);
+      queue.checkCapacity(schedule.owner, schedule.spec);
       await schedules.runNow(schedule, commit);
       // Wait for the tick, so that the response has the id of the new task for the caller to
       // follow.

@@ -10,7 +10,7 @@ import {
   type Step,
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
-import type { ReconcileResult, Reconciler, WhatChanged } from '../controller/reconciler.ts';
+import type { ReconcileChanges, ReconcileResult, Reconciler } from '../controller/reconciler.ts';
 import type { Dispatcher } from '../model/scheduler/dispatcher.ts';
 import type { Batch } from '../model/scheduler/outbox.ts';
 import { isTerminal } from '../model/states.ts';
@@ -72,7 +72,7 @@ export class Schedules implements Reconciler {
     const id = `s${number}`;
     const added = { ...schedule, id };
     const steps = [this.#numbers.put(lastNumber, number), this.#schedules.put(id, added)];
-    await this.#change(commit.saying({ subject: id }), steps);
+    await this.#change(commit.withAuditFields({ subject: id }), steps);
     return added;
   }
 
@@ -111,7 +111,7 @@ export class Schedules implements Reconciler {
     return this.#clock.now() + Math.min(leftMs, pollMsMax);
   }
 
-  reconcile(at: Moment, tasks: Dispatcher, { places }: WhatChanged): ReconcileResult {
+  reconcile(at: Moment, tasks: Dispatcher, { places }: ReconcileChanges): ReconcileResult {
     const result: ReconcileResult = { start: [], stop: [], steps: [] };
     // Due times computed while the clock was ahead may be wrong, including those from before a
     // restart.
@@ -154,7 +154,7 @@ export class Schedules implements Reconciler {
   }
 
   /** Records the state of each schedule's latest run, in the commit that stores the task. */
-  counted(_at: Moment, { inserts, updates }: Batch): readonly Step[] {
+  stepsForBatch(_at: Moment, { inserts, updates }: Batch): readonly Step[] {
     if (this.#schedules.size === 0) return [];
     return [...inserts, ...updates].flatMap(({ id: taskId, group, state }) => {
       const schedule = group && this.find(group.id);

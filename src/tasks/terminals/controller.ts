@@ -11,25 +11,25 @@ import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Channel } from '../../lib/ports/network.ts';
 import {
+  type AuthenticatedCaller,
   type Caller,
-  type KnownCaller,
   requireNode,
   requireRole,
 } from '../../platform/http/api/caller.ts';
 import type { AuditLine } from '../../platform/http/api/endpoint.ts';
 import { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
-import type { Calls, Links } from '../../platform/link/controller/links.ts';
+import type { Links, NodeCallbacks } from '../../platform/link/controller/links.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { Queue } from '../controller/queue.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
 import { isTerminal } from '../model/states.ts';
 import { errorControl, parseControl, type TerminalEnd } from './model/control.ts';
 
-export type TerminalAsked = Omit<DataOf<'terminal_request'>, 'terminal_id'>;
+export type TerminalRequestData = Omit<DataOf<'terminal_request'>, 'terminal_id'>;
 
 /** Relays terminals between this controller's clients and the nodes. */
 export class Terminals {
-  readonly #calls: Calls<Channel>;
+  readonly #calls: NodeCallbacks<Channel>;
   readonly #clock: Clock;
   #count = 0;
 
@@ -42,7 +42,7 @@ export class Terminals {
    * Connects a client to a terminal on the node until either side closes. Rejects with UNAVAILABLE
    * (the node is not connected or does not call back) or RESOURCE_EXHAUSTED.
    */
-  async connect(nodeId: string, params: TerminalAsked, client: Channel): Promise<BridgeEnd> {
+  async connect(nodeId: string, params: TerminalRequestData, client: Channel): Promise<BridgeEnd> {
     if (this.#count >= limits.terminalsMax) throw tooManyTerminals();
     this.#count += 1;
     try {
@@ -63,7 +63,7 @@ export class Terminals {
     if (!this.#calls.deliver(terminalId, nodeId, channel)) channel.close();
   }
 
-  async #call(nodeId: string, params: TerminalAsked, client: Channel): Promise<Channel> {
+  async #call(nodeId: string, params: TerminalRequestData, client: Channel): Promise<Channel> {
     const disconnected = new AbortController();
     void client.closed.then(() => disconnected.abort());
     const buildRequest = (id: string) =>
@@ -80,7 +80,7 @@ function tooManyTerminals(): MusterError {
 }
 
 /** A client's request to open a terminal. */
-export interface TerminalWanted {
+export interface OpenTerminalOptions {
   readonly target:
     | { readonly kind: 'node'; readonly node: string }
     | { readonly kind: 'task'; readonly task: string };
@@ -123,20 +123,20 @@ export class TerminalOperations {
    * Checks the caller's role before the WebSocket upgrade, and audits a denial. Rejects with
    * UNAUTHENTICATED or PERMISSION_DENIED.
    */
-  async authorise(caller: Caller, options: TerminalWanted): Promise<void> {
+  async authorise(caller: Caller, options: OpenTerminalOptions): Promise<void> {
     const { target } = options;
     const change = changeOf('terminal.open', options, subjectOf(target));
     await this.#deps.audit.require(caller, requiredRoles[target.kind], change);
   }
 
   /** Records in the audit log that the API server rejected the request. */
-  async refused(caller: Caller, options: TerminalWanted): Promise<void> {
+  async refused(caller: Caller, options: OpenTerminalOptions): Promise<void> {
     const change = changeOf('terminal.open', options, subjectOf(options.target));
     await this.#deps.audit.denied(caller, change);
   }
 
   /** Relays the terminal until it ends. Errors are sent to the client over the channel. */
-  async run(caller: Caller, options: TerminalWanted, client: Channel): Promise<void> {
+  async run(caller: Caller, options: OpenTerminalOptions, client: Channel): Promise<void> {
     const { audit } = this.#deps;
     const role = requiredRoles[options.target.kind];
     const change = changeOf('terminal.open', options, subjectOf(options.target));
@@ -150,8 +150,8 @@ export class TerminalOperations {
         ...(await this.#find(authenticated, options)),
       }));
       const connect = () => this.#deps.terminals.connect(nodeId, params, client);
-      const { last, elapsedMs } = await this.#quota.during(known, () =>
-        this.#quotaPerNode.during(known, connect, nodeId),
+      const { last, elapsedMs } = await this.#quota.withSlot(known, () =>
+        this.#quotaPerNode.withSlot(known, connect, nodeId),
       );
       const outcome = last?.type === 'error' ? `${last.error_code}: ${last.message}` : 'closed';
       const details = `${outcome}, after ${formatDuration(Math.round(elapsedMs / 1000) * 1000)}`;
@@ -177,15 +177,18 @@ export class TerminalOperations {
   }
 
   async #find(
-    caller: KnownCaller,
-    { target, command, columns, rows }: TerminalWanted,
-  ): Promise<{ readonly nodeId: string; readonly asked: TerminalAsked }> {
+    caller: AuthenticatedCaller,
+    { target, command, columns, rows }: OpenTerminalOptions,
+  ): Promise<{ readonly nodeId: string; readonly asked: TerminalRequestData }> {
     const { principal, source } = caller;
     const common = { command: [...command], columns, rows, actor: principal.actor, source };
     if (target.kind === 'node') {
       return { nodeId: findNode(this.#deps.queue, target.node).id, asked: common };
     }
-    const { id, attempt, nodeId, state } = await this.#deps.tasks.findToHandle(caller, target.task);
+    const { id, attempt, nodeId, state } = await this.#deps.tasks.findAuthorised(
+      caller,
+      target.task,
+    );
     if (nodeId === null || state !== 'running') {
       throw new MusterError('CONFLICT', `cannot open a terminal: the task is ${state}`, {
         suggestion: isTerminal(state) ? `see: muster logs ${id}` : `see: muster why ${id}`,
@@ -195,11 +198,11 @@ export class TerminalOperations {
   }
 }
 
-function subjectOf(target: TerminalWanted['target']): string {
+function subjectOf(target: OpenTerminalOptions['target']): string {
   return target.kind === 'node' ? `node ${target.node}` : `task ${target.task}`;
 }
 
-function changeOf(action: string, { command }: TerminalWanted, subject: string): AuditLine {
+function changeOf(action: string, { command }: OpenTerminalOptions, subject: string): AuditLine {
   const details = command.length === 0 ? 'a shell' : command.join(' ').slice(0, 200);
   return { action, subject, details };
 }
@@ -280,7 +283,7 @@ interface ConnectionOperationsDeps {
 /** Forwards client connections to the ports of tasks, over channels that the nodes open. */
 export class ConnectionOperations {
   readonly #deps: ConnectionOperationsDeps;
-  readonly #calls: Calls<Channel>;
+  readonly #calls: NodeCallbacks<Channel>;
   readonly #quota = new CallerQuota(limits.connectionsMax);
 
   constructor(deps: ConnectionOperationsDeps) {
@@ -302,7 +305,7 @@ export class ConnectionOperations {
         'submitter',
         { action: 'task.connect', subject: id },
         async (_commit, known) => {
-          const task = await this.#deps.tasks.findToHandle(known, id);
+          const task = await this.#deps.tasks.findAuthorised(known, id);
           if (task.nodeId === null || task.state !== 'running') throw notRunning(task.state);
           const names = Object.keys(task.spec.ports ?? {});
           const name = port ?? names[0];
@@ -311,7 +314,7 @@ export class ConnectionOperations {
           return { nodeId: task.nodeId, data: { task_id: taskId, attempt, port: name } };
         },
       );
-      await this.#quota.during(caller, async () => {
+      await this.#quota.withSlot(caller, async () => {
         const disconnected = new AbortController();
         void client.closed.then(() => disconnected.abort());
         const buildRequest = (callId: string) =>

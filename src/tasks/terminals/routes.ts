@@ -6,10 +6,14 @@ import type { ChannelAcceptor } from '../../lib/ports/network.ts';
 import { optional, type Static, Type } from '../../lib/schema.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';
-import { requireOwnPage } from '../../platform/http/browser-security.ts';
-import { about, IdParams, switchesProtocols } from '../../platform/http/route-schema.ts';
+import { requireSameOriginForAnyMethod } from '../../platform/http/browser-security.ts';
+import { IdParams, routeMetadata, switchesProtocols } from '../../platform/http/route-schema.ts';
 import { acceptChannel } from '../../platform/http/upgrade.ts';
-import type { ConnectionOperations, TerminalOperations, TerminalWanted } from './controller.ts';
+import type {
+  ConnectionOperations,
+  OpenTerminalOptions,
+  TerminalOperations,
+} from './controller.ts';
 
 const length = (description: string, initial: number) =>
   Type.Integer({ minimum: 1, maximum: limits.terminalLengthMax, default: initial, description });
@@ -55,7 +59,7 @@ function attachRoute(app: App, { operations, channels, stopping }: TerminalRoute
     {
       config: { checksRole: true },
       schema: {
-        ...about(
+        ...routeMetadata(
           'terminals',
           'Open a terminal in a running attempt, or on a node',
           'owner',
@@ -83,12 +87,12 @@ function attachRoute(app: App, { operations, channels, stopping }: TerminalRoute
  */
 async function rejectCrossSite(
   { caller, raw }: FastifyRequest,
-  requested: TerminalWanted,
+  requested: OpenTerminalOptions,
   terminals: TerminalOperations,
 ): Promise<void> {
   if (caller.principal?.kind !== 'session' && raw.headers.origin === undefined) return;
   try {
-    requireOwnPage(raw);
+    requireSameOriginForAnyMethod(raw);
   } catch (error) {
     await terminals.refused(caller, requested);
     throw error;
@@ -101,7 +105,7 @@ function terminalOptionsOf({
   command,
   columns,
   rows,
-}: Static<typeof AttachQuery>): TerminalWanted {
+}: Static<typeof AttachQuery>): OpenTerminalOptions {
   const common = { command: command === undefined ? [] : parseArgv(command), columns, rows };
   if (task !== undefined && node === undefined)
     return { ...common, target: { kind: 'task', task } };
@@ -154,7 +158,7 @@ export function connectionRoutes(app: App, deps: ConnectionRoutesDeps): void {
     '/api/v1/tasks/:id/connect',
     {
       schema: {
-        ...about(
+        ...routeMetadata(
           'tasks',
           'Open a connection to a port of a running task',
           'owner',
@@ -170,7 +174,7 @@ export function connectionRoutes(app: App, deps: ConnectionRoutesDeps): void {
       const { caller, raw, params, query } = request;
       // Prevent cross-site WebSocket hijacking: any page can open one with this site's cookies.
       if (caller.principal?.kind === 'session' || raw.headers.origin !== undefined) {
-        requireOwnPage(raw);
+        requireSameOriginForAnyMethod(raw);
       }
       const channel = await acceptChannel(channels, request, reply, stopping);
       await connections.run(caller, params.id, query.port, channel);
@@ -190,7 +194,7 @@ function deliveryRoute(
     `/internal/${what}s/:id`,
     {
       schema: {
-        ...about('internal', `Deliver a ${what} that the controller requested`, 'node'),
+        ...routeMetadata('internal', `Deliver a ${what} that the controller requested`, 'node'),
         params: IdParams,
         response: switchesProtocols,
       },

@@ -182,7 +182,7 @@ export class TestCluster {
     this.commit();
   }
 
-  say(nodeId: string, draft: OutgoingMessage, session = this.#session(nodeId)): void {
+  receiveFrom(nodeId: string, draft: OutgoingMessage, session = this.#session(nodeId)): void {
     this.handle({ type: 'message', nodeId, session, message: message(draft) });
     this.commit();
   }
@@ -190,7 +190,7 @@ export class TestCluster {
   heartbeat(nodeId: string, status: 'online' | 'stopping' = 'online', diskBytes?: number): void {
     const system_metrics = diskBytes === undefined ? {} : { disk_free_bytes: diskBytes };
     const data = { system_metrics, status, active_tasks: 0, last_activity: null };
-    this.say(nodeId, { message_type: 'heartbeat', data });
+    this.receiveFrom(nodeId, { message_type: 'heartbeat', data });
   }
 
   submit(spec: Partial<TaskSpec> = {}): string {
@@ -215,17 +215,17 @@ export class TestCluster {
   /** Reports from the task's node that the current attempt has started. */
   start(taskId: string): void {
     const data = { ...this.#ref(taskId), started_at: 0 };
-    this.say(this.task(taskId).nodeId ?? '', { message_type: 'task_progress', data });
+    this.receiveFrom(this.task(taskId).nodeId ?? '', { message_type: 'task_progress', data });
   }
 
   accept(taskId: string): void {
     const data = this.#ref(taskId);
-    this.say(this.task(taskId).nodeId ?? '', { message_type: 'task_accepted', data });
+    this.receiveFrom(this.task(taskId).nodeId ?? '', { message_type: 'task_accepted', data });
   }
 
   reject(taskId: string, reason = 'no'): void {
     const data = { ...this.#ref(taskId), reason };
-    this.say(this.task(taskId).nodeId ?? '', { message_type: 'task_rejected', data });
+    this.receiveFrom(this.task(taskId).nodeId ?? '', { message_type: 'task_rejected', data });
   }
 
   end(
@@ -235,7 +235,11 @@ export class TestCluster {
   ): void {
     const data = { ...this.#ref(taskId), status, execution_time: 0.01, result };
     const message_id = `${taskId}/${data.attempt}/result`;
-    this.say(this.task(taskId).nodeId ?? '', { message_type: 'task_result', message_id, data });
+    this.receiveFrom(this.task(taskId).nodeId ?? '', {
+      message_type: 'task_result',
+      message_id,
+      data,
+    });
   }
 
   /** Returns the task as it was last stored. */

@@ -2,10 +2,10 @@
 import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
 import type { Assignment } from '../model/assignment.ts';
 import {
+  type CurrentLending,
   Executor,
   type ExecutorCommand,
   type ExecutorInput,
-  type LentNow,
 } from '../model/executor.ts';
 import type { AttemptOutcome } from '../model/outcome.ts';
 import { assignDraft, cancelDraft, type Signal } from '../model/scheduler/outbox.ts';
@@ -77,7 +77,11 @@ export class TestWorker {
   }
 
   /** Changes the lending state. A `closedBecause` of null opens lending. */
-  lend(closedBecause: string | null, whenClosed: LentNow['whenClosed'] = 'finish', cpus = 4): void {
+  lend(
+    closedBecause: string | null,
+    whenClosed: CurrentLending['whenClosed'] = 'finish',
+    cpus = 4,
+  ): void {
     const capacity = { milliCpus: cpus * 1000, memoryBytes: 2 ** 32 };
     this.handle({ type: 'lent', lent: { capacity, closedBecause, whenClosed } });
   }

@@ -7,9 +7,9 @@ import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { CommandLine, CommandStream } from '../../lib/ports/process.ts';
-import type { KnownCaller } from '../../platform/http/api/caller.ts';
+import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 
-export interface CommandWanted {
+export interface CommandLineRequest {
   readonly argv: readonly string[];
   readonly columns: number | null;
 }
@@ -47,8 +47,8 @@ export class CommandOperations {
    * @throws RESOURCE_EXHAUSTED if the concurrency or output limit is exceeded.
    */
   async run(
-    { principal: { actor } }: KnownCaller,
-    { argv, columns }: CommandWanted,
+    { principal: { actor } }: AuthenticatedCaller,
+    { argv, columns }: CommandLineRequest,
     run: CommandRun,
   ): Promise<number> {
     const callerCount = this.#running.get(actor) ?? 0;

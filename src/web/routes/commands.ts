@@ -3,13 +3,13 @@
  */
 import { limits } from '../../lib/limits.ts';
 import { Type } from '../../lib/schema.ts';
-import { knownCaller } from '../../platform/http/api/caller.ts';
+import { authenticatedCaller } from '../../platform/http/api/caller.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';
-import { innerConnections } from '../../platform/http/authenticate.ts';
+import { inProcessConnector } from '../../platform/http/authenticate.ts';
 import { success } from '../../platform/http/envelope.ts';
-import { about, answers } from '../../platform/http/route-schema.ts';
-import { clientLife, keepOpen, SseStream } from '../../platform/http/streams.ts';
+import { jsonResponses, routeMetadata } from '../../platform/http/route-schema.ts';
+import { clientClosedSignal, disableIdleTimeout, SseStream } from '../../platform/http/streams.ts';
 import type { CommandOperations } from '../controller/commands.ts';
 
 const CommandBody = Type.Object(
@@ -37,12 +37,12 @@ const CommandResult = Type.Object({
 
 /** Registers `POST /command`. */
 export function commandRoutes(app: App, commands: CommandOperations, stopping: AbortSignal): void {
-  const connectAs = innerConnections(app);
+  const connectAs = inProcessConnector(app);
   app.post(
     '/command',
     {
       schema: {
-        ...about(
+        ...routeMetadata(
           'commands',
           'Run a muster CLI command',
           'viewer',
@@ -51,21 +51,21 @@ export function commandRoutes(app: App, commands: CommandOperations, stopping: A
             'event. Disconnecting interrupts the command, like Ctrl-C.',
         ),
         body: CommandBody,
-        response: answers(200, CommandResult),
+        response: jsonResponses(200, CommandResult),
       },
     },
     async (request, reply) => {
       const { caller, body } = request;
-      const disconnected = clientLife(reply);
+      const disconnected = clientClosedSignal(reply);
       const invocation = { argv: body.argv, columns: body.columns ?? null };
       const common = { connect: () => connectAs(caller), signal: disconnected, stopping };
       if (request.headers.accept?.includes('text/event-stream')) {
         const sse = new SseStream(reply, disconnected);
-        keepOpen(request.raw);
+        disableIdleTimeout(request.raw);
         const print = (stream: string, text: string) => sse.send('output', { stream, text });
         const begun = () => sse.open();
         try {
-          const exitCode = await commands.run(knownCaller(caller), invocation, {
+          const exitCode = await commands.run(authenticatedCaller(caller), invocation, {
             ...common,
             begun,
             print,
@@ -79,7 +79,7 @@ export function commandRoutes(app: App, commands: CommandOperations, stopping: A
         return reply;
       }
       const printed = { stdout: '', stderr: '' };
-      const exitCode = await commands.run(knownCaller(caller), invocation, {
+      const exitCode = await commands.run(authenticatedCaller(caller), invocation, {
         ...common,
         print: async (stream, text) => {
           printed[stream] += text;

@@ -1,14 +1,14 @@
 /** Server-rendered pages: the API reference at `/docs`, and the style sheet of all such pages. */
 import type { App } from '../../platform/http/app-types.ts';
 import { pageHeaders } from '../../platform/http/browser-security.ts';
-import type { ShowError } from '../../platform/http/error-handler.ts';
+import type { ErrorSender } from '../../platform/http/error-handler.ts';
 import { errorPage, type Html, html, page } from '../../platform/http/page.ts';
 
 const hide = true;
 const assetHeaders = { 'cache-control': 'public, max-age=300' };
 
 /** Sends an error as an HTML page, for the routes that browsers open. */
-export const showErrorPage: ShowError = (reply, error, { raw }) =>
+export const sendErrorPage: ErrorSender = (reply, error, { raw }) =>
   void reply.headers(pageHeaders).send(errorPage(error, raw.url ?? '/'));
 
 /** Registers `/docs` and the style sheet. */

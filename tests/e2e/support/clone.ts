@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { chmod, cp, mkdir, writeFile } from 'node:fs/promises';
 import { delimiter, join } from 'node:path';
-import { type Ended, execute, personalEnvironment } from './execute.ts';
+import { type Ended, execute, userEnvironment } from './execute.ts';
 
 const root = join(import.meta.dirname, '..', '..', '..');
 
@@ -31,6 +31,6 @@ export async function cloneMuster(directory: string): Promise<Ended> {
   await mkdir(binDirectory);
   await writeFile(join(binDirectory, 'npm'), npm);
   await chmod(join(binDirectory, 'npm'), 0o755);
-  const PATH = [binDirectory, personalEnvironment()['PATH']].join(delimiter);
+  const PATH = [binDirectory, userEnvironment()['PATH']].join(delimiter);
   return await execute('./muster', ['--version'], { cwd: directory, env: { PATH } });
 }

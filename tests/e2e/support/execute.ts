@@ -17,7 +17,7 @@ export interface Ended {
 
 export interface ExecuteOptions {
   readonly cwd?: string;
-  /** Variables to add to `personalEnvironment()`. */
+  /** Variables to add to `userEnvironment()`. */
   readonly env?: Readonly<Record<string, string>>;
   /** Data for stdin. If absent, stdin is /dev/null. */
   readonly stdin?: string | Buffer;
@@ -38,7 +38,7 @@ export class Running {
     const { cwd, env = {}, stdin, keepStdinOpen = false, isLasting = false } = options;
     this.child = spawn(program, args, {
       detached: true,
-      env: { ...personalEnvironment(), ...env },
+      env: { ...userEnvironment(), ...env },
       stdio: [stdin === undefined ? 'ignore' : 'pipe', 'pipe', 'pipe'],
       ...(cwd === undefined ? {} : { cwd }),
     });
@@ -111,7 +111,7 @@ export function execute(
  * Returns a typical user's environment, without npm, Node.js and Muster variables. The runtime
  * settings in `longRunningEnvironment` apply unless the environment overrides them.
  */
-export function personalEnvironment(): NodeJS.ProcessEnv {
+export function userEnvironment(): NodeJS.ProcessEnv {
   const inherited = Object.entries(process.env).filter(
     ([name]) => !/^(npm|NODE|MUSTER)_/.test(name),
   );

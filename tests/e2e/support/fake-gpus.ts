@@ -54,8 +54,8 @@ export class FakeGpus {
     await writeFile(join(directory, 'nvidia-smi'), nvidiaSmi);
     await chmod(join(directory, 'nvidia-smi'), 0o755);
     const gpus = new FakeGpus(directory);
-    await gpus.show(['3090', '1070']);
-    await gpus.runs([]);
+    await gpus.setGpus(['3090', '1070']);
+    await gpus.setProcesses([]);
     await machine.expect('sh', '-c', devices, 'sh', join(machine.directory, 'dev'));
     return gpus;
   }
@@ -66,7 +66,7 @@ export class FakeGpus {
   }
 
   /** Sets which GPUs are present, and the free memory of the first one. */
-  async show(cards: readonly ('3090' | '1070')[], freeMebibytes = 23_200): Promise<void> {
+  async setGpus(cards: readonly ('3090' | '1070')[], freeMebibytes = 23_200): Promise<void> {
     const used = 24_576 - freeMebibytes;
     const lines = {
       '3090': gpuLine(0, rtx3090, 'GeForce RTX 3090', `24576, ${used}, ${freeMebibytes}`, '8.6'),
@@ -76,7 +76,7 @@ export class FakeGpus {
   }
 
   /** Sets the processes that run on the first GPU. Each uses 900 MiB. */
-  async runs(pids: readonly number[]): Promise<void> {
+  async setProcesses(pids: readonly number[]): Promise<void> {
     const lines = pids.map((pid) => `${rtx3090}, ${pid}, 900\n`);
     await writeFile(join(this.#directory, 'processes'), lines.join(''));
   }

@@ -72,7 +72,7 @@ export class Lan {
     await this.#fault('add', this.#across(partition));
   }
 
-  async reunite(partition: readonly Machine[]): Promise<void> {
+  async healSeparation(partition: readonly Machine[]): Promise<void> {
     await this.#fault('delete', this.#across(partition));
   }
 

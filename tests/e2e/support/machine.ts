@@ -6,7 +6,7 @@ import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { until } from '../../support/until.ts';
-import { type Ended, type ExecuteOptions, personalEnvironment, Running } from './execute.ts';
+import { type Ended, type ExecuteOptions, Running, userEnvironment } from './execute.ts';
 
 /** Init process of a machine. It adopts and reaps orphaned processes. */
 const firstProcess = `
@@ -58,7 +58,7 @@ export class Machine {
       'setpriv',
       ['--pdeathsig', 'KILL', ...isolate, ...namespaces, ...first],
       {
-        env: personalEnvironment(),
+        env: userEnvironment(),
         stdio: ['ignore', 'pipe', 'pipe'],
       },
     );

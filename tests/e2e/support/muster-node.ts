@@ -14,13 +14,13 @@ import type { DaemonReport } from '../../../src/daemon/model/start-report.ts';
 import { nodeSocketPath } from '../../../src/lib/data-directory.ts';
 import { fromErrorData } from '../../../src/lib/errors.ts';
 import type { TaskView } from '../../../src/tasks/api/tasks.ts';
-import { onlyAsks, typeHere } from '../../support/command-line.ts';
-import { musterProgram } from '../../support/muster-program.ts';
+import { canRunInProcess, runCliInProcess } from '../../support/command-line.ts';
+import { musterCommand } from '../../support/muster-program.ts';
 import { until } from '../../support/until.ts';
-import { type Ended, type ExecuteOptions, personalEnvironment, type Running } from './execute.ts';
+import { type Ended, type ExecuteOptions, type Running, userEnvironment } from './execute.ts';
 import { type Machine, untilChildOf } from './machine.ts';
 
-const [program, ...entry] = musterProgram;
+const [program, ...entry] = musterCommand;
 const readyFd = 3;
 /**
  * Saves an extra process per node and skips the container engine probes. Tests that need these
@@ -76,7 +76,7 @@ export class MusterNode {
       ...this.machine.command(program, [...entry, '__daemon', ...joining, ...args]),
       {
         env: {
-          ...personalEnvironment(),
+          ...userEnvironment(),
           MUSTER_HOME: this.home,
           MUSTER_READY_FD: String(readyFd),
           ...lightweightEnv,
@@ -160,7 +160,7 @@ export class MusterNode {
   /** Starts a CLI command in a terminal, so that it can prompt. All its output goes to `stdout`. */
   startAtTerminal(args: readonly string[]): Running {
     const env = { ...lightweightEnv, MUSTER_HOME: this.home, TERM: 'dumb' };
-    const line = [...musterProgram, ...args].join(' ');
+    const line = [...musterCommand, ...args].join(' ');
     const options = { env, stdin: '', keepStdinOpen: true };
     return this.machine.start('script', ['-qec', line, '/dev/null'], options);
   }
@@ -171,10 +171,10 @@ export class MusterNode {
    */
   async muster(args: readonly string[], options?: ExecuteOptions): Promise<Ended> {
     const isInProcess =
-      options === undefined && onlyAsks(args) && existsSync(nodeSocketPath(this.home));
+      options === undefined && canRunInProcess(args) && existsSync(nodeSocketPath(this.home));
     if (!isInProcess) return await this.start(args, options).ended;
-    const env = { ...personalEnvironment(), MUSTER_HOME: this.home };
-    return { ...(await typeHere(args, env)), signal: null };
+    const env = { ...userEnvironment(), MUSTER_HOME: this.home };
+    return { ...(await runCliInProcess(args, env)), signal: null };
   }
 
   /** Runs a CLI command, asserts that it exits with 0 and returns its stdout. */

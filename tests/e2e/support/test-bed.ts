@@ -3,7 +3,7 @@ import { chmod, mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, afterEach, before } from 'node:test';
-import { groupsOf } from '../../../src/drivers/process/host.ts';
+import { findDaemonCgroups } from '../../../src/drivers/process/host.ts';
 import { createSystemClock } from '../../../src/lib/system/clock.ts';
 import { until } from '../../support/until.ts';
 import { Lan } from './lan.ts';
@@ -95,7 +95,7 @@ export class TestBed {
     await Promise.all(this.#machines.map((machine) => machine.powerOff()));
     // A real power-off removes cgroups. Here each test run would leak hundreds of them.
     for (const { home } of this.nodes) {
-      await (await groupsOf(join(home, 'attempts'), createSystemClock()))?.clean();
+      await (await findDaemonCgroups(join(home, 'attempts'), createSystemClock()))?.clean();
     }
     await this.lan.destroy();
     await rm(this.directory, { recursive: true, force: true, maxRetries: 3 });

@@ -4,8 +4,8 @@ import { limits } from '../../../lib/limits.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { Address } from '../../gossip/model/swim/address.ts';
 import type { JsonObject } from './canonical-json.ts';
-import { type BeaconSeal, encodeBeacon } from './codec.ts';
-import { noCard, type PackedCard, packCard } from './descriptor.ts';
+import { type BeaconSigner, encodeBeacon } from './codec.ts';
+import { noDescriptor, type PackedDescriptor, packDescriptor } from './descriptor.ts';
 import {
   type BeaconFacts,
   type BeaconMessage,
@@ -22,7 +22,7 @@ export interface BeaconSelf {
   readonly publicKey: Uint8Array;
   /** Cluster id, or empty if the node has not joined a cluster. */
   cluster(): string;
-  seal(): BeaconSeal;
+  signer(): BeaconSigner;
   facts(): Omit<BeaconFacts, 'card'>;
   /** The node descriptor (slowly changing details of this node), or null if there is none. */
   card(): JsonObject | null;
@@ -43,9 +43,9 @@ export class Announcer {
   readonly #everyMs: number;
   readonly #outbox: Outgoing[] = [];
   #seq: number;
-  #descriptor: { readonly source: JsonObject | null; readonly packed: PackedCard } = {
+  #descriptor: { readonly source: JsonObject | null; readonly packed: PackedDescriptor } = {
     source: null,
-    packed: noCard,
+    packed: noDescriptor,
   };
   #oversized = 0;
 
@@ -70,7 +70,7 @@ export class Announcer {
     this.#enqueue(null, { type: 'heartbeat', from: this.#sender(), record: this.#record(wallNow) });
   }
 
-  ask(to: Address, request: Omit<DigestRequest, 'type' | 'from'>): void {
+  sendDigestRequest(to: Address, request: Omit<DigestRequest, 'type' | 'from'>): void {
     this.#enqueue(to, { type: 'digest_req', from: this.#sender(), ...request });
   }
 
@@ -78,7 +78,7 @@ export class Announcer {
    * Sends this node's record, followed by its descriptor if `card` is the descriptor's current
    * digest.
    */
-  answer(
+  sendDigestResponse(
     to: Address,
     wallNow: number,
     { nonce, card }: Pick<DigestRequest, 'nonce' | 'card'>,
@@ -99,7 +99,8 @@ export class Announcer {
   #record(wallNow: number): BeaconRecord {
     const source = this.#self.card();
     if (source !== this.#descriptor.source) {
-      const packed = source === null ? noCard : packCard(this.#self.seal().crypto.sha256, source);
+      const packed =
+        source === null ? noDescriptor : packDescriptor(this.#self.signer().crypto.sha256, source);
       this.#descriptor = { source, packed };
     }
     this.#seq += 1;
@@ -118,7 +119,7 @@ export class Announcer {
    * addresses.
    */
   #enqueue(to: Address | null, message: BeaconMessage): void {
-    const seal = this.#self.seal();
+    const seal = this.#self.signer();
     let candidate: BeaconMessage | undefined = message;
     while (candidate !== undefined) {
       const bytes = encodeBeacon(candidate, seal);

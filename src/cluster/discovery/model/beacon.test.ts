@@ -12,7 +12,7 @@ import {
   testBeaconOptions,
   testFacts,
   testKey,
-  testSeal,
+  testSigner,
 } from '../testing/beacons.ts';
 import { Beacon } from './beacon.ts';
 import { parseJson } from './canonical-json.ts';
@@ -59,7 +59,7 @@ function signedHeartbeat(
       every_ms: 5000,
     },
   };
-  return encodeBeacon(message, testSeal({ name, cluster: message.from.cluster }));
+  return encodeBeacon(message, testSigner({ name, cluster: message.from.cluster }));
 }
 
 describe('Beacon', () => {
@@ -109,7 +109,7 @@ describe('Beacon', () => {
 
   test('a node drops the echo of its own multicast without verifying it', () => {
     const node = new TestNode({ name: 'a', address: '10.0.0.1' }, 0);
-    node.beacon.hurry(0);
+    node.beacon.announceSoon(0);
     node.beacon.tick(at(0));
     const heartbeats = node.beacon.drain().filter(({ to }) => to === null);
     for (const { bytes } of heartbeats) {
@@ -179,7 +179,7 @@ describe('Beacon', () => {
     listener.beacon.receive(at(61_000), { host: '10.0.0.2', port: 1 }, 'multicast', old);
     assert.deepEqual(neighbourIds(listener, 61_000), []);
     assert.deepEqual(
-      listener.beacon.strangers(61_000).map(({ kind }) => kind),
+      listener.beacon.unknownPeers(61_000).map(({ kind }) => kind),
       ['unconfirmed'],
     );
   });
@@ -191,7 +191,7 @@ describe('Beacon', () => {
     runLan([right, wrong], 0, 20_000);
     assert.deepEqual(neighbourIds(right, 20_000), [wrong.nodeId]);
     assert.deepEqual(neighbourIds(wrong, 20_000), [right.nodeId]);
-    assert.deepEqual(right.beacon.strangers(20_000), []);
+    assert.deepEqual(right.beacon.unknownPeers(20_000), []);
     assert.equal(right.beacon.counters.unconfirmed, 1);
   });
 
@@ -222,7 +222,7 @@ describe('Beacon', () => {
     const [a, b] = home;
     assert.ok(a && b);
     assert.deepEqual(neighbourIds(a, 6000), [b.nodeId]);
-    const seen = a.beacon.strangers(6000).map(({ kind, id }) => [kind, id]);
+    const seen = a.beacon.unknownPeers(6000).map(({ kind, id }) => [kind, id]);
     assert.deepEqual(
       seen,
       other.map(({ nodeId }) => ['foreign', nodeId]),
@@ -237,7 +237,7 @@ describe('Beacon', () => {
       listener.beacon.receive(at(0), node.address, 'multicast', heartbeatOf(node));
     assert.deepEqual(neighbourIds(listener, 0), []);
     assert.deepEqual(
-      listener.beacon.strangers(0).map(({ kind }) => kind),
+      listener.beacon.unknownPeers(0).map(({ kind }) => kind),
       ['unproven', 'unproven'],
     );
   });
@@ -276,7 +276,7 @@ describe('Beacon', () => {
       'multicast',
       Buffer.from(JSON.stringify(heartbeat)),
     );
-    const [peer] = listener.beacon.strangers(0);
+    const [peer] = listener.beacon.unknownPeers(0);
     assert.ok(peer);
     assert.deepEqual(
       [peer.kind, peer.name, peer.gpus, peer.host],
@@ -293,14 +293,14 @@ describe('Beacon', () => {
     runLan([controller], 0, 2000);
     const newcomer = new TestNode({ name: 'new', cluster: '', address: '10.0.0.2' }, 2000, 2);
     runLan([controller, newcomer], 2000, 3000);
-    const [seen] = newcomer.beacon.strangers(3000);
+    const [seen] = newcomer.beacon.unknownPeers(3000);
     assert.ok(seen);
     assert.deepEqual(
       [seen.kind, seen.cluster, seen.clusterName, seen.roles],
       ['foreign', homeCluster, 'home', ['controller']],
     );
     assert.deepEqual(
-      controller.beacon.strangers(3000).map(({ kind }) => kind),
+      controller.beacon.unknownPeers(3000).map(({ kind }) => kind),
       ['joining'],
     );
   });
@@ -352,7 +352,7 @@ describe('Beacon', () => {
     };
     const response = encodeBeacon(
       { type: 'digest_resp', from, nonce: '00'.repeat(8), record, part: null },
-      testSeal({ name: 'x' }),
+      testSigner({ name: 'x' }),
     );
     a.beacon.receive(at(0), { host: '10.0.0.2', port: 1 }, 'unicast', response);
     assert.deepEqual([a.beacon.counters.unanswered, neighbourIds(a, 0)], [1, []]);
@@ -429,7 +429,7 @@ describe('Beacon', () => {
         Buffer.from(one),
       );
     }
-    const seen = listener.beacon.strangers(29_990);
+    const seen = listener.beacon.unknownPeers(29_990);
     assert.equal(seen.length, limits.beaconStrangersMax);
     const fromOne = seen.filter(({ host }) => host === '10.2.2.2').length;
     assert.ok(fromOne > 0 && fromOne <= limits.beaconStrangersPerAddressMax);
@@ -445,7 +445,7 @@ describe('Beacon', () => {
     };
     const receiveFromMember = (now: number) => {
       const { throttled } = listener.beacon.counters;
-      member.beacon.hurry(now);
+      member.beacon.announceSoon(now);
       member.beacon.tick(at(now));
       const outgoing = member.beacon.drain();
       assert.ok(outgoing.length > 0);
@@ -457,7 +457,7 @@ describe('Beacon', () => {
     for (let i = 0; i < limits.beaconStrangersMax; i++)
       sendUnsigned(i, `2001:db8:1:${i}::1`, `s${i}`);
     sendUnsigned(1000, '192.0.2.1', 'honest');
-    assert.ok(listener.beacon.strangers(1000).some(({ name }) => name === 'honest'));
+    assert.ok(listener.beacon.unknownPeers(1000).some(({ name }) => name === 'honest'));
     for (let i = 0; i < 10_000; i++) sendUnsigned(9000, `2001:db8:2:${i}::1`, `t${i}`);
     assert.ok(listener.beacon.counters.throttled > 0);
     receiveFromMember(9000);

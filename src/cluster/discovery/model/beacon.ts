@@ -14,7 +14,7 @@ import { limits } from '../../../lib/limits.ts';
 import { SourceRates, TokenBucket } from '../../../lib/rate-limit.ts';
 import type { Address } from '../../gossip/model/swim/address.ts';
 import { Announcer, type BeaconSelf, type Outgoing } from './announcer.ts';
-import { openBeacon, type Standing } from './codec.ts';
+import { openBeacon, type SenderStatus } from './codec.ts';
 import {
   type BeaconMessage,
   type BeaconRecord,
@@ -24,13 +24,13 @@ import {
 import {
   type Channel,
   channelOf,
-  type Heard,
   type Moment,
   type Neighbour,
   Neighbours,
+  type ReceivedRecord,
 } from './neighbours.ts';
 import { type BeaconTiming, heartbeatFloorMs, jittered } from './timing.ts';
-import { type Stranger, type StrangerKind, Strangers } from './unknown-peers.ts';
+import { type UnknownPeer, type UnknownPeerKind, UnknownPeers } from './unknown-peers.ts';
 
 /** Maximum number of peers that are probed by unicast in each digest round. */
 const silentPeersPerRound = 16;
@@ -76,7 +76,7 @@ export class Beacon {
   readonly counters = { ...zeroCounters };
   readonly #options: BeaconOptions;
   readonly #neighbours = new Neighbours();
-  readonly #unknownPeers = new Strangers();
+  readonly #unknownPeers = new UnknownPeers();
   readonly #requests: PendingRequests;
   readonly #announcer: Announcer;
   readonly #limiter: IngressLimiter;
@@ -117,7 +117,7 @@ export class Beacon {
    * Brings the next heartbeat and digest round forward after the network or the node's record
    * changed.
    */
-  hurry(now: number): void {
+  announceSoon(now: number): void {
     if (this.#options.isSilent) return;
     this.#schedule.hurryHeartbeat(now, 0);
     this.#schedule.hurryDigest(now);
@@ -133,7 +133,7 @@ export class Beacon {
   }
 
   #digestOf(bytes: Uint8Array): string {
-    return toHex(this.#options.self.seal().crypto.sha256(bytes).subarray(0, 8));
+    return toHex(this.#options.self.signer().crypto.sha256(bytes).subarray(0, 8));
   }
 
   /** Number of messages dropped because they did not fit in a datagram. */
@@ -151,7 +151,7 @@ export class Beacon {
   }
 
   /** Nodes on the network that are not verified members. */
-  strangers(now: number): readonly Stranger[] {
+  unknownPeers(now: number): readonly UnknownPeer[] {
     return this.#unknownPeers.all(now);
   }
 
@@ -178,7 +178,7 @@ export class Beacon {
       return;
     }
     const { self } = this.#options;
-    const { crypto, proofKeys } = self.seal();
+    const { crypto, proofKeys } = self.signer();
     const digest = this.#digestOf(bytes);
     if (this.#limiter.isRepeated(digest)) {
       this.counters.repeated += 1;
@@ -204,7 +204,7 @@ export class Beacon {
     at: Moment,
     source: Address,
     channel: Channel,
-    status: Standing,
+    status: SenderStatus,
     beacon: BeaconMessage,
   ): void {
     const { from } = beacon;
@@ -220,9 +220,9 @@ export class Beacon {
     else this.#handleResponse(at, beacon, source, channel);
   }
 
-  #handleRecord(at: Moment, received: Heard): void {
+  #handleRecord(at: Moment, received: ReceivedRecord): void {
     const { from, record, source } = received;
-    const acceptance = this.#neighbours.hear(at, received);
+    const acceptance = this.#neighbours.receiveRecord(at, received);
     this.counters[acceptance] += 1;
     if (acceptance === 'unconfirmed') {
       this.#unknownPeers.note(at.now, 'unconfirmed', from, record, source.host);
@@ -246,13 +246,13 @@ export class Beacon {
       return;
     }
     if (record !== null) this.#handleRecord(at, { from, record, source, channel, isAnswer: true });
-    const { sha256 } = this.#options.self.seal().crypto;
-    if (part !== null) this.#neighbours.takePart(sha256, from.node_id, part);
+    const { sha256 } = this.#options.self.signer().crypto;
+    if (part !== null) this.#neighbours.addDescriptorPart(sha256, from.node_id, part);
   }
 
   #recordUnknownPeer(
     now: number,
-    kind: StrangerKind,
+    kind: UnknownPeerKind,
     from: BeaconSender,
     record: BeaconRecord,
     source: Address,
@@ -279,7 +279,7 @@ export class Beacon {
     // Respond immediately, so that a clone that has just started detects this node before it acts.
     if (beacon.type === 'heartbeat' && !this.#options.isSilent) {
       const nonce = toHex(this.#options.random.bytes(nonceBytes));
-      this.#announcer.answer(source, wallNow, { nonce, card: '' });
+      this.#announcer.sendDigestResponse(source, wallNow, { nonce, card: '' });
     }
   }
 
@@ -295,7 +295,7 @@ export class Beacon {
     if (requester === undefined || at.now - requester.heardAtMs > timing.heartbeatMs) {
       this.#sendRequest(at.now, from.node_id, to, '');
     }
-    this.#announcer.answer(to, at.wallNow, { nonce, card });
+    this.#announcer.sendDigestResponse(to, at.wallNow, { nonce, card });
   }
 
   /**
@@ -324,7 +324,7 @@ export class Beacon {
     const nonce = this.#requests.open(now, target, to);
     if (nonce === undefined) return;
     const seq = this.#neighbours.get(target, now)?.record.seq ?? 0;
-    this.#announcer.ask(to, { target, seq, nonce, card });
+    this.#announcer.sendDigestRequest(to, { target, seq, nonce, card });
   }
 }
 

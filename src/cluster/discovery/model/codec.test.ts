@@ -3,11 +3,11 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
 import { limits } from '../../../lib/limits.ts';
-import { clusterKey, homeCluster, testCrypto, testKey, testSeal } from '../testing/beacons.ts';
+import { clusterKey, homeCluster, testCrypto, testKey, testSigner } from '../testing/beacons.ts';
 import { beaconTimestamp } from './announcer.ts';
 import { canonicalJson, isObject, type Json, parseJson } from './canonical-json.ts';
 import { decodeBeacon, encodeBeacon, openBeacon } from './codec.ts';
-import { CardAssembly, packCard } from './descriptor.ts';
+import { DescriptorAssembly, packDescriptor } from './descriptor.ts';
 import { type BeaconMessage, makeBoot } from './messages.ts';
 import { jittered, presenceAfter } from './timing.ts';
 
@@ -73,7 +73,7 @@ const message: fc.Arbitrary<BeaconMessage> = fc.oneof(
 
 describe('beacon codec', () => {
   test('messages round-trip through encoding and decoding', () => {
-    const signer = testSeal({ name: 'x' });
+    const signer = testSigner({ name: 'x' });
     const options = {
       crypto: testCrypto,
       cluster: homeCluster,
@@ -96,7 +96,7 @@ describe('beacon codec', () => {
   });
 
   test('a heartbeat matches the golden encoding', () => {
-    const signer = testSeal({ name: 'golden' });
+    const signer = testSigner({ name: 'golden' });
     const golden = testKey('golden');
     const heartbeat: BeaconMessage = {
       type: 'heartbeat',
@@ -204,11 +204,11 @@ describe('beacon codec', () => {
         fc.string({ maxLength: 3000, unit: 'grapheme' }),
         fc.infiniteStream(fc.nat()),
         (name, order) => {
-          const packed = packCard(testCrypto.sha256, { name });
+          const packed = packDescriptor(testCrypto.sha256, { name });
           const parts = packed.parts
             .map((item) => ({ item, by: order.next().value ?? 0 }))
             .toSorted((a, b) => a.by - b.by);
-          const assembly = new CardAssembly(packed.digest);
+          const assembly = new DescriptorAssembly(packed.digest);
           const descriptors = parts.map(({ item }) => assembly.add(testCrypto.sha256, item));
           assert.deepEqual(descriptors.pop(), { name });
           assert.ok(descriptors.every((descriptor) => descriptor === undefined));
@@ -219,8 +219,8 @@ describe('beacon codec', () => {
   });
 
   test('parts that do not match the digest are discarded', () => {
-    const { digest, parts } = packCard(testCrypto.sha256, { name: 'nas' });
-    const assembly = new CardAssembly(digest);
+    const { digest, parts } = packDescriptor(testCrypto.sha256, { name: 'nas' });
+    const assembly = new DescriptorAssembly(digest);
     const [first] = parts;
     assert.ok(first);
     assert.equal(assembly.add(testCrypto.sha256, { ...first, text: '{}' }), undefined);
@@ -228,7 +228,9 @@ describe('beacon codec', () => {
   });
 
   test('an oversized descriptor is not sent', () => {
-    const packed = packCard(testCrypto.sha256, { text: 'x'.repeat(limits.beaconCardBytesMax) });
+    const packed = packDescriptor(testCrypto.sha256, {
+      text: 'x'.repeat(limits.beaconCardBytesMax),
+    });
     assert.deepEqual(packed, { digest: '', parts: [] });
   });
 

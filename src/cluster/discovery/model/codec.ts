@@ -24,9 +24,9 @@ import {
   type BeaconSender,
   beaconVersion,
   bootBytes,
-  type CardPart,
-  cardDigestBytes,
   clusterIdBytes,
+  type DescriptorPart,
+  descriptorDigestBytes,
   nonceBytes,
   proofBytes,
   signatureBytes,
@@ -42,7 +42,7 @@ export interface BeaconCrypto {
 }
 
 /** A node's signing function and the keys that prove its membership. */
-export interface BeaconSeal {
+export interface BeaconSigner {
   readonly crypto: BeaconCrypto;
   /** Signs with the node's Ed25519 identity key. */
   readonly sign: (data: Uint8Array) => Uint8Array;
@@ -79,7 +79,7 @@ function signatureInput(body: Uint8Array): Uint8Array {
 /** Encodes a message as a datagram with a membership proof and a signature. */
 export function encodeBeacon(
   beacon: BeaconMessage,
-  { crypto, sign, proofKeys }: BeaconSeal,
+  { crypto, sign, proofKeys }: BeaconSigner,
 ): Uint8Array {
   const message = wireForm(beacon);
   const body = signedBytes(message);
@@ -123,8 +123,8 @@ const versionLengthMax = 64;
 const modelLengthMax = 128;
 const pcieLengthMax = 32;
 /** Characters per descriptor part. A part fits in a beacon even if every character is escaped. */
-export const cardPartLengthMax = 384;
-const descriptorPartsMax = Math.ceil(limits.beaconCardBytesMax / cardPartLengthMax);
+export const descriptorPartLengthMax = 384;
+const descriptorPartsMax = Math.ceil(limits.beaconCardBytesMax / descriptorPartLengthMax);
 
 /** A hex string that encodes `bytes` bytes, or the empty string. */
 function optionalHex(value: Json | undefined, bytes: number): string | undefined {
@@ -176,7 +176,7 @@ function recordOf(body: JsonObject): BeaconRecord | undefined {
     ver: textField(body['ver'], versionLengthMax),
     addr: listField(body['addr'], limits.beaconAddressesMax, addressOf),
     ports: portsOf(body['ports']),
-    card: optionalHex(body['card'], cardDigestBytes),
+    card: optionalHex(body['card'], descriptorDigestBytes),
   });
 }
 
@@ -184,7 +184,7 @@ function requestOf(message: JsonObject, from: BeaconSender): BeaconMessage | und
   const { digest } = message;
   const target = optionalHex(message['target'], 16);
   const nonce = hexField(message['nonce'], nonceBytes);
-  const card = optionalHex(message['card'], cardDigestBytes);
+  const card = optionalHex(message['card'], descriptorDigestBytes);
   if (target === undefined || nonce === undefined || card === undefined) return undefined;
   if (!isObject(digest)) return undefined;
   const seq = integerField(digest[target] ?? 0, 0, seqMax);
@@ -205,14 +205,14 @@ function responseOf(message: JsonObject, from: BeaconSender): BeaconMessage | un
   return part && { type: 'digest_resp', from, nonce, record, part };
 }
 
-function partOf(value: Json | undefined): CardPart | undefined {
+function partOf(value: Json | undefined): DescriptorPart | undefined {
   if (!isObject(value)) return undefined;
   const parts = integerField(value['parts'], 1, descriptorPartsMax);
   return allOf({
-    digest: hexField(value['digest'], cardDigestBytes),
+    digest: hexField(value['digest'], descriptorDigestBytes),
     part: integerField(value['part'], 0, (parts ?? 1) - 1),
     parts,
-    text: textField(value['text'], cardPartLengthMax),
+    text: textField(value['text'], descriptorPartLengthMax),
   });
 }
 
@@ -255,10 +255,10 @@ const depthMax = 6;
  * - `foreign`: belongs to another cluster.
  * - `joining`: belongs to no cluster.
  */
-export type Standing = 'member' | 'unproven' | 'foreign' | 'joining';
+export type SenderStatus = 'member' | 'unproven' | 'foreign' | 'joining';
 
 /** Why a datagram was dropped. */
-export type BeaconProblem =
+export type BeaconDropReason =
   /** Longer than `limits.beaconReceivedBytesMax`. */
   | 'oversized'
   /** Not JSON, or a field is invalid. */
@@ -269,10 +269,10 @@ export type BeaconProblem =
   | 'unchecked';
 
 type OpenedBeacon =
-  | { readonly kind: 'signed'; readonly standing: Standing; readonly beacon: BeaconMessage }
+  | { readonly kind: 'signed'; readonly standing: SenderStatus; readonly beacon: BeaconMessage }
   /** A heartbeat in CoreLink's format. It is unauthenticated, so anyone can send one. */
   | { readonly kind: 'unsigned'; readonly name: string; readonly gpus: number }
-  | { readonly kind: 'dropped'; readonly problem: BeaconProblem };
+  | { readonly kind: 'dropped'; readonly problem: BeaconDropReason };
 
 interface OpenOptions {
   readonly crypto: BeaconCrypto;
@@ -316,7 +316,7 @@ function senderStatusOf(
   message: JsonObject,
   body: Uint8Array,
   { crypto, cluster, proofKeys }: OpenOptions,
-): Standing {
+): SenderStatus {
   if (from.cluster === '') return 'joining';
   if (from.cluster !== cluster) return 'foreign';
   const given = bytesOf(message['proof'], proofBytes);
@@ -347,6 +347,6 @@ function decodeText(bytes: Uint8Array): string {
   }
 }
 
-function dropped(problem: BeaconProblem): OpenedBeacon {
+function dropped(problem: BeaconDropReason): OpenedBeacon {
   return { kind: 'dropped', problem };
 }

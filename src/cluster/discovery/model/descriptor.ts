@@ -15,8 +15,8 @@ import {
   parseJson,
   textField,
 } from './canonical-json.ts';
-import { cardPartLengthMax } from './codec.ts';
-import { type BeaconFacts, type CardPart, cardDigestBytes } from './messages.ts';
+import { descriptorPartLengthMax } from './codec.ts';
+import { type BeaconFacts, type DescriptorPart, descriptorDigestBytes } from './messages.ts';
 
 /** Maximum nesting depth of a descriptor. */
 const depthMax = 8;
@@ -27,34 +27,34 @@ type Sha256 = (data: Uint8Array) => Uint8Array;
 /**
  * A descriptor split for sending. The digest is empty if there is no descriptor or it is too large.
  */
-export interface PackedCard {
+export interface PackedDescriptor {
   readonly digest: string;
-  readonly parts: readonly CardPart[];
+  readonly parts: readonly DescriptorPart[];
 }
 
-export const noCard: PackedCard = { digest: '', parts: [] };
+export const noDescriptor: PackedDescriptor = { digest: '', parts: [] };
 
-/** Splits a descriptor into parts. Returns `noCard` if it exceeds `limits.beaconCardBytesMax`. */
-export function packCard(sha256: Sha256, card: JsonObject): PackedCard {
+/** Splits a descriptor into parts. Returns `noDescriptor` if it exceeds `limits.beaconCardBytesMax`. */
+export function packDescriptor(sha256: Sha256, card: JsonObject): PackedDescriptor {
   // Escape non-ASCII characters, so that a part's length in characters equals its size in bytes.
   const text = canonicalJson(card).replace(
     /[^ -~]/g,
     (char) => `\\u${char.charCodeAt(0).toString(16).padStart(4, '0')}`,
   );
-  if (text.length > limits.beaconCardBytesMax) return noCard;
+  if (text.length > limits.beaconCardBytesMax) return noDescriptor;
   const digest = digestOf(sha256, text);
-  const count = Math.ceil(text.length / cardPartLengthMax);
+  const count = Math.ceil(text.length / descriptorPartLengthMax);
   const parts = Array.from({ length: count }, (_, part) => ({
     digest,
     part,
     parts: count,
-    text: text.slice(part * cardPartLengthMax, (part + 1) * cardPartLengthMax),
+    text: text.slice(part * descriptorPartLengthMax, (part + 1) * descriptorPartLengthMax),
   }));
   return { digest, parts };
 }
 
 /** Reassembles a descriptor from parts that may arrive in any order. */
-export class CardAssembly {
+export class DescriptorAssembly {
   readonly digest: string;
   readonly #texts = new Map<number, string>();
 
@@ -63,7 +63,7 @@ export class CardAssembly {
   }
 
   /** Adds a part. Returns the descriptor once it is complete and matches its digest. */
-  add(sha256: Sha256, { digest, part, parts, text }: CardPart): JsonObject | undefined {
+  add(sha256: Sha256, { digest, part, parts, text }: DescriptorPart): JsonObject | undefined {
     if (digest !== this.digest) return undefined;
     this.#texts.set(part, text);
     const texts = Array.from({ length: parts }, (_, at) => this.#texts.get(at));
@@ -79,11 +79,11 @@ export class CardAssembly {
 }
 
 function digestOf(sha256: Sha256, text: string): string {
-  return toHex(sha256(encoder.encode(text)).subarray(0, cardDigestBytes));
+  return toHex(sha256(encoder.encode(text)).subarray(0, descriptorDigestBytes));
 }
 
 /** The descriptor fields that node listings show. */
-export interface CardFacts {
+export interface DescriptorInfo {
   readonly machine: {
     readonly cpu: Pick<MachineProfile['cpu'], 'threads'>;
     readonly memory_bytes: number;
@@ -99,7 +99,7 @@ const textLengthMax = 128;
 const countMax = Number.MAX_SAFE_INTEGER;
 
 /** Validates another node's descriptor. Invalid fields are treated as absent. */
-export function readCard(card: Readonly<Record<string, unknown>> | null): CardFacts {
+export function readDescriptor(card: Readonly<Record<string, unknown>> | null): DescriptorInfo {
   // Descriptors are always parsed from JSON.
   const { machine, gpus } = (card ?? {}) as JsonObject;
   return {
@@ -108,7 +108,7 @@ export function readCard(card: Readonly<Record<string, unknown>> | null): CardFa
   };
 }
 
-function machineOf({ cpu, memory_bytes, interfaces }: JsonObject): CardFacts['machine'] {
+function machineOf({ cpu, memory_bytes, interfaces }: JsonObject): DescriptorInfo['machine'] {
   return {
     cpu: { threads: (isObject(cpu) && integerField(cpu['threads'], 0, countMax)) || 0 },
     memory_bytes: integerField(memory_bytes, 0, countMax) ?? 0,
@@ -182,7 +182,7 @@ export function machineFacts(measured: MeasuredMachine | null): MachineFacts {
 }
 
 /** Builds the descriptor from the machine's slowly changing properties. */
-export function machineCard({ machine, gpus }: MeasuredMachine): JsonObject | null {
+export function machineDescriptor({ machine, gpus }: MeasuredMachine): JsonObject | null {
   const staticGpus = gpus.map(
     ({ id, model, uuid, vendor, bus, driver, memory_total_bytes, pcie }) => ({
       id,

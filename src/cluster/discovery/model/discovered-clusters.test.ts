@@ -1,9 +1,9 @@
 /** Tests how unknown peers are grouped into discovered clusters. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { heardClusters, type Stranger } from './unknown-peers.ts';
+import { discoveredClusters, type UnknownPeer } from './unknown-peers.ts';
 
-const peer = (changes: Partial<Stranger>): Stranger => ({
+const peer = (changes: Partial<UnknownPeer>): UnknownPeer => ({
   kind: 'foreign',
   id: 'a',
   name: 'nas',
@@ -26,12 +26,12 @@ test('a discovered cluster points to a controller, or to any node if no controll
     host: 'fe80::1%eth0',
     roles: ['controller'],
   });
-  const [alone] = heardClusters([worker], 200);
+  const [alone] = discoveredClusters([worker], 200);
   assert.deepEqual(
     [alone?.address, alone?.is_controller, alone?.age_ms],
     ['10.0.0.1:7443', false, 100],
   );
-  const [both] = heardClusters([worker, controller], 200);
+  const [both] = discoveredClusters([worker, controller], 200);
   assert.deepEqual([both?.node, both?.nodes, both?.address], ['big', 2, '[fe80::1%eth0]:7443']);
 });
 
@@ -43,7 +43,7 @@ test('clusters with the same name stay separate; unsigned or unreachable peers a
     peer({ cluster: 'c4', ports: { https: 0, link: 0, gossip: 0 } }),
   ];
   assert.deepEqual(
-    heardClusters(others, 200).map(({ id }) => id),
+    discoveredClusters(others, 200).map(({ id }) => id),
     ['c1', 'c2'],
   );
 });

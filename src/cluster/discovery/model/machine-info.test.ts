@@ -1,7 +1,7 @@
 /** Tests the hardware information in heartbeats and node descriptors. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type MeasuredMachine, machineCard, machineFacts } from './descriptor.ts';
+import { type MeasuredMachine, machineDescriptor, machineFacts } from './descriptor.ts';
 
 const measured: MeasuredMachine = {
   machine: {
@@ -55,9 +55,9 @@ test('a heartbeat carries the same hardware fields as CoreLink', () => {
 });
 
 test('a descriptor excludes rapidly changing metrics', () => {
-  const descriptor = machineCard(measured);
+  const descriptor = machineDescriptor(measured);
   const hotter = { ...measured, gpus: measured.gpus.map((gpu) => ({ ...gpu, temperature: 80 })) };
-  assert.deepEqual(machineCard(hotter), descriptor);
+  assert.deepEqual(machineDescriptor(hotter), descriptor);
   assert.deepEqual(descriptor?.['gpus'], [
     { id: 0, model: 'RTX 4090', pcie: { max: '4.0 x 16', bottleneck: '3.0 x 4' } },
     { id: 1, model: 'Arc' },

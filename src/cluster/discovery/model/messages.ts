@@ -10,7 +10,7 @@ export const proofBytes = 16;
 export const signatureBytes = 64;
 export const nonceBytes = 8;
 /** Length of a descriptor digest, which is a truncated SHA-256. */
-export const cardDigestBytes = 8;
+export const descriptorDigestBytes = 8;
 export const clusterIdBytes = 16;
 
 /** The sender of a message. `cluster` is empty if the sender has not joined a cluster. */
@@ -73,7 +73,7 @@ export interface BeaconRecord extends BeaconFacts {
 }
 
 /** One chunk of a descriptor's canonical JSON. */
-export interface CardPart {
+export interface DescriptorPart {
   readonly digest: string;
   /** 0-based. */
   readonly part: number;
@@ -101,7 +101,7 @@ export type BeaconMessage =
       readonly nonce: string;
       /** Always the sender's own record. Records are never relayed. */
       readonly record: BeaconRecord | null;
-      readonly part: CardPart | null;
+      readonly part: DescriptorPart | null;
     };
 
 /** Hex digits for the start time in Unix ms. Twelve are enough until the year 10889. */

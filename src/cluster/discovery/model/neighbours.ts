@@ -2,8 +2,8 @@
 import { limits } from '../../../lib/limits.ts';
 import type { Address } from '../../gossip/model/swim/address.ts';
 import type { JsonObject } from './canonical-json.ts';
-import { CardAssembly } from './descriptor.ts';
-import type { BeaconRecord, BeaconSender, CardPart } from './messages.ts';
+import { DescriptorAssembly } from './descriptor.ts';
+import type { BeaconRecord, BeaconSender, DescriptorPart } from './messages.ts';
 import { type Presence, presenceAfter } from './timing.ts';
 
 /** How a member's beacons arrive. */
@@ -50,7 +50,7 @@ export type Acceptance =
   | 'unconfirmed'
   | 'full';
 
-export interface Heard {
+export interface ReceivedRecord {
   readonly from: BeaconSender;
   readonly record: BeaconRecord;
   /** Source address of the datagram. */
@@ -78,9 +78,9 @@ export class Neighbours {
    * The newest boot id and `seq` of each node, including removed nodes. Older records are rejected.
    */
   readonly #watermarks = new Map<string, Watermark>();
-  readonly #assemblies = new Map<string, CardAssembly>();
+  readonly #assemblies = new Map<string, DescriptorAssembly>();
 
-  hear(at: Moment, received: Heard): Acceptance {
+  receiveRecord(at: Moment, received: ReceivedRecord): Acceptance {
     const { from, record } = received;
     const watermark = this.#watermarks.get(from.node_id);
     if (watermark !== undefined) {
@@ -97,11 +97,15 @@ export class Neighbours {
   }
 
   /** Adds a descriptor part, and stores the node's descriptor once it is complete. */
-  takePart(sha256: (data: Uint8Array) => Uint8Array, nodeId: string, part: CardPart): void {
+  addDescriptorPart(
+    sha256: (data: Uint8Array) => Uint8Array,
+    nodeId: string,
+    part: DescriptorPart,
+  ): void {
     const node = this.#nodes.get(nodeId);
     if (node === undefined || node.record.card !== part.digest || node.card !== null) return;
     let assembly = this.#assemblies.get(nodeId);
-    if (assembly?.digest !== part.digest) assembly = new CardAssembly(part.digest);
+    if (assembly?.digest !== part.digest) assembly = new DescriptorAssembly(part.digest);
     this.#assemblies.set(nodeId, assembly);
     const card = assembly.add(sha256, part);
     if (card === undefined) return;
@@ -135,7 +139,7 @@ export class Neighbours {
     return node !== undefined && presenceOf(node, now) !== 'removed' ? node : undefined;
   }
 
-  #store({ now, wallNow }: Moment, received: Heard, known: Neighbour | undefined): void {
+  #store({ now, wallNow }: Moment, received: ReceivedRecord, known: Neighbour | undefined): void {
     const { from, record, channel } = received;
     const id = from.node_id;
     const address = addressOf(received);
@@ -196,7 +200,7 @@ function compare(a: Watermark, b: Watermark): number {
  * Chooses the address for requests to a node: the datagram's source, but only if the signed record
  * lists it. This stops an attacker from redirecting requests by replaying another node's heartbeat.
  */
-function addressOf({ record, source }: Heard): Address {
+function addressOf({ record, source }: ReceivedRecord): Address {
   const [first] = record.addr;
   const plain = source.host.replace(/%.*$/s, '');
   if (first === undefined || record.addr.includes(plain)) return source;

@@ -4,7 +4,7 @@
 import { addressGroup, FairShare } from '../../../lib/fair-share.ts';
 import { limits } from '../../../lib/limits.ts';
 import { addressText } from '../../gossip/model/swim/address.ts';
-import type { Standing } from './codec.ts';
+import type { SenderStatus } from './codec.ts';
 import type { BeaconPorts, BeaconRecord, BeaconSender } from './messages.ts';
 import { presenceAfter } from './timing.ts';
 
@@ -15,11 +15,11 @@ const unsignedEveryMs = 5000;
  * `unconfirmed`: a member with a skewed clock that has not responded to a request. `unsigned`: a
  * sender that uses CoreLink's unauthenticated format.
  */
-export type StrangerKind = Exclude<Standing, 'member'> | 'unconfirmed' | 'unsigned';
+export type UnknownPeerKind = Exclude<SenderStatus, 'member'> | 'unconfirmed' | 'unsigned';
 
 /** A machine on this network that is not a member. All self-reported fields are untrusted. */
-export interface Stranger {
-  readonly kind: StrangerKind;
+export interface UnknownPeer {
+  readonly kind: UnknownPeerKind;
   /** Node id, or the self-reported name of an unsigned peer. */
   readonly id: string;
   readonly name: string;
@@ -37,12 +37,12 @@ export interface Stranger {
 }
 
 /** The table of unknown peers, bounded both in total and per address. */
-export class Strangers {
-  readonly #peers = new Map<string, Stranger>();
+export class UnknownPeers {
+  readonly #peers = new Map<string, UnknownPeer>();
   readonly #slots = new FairShare<string>(limits.beaconStrangersMax);
 
   /** Records a signed peer. Returns false if a limit is reached. */
-  note(now: number, kind: StrangerKind, from: BeaconSender, record: BeaconRecord, host: string) {
+  note(now: number, kind: UnknownPeerKind, from: BeaconSender, record: BeaconRecord, host: string) {
     return this.#store(now, {
       kind,
       id: from.node_id,
@@ -76,7 +76,7 @@ export class Strangers {
   }
 
   /** Online and stale peers, in the order in which they were first seen. */
-  all(now: number): readonly Stranger[] {
+  all(now: number): readonly UnknownPeer[] {
     return [...this.#peers.values()].filter((peer) => !isExpired(peer, now));
   }
 
@@ -87,7 +87,7 @@ export class Strangers {
     }
   }
 
-  #store(now: number, peer: Stranger): boolean {
+  #store(now: number, peer: UnknownPeer): boolean {
     // Unsigned peers can claim any name, so their keys include the address.
     const isUnsigned = peer.kind === 'unsigned';
     const key = isUnsigned ? `unsigned ${peer.host} ${peer.id}` : peer.id;
@@ -98,7 +98,7 @@ export class Strangers {
 
   #delete(key: string): void {
     this.#peers.delete(key);
-    this.#slots.giveBack(key);
+    this.#slots.release(key);
   }
 
   #reserveSlot(now: number, key: string, host: string): boolean {
@@ -114,7 +114,7 @@ export class Strangers {
   }
 }
 
-function isExpired(peer: Stranger, now: number): boolean {
+function isExpired(peer: UnknownPeer, now: number): boolean {
   return presenceAfter(now - peer.heardAtMs, peer.everyMs) === 'removed';
 }
 
@@ -151,8 +151,8 @@ export interface DiscoveredClusterView {
 }
 
 /** Lists discovered clusters, sorted by name. Each entry points to a controller if one was seen. */
-export function heardClusters(
-  peers: readonly Stranger[],
+export function discoveredClusters(
+  peers: readonly UnknownPeer[],
   now: number,
 ): readonly DiscoveredClusterView[] {
   const foreign = peers.filter(({ kind, ports }) => kind === 'foreign' && ports.https !== 0);
@@ -173,6 +173,6 @@ export function heardClusters(
   return clusters.toSorted((a, b) => (a.name + a.id < b.name + b.id ? -1 : 1));
 }
 
-function isController({ roles }: Stranger): boolean {
+function isController({ roles }: UnknownPeer): boolean {
   return roles.includes('controller');
 }

@@ -5,7 +5,7 @@ import type { Log } from '../../../lib/ports/log.ts';
 import type { Endpoint, Lan, LanHandlers } from '../../../lib/ports/network.ts';
 import { ManualClock } from '../../enrolment/testing/cluster.ts';
 import { testBeaconOptions } from '../testing/beacons.ts';
-import { BeaconService, namedAddresses, networkView } from './beacon-service.ts';
+import { advertisedAddresses, BeaconService, networkView } from './beacon-service.ts';
 
 /** An in-memory network that delivers each announcement to all services. */
 class Wire {
@@ -57,7 +57,7 @@ function node(wire: Wire, clock: ManualClock, name: string, host: string) {
     clock,
     log,
     peers: () => [],
-    heard: (ids) => heard.push([...ids]),
+    onNeighboursChanged: (ids) => heard.push([...ids]),
   });
   return { service, lan, heard, warnings, id: beacon.self.nodeId };
 }
@@ -75,7 +75,7 @@ test('advertised addresses are ordered IPv4, routable IPv6, link-local', () => {
     addresses: ['172.17.0.1'],
     skipped: 'the interface is a bridge without a physical NIC',
   };
-  assert.deepEqual(namedAddresses([out, { ...one, addresses }]), [
+  assert.deepEqual(advertisedAddresses([out, { ...one, addresses }]), [
     '192.168.1.5',
     'fd00::1',
     'fe80::1',

@@ -12,7 +12,7 @@ import type {
 } from '../api.ts';
 import { Beacon, type BeaconOptions } from '../model/beacon.ts';
 import { channelOf, type Moment, type Neighbour, presenceOf } from '../model/neighbours.ts';
-import type { Stranger } from '../model/unknown-peers.ts';
+import type { UnknownPeer } from '../model/unknown-peers.ts';
 
 interface BeaconServiceOptions {
   readonly beacon: BeaconOptions;
@@ -22,9 +22,9 @@ interface BeaconServiceOptions {
   /** Called after every datagram, valid or not. */
   received?(): void;
   /** Called when the set of online members changes. */
-  heard?(nodeIds: ReadonlySet<string>): void;
+  onNeighboursChanged?(nodeIds: ReadonlySet<string>): void;
   /** Called with the HTTPS address announced by another daemon run that has this node's key. */
-  heardOwn?(server: Address): void;
+  onOwnIdentitySeen?(server: Address): void;
   /** Addresses of possible members, probed by unicast if their multicast does not arrive. */
   peers(): readonly Address[];
 }
@@ -58,7 +58,7 @@ export class BeaconService {
       },
       changed: () => {
         log.info('network interfaces changed', { names: this.#namesInUse() });
-        this.hurry();
+        this.announceSoon();
       },
     });
     this.#tick();
@@ -72,8 +72,8 @@ export class BeaconService {
   }
 
   /** Brings the next announcement forward because the node's record has changed. */
-  hurry(): void {
-    this.beacon.hurry(this.#options.clock.now());
+  announceSoon(): void {
+    this.beacon.announceSoon(this.#options.clock.now());
     this.#tick();
   }
 
@@ -119,7 +119,7 @@ export class BeaconService {
     const before = this.#reportedOnline;
     if (online.length === before.size && online.every((id) => before.has(id))) return;
     this.#reportedOnline = new Set(online);
-    this.#options.heard?.(this.#reportedOnline);
+    this.#options.onNeighboursChanged?.(this.#reportedOnline);
   }
 
   #reportDuplicate(): void {
@@ -136,7 +136,7 @@ export class BeaconService {
     const server = this.beacon.ownServer;
     if (server === null || server.atMs === this.#reportedOwnServerMs) return;
     this.#reportedOwnServerMs = server.atMs;
-    this.#options.heardOwn?.(server);
+    this.#options.onOwnIdentitySeen?.(server);
   }
 
   #moment(): Moment {
@@ -146,7 +146,7 @@ export class BeaconService {
 }
 
 /** The view of a node whose beacon is disabled. */
-export const silentNetwork: NetworkView = {
+export const disabledNetworkView: NetworkView = {
   enabled: false,
   interfaces: [],
   nodes: [],
@@ -159,7 +159,7 @@ export const silentNetwork: NetworkView = {
  * The addresses to advertise: IPv4, then routable IPv6, then link-local, as the list may be
  * truncated.
  */
-export function namedAddresses(interfaces: readonly LanInterface[]): readonly string[] {
+export function advertisedAddresses(interfaces: readonly LanInterface[]): readonly string[] {
   const rank = (address: string): number =>
     address.includes(':') ? (/^fe[89ab]/i.test(address) ? 2 : 1) : 0;
   return interfaces
@@ -182,7 +182,7 @@ export function networkView(
     enabled: true,
     interfaces: interfaces.map(interfaceView),
     nodes: beacon.neighbours(now).map((node) => nodeView(node, now)),
-    unknown_peers: beacon.strangers(now).map((peer) => unknownPeerView(peer, now)),
+    unknown_peers: beacon.unknownPeers(now).map((peer) => unknownPeerView(peer, now)),
     duplicate_address: duplicate && now - duplicate.atMs < duplicateTtlMs ? duplicate.host : null,
     counters: { ...beacon.counters, unsent, unfit: beacon.unfit },
   };
@@ -210,7 +210,7 @@ function nodeView(node: Neighbour, now: number): DiscoveredNodeView {
   };
 }
 
-function unknownPeerView(peer: Stranger, now: number): UnknownPeerView {
+function unknownPeerView(peer: UnknownPeer, now: number): UnknownPeerView {
   const { kind, id, name, cluster, clusterName, host, ports, roles, gpus } = peer;
   return {
     kind,

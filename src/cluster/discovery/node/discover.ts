@@ -11,9 +11,14 @@ import type { DiscoveryView, NetworkView } from '../api.ts';
 import type { BeaconOptions } from '../model/beacon.ts';
 import { bootRandomBytes, makeBoot } from '../model/messages.ts';
 import { beaconTimings } from '../model/timing.ts';
-import { type DiscoveredClusterView, heardClusters } from '../model/unknown-peers.ts';
-import { BeaconService, namedAddresses, networkView, silentNetwork } from './beacon-service.ts';
-import { beaconSeal } from './local-beacon.ts';
+import { type DiscoveredClusterView, discoveredClusters } from '../model/unknown-peers.ts';
+import {
+  advertisedAddresses,
+  BeaconService,
+  disabledNetworkView,
+  networkView,
+} from './beacon-service.ts';
+import { createBeaconSigner } from './local-beacon.ts';
 
 /**
  * Discovery timeout. Covers a full heartbeat interval, in case a controller misses the
@@ -75,9 +80,9 @@ export async function discover(
         nodeId: nodeIdOfKey(beaconCrypto.sha256, publicKey),
         publicKey,
         cluster: () => '',
-        seal: () => signer,
+        signer: () => signer,
         card: () => null,
-        facts: () => ({ ...emptyInfo, name, addr: namedAddresses(lan.interfaces) }),
+        facts: () => ({ ...emptyInfo, name, addr: advertisedAddresses(lan.interfaces) }),
       },
       boot: makeBoot(clock.wallNow(), random.bytes(bootRandomBytes)),
       isSilent: false,
@@ -99,23 +104,23 @@ export async function discover(
  * seen or a full heartbeat interval has passed.
  * @param member This machine's identity and membership, or null if it has no cluster.
  */
-export async function overhear(
+export async function listenPassively(
   machine: NodeDeps,
   member: { readonly identity: NodeIdentity; readonly membership: JoinAnswer } | null,
   peerCount: number,
 ): Promise<ScanResult> {
   const { config, beaconCrypto } = machine;
-  if (!beaconsAreOn(config)) return { network: silentNetwork, clusters: [] };
+  if (!beaconsAreOn(config)) return { network: disabledNetworkView, clusters: [] };
   const keys = member === null ? [] : gossipKeys(config, member.membership);
   const signed = (data: Uint8Array) => member?.identity.sign(data) ?? new Uint8Array(0);
-  const signer = beaconSeal(beaconCrypto, signed, keys);
+  const signer = createBeaconSigner(beaconCrypto, signed, keys);
   return await listen(machine, {
     beacon: {
       self: {
         nodeId: member?.identity.nodeId ?? '',
         publicKey: member?.identity.publicKey ?? new Uint8Array(0),
         cluster: () => member?.membership.cluster.id ?? '',
-        seal: () => signer,
+        signer: () => signer,
         facts: () => emptyInfo,
         card: () => null,
       },
@@ -142,7 +147,7 @@ async function listen(
   const { promise: isOver, resolve: end } = Promise.withResolvers<void>();
   const scan = (): ScanResult => ({
     network: networkView(service, clock.now()),
-    clusters: heardClusters(service.beacon.strangers(clock.now()), clock.now()),
+    clusters: discoveredClusters(service.beacon.unknownPeers(clock.now()), clock.now()),
   });
   const service: BeaconService = new BeaconService({
     beacon: { ...session.beacon, timing: beaconTimings.lan, random },

@@ -5,21 +5,26 @@ import {
   beaconsAreOn,
   gossipKeys,
   listOf,
-  paceOf,
   textOf,
+  timingOf,
 } from '../../../platform/config/model/config.ts';
 import type { NodeContext } from '../../../platform/node/context.ts';
-import type { Hearing } from '../../doctor/model/facts.ts';
+import type { BeaconReception } from '../../doctor/model/facts.ts';
 import type { ControllerAddress } from '../../enrolment/model/join-messages.ts';
 import { type Address, addressText, splitHostPort } from '../../gossip/model/swim/address.ts';
 import type { NetworkView } from '../api.ts';
 import type { BeaconSelf } from '../model/announcer.ts';
 import type { JsonObject } from '../model/canonical-json.ts';
-import { type BeaconCrypto, type BeaconSeal, proofKey } from '../model/codec.ts';
-import { type MeasuredMachine, machineCard, machineFacts } from '../model/descriptor.ts';
+import { type BeaconCrypto, type BeaconSigner, proofKey } from '../model/codec.ts';
+import { type MeasuredMachine, machineDescriptor, machineFacts } from '../model/descriptor.ts';
 import { type BeaconFacts, bootRandomBytes, makeBoot } from '../model/messages.ts';
 import { reachableHost } from '../model/unknown-peers.ts';
-import { BeaconService, namedAddresses, networkView, silentNetwork } from './beacon-service.ts';
+import {
+  advertisedAddresses,
+  BeaconService,
+  disabledNetworkView,
+  networkView,
+} from './beacon-service.ts';
 
 /** Callbacks into the rest of the node. */
 interface LocalBeaconDeps {
@@ -28,13 +33,13 @@ interface LocalBeaconDeps {
   /** The latest measurements, or null if there are none. */
   measured(): MeasuredMachine | null;
   /** Called when the set of online members changes. */
-  heard(nodeIds: ReadonlySet<string>): void;
+  onNeighboursChanged(nodeIds: ReadonlySet<string>): void;
   /** Called with the HTTPS address announced by another daemon run that has this node's key. */
-  heardOwn(server: Address): void;
+  onOwnIdentitySeen(server: Address): void;
 }
 
 /** Announces this node on the LAN and tracks the other nodes there. */
-export class OwnBeacon {
+export class LocalBeacon {
   readonly #context: NodeContext;
   readonly #deps: LocalBeaconDeps;
   #service: BeaconService | null = null;
@@ -44,7 +49,7 @@ export class OwnBeacon {
     text: '',
     card: null,
   };
-  #signer: { readonly of: string; readonly seal: BeaconSeal } | null = null;
+  #signer: { readonly of: string; readonly seal: BeaconSigner } | null = null;
 
   constructor(context: NodeContext, deps: LocalBeaconDeps) {
     this.#context = context;
@@ -59,7 +64,7 @@ export class OwnBeacon {
       beacon: {
         self: this.#self(),
         boot: makeBoot(startedAtMs, random.bytes(bootRandomBytes)),
-        timing: paceOf(config).beacons,
+        timing: timingOf(config).beacons,
         random,
         isSilent: false,
       },
@@ -67,8 +72,8 @@ export class OwnBeacon {
       clock,
       log,
       peers: () => this.#peers(),
-      heard: (nodeIds) => this.#deps.heard(nodeIds),
-      heardOwn: (server) => this.#deps.heardOwn(server),
+      onNeighboursChanged: (nodeIds) => this.#deps.onNeighboursChanged(nodeIds),
+      onOwnIdentitySeen: (server) => this.#deps.onOwnIdentitySeen(server),
     });
     await this.#service.start();
     void this.#resolvePeers();
@@ -82,7 +87,7 @@ export class OwnBeacon {
   /** The nodes currently seen on the network. */
   view(): NetworkView {
     const service = this.#service;
-    return service === null ? silentNetwork : networkView(service, this.#context.clock.now());
+    return service === null ? disabledNetworkView : networkView(service, this.#context.clock.now());
   }
 
   /**
@@ -115,7 +120,7 @@ export class OwnBeacon {
   }
 
   /** The channel by which a member's beacons arrive, or undefined if the beacon is not running. */
-  hears(nodeId: string): Hearing | undefined {
+  beaconChannelOf(nodeId: string): BeaconReception | undefined {
     if (this.#service === null) return undefined;
     const node = this.view().nodes.find(({ id }) => id === nodeId);
     return node?.state === 'online' ? node.channel : 'none';
@@ -131,7 +136,7 @@ export class OwnBeacon {
       nodeId: identity.nodeId,
       publicKey: identity.publicKey,
       cluster: () => membership().cluster.id,
-      seal: () => this.#currentSigner(),
+      signer: () => this.#currentSigner(),
       facts: () => this.#facts(),
       card: () => this.#currentDescriptor(),
     };
@@ -140,12 +145,12 @@ export class OwnBeacon {
   /**
    * Proof keys are derived from the gossip keys. If gossip is unencrypted, anyone can make a proof.
    */
-  #currentSigner(): BeaconSeal {
+  #currentSigner(): BeaconSigner {
     const { config, identity, membership, beaconCrypto } = this.#context;
     const keys = gossipKeys(config, membership());
     const of = keys.join(' ');
     if (this.#signer?.of === of) return this.#signer.seal;
-    const seal = beaconSeal(beaconCrypto, (data) => identity.sign(data), keys);
+    const seal = createBeaconSigner(beaconCrypto, (data) => identity.sign(data), keys);
     this.#signer = { of, seal };
     return seal;
   }
@@ -156,7 +161,7 @@ export class OwnBeacon {
    */
   #currentDescriptor(): JsonObject | null {
     const measured = this.#deps.measured();
-    const card = measured && machineCard(measured);
+    const card = measured && machineDescriptor(measured);
     const text = JSON.stringify(card);
     if (text !== this.#descriptor.text) this.#descriptor = { text, card };
     return this.#descriptor.card;
@@ -171,7 +176,7 @@ export class OwnBeacon {
       cluster_name: cluster.name,
       roles: node.roles,
       ver: version,
-      addr: namedAddresses(this.#service?.interfaces ?? []),
+      addr: advertisedAddresses(this.#service?.interfaces ?? []),
       ports: {
         https: ports.https,
         link: node.roles.includes('controller') ? ports.link : 0,
@@ -207,7 +212,7 @@ export class OwnBeacon {
         log.warn('cannot resolve a host in beacon.peers', { peer });
       }
     }
-    this.#service?.hurry();
+    this.#service?.announceSoon();
   }
 }
 
@@ -215,11 +220,11 @@ export class OwnBeacon {
  * Builds a signer.
  * @param keys The gossip keys. If there are none, proofs use an empty key and authenticate nothing.
  */
-export function beaconSeal(
+export function createBeaconSigner(
   crypto: BeaconCrypto,
-  sign: BeaconSeal['sign'],
+  sign: BeaconSigner['sign'],
   keys: readonly string[],
-): BeaconSeal {
+): BeaconSigner {
   const secrets = keys.length === 0 ? [''] : keys;
   const proofKeys = secrets.map((key) => proofKey(crypto, Buffer.from(key, 'base64')));
   return { crypto, sign, proofKeys };

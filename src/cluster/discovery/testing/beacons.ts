@@ -14,7 +14,7 @@ import { nodeIdOfKey } from '../../identity/model/node-id.ts';
 import type { BeaconSelf } from '../model/announcer.ts';
 import { Beacon, type BeaconOptions } from '../model/beacon.ts';
 import type { JsonObject } from '../model/canonical-json.ts';
-import { type BeaconCrypto, type BeaconSeal, proofKey } from '../model/codec.ts';
+import { type BeaconCrypto, type BeaconSigner, proofKey } from '../model/codec.ts';
 import { type BeaconFacts, type BeaconGpu, makeBoot } from '../model/messages.ts';
 import { beaconTimings } from '../model/timing.ts';
 
@@ -84,7 +84,7 @@ export function testFacts(options: TestBeaconOptions): Omit<BeaconFacts, 'card'>
   };
 }
 
-export function testSeal(options: TestBeaconOptions): BeaconSeal {
+export function testSigner(options: TestBeaconOptions): BeaconSigner {
   const cluster = options.cluster ?? homeCluster;
   const proofKeys = options.proofKeys ?? (cluster === '' ? [] : [clusterKey(cluster)]);
   return { crypto: testCrypto, sign: testKey(options.name).sign, proofKeys };
@@ -93,13 +93,13 @@ export function testSeal(options: TestBeaconOptions): BeaconSeal {
 export function testSelf(options: TestBeaconOptions): BeaconSelf {
   const { publicKey, nodeId } = testKey(options.name);
   const { cluster = homeCluster, card = null } = options;
-  const signer = testSeal(options);
+  const signer = testSigner(options);
   const facts = testFacts(options);
   return {
     nodeId,
     publicKey,
     cluster: () => cluster,
-    seal: () => signer,
+    signer: () => signer,
     facts: () => facts,
     card: () => card,
   };

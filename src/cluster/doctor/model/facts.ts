@@ -99,7 +99,7 @@ export interface ClockFacts {
 }
 
 /** How a beacon was received. `none` means that it was not received. */
-export type Hearing = 'multicast' | 'unicast' | 'none';
+export type BeaconReception = 'multicast' | 'unicast' | 'none';
 
 export interface NetworkFacts {
   readonly interfaces: readonly {
@@ -142,9 +142,9 @@ export interface PeerFacts {
   /** Gossip status, or null if unknown. */
   readonly status: string | null;
   /** How this node receives the peer's beacons. */
-  readonly heard: Hearing;
+  readonly heard: BeaconReception;
   /** How the peer reports receiving this node's beacons, or null if it did not report. */
-  readonly hearsUs: Hearing | null;
+  readonly hearsUs: BeaconReception | null;
   /**
    * How the response to a UDP probe arrived: directly, only through another member, or not at all.
    */
@@ -168,7 +168,7 @@ const nodeIdPattern = /^[0-9a-f]{32}$/;
  * Returns the node id in a query payload, ignoring any padding. Undefined if the payload is
  * invalid.
  */
-export function parseDoctorQuestion(payload: Uint8Array): string | undefined {
+export function parseDoctorQuery(payload: Uint8Array): string | undefined {
   const id = new TextDecoder().decode(payload.subarray(0, 32));
   return nodeIdPattern.test(id) ? id : undefined;
 }
@@ -177,18 +177,18 @@ export function parseDoctorQuestion(payload: Uint8Array): string | undefined {
  * Encodes a query payload.
  * @param paddingBytes Enlarges the datagram to test the path MTU.
  */
-export function encodeDoctorQuestion(nodeId: string, paddingBytes: number): Uint8Array {
+export function encodeDoctorQuery(nodeId: string, paddingBytes: number): Uint8Array {
   const payload = new Uint8Array(32 + paddingBytes);
   payload.set(new TextEncoder().encode(nodeId.slice(0, 32)));
   return payload;
 }
 
-export function encodeDoctorAnswer(reception: Hearing): Uint8Array {
+export function encodeDoctorResponse(reception: BeaconReception): Uint8Array {
   return new TextEncoder().encode(reception);
 }
 
 /** Parses a query response. Returns undefined if the payload is invalid. */
-export function parseDoctorAnswer(payload: Uint8Array): Hearing | undefined {
+export function parseDoctorResponse(payload: Uint8Array): BeaconReception | undefined {
   const text = new TextDecoder().decode(payload.subarray(0, 16));
   return text === 'multicast' || text === 'unicast' || text === 'none' ? text : undefined;
 }

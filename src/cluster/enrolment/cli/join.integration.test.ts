@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runCli } from '../../../cli/testing/run-cli.ts';
-import { whyNothing } from './join.ts';
+import { describeDiscovery } from './join.ts';
 
 const none = { enabled: true, clusters: [] };
 
@@ -15,18 +15,18 @@ test('the discovery summary names each interface and any problem with it', () =>
     reason: 'the interface is a bridge without a physical NIC',
   };
   assert.equal(
-    whyNothing({ ...none, interfaces: [eth0, docker0] }),
+    describeDiscovery({ ...none, interfaces: [eth0, docker0] }),
     'listened on eth0 (192.168.1.7); skipped docker0: the interface is a bridge without a physical NIC',
   );
   assert.equal(
-    whyNothing({ ...none, interfaces: [{ ...eth0, reason: 'the system refused' }] }),
+    describeDiscovery({ ...none, interfaces: [{ ...eth0, reason: 'the system refused' }] }),
     'listened on eth0: the system refused',
   );
   assert.equal(
-    whyNothing({ ...none, interfaces: [] }),
+    describeDiscovery({ ...none, interfaces: [] }),
     'there is no network interface to listen on',
   );
-  assert.match(whyNothing({ ...none, enabled: false, interfaces: [] }), /beacon\.enabled/);
+  assert.match(describeDiscovery({ ...none, enabled: false, interfaces: [] }), /beacon\.enabled/);
 });
 
 test('join requires a target when it cannot prompt', async () => {

@@ -1,6 +1,6 @@
 /** Handler for `muster join`, including interactive cluster discovery. */
 import type { Cli } from '../../../cli/cli.ts';
-import { ask, confirm, isAttended } from '../../../cli/prompt.ts';
+import { canPrompt, confirm, promptLine } from '../../../cli/prompt.ts';
 import { daemonArguments } from '../../../daemon/cli/launch.ts';
 import { startNode } from '../../../daemon/cli/up-down.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -40,7 +40,7 @@ async function chooseCluster(
   options: JoinOptions,
 ): Promise<string | undefined> {
   const skipPrompt = options.yes === true;
-  if (!skipPrompt && !isAttended(cli)) {
+  if (!skipPrompt && !canPrompt(cli)) {
     throw new MusterError('INVALID_ARGUMENT', 'no cluster address or join code given', {
       details: 'cannot prompt for one without a terminal',
       suggestion:
@@ -75,7 +75,7 @@ async function pick(
 ): Promise<string | undefined> {
   const lines = clusters.map((cluster, i) => `  ${i + 1}  ${clusterText(cluster)}`);
   await cli.note(['', ...lines, ''].join('\n'));
-  const answer = await ask(`Select a cluster [1-${clusters.length}]: `);
+  const answer = await promptLine(`Select a cluster [1-${clusters.length}]: `);
   if (answer === '') {
     await cli.note('cancelled; no changes were made');
     return undefined;
@@ -87,8 +87,8 @@ async function pick(
 }
 
 async function handleNoCluster(cli: Cli, found: DiscoveryView): Promise<string | undefined> {
-  const why = whyNothing(found);
-  if (!isAttended(cli)) {
+  const why = describeDiscovery(found);
+  if (!canPrompt(cli)) {
     throw new MusterError('NOT_FOUND', 'no cluster found on this network', {
       details: why,
       suggestion:
@@ -98,12 +98,12 @@ async function handleNoCluster(cli: Cli, found: DiscoveryView): Promise<string |
   await cli.note(
     `No cluster found: ${why}.\nCheck that one is running on this network. ${joinCodeHint}.`,
   );
-  const answer = await ask('Join code or node address: ');
+  const answer = await promptLine('Join code or node address: ');
   return answer || undefined;
 }
 
 /** Describes which interfaces were used for discovery, and why others were not. */
-export function whyNothing({ enabled, interfaces }: DiscoveryView): string {
+export function describeDiscovery({ enabled, interfaces }: DiscoveryView): string {
   if (!enabled) return 'beacons are disabled by the beacon.enabled setting';
   const used = interfaces.filter((one) => one.used);
   const listened = used.map(({ name, addresses, reason }) =>

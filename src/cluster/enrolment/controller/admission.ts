@@ -7,7 +7,7 @@ import type { Creator } from '../../../accounts/model/roles.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
-import type { Neighbourhood } from '../../../lib/ports/network.ts';
+import type { LanProbe } from '../../../lib/ports/network.ts';
 import type { RandomSource } from '../../../lib/ports/random.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import { type AuditedCommit, commitWith } from '../../../platform/store/controller/collection.ts';
@@ -59,7 +59,7 @@ export interface EnrolmentDeps {
   /**
    * Verifies the addresses that members claim. If absent, they keep the addresses they joined with.
    */
-  readonly neighbourhood?: Neighbourhood;
+  readonly neighbourhood?: LanProbe;
   /** Whether the API key or account that created a join code may still invite. Defaults to true. */
   mayInvite?(maker: Creator): boolean;
   /** Whether a service has this name, in which case no node may use it. Defaults to false. */
@@ -153,7 +153,7 @@ export class Admission {
     const now = this.#deps.clock.wallNow();
     const others = this.#registry.active().filter((node) => node.id !== nodeId);
     const name = known?.name ?? this.freeName(application.name, nodeId);
-    const addresses = ownAddresses(application.addresses, others);
+    const addresses = unclaimedAddresses(application.addresses, others);
     const subject = { nodeId, name, addresses };
     const issued = await this.#deps.authority.issue(application.certificateRequest, subject);
     const node: NodeRecord = {
@@ -208,11 +208,11 @@ export class Admission {
   async renew(
     nodeId: string,
     request: RenewalRequest,
-    { addresses, names }: Named,
+    { addresses, names }: CertificateAltNames,
   ): Promise<JoinAnswer> {
     const node = await this.checkRenewal(nodeId, request);
     const others = this.#registry.active().filter((other) => other.id !== nodeId);
-    const accepted = ownAddresses(addresses, others);
+    const accepted = unclaimedAddresses(addresses, others);
     const subject = { nodeId, name: node.name, addresses: accepted, names };
     const issued = await this.#deps.authority.issue(request.csr_pem, subject);
     const renewed: NodeRecord = {
@@ -266,7 +266,7 @@ export interface Claim {
 }
 
 /** The addresses and DNS names that a certificate lists in addition to the node's identity. */
-export interface Named {
+export interface CertificateAltNames {
   readonly addresses: readonly string[];
   readonly names: readonly string[];
 }
@@ -277,15 +277,16 @@ export interface Named {
  * or already had it. DNS names derive from the unique node name, and must not resolve to another
  * machine.
  */
-export async function proven(
+export async function verifyClaim(
   node: NodeRecord,
   { addresses: claimed, httpsPort: port }: Claim,
-  lan: Neighbourhood,
-): Promise<Named> {
+  lan: LanProbe,
+): Promise<CertificateAltNames> {
   const addresses = [...new Set(claimed.map((text) => canonicalAddress(text) ?? ''))];
   const isVerified = await Promise.all(
     addresses.map(
-      async (host) => node.addresses.includes(host) || (await lan.isAt(node.id, { host, port })),
+      async (host) =>
+        node.addresses.includes(host) || (await lan.isNodeAt(node.id, { host, port })),
     ),
   );
   const accepted = addresses.filter((_address, at) => isVerified[at]);
@@ -296,10 +297,10 @@ export async function proven(
 export async function freeNames(
   { name, addresses: before }: NodeRecord,
   addresses: readonly string[],
-  lan: Neighbourhood,
+  lan: LanProbe,
 ): Promise<readonly string[]> {
   const names = lanNames(name, lan.domain());
-  const owners = await Promise.all(names.map((each) => lan.whoHas(each)));
+  const owners = await Promise.all(names.map((each) => lan.resolveName(each)));
   // DNS may still return the node's previous addresses.
   const accepted = new Set([...addresses, ...before]);
   return names.filter((_name, at) => owners[at]?.every((owner) => accepted.has(owner)));
@@ -309,7 +310,7 @@ export async function freeNames(
  * Returns the claimed addresses that no other member has. Otherwise one node could impersonate
  * another to a browser that connects by IP address.
  */
-export function ownAddresses(
+export function unclaimedAddresses(
   claimed: readonly string[],
   others: readonly NodeRecord[],
 ): readonly string[] {

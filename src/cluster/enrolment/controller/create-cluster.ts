@@ -2,7 +2,7 @@
 import { toHex } from '../../../lib/bytes.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
-import type { Whereabouts } from '../../../lib/ports/network.ts';
+import type { LocalAddresses } from '../../../lib/ports/network.ts';
 import type { RandomSource } from '../../../lib/ports/random.ts';
 import { type Config, textOf } from '../../../platform/config/model/config.ts';
 import type { Store } from '../../../platform/store/ports.ts';
@@ -14,7 +14,7 @@ import { nodeRoles } from '../../identity/model/node-roles.ts';
 import type { Authority, MakeCertificateRequest, NodeIdentity } from '../../identity/ports.ts';
 import { lanNames } from '../../pki/model/certificates.ts';
 import type { ControllerAddress, JoinAnswer } from '../model/join-messages.ts';
-import { ownAddresses } from './admission.ts';
+import { unclaimedAddresses } from './admission.ts';
 
 export const defaultDomain = 'muster.internal';
 
@@ -71,7 +71,7 @@ export async function createCluster(
   const authority = await deps.makeAuthority(name, domain);
   const request = await deps.makeRequest(deps.identity.tlsKeyPem);
   const nodeName = cleanNodeName(options.nodeName);
-  const addresses = ownAddresses(options.addresses, []);
+  const addresses = unclaimedAddresses(options.addresses, []);
   const names = lanNames(nodeName, options.networkDomain ?? null);
   const issued = await authority.issue(request.pem, { nodeId, name: nodeName, addresses, names });
   const now = deps.clock.wallNow();
@@ -128,12 +128,12 @@ export async function createCluster(
 }
 
 /** Derives the options for a new cluster from the local configuration and addresses. */
-export function wantedCluster(config: Config, place: Whereabouts): NewCluster {
+export function clusterOptionsFromConfig(config: Config, place: LocalAddresses): NewCluster {
   const [host = ''] = place.advertised();
   return {
     name: textOf(config, 'cluster'),
     nodeName: config.name.text ?? place.hostName,
-    addresses: place.vouchable(),
+    addresses: place.certifiable(),
     networkDomain: place.domain(),
     link: addressText({ host, port: Number(textOf(config, 'ports.link')) }),
     https: addressText({ host, port: Number(textOf(config, 'ports.https')) }),

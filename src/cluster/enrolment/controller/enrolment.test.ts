@@ -311,9 +311,9 @@ test('a certificate lists only verified addresses and names that resolve to no o
   const owners: Record<string, string[]> = { 'nas.local': ['10.0.0.9'] };
   const enrolment = await controller.restart({
     domain: () => 'lan',
-    isAt: async (nodeId, { host, port }) =>
+    isNodeAt: async (nodeId, { host, port }) =>
       nodeId === node.id && port === 7443 && here.includes(host),
-    whoHas: async (name) => owners[name] ?? [],
+    resolveName: async (name) => owners[name] ?? [],
   });
   const renewed = async (...addresses: string[]) => {
     const request = await renewalRequest(nas);
@@ -371,10 +371,10 @@ test('a node counts as migrated once it connects with its newest certificate', a
   const second = peerOf(await renew(controller, applicant));
   assert.equal(enrolment.mayLink(first), true);
   await enrolment.stop();
-  assert.equal(enrolment.hasMoved(nodeId), false);
+  assert.equal(enrolment.usesCurrentCa(nodeId), false);
   assert.equal(enrolment.mayLink(second), true);
   await enrolment.stop();
-  assert.equal(enrolment.hasMoved(nodeId), true);
+  assert.equal(enrolment.usesCurrentCa(nodeId), true);
   await enrolment.removeNode(nodeId, audit);
   assert.equal(enrolment.mayLink(second), false);
 });
@@ -397,12 +397,12 @@ test('node names are unique, including previous names', async () => {
   // Tasks may still refer to a previous name, so only an admin can reassign it.
   assert.equal(nameOf(await idOf('nas')), 'nas-2');
   assert.equal(nameOf(await idOf('web')), 'web-2');
-  await enrolment.nodeNamesItself(pi, 'nas');
+  await enrolment.applyConfiguredName(pi, 'nas');
   assert.equal(nameOf(pi), 'nas-3');
-  await enrolment.nodeNamesItself(pi, 'nas');
+  await enrolment.applyConfiguredName(pi, 'nas');
   assert.equal(nameOf(pi), 'nas-3', 'the suffix is stable');
   await enrolment.renameNode(pi, 'nas', audit);
   assert.deepEqual([nameOf(pi), enrolment.node(nas)?.formerNames], ['nas', []]);
-  await enrolment.nodeNamesItself(pi, 'Big Box');
+  await enrolment.applyConfiguredName(pi, 'Big Box');
   assert.equal(nameOf(pi), 'big-box');
 });

@@ -32,14 +32,14 @@ import {
 } from '../model/join-messages.ts';
 import {
   Admission,
+  type CertificateAltNames,
   type Claim,
   type EnrolmentDeps,
   freeNames,
   type Grant,
   type JoinRequestInfo,
-  type Named,
-  proven,
   type RenewalRequest,
+  verifyClaim,
 } from './admission.ts';
 import { type CreatedJoinCode, type JoinCodeOptions, JoinCodes } from './join-codes.ts';
 import { JoinRequests } from './join-requests.ts';
@@ -192,7 +192,7 @@ export class Enrolment {
   }
 
   /** Returns true if the node has connected with a certificate from the current CA. */
-  hasMoved(nodeId: string): boolean {
+  usesCurrentCa(nodeId: string): boolean {
     const node = this.#registry.get(nodeId);
     if (node?.isCertificateUsed !== true) return false;
     return node.certificateCa === this.#deps.authority.fingerprint;
@@ -226,7 +226,7 @@ export class Enrolment {
     const { addresses } = node;
     return await this.#renew(nodeId, request, async () => {
       if (!neighbourhood) return { addresses, names: [] };
-      if (claim) return await proven(node, claim, neighbourhood);
+      if (claim) return await verifyClaim(node, claim, neighbourhood);
       return { addresses, names: await freeNames(node, addresses, neighbourhood) };
     });
   }
@@ -234,7 +234,7 @@ export class Enrolment {
   async #renew(
     nodeId: string,
     request: RenewalRequest,
-    find: () => Named | Promise<Named>,
+    find: () => CertificateAltNames | Promise<CertificateAltNames>,
   ): Promise<JoinAnswer> {
     if (this.#renewing.has(nodeId)) {
       throw new MusterError('RESOURCE_EXHAUSTED', 'a certificate renewal is already in progress');
@@ -288,7 +288,7 @@ export class Enrolment {
    */
   replaceAuthority(replace: (alongside: readonly Write[]) => Promise<void>): Promise<void> {
     return this.#exclusive.run(async () => {
-      await replace(await this.#codes.ending());
+      await replace(await this.#codes.revokeAllWrites());
       this.#requests.expire();
     });
   }
@@ -333,7 +333,7 @@ export class Enrolment {
    * Applies the name from the node's own configuration, with a numeric suffix if it is taken.
    * Previous names of other nodes count as taken, because tasks may still refer to them.
    */
-  async nodeNamesItself(nodeId: string, requestedName: string): Promise<void> {
+  async applyConfiguredName(nodeId: string, requestedName: string): Promise<void> {
     const name = cleanNodeName(requestedName);
     await this.#exclusive.run(async () => {
       const node = this.#member(nodeId);

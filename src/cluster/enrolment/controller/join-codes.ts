@@ -104,7 +104,7 @@ export class JoinCodes {
   /**
    * Returns writes that delete all join codes. Used for CA rotation, because each code pins the CA.
    */
-  async ending(): Promise<readonly Write[]> {
+  async revokeAllWrites(): Promise<readonly Write[]> {
     const documents = await this.#deps.store.documents(collection);
     return documents.map(({ id }) => ({ kind: 'document.delete', collection, id }));
   }

@@ -160,7 +160,7 @@ export class JoinRequests {
     const request = this.#find(id);
     // The node is already a member, even if the request expired during the commit.
     request.state = 'approved';
-    this.#slots.giveBack(request);
+    this.#slots.release(request);
     request.answer = answer;
     request.wake?.();
   }
@@ -168,7 +168,7 @@ export class JoinRequests {
   deny(id: string): void {
     const request = this.#find(id);
     transition(request, 'denied');
-    this.#slots.giveBack(request);
+    this.#slots.release(request);
     request.wake?.();
   }
 
@@ -177,7 +177,7 @@ export class JoinRequests {
     for (const request of this.#requests.values()) {
       if (!isUndecided(request)) continue;
       transition(request, 'expired');
-      this.#slots.giveBack(request);
+      this.#slots.release(request);
       request.wake?.();
     }
   }
@@ -185,7 +185,7 @@ export class JoinRequests {
   /** Ends all long polls. The nodes retry with this or another controller. */
   stop(): void {
     for (const request of this.#requests.values()) {
-      this.#slots.giveBack(request);
+      this.#slots.release(request);
       request.wake?.();
     }
     this.#requests.clear();
@@ -242,7 +242,7 @@ export class JoinRequests {
     for (const request of this.#requests.values()) {
       if (isUndecided(request) && now >= request.deadlineMs) {
         transition(request, 'expired');
-        this.#slots.giveBack(request);
+        this.#slots.release(request);
       }
       if (now >= request.deadlineMs + joinRequestMs) this.#requests.delete(request.id);
     }

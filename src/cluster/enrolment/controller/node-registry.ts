@@ -1,7 +1,7 @@
 /** Stores node records and certificate revocations. */
 import type { AuditedCommit } from '../../../platform/store/controller/collection.ts';
 import type { Store, Write } from '../../../platform/store/ports.ts';
-import { keyChangeDue } from '../../gossip/controller/key-rotation.ts';
+import { keyRotationDue } from '../../gossip/controller/key-rotation.ts';
 import type { NodeRecord } from '../../identity/model/node-record.ts';
 import { RevocationList, type RevocationRecord } from '../../pki/model/certificates.ts';
 
@@ -92,7 +92,7 @@ export class NodeRegistry {
       put('nodes', node.id, removed),
       put('revocations', node.id, revocation),
       ...forgotten.flatMap((id) => [remove('nodes', id), remove('revocations', id)]),
-      keyChangeDue,
+      keyRotationDue,
     ]);
     for (const id of forgotten) {
       this.#nodes.delete(id);

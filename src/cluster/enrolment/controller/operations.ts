@@ -4,12 +4,12 @@
  */
 import { createHash } from 'node:crypto';
 import type { Call } from '../../../accounts/controller/audit.ts';
-import { installLine, type ProgramOperations } from '../../../install/controller.ts';
+import { buildInstallCommand, type ExecutableOperations } from '../../../install/controller.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Platform } from '../../../lib/executable.ts';
-import type { ProgramFile } from '../../../lib/ports/process.ts';
+import type { ExecutableFile } from '../../../lib/ports/process.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
-import { type Caller, makerOf } from '../../../platform/http/api/caller.ts';
+import { type Caller, creatorOfCaller } from '../../../platform/http/api/caller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
 import type { ControllerView } from '../../api.ts';
 import { defaultLocalRole } from '../../identity/model/node-record.ts';
@@ -59,7 +59,7 @@ export function joiningOperations({
         ...(ttlMs !== undefined && { ttlMs }),
         ...(roles !== undefined && { roles }),
         localRole,
-        maker: makerOf(caller),
+        maker: creatorOfCaller(caller),
       };
       const created = await enrolment.createJoinCode(options, commit);
       return {
@@ -67,7 +67,7 @@ export function joiningOperations({
         code: created.code,
         expires_at: isoTime(created.expiresAt),
         command: `muster join ${created.code}`,
-        install_command: installLine(`https://${addresses[0]}`, created.id, created.code),
+        install_command: buildInstallCommand(`https://${addresses[0]}`, created.id, created.code),
         local_role: localRole,
       };
     },
@@ -129,9 +129,9 @@ function digitsMismatchError(request: JoinRequestInfo): MusterError {
  */
 export class JoinOperations {
   readonly #enrolment: Enrolment;
-  readonly #programs: ProgramOperations;
+  readonly #programs: ExecutableOperations;
 
-  constructor(enrolment: Enrolment, programs: ProgramOperations) {
+  constructor(enrolment: Enrolment, programs: ExecutableOperations) {
     this.#enrolment = enrolment;
     this.#programs = programs;
   }
@@ -171,7 +171,7 @@ export class JoinOperations {
     return { sha256: file.sha256, proof: proof.digest('hex') };
   }
 
-  async openProgram(invitation: string, platform: Platform): Promise<ProgramFile> {
+  async openProgram(invitation: string, platform: Platform): Promise<ExecutableFile> {
     await this.#keyOf(invitation);
     return await this.#programs.file(platform);
   }

@@ -11,7 +11,7 @@ import {
   fromHex,
   uint32Bytes,
 } from '../../../lib/bytes.ts';
-import { type Parsed, wrong } from '../../../lib/errors.ts';
+import { type Parsed, parseFailure } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
 import type { LocalRole, NodeRole } from '../../identity/model/node-roles.ts';
 
@@ -79,19 +79,20 @@ export function encodeJoinCode(code: JoinCode): string {
 
 /** Decodes a join code, ignoring case, dashes and white space. Never throws. */
 export function decodeJoinCode(text: string): Parsed<JoinCode> {
-  if (text.length > textLengthMax) return wrong('the join code is too long');
+  if (text.length > textLengthMax) return parseFailure('the join code is too long');
   const compact = text.replace(/[\s-]+/g, '').toLowerCase();
   if (!compact.startsWith(codePrefix)) {
-    return wrong(`this is not a join code: it must begin with ${codePrefix}-`);
+    return parseFailure(`this is not a join code: it must begin with ${codePrefix}-`);
   }
   const bytes = decodeBase32(compact.slice(codePrefix.length));
   if (bytes === undefined) {
-    return wrong('the join code has a typing mistake: a character is missing or invalid');
+    return parseFailure('the join code has a typing mistake: a character is missing or invalid');
   }
-  if (bytes.length < headerBytes + checksumBytes + 1) return wrong('the join code is incomplete');
+  if (bytes.length < headerBytes + checksumBytes + 1)
+    return parseFailure('the join code is incomplete');
   const body = bytes.subarray(0, -checksumBytes);
   if (!equalBytes(checksumOf(body), bytes.subarray(-checksumBytes))) {
-    return wrong('the join code has a typing mistake: its checksum does not match');
+    return parseFailure('the join code has a typing mistake: its checksum does not match');
   }
   return decodeBody(body);
 }
@@ -101,7 +102,7 @@ function decodeBody(body: Uint8Array): Parsed<JoinCode> {
     .split(',')
     .map((address) => (isServerAddress(address) ? address : address + defaultSuffix));
   if (addresses.length > codeAddressesMax || !addresses.every(isServerAddress)) {
-    return wrong('the join code contains no valid address');
+    return parseFailure('the join code contains no valid address');
   }
   const secretAt = caFingerprintBytes + codeIdBytes;
   return {
@@ -148,7 +149,7 @@ export interface JoinCodeRecord {
 }
 
 /**
- * `wrong` means that the secret does not match. `void` means that there were too many wrong
+ * `parseFailure` means that the secret does not match. `void` means that there were too many wrong
  * secrets.
  */
 export type JoinCodeVerdict = 'good' | 'wrong' | 'unknown' | 'expired' | 'used' | 'void';

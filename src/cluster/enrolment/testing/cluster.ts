@@ -5,7 +5,7 @@
 import { generateKeyPairSync, randomBytes } from 'node:crypto';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
-import type { Neighbourhood } from '../../../lib/ports/network.ts';
+import type { LanProbe } from '../../../lib/ports/network.ts';
 import type { RandomSource } from '../../../lib/ports/random.ts';
 import { matches } from '../../../lib/validate.ts';
 import { commitWith } from '../../../platform/store/controller/collection.ts';
@@ -107,7 +107,7 @@ export interface TestController {
   /** Ids of the nodes that `onChanged` reported as removed. */
   readonly removed: readonly string[];
   /** Simulates a controller restart on the same store. */
-  restart(neighbourhood?: Neighbourhood): Promise<Enrolment>;
+  restart(neighbourhood?: LanProbe): Promise<Enrolment>;
 }
 
 /** Creates a one-node cluster on the in-memory store. */
@@ -143,7 +143,7 @@ export async function testController(
   const authority = authorities[0] ?? raise();
   const cluster = (await readCluster(store)) ?? raise();
   const removed: string[] = [];
-  const restart = async (neighbourhood?: Neighbourhood) => {
+  const restart = async (neighbourhood?: LanProbe) => {
     const enrolment = new Enrolment({
       store,
       clock,

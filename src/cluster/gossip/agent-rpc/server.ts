@@ -137,7 +137,7 @@ export class AgentRpcServer {
         if (next.type === 'request') {
           if (await session.handle(next.request)) continue;
         } else if (next.type === 'unknown') {
-          session.refuse(next.seq, 'Unsupported command');
+          session.sendError(next.seq, 'Unsupported command');
         } else {
           log.warn('malformed agent RPC request', { problem: next.problem });
         }

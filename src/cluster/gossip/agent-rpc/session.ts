@@ -12,23 +12,23 @@ import { printable } from '../../../lib/printable.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import {
   type BodyOf,
-  coordinateAnswer,
+  coordinateResponse,
   EventFilter,
-  joinAnswer,
-  keyAnswer,
   logRecord,
   memberEventRecord,
-  membersAnswer,
-  noCoordinateAnswer,
-  queryAnswerRecord,
+  membersResponse,
+  noCoordinateResponse,
   queryRecord,
+  queryResponseRecord,
   type RpcCommand,
   type RpcMember,
   type RpcRequest,
   responseHeader,
+  rpcJoinResponse,
+  rpcKeyResponse,
   rpcLimits,
   rpcVersion,
-  statsAnswer,
+  statsResponse,
   userEventRecord,
 } from '../model/agent-rpc/messages.ts';
 import type { KeyOperation, KeyResult } from '../model/serf/internal-queries.ts';
@@ -36,22 +36,22 @@ import { versionFields } from '../model/serf/messages.ts';
 import type { IncomingQuery, Member } from '../model/serf/serf-types.ts';
 import { ipToBytes } from '../model/swim/address.ts';
 import { encode } from '../model/wire/struct.ts';
-import type { AgentNews, AgentOperations } from '../node/agent.ts';
+import type { AgentEvent, AgentOperations } from '../node/agent.ts';
 
 const nanosecondsPerMs = 1e6;
 const emptyBody = new Uint8Array(0);
 
 /** Zero-value response bodies for the commands that have one. */
 const emptyResponses: Readonly<Partial<Record<RpcCommand, Uint8Array>>> = {
-  join: encode(joinAnswer, joinAnswer.empty()),
-  members: encode(membersAnswer, membersAnswer.empty()),
-  'members-filtered': encode(membersAnswer, membersAnswer.empty()),
-  'install-key': encode(keyAnswer, keyAnswer.empty()),
-  'use-key': encode(keyAnswer, keyAnswer.empty()),
-  'remove-key': encode(keyAnswer, keyAnswer.empty()),
-  'list-keys': encode(keyAnswer, keyAnswer.empty()),
-  stats: encode(statsAnswer, statsAnswer.empty()),
-  'get-coordinate': encode(noCoordinateAnswer, { coord: {}, ok: false }),
+  join: encode(rpcJoinResponse, rpcJoinResponse.empty()),
+  members: encode(membersResponse, membersResponse.empty()),
+  'members-filtered': encode(membersResponse, membersResponse.empty()),
+  'install-key': encode(rpcKeyResponse, rpcKeyResponse.empty()),
+  'use-key': encode(rpcKeyResponse, rpcKeyResponse.empty()),
+  'remove-key': encode(rpcKeyResponse, rpcKeyResponse.empty()),
+  'list-keys': encode(rpcKeyResponse, rpcKeyResponse.empty()),
+  stats: encode(statsResponse, statsResponse.empty()),
+  'get-coordinate': encode(noCoordinateResponse, { coord: {}, ok: false }),
 };
 
 interface SessionDeps {
@@ -113,7 +113,7 @@ export class Session {
   }
 
   /** Sends an error response without a body. */
-  refuse(seq: number, error: string): void {
+  sendError(seq: number, error: string): void {
     this.#send(seq, error, emptyBody);
   }
 
@@ -164,7 +164,7 @@ export class Session {
         return emptyBody;
       case 'join': {
         const { existing, replay } = request.body;
-        return encode(joinAnswer, { num: await agent.join(existing, { replay }) });
+        return encode(rpcJoinResponse, { num: await agent.join(existing, { replay }) });
       }
       case 'tags':
         await agent.changeTags(request.body.tags, request.body.deleteTags);
@@ -183,12 +183,12 @@ export class Session {
       case 'list-keys':
         return await this.#changeKeys(request.command, '');
       case 'stats':
-        return encode(statsAnswer, agent.stats());
+        return encode(statsResponse, agent.stats());
       case 'get-coordinate': {
         const coord = agent.coordinateOf(request.body.node);
         return coord === undefined
-          ? encode(noCoordinateAnswer, { coord: {}, ok: false })
-          : encode(coordinateAnswer, { coord, ok: true });
+          ? encode(noCoordinateResponse, { coord: {}, ok: false })
+          : encode(coordinateResponse, { coord, ok: true });
       }
       case 'leave':
         await agent.leave();
@@ -214,13 +214,13 @@ export class Session {
 
   #members(filter: BodyOf<'members-filtered'>): Uint8Array {
     const members = this.#deps.agent.members(filter).map(toRpcMember);
-    return encode(membersAnswer, { members });
+    return encode(membersResponse, { members });
   }
 
   async #changeKeys(operation: KeyOperation, key: string): Promise<Uint8Array> {
     const result = await this.#deps.agent.changeKeys(operation, key);
     const { nodes, errors, responses } = result;
-    const response = encode(keyAnswer, toKeyResponse(result));
+    const response = encode(rpcKeyResponse, toKeyResponse(result));
     if (errors > 0) throw new RpcError(`${errors}/${nodes} nodes reported failure`, response);
     if (responses < nodes)
       throw new RpcError(`${responses}/${nodes} nodes reported success`, response);
@@ -233,7 +233,7 @@ export class Session {
     const early: Uint8Array[] = [];
     let isConfirmed = false;
     const emit = (type: string, from: string, responsePayload: Uint8Array): void => {
-      const record = encode(queryAnswerRecord, { type, from, payload: responsePayload });
+      const record = encode(queryResponseRecord, { type, from, payload: responsePayload });
       if (isConfirmed) this.#send(seq, '', record);
       else early.push(record);
     };
@@ -373,7 +373,7 @@ function toKeyResponse({ messages, keys, primaryKeys, errors, nodes, responses }
 }
 
 /** Encodes an event for a stream. The client uses `queryId` to respond to a query. */
-function eventRecord(agentEvent: AgentNews, queryId: number): Uint8Array {
+function eventRecord(agentEvent: AgentEvent, queryId: number): Uint8Array {
   if (agentEvent.event === 'user') {
     const { event, lTime, name, payload, canCoalesce } = agentEvent;
     return encode(userEventRecord, { event, lTime, name, payload, coalesce: canCoalesce });

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { createMemoryStore } from '../../../platform/store/testing/memory-store.ts';
-import { GossipKeyChange, keyChangeDue } from './key-rotation.ts';
+import { GossipKeyRotation, keyRotationDue } from './key-rotation.ts';
 
 /** A clock whose timers fire immediately. */
 const instantClock: Clock = {
@@ -18,7 +18,7 @@ const instantClock: Clock = {
 async function setUp(keys: readonly string[] | null = ['old']) {
   const store = createMemoryStore();
   await store.open();
-  await store.commit([keyChangeDue]);
+  await store.commit([keyRotationDue]);
   const rings: string[] = [];
   const warnings: string[] = [];
   let current = keys;
@@ -26,7 +26,7 @@ async function setUp(keys: readonly string[] | null = ['old']) {
   let failures = 0;
   const log = { debug() {}, info() {}, warn: (text: string) => warnings.push(text), error() {} };
   let generated = 0;
-  const change = new GossipKeyChange({
+  const change = new GossipKeyRotation({
     store,
     clock: instantClock,
     log,
@@ -37,7 +37,7 @@ async function setUp(keys: readonly string[] | null = ['old']) {
       current = ring;
       rings.push(ring.join(' '));
     },
-    tell: () => {
+    notifyNodes: () => {
       notifications += 1;
       assert.equal(rings.length, notifications, 'keys are persisted before nodes are notified');
     },

@@ -21,14 +21,14 @@ const id = 'gossip_key_change';
  * The marker that a rotation is due. Commit it with the node's removal, so that it survives a
  * crash.
  */
-export const keyChangeDue: Write = {
+export const keyRotationDue: Write = {
   kind: 'document.put',
   collection,
   id,
   body: { due: true },
 };
 
-export interface GossipKeyChangeDeps {
+export interface GossipKeyRotationDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly log: Log;
@@ -38,21 +38,21 @@ export interface GossipKeyChangeDeps {
   /** Persists the keys and applies them on this node. The first is the primary key. */
   use(keys: readonly string[]): Promise<void>;
   /** Sends the keys to all connected nodes over their control links. */
-  tell(): void;
+  notifyNodes(): void;
 }
 
 /**
  * Distributes new keys only over control links, because the removed member could read a gossip
  * query such as `serf keys` sends. A disconnected node receives the keys when it reconnects.
  */
-export class GossipKeyChange {
-  readonly #deps: GossipKeyChangeDeps;
+export class GossipKeyRotation {
+  readonly #deps: GossipKeyRotationDeps;
   #isRequested = false;
   #running: Promise<void> | null = null;
   #wake: () => void = () => {};
   #isStopped = false;
 
-  constructor(deps: GossipKeyChangeDeps) {
+  constructor(deps: GossipKeyRotationDeps) {
     this.#deps = deps;
   }
 
@@ -91,7 +91,7 @@ export class GossipKeyChange {
   }
 
   async #rotate(): Promise<void> {
-    const { keys, newKey, use, tell, store, log } = this.#deps;
+    const { keys, newKey, use, notifyNodes: tell, store, log } = this.#deps;
     const old = keys();
     if (old === null) {
       log.warn(

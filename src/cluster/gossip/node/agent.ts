@@ -14,7 +14,7 @@ import type { Address } from '../model/swim/address.ts';
 import type { SerfHandlers, SerfNode } from './serf-node.ts';
 
 /** A cluster event, under Serf's event names: `member-*`, `user` and `query`. */
-export type AgentNews =
+export type AgentEvent =
   | { readonly event: `member-${MemberChange}`; readonly member: Member }
   | {
       readonly event: 'user';
@@ -49,7 +49,7 @@ export interface AgentDeps {
 /** Executes agent commands for authenticated clients. It performs no further authorisation. */
 export class AgentOperations {
   readonly #deps: AgentDeps;
-  readonly #listeners = new Set<(agentEvent: AgentNews) => void>();
+  readonly #listeners = new Set<(agentEvent: AgentEvent) => void>();
 
   constructor(deps: AgentDeps) {
     this.#deps = deps;
@@ -63,12 +63,12 @@ export class AgentOperations {
     query: (query) => this.#emit({ event: 'query', name: query.name, query }),
   };
 
-  #emit(agentEvent: AgentNews): void {
+  #emit(agentEvent: AgentEvent): void {
     for (const listener of this.#listeners) listener(agentEvent);
   }
 
   /** Subscribes to cluster events. Returns a function that unsubscribes. */
-  subscribe(listener: (agentEvent: AgentNews) => void): () => void {
+  subscribe(listener: (agentEvent: AgentEvent) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }

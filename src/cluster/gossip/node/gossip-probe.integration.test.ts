@@ -7,7 +7,7 @@ import { freePort } from '../../../drivers/network/free-port.ts';
 import { UdpSocket } from '../../../lib/net/udp-socket.ts';
 import { createSystemClock } from '../../../lib/system/clock.ts';
 import { createSystemRandom } from '../../../lib/system/random.ts';
-import { doctorQuery, parseDoctorQuestion } from '../../doctor/model/facts.ts';
+import { doctorQuery, parseDoctorQuery } from '../../doctor/model/facts.ts';
 import { createKeyRing, createNonceSource } from '../cipher.ts';
 import { type ClusterNode, startNode } from '../memberlist.ts';
 import { GossipProbe, type ProbeResult, type ProbeTarget } from './gossip-probe.ts';
@@ -66,7 +66,7 @@ describe('GossipProbe', () => {
     ] as const) {
       const responseTo = (payload: Uint8Array) => {
         largestBytes = Math.max(largestBytes, payload.length);
-        return parseDoctorQuestion(payload) === nodeId ? 'multicast' : 'none';
+        return parseDoctorQuery(payload) === nodeId ? 'multicast' : 'none';
       };
       const node = await startNode({
         name,

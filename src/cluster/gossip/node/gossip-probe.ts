@@ -5,9 +5,9 @@ import type { Datagrams, Endpoint } from '../../../lib/ports/network.ts';
 import type { RandomSource } from '../../../lib/ports/random.ts';
 import {
   doctorQuery,
-  encodeDoctorQuestion,
+  encodeDoctorQuery,
   type PeerFacts,
-  parseDoctorAnswer,
+  parseDoctorResponse,
 } from '../../doctor/model/facts.ts';
 import {
   type QueryResponseMessage,
@@ -149,7 +149,7 @@ export class GossipProbe {
       relayFactor: question === 'small' ? relays : 0,
       timeout: this.#timeoutMs * nanosecondsPerMs,
       name: doctorQuery,
-      payload: encodeDoctorQuestion(self.nodeId, paddingBytes),
+      payload: encodeDoctorQuery(self.nodeId, paddingBytes),
     });
     this.#send(target.address, concatBytes(Uint8Array.of(messageTypes.user), message));
   }
@@ -222,6 +222,6 @@ export class GossipProbe {
     if (!isRelayed) result.answers = 'directly';
     else if (result.answers === 'no') result.answers = 'relayed';
     if (sent.question === 'large') result.answersLarge = true;
-    if ((flags & queryFlags.ack) === 0) result.hearsUs ??= parseDoctorAnswer(payload) ?? null;
+    if ((flags & queryFlags.ack) === 0) result.hearsUs ??= parseDoctorResponse(payload) ?? null;
   }
 }

@@ -9,13 +9,13 @@ import { createSystemRandom } from '../../../lib/system/random.ts';
 import { createNonceSource } from '../cipher.ts';
 import type { Address } from '../model/swim/address.ts';
 import { profiles } from '../model/swim/profile.ts';
-import { GossipKeeper } from './gossip.ts';
+import { GossipSupervisor } from './gossip.ts';
 import { SerfNode } from './serf-node.ts';
 
 const clock = createSystemClock();
 const random = createSystemRandom();
 const log = { debug() {}, info() {}, warn() {}, error() {} };
-const running: GossipKeeper[] = [];
+const running: GossipSupervisor[] = [];
 
 afterEach(async () => {
   await Promise.all(running.splice(0).map((keeper) => keeper.stop()));
@@ -25,7 +25,7 @@ afterEach(async () => {
 async function started(name: string, host: string, seeds: readonly Address[] = []) {
   const port = await freePort(host);
   const node = { host, seeds, port, created: 0, opened: () => {}, changed: () => {} };
-  const keeper = new GossipKeeper({
+  const keeper = new GossipSupervisor({
     clock,
     log,
     addresses: () => [node.host],
@@ -80,7 +80,7 @@ test('a node that is alone joins as soon as it has seeds and is prompted', async
   const first = await started('a', '127.0.1.11');
   const second = await started('b', '127.0.1.12', []);
   second.node.seeds = [first.address()];
-  second.keeper.seek();
+  second.keeper.checkNow();
   await second.untilSees('a 127.0.1.11', 'b 127.0.1.12');
   await first.untilSees('a 127.0.1.11', 'b 127.0.1.12');
 });
@@ -90,7 +90,7 @@ test('a node whose address changes rejoins at the new address', async () => {
   const second = await started('b', '127.0.1.14', [first.address()]);
   await first.untilSees('a 127.0.1.13', 'b 127.0.1.14');
   second.node.host = '127.0.1.15';
-  second.keeper.seek();
+  second.keeper.checkNow();
   await first.untilSees('a 127.0.1.13', 'b 127.0.1.15');
   assert.equal(second.node.created, 2);
 });
@@ -104,7 +104,7 @@ test('repeated restart calls reopen the node once, and it rejoins', async () => 
   });
   for (let times = 0; times < 3; times++) {
     second.keeper.restart();
-    second.keeper.seek();
+    second.keeper.checkNow();
   }
   await reopened;
   await second.untilSees('a 127.0.1.16', 'b 127.0.1.17');

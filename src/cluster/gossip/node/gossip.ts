@@ -1,7 +1,7 @@
 /**
  * Runs the daemon's Serf node and restarts it when necessary.
  *
- * `GossipKeeper` is stopped, running, or waiting to reopen after a restart or a lost name conflict.
+ * `GossipSupervisor` is stopped, running, or waiting to reopen after a restart or a lost name conflict.
  * It has at most one Serf node at a time, and runs its background tasks sequentially.
  */
 
@@ -9,13 +9,13 @@ import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { version } from '../../../lib/executable.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
-import { gossipKeys, paceOf, textOf } from '../../../platform/config/model/config.ts';
+import { gossipKeys, textOf, timingOf } from '../../../platform/config/model/config.ts';
 import type { NodeContext } from '../../../platform/node/context.ts';
 import {
+  type BeaconReception,
   doctorQuery,
-  encodeDoctorAnswer,
-  type Hearing,
-  parseDoctorQuestion,
+  encodeDoctorResponse,
+  parseDoctorQuery,
 } from '../../doctor/model/facts.ts';
 import type { ControllerAddress } from '../../enrolment/model/join-messages.ts';
 import { decodeNodeTags, encodeNodeTags } from '../../nodes/model/node-tags.ts';
@@ -35,9 +35,9 @@ interface GossipDeps {
   /** Handlers for user events and queries. */
   readonly heard: Required<Pick<SerfHandlers, 'userEvent' | 'query'>>;
   /** The channel by which a member's beacons arrive, or undefined if the beacon is not running. */
-  hears(nodeId: string): Hearing | undefined;
+  beaconChannelOf(nodeId: string): BeaconReception | undefined;
   /** Additional seed addresses, learned from beacons. */
-  alsoAt(): readonly Address[];
+  extraSeeds(): readonly Address[];
   /** Called when a key query changed the keyring. Keys are in base64, primary key first. */
   keysChanged(keys: readonly string[]): void;
 }
@@ -46,13 +46,13 @@ interface GossipDeps {
 export class Gossip {
   readonly #context: NodeContext;
   readonly #keyRing: KeyRing | null;
-  readonly #supervisor: GossipKeeper;
+  readonly #supervisor: GossipSupervisor;
 
   constructor(context: NodeContext, callbacks: GossipDeps) {
     const { clock, log, config, membership } = context;
     this.#context = context;
     this.#keyRing = context.keyRing(gossipKeys(config, membership()));
-    this.#supervisor = new GossipKeeper({
+    this.#supervisor = new GossipSupervisor({
       clock,
       log,
       addresses: context.place.reachable,
@@ -62,10 +62,10 @@ export class Gossip {
           userEvent: callbacks.heard.userEvent,
           query: (query) => {
             callbacks.heard.query(query);
-            this.#respondToDoctor(query, callbacks.hears);
+            this.#respondToDoctor(query, callbacks.beaconChannelOf);
           },
         }),
-      seeds: () => [...this.#seeds(), ...callbacks.alsoAt()],
+      seeds: () => [...this.#seeds(), ...callbacks.extraSeeds()],
       memberChanged: (change, member) => callbacks.changed(change, member),
       keysChanged: () => callbacks.keysChanged(keyTexts(this.#keyRing)),
     });
@@ -146,12 +146,12 @@ export class Gossip {
   }
 
   /** Tries to join immediately if this node is alone. Called when a control link opens. */
-  seek(): void {
-    this.#supervisor.seek();
+  joinIfAloneNow(): void {
+    this.#supervisor.checkNow();
   }
 
   /** Leaves gracefully under the previous name, and rejoins under the current one. */
-  renamed(): void {
+  rejoinAfterRename(): void {
     this.#supervisor.restart(true);
   }
 
@@ -167,12 +167,12 @@ export class Gossip {
   /**
    * Responds to another node's doctor query with the channel by which that node's beacons arrive.
    */
-  #respondToDoctor(query: IncomingQuery, hears: GossipDeps['hears']): void {
-    const requester = query.name === doctorQuery ? parseDoctorQuestion(query.payload) : undefined;
+  #respondToDoctor(query: IncomingQuery, hears: GossipDeps['beaconChannelOf']): void {
+    const requester = query.name === doctorQuery ? parseDoctorQuery(query.payload) : undefined;
     const hearing = requester === undefined ? undefined : hears(requester);
     if (hearing === undefined) return;
     try {
-      this.serf?.respond(query, encodeDoctorAnswer(hearing));
+      this.serf?.respond(query, encodeDoctorResponse(hearing));
     } catch {
       // The query's deadline has passed.
     }
@@ -182,7 +182,7 @@ export class Gossip {
     const { config, clock, log, random, ports, membership, identity } = this.#context;
     const { name, roles } = membership().node;
     const bind = { host: textOf(config, 'bind'), port: ports.gossip };
-    const { gossip: profile } = paceOf(config);
+    const { gossip: profile } = timingOf(config);
     const isController = roles.includes('controller');
     return new SerfNode({
       serf: {
@@ -251,7 +251,7 @@ interface GossipKeeperDeps {
  * Keeps this node in the gossip pool. Retries joining while the node is alone, and restarts Serf
  * when the machine's address changes or the node loses a name conflict.
  */
-export class GossipKeeper {
+export class GossipSupervisor {
   readonly #deps: GossipKeeperDeps;
   #serf: SerfNode | null = null;
   #host = '';
@@ -291,7 +291,7 @@ export class GossipKeeper {
   }
 
   /** Runs the periodic check immediately, because seeds have probably become reachable. */
-  seek(): void {
+  checkNow(): void {
     if (this.#isStopped) return;
     if (this.#taskCount > 0) this.#nextWatchMs = 0;
     else this.#scheduleWatch(0);

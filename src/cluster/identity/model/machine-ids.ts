@@ -4,7 +4,7 @@
  * Identifier values by name, such as `machine-id` or `mac`. Stored copies hold salted hashes
  * instead of the values. An identifier that cannot be read is absent.
  */
-export type MachineMarks = Readonly<Record<string, readonly string[]>>;
+export type MachineIds = Readonly<Record<string, readonly string[]>>;
 
 /**
  * NICs can be swapped, so MAC addresses are compared only if the two sets share no other
@@ -17,7 +17,7 @@ const weakId = 'mac';
  * match, because a cloned disk keeps its machine id but not its board serial number.
  * @returns Null if either set is empty.
  */
-export function isSameMachine(known: MachineMarks, current: MachineMarks): boolean | null {
+export function isSameMachine(known: MachineIds, current: MachineIds): boolean | null {
   const shared = Object.keys(known).filter((name) => Object.hasOwn(current, name));
   const strong = shared.filter((name) => name !== weakId);
   const compared = strong.length > 0 ? strong : shared;

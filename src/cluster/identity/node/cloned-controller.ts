@@ -6,8 +6,8 @@ import { MusterError } from '../../../lib/errors.ts';
 import type { NodeContext } from '../../../platform/node/context.ts';
 import type { ControllerAddress } from '../../enrolment/model/join-messages.ts';
 import { type Address, addressText } from '../../gossip/model/swim/address.ts';
-import type { OwnController } from '../ports.ts';
-import { keepOwnAddress } from './membership.ts';
+import type { LocalControllerHandle } from '../ports.ts';
+import { saveControllerAddress } from './membership.ts';
 
 /**
  * How long startup waits for a clone to show itself. A running clone responds to a beacon
@@ -21,9 +21,9 @@ const cloneWaitMs = 1000;
 const probeIntervalMs = 1000;
 
 interface CloneGuardDeps {
-  controller(): OwnController | null;
+  controller(): LocalControllerHandle | null;
   /** This controller's addresses. */
-  own(): ControllerAddress | undefined;
+  localAddress(): ControllerAddress | undefined;
   /** Stops the daemon. */
   stop(): void;
 }
@@ -33,7 +33,7 @@ interface CloneGuardDeps {
  * tasks. They detect each other through beacons. The one with the longer uptime continues, because
  * its data is newer.
  */
-export class CopiedController {
+export class ClonedControllerGuard {
   readonly #context: NodeContext;
   readonly #deps: CloneGuardDeps;
   #lastProbeMs = Number.NEGATIVE_INFINITY;
@@ -47,7 +47,7 @@ export class CopiedController {
   }
 
   /** Call before scheduling work. Rejects with CONFLICT if a clone has been running for longer. */
-  async settle(): Promise<void> {
+  async waitForCloneCheck(): Promise<void> {
     if (this.#deps.controller()?.isIdle === false) {
       const { promise, resolve } = Promise.withResolvers<void>();
       const cancel = this.#context.clock.after(cloneWaitMs, resolve);
@@ -57,7 +57,7 @@ export class CopiedController {
   }
 
   /** Probes an HTTPS address that was announced with this node's key. Never rejects. */
-  async heard(server: Address): Promise<void> {
+  async checkForClone(server: Address): Promise<void> {
     const { clock, identity, credentials, log } = this.#context;
     const controller = this.#deps.controller();
     if (controller === null || clock.now() - this.#lastProbeMs < probeIntervalMs) return;
@@ -68,11 +68,11 @@ export class CopiedController {
     const at = addressText(server);
     if (other.uptimeMs < local.uptime_ms) {
       log.warn('a clone of this controller was started and must stop', { at });
-      return controller.copyFound(at);
+      return controller.onCloneDetected(at);
     }
     // Save the clone's address, so that the next start checks it first.
-    const known = this.#deps.own();
-    if (known) await keepOwnAddress(this.#context, { ...known, https: at });
+    const known = this.#deps.localAddress();
+    if (known) await saveControllerAddress(this.#context, { ...known, https: at });
     const conflict = secondController(at);
     log.error(conflict.message, { details: conflict.details, suggestion: conflict.suggestion });
     if (this.#isStarting) this.#conflict.reject(conflict);

@@ -16,7 +16,7 @@ import type { NodeIdentity, TlsCredentials } from '../ports.ts';
  * Holds the current membership and persists changes to it.
  * @param save Resolves once the membership is on disk.
  */
-export function ownMembership(
+export function createMembershipState(
   identity: NodeIdentity,
   joined: JoinAnswer,
   save: (membership: JoinAnswer) => Promise<void>,
@@ -48,7 +48,7 @@ export function ownMembership(
 /**
  * Records the address of this node's controller, which startup checks to detect a running clone.
  */
-export async function keepOwnAddress(
+export async function saveControllerAddress(
   { changeMembership }: Pick<NodeContext, 'changeMembership'>,
   own: ControllerAddress,
 ): Promise<void> {
@@ -122,7 +122,7 @@ export function validityOf(certificatePem: string): Validity {
  * its last recorded one. Gossip is trusted for where a controller is but never for which nodes are
  * controllers, because any member can set arbitrary tags.
  */
-export function controllersNow(
+export function controllerCandidates(
   known: readonly ControllerAddress[],
   whereIs: (nodeId: string) => ControllerAddress | undefined,
 ): readonly ControllerAddress[] {

@@ -1,7 +1,7 @@
 /** Tests the output of `muster gpus` and `muster nodes metrics`. */
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { askCli } from '../../../cli/testing/run-cli.ts';
+import { runCliToCompletion } from '../../../cli/testing/run-cli.ts';
 import { sendData, startTestNode } from '../../../client/testing/fake-node.ts';
 import type { GpuView, NodeMetricsView } from '../../nodes/api.ts';
 
@@ -71,7 +71,7 @@ async function serving(t: TestContext, data: unknown): Promise<string> {
 
 test('the GPU table shows each GPU’s state and users', async (t) => {
   const home = await serving(t, [busy]);
-  const { stdout } = await askCli(['gpus'], { home });
+  const { stdout } = await runCliToCompletion(['gpus'], { home });
   assert.equal(
     stdout,
     [
@@ -85,17 +85,17 @@ test('the GPU table shows each GPU’s state and users', async (t) => {
 test('text from a GPU or its driver cannot inject escape sequences or formulas', async (t) => {
   const home = await serving(t, [lost]);
   for (const format of ['table', 'json', 'csv', 'tsv']) {
-    const { stdout } = await askCli(['gpus', '--format', format], { home });
+    const { stdout } = await runCliToCompletion(['gpus', '--format', format], { home });
     assert.doesNotMatch(stdout, /\p{Cc}(?<![\n\t])|\u202e/u, format);
     if (format === 'csv') assert.doesNotMatch(stdout, /(^|,)=cmd/m);
   }
-  const { stdout } = await askCli(['gpus'], { home });
+  const { stdout } = await runCliToCompletion(['gpus'], { home });
   assert.match(stdout, /lost: GPU is lost\\x1b\[2J/);
 });
 
 test('metrics are summarised, followed by per-task usage', async (t) => {
   const home = await serving(t, measured);
-  const { stdout } = await askCli(['metrics', 'rig'], { home });
+  const { stdout } = await runCliToCompletion(['metrics', 'rig'], { home });
   assert.equal(
     stdout,
     [

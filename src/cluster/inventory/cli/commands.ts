@@ -15,7 +15,7 @@ export function define(program: MusterCommand, run: Run): void {
     .choice('--sort <sort>', 'sort order (default: name)', topSorts)
     .option('--filter <text>', 'show only rows that contain this text')
     .option('--once', 'print one snapshot and exit')
-    .guestAction(run(async () => (await import('./top.ts')).showTop));
+    .remoteAction(run(async () => (await import('./top.ts')).showTop));
 
   leaf(program, 'gpus', 'list the cluster’s GPUs and their usage', [
     ['muster gpus', 'all GPUs'],
@@ -23,7 +23,7 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster gpus --format json', 'includes processes'],
   ])
     .option('--node <node>', 'show only this node’s GPUs')
-    .guestAction(run(async () => (await actions()).listGpus));
+    .remoteAction(run(async () => (await actions()).listGpus));
 
   defineMetrics(program, run, { isHidden: true });
 }
@@ -42,5 +42,5 @@ export function defineMetrics(parent: MusterCommand, run: Run, options?: LeafOpt
     options,
   )
     .option('-f, --follow', 'print new samples every second')
-    .guestAction(run(async () => (await import('./actions.ts')).showMetrics));
+    .remoteAction(run(async () => (await import('./actions.ts')).showMetrics));
 }

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { type TestContext, test } from 'node:test';
-import { musterProgram } from '../../../../tests/support/muster-program.ts';
+import { musterCommand } from '../../../../tests/support/muster-program.ts';
 import { cliEnvironment, runCli } from '../../../cli/testing/run-cli.ts';
 import { sendData, startTestNode } from '../../../client/testing/fake-node.ts';
 import { shellWords } from '../../../lib/command-text.ts';
@@ -25,7 +25,7 @@ async function startNode(t: TestContext): Promise<string> {
 
 /** Starts `muster top` in a 100 × 24 terminal. */
 function startTop(home: string, ...flags: readonly string[]) {
-  const words = shellWords([...musterProgram, 'top', ...flags]);
+  const words = shellWords([...musterCommand, 'top', ...flags]);
   const line = `stty cols 100 rows 24; ${words}; stty -a | grep -o -- '-\\?icanon'; echo ended $?`;
   const env = { ...cliEnvironment({ home }), TERM: 'xterm', SHELL: '/bin/sh' };
   const child = spawn('script', ['-qec', line, '/dev/null'], { env });

@@ -22,7 +22,7 @@ export type TopSort = (typeof topSorts)[number];
 /** Allowed refresh intervals. The minimum limits the load on the controller. */
 export const topIntervals = { minMs: 250, maxMs: 3_600_000 } as const;
 
-export const firstTopView: TopView = {
+export const initialTopView: TopView = {
   only: null,
   sort: 'name',
   isReversed: false,
@@ -38,13 +38,13 @@ const backspaces = new Set(['\u007f', '\b']);
 const pageStep = 10;
 
 /** Splits a chunk of terminal input into keys. An escape sequence is one key. */
-export function keysIn(input: string): readonly string[] {
+export function splitKeys(input: string): readonly string[] {
   // oxlint-disable-next-line eslint/no-control-regex -- matches terminal escape sequences
   return input.match(/\u001b\[[0-9;]*[A-Za-z~]|\u001bO[A-Z]|[\s\S]/gu) ?? [];
 }
 
 /** Applies a key press. Returns the new view, or null to quit. */
-export function pressed(view: TopView, key: string): TopView | null {
+export function applyTopKey(view: TopView, key: string): TopView | null {
   if (key === controlC) return null;
   return view.isTyping ? applyFilterKey(view, key) : applyCommandKey(view, key);
 }
@@ -65,7 +65,7 @@ function applyCommandKey(view: TopView, key: string): TopView | null {
     case '/':
       return { ...view, isTyping: true };
     case escape:
-      return firstTopView;
+      return initialTopView;
     case 's':
       return { ...view, sort: next(topSorts, view.sort), offset: 0 };
     case 'r':

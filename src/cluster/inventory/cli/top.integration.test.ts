@@ -7,15 +7,22 @@ import { painter } from '../../../cli/output.ts';
 import { textWidth } from '../../../cli/render/text-width.ts';
 import { testTopData } from '../testing/top-data.ts';
 import { topFrame } from './top-frame.ts';
-import { firstTopView, keysIn, pressed, type TopView, topSections, topSorts } from './top-view.ts';
+import {
+  applyTopKey,
+  initialTopView,
+  splitKeys,
+  type TopView,
+  topSections,
+  topSorts,
+} from './top-view.ts';
 
 const plain = painter({ color: false });
 const colored = painter({ color: true });
 
 function after(...keys: readonly string[]): TopView | null {
   return keys.reduce<TopView | null>(
-    (view, key) => (view === null ? null : pressed(view, key)),
-    firstTopView,
+    (view, key) => (view === null ? null : applyTopKey(view, key)),
+    initialTopView,
   );
 }
 
@@ -50,7 +57,7 @@ test('a frame fits any terminal size and view, and escapes control characters in
 });
 
 test('a frame has a summary line, then nodes, GPUs, tasks and key hints', () => {
-  const frame = topFrame(testTopData(2, 2), firstTopView, { columns: 120, lines: 20 }, plain);
+  const frame = topFrame(testTopData(2, 2), initialTopView, { columns: 120, lines: 20 }, plain);
   assert.equal(frame.length, 20);
   assert.match(frame[0] ?? '', /^home.* · 3 of 3 nodes online · 3 GPUs · 5 tasks .* · ▲ 2 alerts/);
   assert.match(frame[2] ?? '', /^NAME +STATE +CPU +MEMORY +TASKS/);
@@ -61,16 +68,16 @@ test('a frame has a summary line, then nodes, GPUs, tasks and key hints', () => 
 });
 
 test('a narrow terminal shows only the main columns, without bars', () => {
-  const frame = topFrame(testTopData(2, 0), firstTopView, { columns: 44, lines: 12 }, plain);
+  const frame = topFrame(testTopData(2, 0), initialTopView, { columns: 44, lines: 12 }, plain);
   assert.match(frame[2] ?? '', /^NAME +STATE +CPU +MEMORY +TASKS$/);
   assert.match(frame[4] ?? '', /^n1 +online +37 % +63 % +2$/);
 });
 
 test('hidden rows are counted, and a single section can be scrolled', () => {
   const data = testTopData(30, 30);
-  const all = topFrame(data, firstTopView, { columns: 100, lines: 24 }, plain);
+  const all = topFrame(data, initialTopView, { columns: 100, lines: 24 }, plain);
   assert.equal(all.filter((line) => /^… \d+ more (nodes|gpus|tasks)$/.test(line)).length, 3);
-  const view = after('1', ' ', 'j') ?? firstTopView;
+  const view = after('1', ' ', 'j') ?? initialTopView;
   const nodes = topFrame(data, view, { columns: 100, lines: 14 }, plain);
   const names = nodes.flatMap((line) => /^(n\d+) /.exec(line)?.[1] ?? []);
   assert.equal(names[0], 'n11');
@@ -85,7 +92,7 @@ test('rows follow the selected sort order and filter', () => {
   const names = (view: TopView | null) =>
     topFrame(
       data,
-      { ...(view ?? firstTopView), only: 'nodes' },
+      { ...(view ?? initialTopView), only: 'nodes' },
       { columns: 100, lines: 20 },
       plain,
     ).flatMap((line) => /^(n\d) /.exec(line)?.[1] ?? []);
@@ -97,7 +104,7 @@ test('rows follow the selected sort order and filter', () => {
 });
 
 test('input is split into keys; q quits except in the filter, and Ctrl-C always quits', () => {
-  assert.deepEqual(keysIn('ab\u001b[A\u001b[6~q\u001b'), [
+  assert.deepEqual(splitKeys('ab\u001b[A\u001b[6~q\u001b'), [
     'a',
     'b',
     '\u001b[A',
@@ -115,7 +122,7 @@ test('input is split into keys; q quits except in the filter, and Ctrl-C always 
 
 test('a lost connection is reported and the last data stays visible', () => {
   const data = { ...testTopData(1, 0), problem: 'nothing\u001b answers' };
-  const frame = topFrame(data, firstTopView, { columns: 100, lines: 10 }, plain);
+  const frame = topFrame(data, initialTopView, { columns: 100, lines: 10 }, plain);
   assert.match(frame[0] ?? '', /^▲ nothing\\x1b answers; showing data from \d\d:\d\d:\d\d$/);
   assert.match(frame[3] ?? '', /^n0 /);
 });

@@ -6,7 +6,7 @@ import type { Output } from '../../../cli/output.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
 import { toMusterError } from '../../../lib/errors.ts';
 import { type TopData, topFrame } from './top-frame.ts';
-import { firstTopView, keysIn, pressed, type TopSort, type TopView } from './top-view.ts';
+import { applyTopKey, initialTopView, splitKeys, type TopSort, type TopView } from './top-view.ts';
 
 const intervalDefaultMs = 2000;
 const tasksMax = 1000;
@@ -20,7 +20,7 @@ export async function showTop(
   options: { interval?: number; once?: boolean; sort?: TopSort; filter?: string },
 ): Promise<void> {
   const { interval = intervalDefaultMs, once = false, sort = 'name', filter = '' } = options;
-  const view = { ...firstTopView, sort, filter };
+  const view = { ...initialTopView, sort, filter };
   const client = await cli.client();
   const data = await readData(client);
   if (cli.format === 'json') {
@@ -76,7 +76,7 @@ class Top {
   async run(): Promise<void> {
     const screen = new Screen(this.#cli.out, {
       pressed: (key) => {
-        const next = pressed(this.#view, key);
+        const next = applyTopKey(this.#view, key);
         if (next === null) return this.#end();
         this.#view = next;
         this.#draw(screen);
@@ -152,7 +152,7 @@ export class Screen {
     this.#out = out;
     const { stdin, stdout } = process;
     const onData = (text: string) => {
-      for (const key of keysIn(text)) onKey(key);
+      for (const key of splitKeys(text)) onKey(key);
     };
     // Restore on any exit, or the terminal would be left without a cursor.
     const restore = () => stdout.write(normalScreen);

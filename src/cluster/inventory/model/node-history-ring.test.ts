@@ -4,12 +4,12 @@ import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
 import { limits } from '../../../lib/limits.ts';
 import {
+  downsampleStepMs,
   MetricRing,
   metricNames,
   metricValues,
   NodeHistory,
   recentMs,
-  thinnedStepMs,
 } from './node-history.ts';
 
 test('a ring retains the most recent points', () => {
@@ -58,11 +58,11 @@ test('aggregates GPUs as mean utilisation, combined memory share and highest tem
 test('retains 15 minutes in full, and a day as five-minute means and maxima', () => {
   const history = new NodeHistory();
   const dayMs = 24 * 3600 * 1000;
-  for (let atMs = 0; atMs < dayMs + thinnedStepMs; atMs += 5000) {
+  for (let atMs = 0; atMs < dayMs + downsampleStepMs; atMs += 5000) {
     const cpu = (atMs / 5000) % 60;
     history.record(atMs, { system_metrics: { cpu_usage: cpu } });
   }
-  const nowMs = dayMs + thinnedStepMs;
+  const nowMs = dayMs + downsampleStepMs;
   const recent = history.recent(nowMs, ['cpu_usage']);
   assert.equal(recent.at.length, recentMs / 5000);
   assert.ok(recent.at.every((atMs) => atMs >= nowMs - recentMs));
@@ -74,10 +74,10 @@ test('retains 15 minutes in full, and a day as five-minute means and maxima', ()
 
 test('samples are still recorded after the clock is set back', () => {
   const history = new NodeHistory();
-  for (const atMs of [10 * thinnedStepMs, 1000, 2000]) {
+  for (const atMs of [10 * downsampleStepMs, 1000, 2000]) {
     history.record(atMs, { system_metrics: { cpu_usage: 1 } });
   }
-  assert.equal(history.means(10 * thinnedStepMs).at.length, 1);
+  assert.equal(history.means(10 * downsampleStepMs).at.length, 1);
 });
 
 test('a trend contains the means of equal buckets, with null for gaps', () => {

@@ -5,8 +5,8 @@ import type { DataOf } from '../../../platform/link/model/messages.ts';
 /** Retention period at full resolution. */
 export const recentMs = 15 * 60_000;
 /** Bucket width of the downsampled history. */
-export const thinnedStepMs = 5 * 60_000;
-const downsampledRetentionMs = limits.thinnedPointsMax * thinnedStepMs;
+export const downsampleStepMs = 5 * 60_000;
+const downsampledRetentionMs = limits.thinnedPointsMax * downsampleStepMs;
 
 /** Selected series of a node, with their timestamps. A null value was not measured. */
 export interface HistoryPart {
@@ -77,11 +77,11 @@ class Bucket {
   readonly #counts: number[] = metricNames.map(() => 0);
 
   constructor(atMs: number) {
-    this.startMs = Math.floor(atMs / thinnedStepMs) * thinnedStepMs;
+    this.startMs = Math.floor(atMs / downsampleStepMs) * downsampleStepMs;
   }
 
   get endMs(): number {
-    return this.startMs + thinnedStepMs;
+    return this.startMs + downsampleStepMs;
   }
 
   add(values: readonly number[]): void {

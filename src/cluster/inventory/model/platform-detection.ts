@@ -4,7 +4,7 @@
 import { nameOf } from './text-fields.ts';
 
 /** File contents used to detect virtualisation. A field is undefined if its file does not exist. */
-export interface SurroundingFacts {
+export interface VirtualizationHints {
   /** `/proc/sys/kernel/osrelease` */
   readonly kernel?: string | undefined;
   /** `/sys/class/dmi/id/sys_vendor` and `product_name` */
@@ -39,7 +39,7 @@ const virtualBoard = /^linux,dummy-virt/;
  * Returns the container or hypervisor type, such as `docker`, `wsl` or `kvm`. Undefined on bare
  * metal.
  */
-export function virtualizationOf(facts: SurroundingFacts): string | undefined {
+export function virtualizationOf(facts: VirtualizationHints): string | undefined {
   const container = nameOf(facts.container);
   if (container !== undefined) return container.slice(0, 32);
   if (/microsoft/i.test(facts.kernel ?? '')) return 'wsl';

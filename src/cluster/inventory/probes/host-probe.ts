@@ -7,9 +7,9 @@ import { join } from 'node:path';
 import { limits } from '../../../lib/limits.ts';
 import { KernelFiles } from '../../../lib/linux/kernel-files.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
-import type { Whereabouts } from '../../../lib/ports/network.ts';
+import type { LocalAddresses } from '../../../lib/ports/network.ts';
 import { type Config, textOf } from '../../../platform/config/model/config.ts';
-import { innerNames, interfaceDirectory } from '../../discovery/interface-files.ts';
+import { interfaceDirectory, virtualInterfaceNames } from '../../discovery/interface-files.ts';
 import { isPrivateDomain } from '../../pki/model/certificates.ts';
 import { isPermittedAddress } from '../../pki/x509/name-constraints.ts';
 import { isTermux } from '../model/platform-detection.ts';
@@ -85,7 +85,11 @@ export function externalAddresses(
 ): { name: string; address: string }[] {
   const found = Object.entries(interfaces).map(([name, addresses = []]) => {
     const external = addresses.filter(({ internal, scopeid = 0 }) => !internal && scopeid === 0);
-    const rank = isBackedByHardware(join(directory, name)) ? 0 : innerNames.test(name) ? 2 : 1;
+    const rank = isBackedByHardware(join(directory, name))
+      ? 0
+      : virtualInterfaceNames.test(name)
+        ? 2
+        : 1;
     return { rank, addresses: external.map(({ address }) => ({ name, address })) };
   });
   return found
@@ -103,7 +107,7 @@ function isBackedByHardware(directory: string): boolean {
 }
 
 /** Determines the local addresses, host name and domain from the system and the configuration. */
-export function whereaboutsOf(config: Config): Whereabouts {
+export function localAddressesOf(config: Config): LocalAddresses {
   const bind = textOf(config, 'bind');
   const isWildcard = bind === '0.0.0.0' || bind === '::';
   const interfaces = () =>
@@ -115,7 +119,7 @@ export function whereaboutsOf(config: Config): Whereabouts {
       const addresses = reachable();
       return addresses.length > 0 ? addresses : ['127.0.0.1'];
     },
-    vouchable() {
+    certifiable() {
       // Put reachable addresses first in case the list is truncated. Include IPv6, which browsers
       // also use.
       const all = isWildcard ? externalAddresses().map(({ address }) => address) : [];
@@ -131,7 +135,7 @@ export function whereaboutsOf(config: Config): Whereabouts {
 
 /** Sorts IPv4 before IPv6, and omits container interfaces if there are any others. */
 function bestFirst(all: ReturnType<typeof externalAddresses>): readonly string[] {
-  const external = all.filter(({ name }) => !innerNames.test(name));
+  const external = all.filter(({ name }) => !virtualInterfaceNames.test(name));
   const chosen = (external.length > 0 ? external : all).map(({ address }) => address);
   return chosen.toSorted((a, b) => Number(a.includes(':')) - Number(b.includes(':')));
 }

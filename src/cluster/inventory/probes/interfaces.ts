@@ -19,7 +19,7 @@ const ethtoolTimeoutMs = 5000;
 export async function readInterfaces(files: KernelFiles): Promise<NetworkInterface[]> {
   const preferred = parseDefaultInterface((await files.read('proc/net/route')) ?? '');
   const names = (await files.list('sys/class/net')).filter((name) => !/^(lo|veth|ifb)/.test(name));
-  const physical = await networkCards(files);
+  const physical = await physicalInterfaces(files);
   // A container host can have hundreds of bridges and taps, so prefer the external interfaces.
   const rank = (name: string) => (name === preferred ? 0 : physical.has(name) ? 1 : 2);
   const chosen = names
@@ -37,7 +37,7 @@ export async function readInterfaces(files: KernelFiles): Promise<NetworkInterfa
  * Returns the physical interfaces that are not stacked on another one. Bridges, VLANs, VPNs, bonds
  * and on-board switch ports would count the same traffic twice.
  */
-export async function networkCards(files: KernelFiles): Promise<ReadonlySet<string>> {
+export async function physicalInterfaces(files: KernelFiles): Promise<ReadonlySet<string>> {
   const directory = 'sys/class/net';
   const names = await files.list(directory);
   const arePhysical = await Promise.all(

@@ -7,7 +7,7 @@ import { access, constants, statfs } from 'node:fs/promises';
 import { loadavg } from 'node:os';
 import { succeeds } from '../../../lib/errors.ts';
 import type { KernelFiles } from '../../../lib/linux/kernel-files.ts';
-import { readOwnLimits } from '../../../lib/linux/process-limits.ts';
+import { readProcessLimits } from '../../../lib/linux/process-limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import {
   type CpuTimes,
@@ -27,7 +27,7 @@ import {
 } from '../model/procfs.ts';
 import type { OwnFootprint, SystemMetrics } from '../model/schemas.ts';
 import { amountOf, percentOf } from '../model/text-fields.ts';
-import { networkCards } from './interfaces.ts';
+import { physicalInterfaces } from './interfaces.ts';
 import type { SensorFiles } from './sensor-files.ts';
 
 /** Temperature polling interval. Sensors are slow to read, and their values change slowly. */
@@ -76,7 +76,7 @@ export class LiveMetrics {
       ...this.#rates(nowMs),
       ...this.#memory(),
       ...(await this.#disk()),
-      load_average: parseLoadAverage(this.#files.readKept('proc/loadavg') ?? '') ?? loadavg(),
+      load_average: parseLoadAverage(this.#files.readPolled('proc/loadavg') ?? '') ?? loadavg(),
       ...this.#uptime(),
       ...this.#pressure(),
       ...(this.#temperature === undefined ? {} : { temperature: this.#temperature }),
@@ -86,7 +86,7 @@ export class LiveMetrics {
   }
 
   #rates(atMs: number): SystemMetrics {
-    const read = (path: string) => this.#files.readKept(path) ?? '';
+    const read = (path: string) => this.#files.readPolled(path) ?? '';
     const counters: Counters = {
       atMs,
       cpu: parseCpuTimes(read('proc/stat')),
@@ -124,13 +124,13 @@ export class LiveMetrics {
   }
 
   #uptime(): SystemMetrics {
-    const [seconds] = (this.#files.readKept('proc/uptime') ?? '').split(' ');
+    const [seconds] = (this.#files.readPolled('proc/uptime') ?? '').split(' ');
     return some('uptime', amountOf(seconds));
   }
 
   #pressure(): SystemMetrics {
     const of = (what: 'cpu' | 'memory' | 'io') => {
-      const value = parsePressure(this.#files.readKept(`proc/pressure/${what}`) ?? '');
+      const value = parsePressure(this.#files.readPolled(`proc/pressure/${what}`) ?? '');
       return value === undefined ? {} : { [what]: value };
     };
     const pressure = { ...of('cpu'), ...of('memory'), ...of('io') };
@@ -140,7 +140,7 @@ export class LiveMetrics {
   async #readSensors(nowMs: number): Promise<void> {
     if (nowMs >= this.#interfacesDueMs) {
       this.#interfacesDueMs = nowMs + interfacesIntervalMs;
-      this.#physicalInterfaces = await networkCards(this.#files);
+      this.#physicalInterfaces = await physicalInterfaces(this.#files);
     }
     if (nowMs >= this.#temperatureDueMs) {
       this.#temperatureDueMs = nowMs + sensorIntervalMs;
@@ -186,7 +186,7 @@ class DaemonUsage {
 
   sample(atMs: number): OwnFootprint {
     const { user, system } = process.cpuUsage();
-    const traffic = parseProcessIo(this.#files.readKept('proc/self/io') ?? '');
+    const traffic = parseProcessIo(this.#files.readPolled('proc/self/io') ?? '');
     const counters: ProcessCounters = { atMs, cpuUs: user + system, traffic };
     const before = this.#before;
     this.#before = counters;
@@ -248,11 +248,11 @@ export function diskSpaceOf(
 
 /** Returns the host's memory, capped by the limits of this process's cgroups. */
 export function memoryNow(files: KernelFiles): MemoryState | undefined {
-  const memory = parseMeminfo(files.readKept('proc/meminfo') ?? '');
+  const memory = parseMeminfo(files.readPolled('proc/meminfo') ?? '');
   if (!memory) return undefined;
-  const zfsBytes = parseArcStats(files.readKept('proc/spl/kstat/zfs/arcstats') ?? '');
+  const zfsBytes = parseArcStats(files.readPolled('proc/spl/kstat/zfs/arcstats') ?? '');
   const availableBytes = Math.min(memory.totalBytes, memory.availableBytes + zfsBytes);
-  const allowed = readOwnLimits((path) => files.readKept(path));
+  const allowed = readProcessLimits((path) => files.readPolled(path));
   return {
     ...memory,
     totalBytes: Math.min(memory.totalBytes, allowed.memoryBytes),

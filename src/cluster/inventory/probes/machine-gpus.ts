@@ -82,8 +82,8 @@ export class MachineGpus implements GpuProbe {
     await this.#smi.stop();
   }
 
-  setPace(intervalMs: number): void {
-    this.#smi.setPace(intervalMs);
+  setSampleInterval(intervalMs: number): void {
+    this.#smi.setSampleInterval(intervalMs);
   }
 
   async gpus(): Promise<readonly Gpu[]> {
@@ -131,7 +131,7 @@ export class MachineGpus implements GpuProbe {
    * container.
    */
   #unseen(lastId: number): readonly Gpu[] {
-    const problem = this.#needsSmi ? this.#smi.complaint() : undefined;
+    const problem = this.#needsSmi ? this.#smi.lastError() : undefined;
     if (problem === undefined) return [];
     return [{ id: lastId + 1, model: 'GPU', vendor: 'nvidia', state: 'no_driver', problem }];
   }
@@ -139,7 +139,7 @@ export class MachineGpus implements GpuProbe {
   /** Marks an NVIDIA GPU that is on the bus but not listed by `nvidia-smi`, and adds the reason. */
   #unmeasured(gpu: Gpu): Gpu {
     const missing = 'not listed by nvidia-smi; check that the driver is installed';
-    const problem = gpu.problem ?? this.#smi.complaint(gpu.bus) ?? missing;
+    const problem = gpu.problem ?? this.#smi.lastError(gpu.bus) ?? missing;
     return { ...gpu, state: 'no_driver', problem };
   }
 

@@ -103,7 +103,7 @@ export class NvidiaSmi {
     await Promise.all(running.map((each) => each.stop()));
   }
 
-  setPace(intervalMs: number): void {
+  setSampleInterval(intervalMs: number): void {
     if (intervalMs === this.#intervalMs) return;
     this.#intervalMs = intervalMs;
     if (!this.#isStopped) this.#launch();
@@ -129,7 +129,7 @@ export class NvidiaSmi {
   }
 
   /** Returns the latest error output for the GPU at this PCI address, or for the all-GPU query. */
-  complaint(bus?: string): string | undefined {
+  lastError(bus?: string): string | undefined {
     return this.#errors.get(bus ?? allCards) ?? this.#errors.get(allCards);
   }
 
@@ -145,7 +145,7 @@ export class NvidiaSmi {
       state: 'lost',
       problem:
         this.#errors.get(uuid ?? allCards) ??
-        this.complaint(bus) ??
+        this.lastError(bus) ??
         'no longer listed by nvidia-smi',
       ...(uuid === undefined ? {} : { uuid }),
       ...(vendor === undefined ? {} : { vendor }),

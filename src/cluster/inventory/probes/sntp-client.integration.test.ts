@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { afterEach, beforeEach, test } from 'node:test';
 import { createSystemClock } from '../../../lib/system/clock.ts';
 import { createSystemRandom } from '../../../lib/system/random.ts';
-import { askTimeServer } from './sntp-client.ts';
+import { queryTimeServer } from './sntp-client.ts';
 
 const host = '127.0.3.7';
 const tools = { clock: createSystemClock(), random: createSystemRandom() };
@@ -37,7 +37,7 @@ test('measures the offset of a server whose clock is ahead', async () => {
     const reply = Buffer.concat([header, request.subarray(40), time, time]);
     server.send(reply, from.port, from.address);
   });
-  const { offsetMs, roundTripMs } = await askTimeServer(
+  const { offsetMs, roundTripMs } = await queryTimeServer(
     { host, port },
     { ...tools, timeoutMs: 60_000 },
   );
@@ -47,10 +47,10 @@ test('measures the offset of a server whose clock is ahead', async () => {
 
 test('an invalid reply fails with UNAVAILABLE, and no reply with TIMEOUT', async () => {
   server.once('message', (_, from) => server.send('hello', from.port, from.address));
-  await assert.rejects(askTimeServer({ host, port }, { ...tools, timeoutMs: 60_000 }), {
+  await assert.rejects(queryTimeServer({ host, port }, { ...tools, timeoutMs: 60_000 }), {
     code: 'UNAVAILABLE',
   });
-  await assert.rejects(askTimeServer({ host, port }, { ...tools, timeoutMs: 50 }), {
+  await assert.rejects(queryTimeServer({ host, port }, { ...tools, timeoutMs: 50 }), {
     code: 'TIMEOUT',
   });
 });
@@ -58,7 +58,7 @@ test('an invalid reply fails with UNAVAILABLE, and no reply with TIMEOUT', async
 test('an aborted query rejects immediately', async () => {
   const stopping = new AbortController();
   // 192.0.2.0/24 is reserved for documentation, so no server responds.
-  const query = askTimeServer(
+  const query = queryTimeServer(
     { host: '192.0.2.1' },
     { ...tools, timeoutMs: 60_000, signal: stopping.signal },
   );

@@ -32,7 +32,7 @@ interface NtpTools {
  * Sends one query to an NTP server. Rejects with TIMEOUT or UNAVAILABLE.
  * @param host Host name or IP address.
  */
-export async function askTimeServer(
+export async function queryTimeServer(
   { host, port = ntpPort }: { readonly host: string; readonly port?: number },
   { clock, random, signal, timeoutMs = 3000 }: NtpTools,
 ): Promise<ClockComparison> {

@@ -10,7 +10,7 @@ import { parseDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
 import { parseSize } from '../../../lib/size.ts';
-import { closingWays } from '../model/rules.ts';
+import { closeActions } from '../model/rules.ts';
 
 const onOff = ['on', 'off'];
 const nodeFlag = [
@@ -124,7 +124,7 @@ function defineRules(lend: MusterCommand, run: Run): void {
     .choice(
       '--when-closed <policy>',
       'let running tasks finish, or return them to the queue',
-      closingWays,
+      closeActions,
     )
     .choice('--admins <on|off>', 'allow cluster admins to change these rules', onOff)
     .option(...nodeFlag)

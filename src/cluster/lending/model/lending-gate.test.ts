@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
-import type { Surroundings } from './lending-gate.ts';
+import type { LendingConditions } from './lending-gate.ts';
 import { LendingGate, quietMs } from './lending-gate.ts';
-import { freelyLent, type LendingRules } from './rules.ts';
+import { type LendingRules, unrestrictedLending } from './rules.ts';
 
 const machine = { milliCpus: 8000, memoryBytes: 2 ** 33 };
 /** Monday, 5 January 2026, noon. */
@@ -14,9 +14,9 @@ const hourMs = 3_600_000;
 /** Returns a function that evaluates one gate at a given time after noon. */
 function gate(rules: Partial<LendingRules>) {
   const it = new LendingGate(machine);
-  const allRules = { ...freelyLent, ...rules };
-  return (sinceMs: number, now: Partial<Surroundings> = {}) =>
-    it.look({ nowMs: sinceMs, wallMs: noon + sinceMs, zone: () => 0 }, allRules, {
+  const allRules = { ...unrestrictedLending, ...rules };
+  return (sinceMs: number, now: Partial<LendingConditions> = {}) =>
+    it.evaluate({ nowMs: sinceMs, wallMs: noon + sinceMs, zone: () => 0 }, allRules, {
       isPhone: false,
       ...now,
     });

@@ -37,7 +37,12 @@ export class LendingGate {
    * Evaluates the rules.
    * @param heldBytes Memory that is already allocated and unavailable to tasks.
    */
-  look(at: LocalMoment, required: LendingRules, now: Surroundings, heldBytes = 0): LendingState {
+  evaluate(
+    at: LocalMoment,
+    required: LendingRules,
+    now: LendingConditions,
+    heldBytes = 0,
+  ): LendingState {
     const rules = withExpiredPause(required, at.wallMs);
     const clock = byClock(at, rules);
     const reasons = [...clock.reasons, ...this.#measured(at.nowMs, rules, now)];
@@ -59,12 +64,12 @@ export class LendingGate {
   }
 
   /** Clears past violations. Called when the owner changes the rules. */
-  forget(): void {
+  resetViolations(): void {
     this.#brokenAtMs.fill(Number.NEGATIVE_INFINITY);
     this.#wasBroken.fill(false);
   }
 
-  #measured(nowMs: number, rules: LendingRules, now: Surroundings): string[] {
+  #measured(nowMs: number, rules: LendingRules, now: LendingConditions): string[] {
     const found = measuredRules.map((rule, index) =>
       rule.broken(rules, now, this.#wasBroken[index] ?? false),
     );
@@ -108,7 +113,7 @@ function withExpiredPause(rules: LendingRules, wallMs: number): LendingRules {
 }
 
 /** Sensor readings for the rules. A value is absent if the machine cannot measure it. */
-export interface Surroundings {
+export interface LendingConditions {
   /** Battery charge in percent. */
   readonly battery?: number | undefined;
   readonly mains?: boolean | undefined;
@@ -123,7 +128,7 @@ export interface Surroundings {
 /** A rule based on a sensor reading. It counts as violated if the reading is unavailable. */
 interface MeasuredRule {
   /** Returns the reason if the rule is violated, or null if it holds or is not configured. */
-  broken(rules: LendingRules, now: Surroundings, wasBroken: boolean): string | null;
+  broken(rules: LendingRules, now: LendingConditions, wasBroken: boolean): string | null;
   /** Describes the past violation during the quiet period. Null if the rule has no quiet period. */
   readonly over: string | null;
 }
@@ -176,6 +181,6 @@ const measuredRules: readonly MeasuredRule[] = [
   },
 ];
 
-function hasNoBattery({ battery, mains, isPhone }: Surroundings): boolean {
+function hasNoBattery({ battery, mains, isPhone }: LendingConditions): boolean {
   return battery === undefined && mains === undefined && !isPhone;
 }

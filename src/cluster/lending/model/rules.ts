@@ -9,8 +9,8 @@ import type { Resources } from '../../../tasks/model/placement/resources.ts';
 import { Hours } from './hours.ts';
 
 /** What happens to running tasks when lending stops. */
-export const closingWays = ['finish', 'pause', 'return'] as const;
-export type ClosingWay = (typeof closingWays)[number];
+export const closeActions = ['finish', 'pause', 'return'] as const;
+export type CloseAction = (typeof closeActions)[number];
 
 /** Makes a rule nullable. Null means that the rule is not set. */
 function orNull<Schema extends TSchema & { readonly type: string }>(schema: Schema) {
@@ -58,7 +58,7 @@ const fields = {
       description: 'memory lent; null: all',
     }),
   ),
-  when_closed: Type.Enum([...closingWays], {
+  when_closed: Type.Enum([...closeActions], {
     description:
       'running tasks either complete (`finish`), are suspended (`pause`) or are rescheduled (`return`)',
   }),
@@ -117,7 +117,7 @@ export const LendingChange = Type.Object(
 export type LendingChange = Static<typeof LendingChange>;
 
 /** Rules that lend the whole machine at all times. */
-export const freelyLent: LendingRules = {
+export const unrestrictedLending: LendingRules = {
   is_on: true,
   off_until: null,
   hours: null,

@@ -1,7 +1,7 @@
 /** Handlers for `muster nodes`. */
 import { localRoles, localRoleText } from '../../../accounts/model/roles.ts';
 import { type Cli, listing, showing } from '../../../cli/cli.ts';
-import { confirm, isAttended } from '../../../cli/prompt.ts';
+import { canPrompt, confirm } from '../../../cli/prompt.ts';
 import { fromNow, viewOf } from '../../../cli/render/column.ts';
 import { renderJsonLine } from '../../../cli/render/json.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
@@ -120,7 +120,7 @@ export async function approveRequest(
       `${machine} should show the verification digits ${digitsText(request.digits)}. ` +
       `Its local users will be able to ${localRoleText[localRole]} (--local-role). Approve?`;
     // Without a prompt, require an explicit name: being the only request is not consent.
-    if (selected === undefined && !isAttended(cli)) throw requestNotNamed(request);
+    if (selected === undefined && !canPrompt(cli)) throw requestNotNamed(request);
     if (!(await confirm(cli, question, true))) return 1;
   }
   const approved = await client.request('POST /nodes/requests/:id/approve', {
@@ -229,6 +229,6 @@ export const listInvites = listing(
   (cli) => cli.request('GET /join/codes'),
   'no active join codes; create one with: muster nodes invite',
 );
-export const endInvite = showing(openJoinCodeView, (cli, id) =>
+export const revokeInvite = showing(openJoinCodeView, (cli, id) =>
   cli.request('DELETE /join/codes/:id', { id }),
 );

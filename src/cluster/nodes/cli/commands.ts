@@ -27,11 +27,11 @@ export function define(program: MusterCommand, run: Run): void {
     .choice('--role <role>', 'show only nodes with this role', roleNames)
     .option('--on <selector>', 'show only nodes that match this node selector')
     .addOption(new Option('-w, --watch', 'update the list whenever a node changes').conflicts('on'))
-    .guestAction(run(async () => (await actions()).listNodes));
+    .remoteAction(run(async () => (await actions()).listNodes));
 
   leaf(nodes, 'show <node>', 'show a node’s details', [
     ['muster nodes show nas', 'by name or ID'],
-  ]).guestAction(run(async () => (await actions()).showNode));
+  ]).remoteAction(run(async () => (await actions()).showNode));
 
   defineMetrics(nodes, run);
 
@@ -39,34 +39,34 @@ export function define(program: MusterCommand, run: Run): void {
 
   leaf(nodes, 'drain <node>', 'stop scheduling new tasks on a node; running tasks continue', [
     ['muster nodes drain laptop', 'for example, before a reboot'],
-  ]).guestAction(run(async () => (await actions()).setDraining(true)));
+  ]).remoteAction(run(async () => (await actions()).setDraining(true)));
 
   leaf(nodes, 'undrain <node>', 'resume scheduling on a drained node', [
     ['muster nodes undrain laptop', 'undo muster nodes drain'],
-  ]).guestAction(run(async () => (await actions()).setDraining(false)));
+  ]).remoteAction(run(async () => (await actions()).setDraining(false)));
 
   leaf(nodes, 'label <node> <labels...>', 'set or remove node labels, for use in node selectors', [
     ['muster nodes label nas rack=2 ssd=yes', 'then: muster run --on rack=2 -- COMMAND'],
     ['muster nodes label nas ssd=', 'an empty value removes the label'],
-  ]).guestAction(run(async () => (await actions()).labelNode));
+  ]).remoteAction(run(async () => (await actions()).labelNode));
 
   leaf(nodes, 'rename <node> <name>', 'rename a node', [
     ['muster nodes rename n2 rig', 'running tasks are not affected'],
-  ]).guestAction(run(async () => (await actions()).renameNode));
+  ]).remoteAction(run(async () => (await actions()).renameNode));
 
   leaf(
     nodes,
     'local-role <node> <role>',
     'set the role of a node’s local users, with immediate effect',
     [['muster nodes local-role laptop operator', `one of ${localRoles.join(', ')}`]],
-  ).guestAction(run(async () => (await actions()).setLocalRole));
+  ).remoteAction(run(async () => (await actions()).setLocalRole));
 
   leaf(nodes, 'remove <node>', 'remove a node from the cluster and revoke its certificate', [
     ['muster nodes remove laptop', 'prompt for confirmation'],
     ['muster nodes remove laptop --yes', 'skip the prompt'],
   ])
     .option('-y, --yes', 'skip the confirmation prompt')
-    .guestAction(run(async () => (await actions()).removeNode));
+    .remoteAction(run(async () => (await actions()).removeNode));
 }
 
 function localRoleOption(): Option {
@@ -90,19 +90,19 @@ function defineJoining(nodes: MusterCommand, run: Run): void {
     })
     .choices('--role <role>', 'roles of the new node (default: worker and memory)', newRoleNames)
     .addOption(localRoleOption())
-    .guestAction(run(async () => (await actions()).inviteNode));
+    .remoteAction(run(async () => (await actions()).inviteNode));
 
   leaf(nodes, 'invites', 'list active join codes', [
     ['muster nodes invites', 'the secret codes are not shown'],
-  ]).guestAction(run(async () => (await actions()).listInvites));
+  ]).remoteAction(run(async () => (await actions()).listInvites));
 
   leaf(nodes, 'uninvite <id>', 'revoke a join code', [
     ['muster nodes uninvite 0123456789', 'use the ID from: muster nodes invites'],
-  ]).guestAction(run(async () => (await actions()).endInvite));
+  ]).remoteAction(run(async () => (await actions()).revokeInvite));
 
   leaf(nodes, 'requests', 'list pending join requests', [
     ['muster nodes requests', 'includes the six verification digits'],
-  ]).guestAction(run(async () => (await actions()).listRequests));
+  ]).remoteAction(run(async () => (await actions()).listRequests));
 
   leaf(nodes, 'approve [request]', 'approve a join request', [
     ['muster nodes approve', 'approve the only request, after comparing the digits'],
@@ -113,9 +113,9 @@ function defineJoining(nodes: MusterCommand, run: Run): void {
     .addOption(localRoleOption())
     .option('--digits <digits>', 'the six verification digits shown on the joining machine')
     .option('-y, --yes', 'skip the confirmation prompt')
-    .guestAction(run(async () => (await actions()).approveRequest));
+    .remoteAction(run(async () => (await actions()).approveRequest));
 
   leaf(nodes, 'deny <request>', 'deny a join request', [
     ['muster nodes deny laptop', 'by node name or request ID'],
-  ]).guestAction(run(async () => (await actions()).denyRequest));
+  ]).remoteAction(run(async () => (await actions()).denyRequest));
 }

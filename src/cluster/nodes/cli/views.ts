@@ -205,7 +205,7 @@ export const gpuListView: View<GpuView> = {
     clock_drift_s: {
       title: 'clock',
       text: ({ clock_drift_s: drift }) => clockText(drift),
-      tone: ({ clock_drift_s: drift }) => (clockIsRight(drift) === false ? 'danger' : 'plain'),
+      tone: ({ clock_drift_s: drift }) => (isClockInSync(drift) === false ? 'danger' : 'plain'),
     },
     reserved_by: [{ key: 'used_by', title: 'used by', value: usersText, mayShrink: true }],
     uuid: { mayShrink: true },
@@ -213,7 +213,7 @@ export const gpuListView: View<GpuView> = {
 };
 
 function clockText(driftS: number | null): string {
-  const isInSync = clockIsRight(driftS);
+  const isInSync = isClockInSync(driftS);
   if (driftS === null || isInSync === null) return '?';
   return isInSync ? '✓' : `✗ ${driftS.toFixed(1)} s`;
 }
@@ -316,6 +316,6 @@ function gpuText(gpu: GpuView): string {
 const driftMaxS = 5;
 
 /** Whether the drift is within tolerance, or null if it is unknown. */
-export function clockIsRight(driftS: number | null): boolean | null {
+export function isClockInSync(driftS: number | null): boolean | null {
   return driftS === null ? null : Math.abs(driftS) <= driftMaxS;
 }

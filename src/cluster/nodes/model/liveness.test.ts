@@ -14,7 +14,7 @@ const member = { id: 'a', name: 'nas', draining: false };
 function connected(): FleetNode {
   const node = new FleetNode(member, 1000, defaultTiming, true);
   node.session = 1;
-  node.heard(1000, 0);
+  node.markSeen(1000, 0);
   return node;
 }
 
@@ -36,7 +36,7 @@ test('a new node is joining until its link opens, and offline after 45 s', () =>
 test('a closed link makes a node suspect, and gossip makes it offline before its lease expires', () => {
   const node = closed();
   assert.equal(state(node, 1001), 'suspect: control link closed');
-  node.gossipSays('failed');
+  node.setGossipVerdict('failed');
   assert.equal(
     state(node, 7700),
     'offline: gossip reports failure 6.7 s after the control link closed',
@@ -46,7 +46,7 @@ test('a closed link makes a node suspect, and gossip makes it offline before its
 
 test('gossip alone does not mark a node offline while its link is active', () => {
   const node = connected();
-  node.gossipSays('failed');
+  node.setGossipVerdict('failed');
   assert.match(state(node, 1000 + silentMs), /^online/);
   assert.match(state(node, 1001 + silentMs), /^offline: .* silent for 15\.0 s, and gossip reports/);
   assert.equal(gossipLossMs(node), 1001 + silentMs);
@@ -54,7 +54,7 @@ test('gossip alone does not mark a node offline while its link is active', () =>
 
 test('an isolated observer does not mark a linked node offline before its lease expires', () => {
   const node = connected();
-  node.gossipSays('unsure');
+  node.setGossipVerdict('unsure');
   assert.match(state(node, 1001 + silentMs), /^suspect/);
   assert.equal(gossipLossMs(node), Number.POSITIVE_INFINITY);
   assert.match(state(node, 1000 + leaseMs), /^offline/);
@@ -62,31 +62,31 @@ test('an isolated observer does not mark a linked node offline before its lease 
 
 test('a node seen by gossip or beacon is suspect, not offline, when its lease expires', () => {
   const node = closed();
-  node.gossipSays('alive');
+  node.setGossipVerdict('alive');
   assert.equal(state(node, 1000 + leaseMs), 'suspect: alive in gossip, but control link is down');
-  node.gossipSays('unknown');
+  node.setGossipVerdict('unknown');
   node.beaconHeard = true;
   assert.equal(state(node, 1000 + leaseMs), 'suspect: beacon received, but control link is down');
 });
 
 test('a node that left stays left after gossip drops it', () => {
   const node = closed();
-  node.gossipSays('left');
-  node.gossipSays('unknown');
+  node.setGossipVerdict('left');
+  node.setGossipVerdict('unknown');
   assert.equal(state(node, 1000 + leaseMs), 'left: shut down gracefully');
 });
 
 test('a non-worker node is online while it is alive in gossip', () => {
   const gateway = { ...member, roles: ['gateway'] };
   const node = new FleetNode(gateway, 1000, defaultTiming, true);
-  node.gossipSays('alive');
+  node.setGossipVerdict('alive');
   assert.equal(state(node, 1000 + reconnectMs), 'online: alive in gossip');
 });
 
 test('timeouts scale with the heartbeat interval of the node', () => {
   const node = connected();
   node.register({ ...registration(), heartbeat_ms: 60_000 }, defaultTiming);
-  node.heard(1000, 0);
+  node.markSeen(1000, 0);
   assert.match(state(node, 1000 + 12 * silentMs), /^online/);
   assert.match(state(node, 1001 + 12 * silentMs), /^suspect/);
   assert.match(state(node, 1000 + 12 * leaseMs), /^offline/);
@@ -94,7 +94,7 @@ test('timeouts scale with the heartbeat interval of the node', () => {
 
 test('a controller stall does not count as node silence', () => {
   const node = connected();
-  node.forgive(60_000);
+  node.extendDeadlines(60_000);
   assert.match(state(node, 61_000 + silentMs), /^online/);
 });
 
@@ -114,13 +114,13 @@ test('every reachable transition is in the transition table', () => {
       let nowMs = 0;
       for (const event of steps) {
         if (event.type === 'wait') nowMs += 'ms' in event ? event.ms : 0;
-        if ('verdict' in event) node.gossipSays(event.verdict);
+        if ('verdict' in event) node.setGossipVerdict(event.verdict);
         if ('heard' in event) node.beaconHeard = event.heard;
         if (event.type === 'open') {
           Object.assign(node, { session: 1, stopping: false });
-          node.heard(nowMs, 0);
+          node.markSeen(nowMs, 0);
         }
-        if (event.type === 'heard' && node.session !== null) node.heard(nowMs, 0);
+        if (event.type === 'heard' && node.session !== null) node.markSeen(nowMs, 0);
         if (event.type === 'stop' && node.session !== null) node.stopping = true;
         if (event.type === 'close' && node.session !== null) {
           Object.assign(node, { session: null, disconnectedMs: nowMs });

@@ -9,9 +9,9 @@ import {
 } from '../../../platform/http/model/live-table.ts';
 import type { NetworkView } from '../../discovery/api.ts';
 import {
-  type CardFacts,
+  type DescriptorInfo,
   type MeasuredMachine,
-  readCard,
+  readDescriptor,
 } from '../../discovery/model/descriptor.ts';
 import type { MemberView } from '../../gossip/api.ts';
 import {
@@ -82,7 +82,7 @@ export class KnownFleet {
       const { id, name, roles, version, address } = discovered;
       const seen = { last_seen_at: isoTime(nowMs - discovered.age_ms), state: known.state };
       if (!found.has(id)) seen.state = discovered.state === 'online' ? 'online' : 'suspect';
-      const descriptor = descriptorView(readCard(discovered.descriptor));
+      const descriptor = descriptorView(readDescriptor(discovered.descriptor));
       found.set(id, { ...known, ...descriptor, ...seen, name, roles, version, address });
     }
     const localDevice = this.#localDevice(found.get(this.#deps.self().id));
@@ -162,7 +162,7 @@ function memberView({ name, status, address, tags }: MemberView, id: string): De
   };
 }
 
-function descriptorView({ machine, gpus }: CardFacts): Partial<DeviceView> {
+function descriptorView({ machine, gpus }: DescriptorInfo): Partial<DeviceView> {
   const nic = machine?.interfaces.find((each) => each.is_default);
   return {
     ...(machine !== null && { cpus: machine.cpu.threads, memory_bytes: machine.memory_bytes }),

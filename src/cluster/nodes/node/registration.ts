@@ -4,7 +4,7 @@
 
 import type { DriverCapabilities } from '../../../drivers/ports.ts';
 import { version } from '../../../lib/executable.ts';
-import { type Config, listOf, paceOf, textOf } from '../../../platform/config/model/config.ts';
+import { type Config, listOf, textOf, timingOf } from '../../../platform/config/model/config.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../../platform/node/context.ts';
 import { features } from '../../../tasks/model/placement/demand.ts';
@@ -67,7 +67,7 @@ export function registration(
     features: features.filter((name) => name !== 'links' || runs.hasOwnNetworks),
     isolation_levels: [...runs.isolationLevels],
     attempts: runs.attempts,
-    heartbeat_ms: paceOf(config).heartbeatMs,
+    heartbeat_ms: timingOf(config).heartbeatMs,
     addresses: [...place.advertised()],
     https_port: ports.https,
     ...(runs.gatewayPort > 0 && { gateway_port: runs.gatewayPort }),

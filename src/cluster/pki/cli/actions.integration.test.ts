@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { promisify } from 'node:util';
-import { musterProgram } from '../../../../tests/support/muster-program.ts';
+import { musterCommand } from '../../../../tests/support/muster-program.ts';
 import { cliEnvironment, runCli } from '../../../cli/testing/run-cli.ts';
 import { type TestCluster, testCluster } from '../../../daemon/testing/cluster.ts';
 
@@ -147,7 +147,7 @@ test('the system trusts certificates issued by the CA until it is removed', {
 }, async () => {
   const leaf = join(directory, 'leaf.pem');
   await writeFile(leaf, cluster.member.membership.certificate_pem);
-  const cli = musterProgram.join(' ');
+  const cli = musterCommand.join(' ');
   const verify = `openssl verify -CApath /etc/ssl/certs ${leaf} 2>&1`;
   const script = [
     `${verify} && echo BEFORE`,
@@ -189,7 +189,7 @@ const privateStoreScript = () =>
 /** Runs the CLI, in a mount namespace when root, to protect the real system trust store. */
 async function inNamespace(home: string, ...args: readonly string[]) {
   const env = cliEnvironment({ home: cluster.home, env: { HOME: home } });
-  const command = [...musterProgram, ...args];
+  const command = [...musterCommand, ...args];
   if (!isRoot) return await run(command[0] ?? '', command.slice(1), { env });
   const script = `${privateStoreScript()}\nexec "$@"`;
   return await run('unshare', ['--mount', 'sh', '-c', script, 'sh', ...command], { env });

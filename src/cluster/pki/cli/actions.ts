@@ -1,7 +1,7 @@
 /** Handlers for `muster ca`: showing, rotating and trusting the cluster's certificate authority. */
 import { text } from 'node:stream/consumers';
 import type { Cli } from '../../../cli/cli.ts';
-import { isWanted, readGiven } from '../../../cli/prompt.ts';
+import { readFileArgument, requireConfirmation } from '../../../cli/prompt.ts';
 import { columnsOf, fromNow, localTime, type View } from '../../../cli/render/column.ts';
 import type { Removal } from '../../../install/cli/system-service.ts';
 import { formatDuration } from '../../../lib/duration.ts';
@@ -64,7 +64,7 @@ export async function replaceAuthority(
   const offline = (await client.all('GET /nodes')).filter(({ state }) => state !== 'online');
   const names = offline.map(({ name }) => printable(name)).join(', ');
   await cli.note((compromised ? compromisedPlan(names) : overlapPlan(names, overlapMs)).join('\n'));
-  if (!yes && !(await isWanted(cli, 'rotating the CA requires confirmation'))) return 1;
+  if (!yes && !(await requireConfirmation(cli, 'rotating the CA requires confirmation'))) return 1;
   const ca = await client.request(
     'POST /ca',
     compromised ? { compromised } : { overlap_ms: overlapMs },
@@ -116,7 +116,8 @@ export async function retireAuthorities(
         ? 'All nodes use the new CA. Browsers and clients that trust only the old CA will show warnings.'
         : `These nodes still use the old CA and MUST JOIN AGAIN: ${names}`,
     );
-    if (!yes && !(await isWanted(cli, 'retiring the old CA requires confirmation'))) return 1;
+    if (!yes && !(await requireConfirmation(cli, 'retiring the old CA requires confirmation')))
+      return 1;
   }
   await cli.request('DELETE /ca/previous');
   await cli.note('Only the current CA is trusted now.');
@@ -153,7 +154,8 @@ export async function trustAuthority(
   if (toChange.length === 0 && writable.length === 0) throw noStore(hints);
   if (toChange.length > 0) {
     await cli.note(plan(authority, toChange, remove));
-    if (!yes && !(await isWanted(cli, 'changing trust stores requires confirmation'))) return 1;
+    if (!yes && !(await requireConfirmation(cli, 'changing trust stores requires confirmation')))
+      return 1;
     for (const store of toChange) await (remove ? store.remove(authority) : store.add(authority));
   }
   const now = remove ? 'does not trust the CA' : 'trusts the CA';
@@ -166,7 +168,7 @@ export async function trustAuthority(
 /**
  * Returns a removal step for each trust store that contains the CA and that the user may change.
  */
-export async function trustIn(cli: Cli, pem: string): Promise<readonly Removal[]> {
+export async function caTrustRemovals(cli: Cli, pem: string): Promise<readonly Removal[]> {
   const authority = readAuthority(pem, 'this node’s membership file');
   const { stores } = await findStores(cli);
   const isRoot = process.getuid?.() === 0;
@@ -200,7 +202,7 @@ async function findAuthority(cli: Cli, file?: string): Promise<AuthorityCertific
     return readAuthority(pem, 'the node’s /ca.pem');
   }
   if (file === '-') return readAuthority(await text(process.stdin), 'standard input');
-  return readAuthority(String(await readGiven(file, 'the --file argument')), file);
+  return readAuthority(String(await readFileArgument(file, 'the --file argument')), file);
 }
 
 /**

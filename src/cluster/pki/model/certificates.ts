@@ -1,7 +1,7 @@
 /**
  * Certificate policy: node identity in certificates, revocation, lifetimes and permitted DNS names.
  */
-import { MusterError, type Parsed, wrong } from '../../../lib/errors.ts';
+import { MusterError, type Parsed, parseFailure } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
 import { printable } from '../../../lib/printable.ts';
 import { nodeIdOfUri } from '../../identity/model/node-id.ts';
@@ -35,18 +35,20 @@ export function normalSerial(serial: string): string {
 export function readPeerCertificate(
   certificate: PeerCertificate | null | undefined,
 ): Parsed<PeerIdentity> {
-  if (!certificate?.subject) return wrong('the peer presented no certificate');
+  if (!certificate?.subject) return parseFailure('the peer presented no certificate');
   const { subjectaltname = '', serialNumber = '' } = certificate;
   // Node.js quotes names that contain a comma or quote. The cluster CA never issues such names.
-  if (subjectaltname.includes('"')) return wrong('the certificate has malformed names');
+  if (subjectaltname.includes('"')) return parseFailure('the certificate has malformed names');
   const ids = subjectaltname
     .split(', ')
     .filter((name) => name.startsWith('URI:'))
     .map((name) => nodeIdOfUri(name.slice('URI:'.length)));
   const [nodeId] = ids;
-  if (nodeId === undefined || ids.length > 1) return wrong('the certificate has no node id');
-  if (certificate.subject.CN !== nodeId) return wrong('the certificate has conflicting node ids');
-  if (!/^[0-9A-Fa-f]+$/.test(serialNumber)) return wrong('the certificate has no serial number');
+  if (nodeId === undefined || ids.length > 1) return parseFailure('the certificate has no node id');
+  if (certificate.subject.CN !== nodeId)
+    return parseFailure('the certificate has conflicting node ids');
+  if (!/^[0-9A-Fa-f]+$/.test(serialNumber))
+    return parseFailure('the certificate has no serial number');
   return { ok: true, value: { nodeId, serial: normalSerial(serialNumber) } };
 }
 
@@ -109,7 +111,7 @@ export class RevocationList {
   }
 
   /** Returns the node ids to distribute to other nodes, most recently removed first. */
-  told(): string[] {
+  removedNodeIds(): string[] {
     return this.all()
       .toSorted((a, b) => b.revokedAt - a.revokedAt)
       .slice(0, limits.removedNodesToldMax)
@@ -148,7 +150,7 @@ export function renewalDue({ notBefore, notAfter }: Validity, wallNow: number): 
 }
 
 /** Returns true if renewal is overdue. The threshold scales down for short-lived certificates. */
-export function endsSoon({ notBefore, notAfter }: Validity, wallNow: number): boolean {
+export function expiresSoon({ notBefore, notAfter }: Validity, wallNow: number): boolean {
   return wallNow >= notAfter - Math.min(warnBeforeMs, (notAfter - notBefore) / 4);
 }
 
@@ -180,7 +182,7 @@ export function isWithin(name: string, domain: string): boolean {
  * invalidates a whole certificate. This searches the DER for each parent domain as tag, length and
  * value.
  */
-export function mayVouchFor(caPem: string, name: string): boolean {
+export function caPermitsName(caPem: string, name: string): boolean {
   const body = caPem.replace(/-----[^-]+-----|\s/g, '');
   const der = Buffer.from(body, 'base64').toString('latin1');
   const labels = name.split('.');

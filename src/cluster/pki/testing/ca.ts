@@ -38,11 +38,11 @@ export function testClusterCa(
   return new ClusterCa({
     log: silent,
     keys: new MemoryAuthorityKeys(deps.clock, deps.signing),
-    isAnyoneBehind: () => false,
+    hasUnmigratedNodes: () => false,
     follow: async () => {},
-    tell: () => {},
+    notifyNodes: () => {},
     changeGossipKey: () => {},
-    happened: () => {},
+    emitEvents: () => {},
     ...deps,
   });
 }

@@ -14,7 +14,7 @@ import { createAuthority, openAuthority } from './authority.ts';
 const nameLength = 16;
 
 /** The CAs stored as files under MUSTER_HOME. */
-export class KeptAuthorities {
+export class AuthorityStore {
   readonly #home: string;
   readonly #clock: Clock;
   readonly #networkDomain: () => string | null;

@@ -165,7 +165,7 @@ test('a certificate includes only the extra names that the CA permits, and verif
 
 test('a cross-certificate chains to the next CA and keeps the name constraints', async () => {
   const next = await testAuthority();
-  const link = await authority.vouchFor(next.files.certificatePem);
+  const link = await authority.crossSign(next.files.certificatePem);
   const node = await testNode(next.authority);
   assert.equal(await opensslVerify(node.certificate.pem, 'sslserver', link), 'OK');
   assert.match(await opensslVerify(node.certificate.pem, 'sslserver'), /unable to get|self.signed/);

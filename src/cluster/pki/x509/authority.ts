@@ -28,7 +28,7 @@ export function openAuthority(options: AuthorityOptions): SigningAuthority {
       const issuer = { keyPem, certificatePem, domain, now: options.wallNow() };
       return inHelper('issueCertificate', issuer, requestPem, subject);
     },
-    vouchFor: (certificatePem) => {
+    crossSign: (certificatePem) => {
       const { keyPem } = options;
       const signer = { keyPem, certificatePem: options.certificatePem };
       return inHelper('linkAuthorities', signer, certificatePem);

@@ -134,7 +134,7 @@ test('a clock less than an hour behind is tolerated, and larger offsets give a c
 test('peers that trust only the old or only the new CA accept a cross-signed certificate', async () => {
   const before = await testAuthority();
   const now = await testAuthority();
-  const link = await before.authority.vouchFor(now.authority.certificatePem);
+  const link = await before.authority.crossSign(now.authority.certificatePem);
   const withLink = (node: TestNode): TestNode => {
     const pem = `${node.certificate.pem}\n${link}`;
     return { ...node, certificate: { ...node.certificate, pem } };

@@ -8,7 +8,7 @@ import type {
   CertificateSubject,
   IssuedCertificate,
 } from '../../identity/ports.ts';
-import { backdateMs, mayVouchFor, nodeCertificateMs } from '../model/certificates.ts';
+import { backdateMs, caPermitsName, nodeCertificateMs } from '../model/certificates.ts';
 import { importKeyPair, newSerial, signatureAlgorithm, x509Library } from './library.ts';
 import { makeAuthority } from './make-authority.ts';
 import { isPermittedAddress } from './name-constraints.ts';
@@ -118,7 +118,7 @@ async function issueCertificate(
  * permit single-label names only by listing each one.
  */
 function alternativeNames(subject: CertificateSubject, domain: string, caPem: string) {
-  const names = (subject.names ?? []).filter((name) => mayVouchFor(caPem, name));
+  const names = (subject.names ?? []).filter((name) => caPermitsName(caPem, name));
   const all = new Set([`${subject.name}.${domain}`, ...names]);
   if (subject.nodeId === null) return [...all].map(dnsName);
   const addresses = new Set(['127.0.0.1', '::1', ...subject.addresses]);

@@ -39,7 +39,7 @@ export function decodeRequest(rpc: string, body: Buffer): object {
 /**
  * Encodes the response of a unary call. `response` must match the method's type in `cluster.proto`.
  */
-export function encodeAnswer(rpc: string, response: object): Buffer {
+export function encodeGrpcResponse(rpc: string, response: object): Buffer {
   const type = typeOf(rpc, 'resolvedResponseType');
   const message = type.encode(type.fromObject(response)).finish();
   const prefix = Buffer.alloc(prefixBytes);

@@ -10,13 +10,16 @@ import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { optional, type Static, type TSchema, Type } from '../../../lib/schema.ts';
 import type { ControllerEndpoints } from '../../../platform/controller/module.ts';
-import { type KnownCaller, knownCaller } from '../../../platform/http/api/caller.ts';
+import {
+  type AuthenticatedCaller,
+  authenticatedCaller,
+} from '../../../platform/http/api/caller.ts';
 import { closed, type RoleRequirement } from '../../../platform/http/api/endpoint.ts';
 import type { AppDeps } from '../../../platform/http/app.ts';
 import type { App } from '../../../platform/http/app-types.ts';
-import { requireOwnPage } from '../../../platform/http/browser-security.ts';
-import { errorHandler, type ShowError } from '../../../platform/http/error-handler.ts';
-import { lifeOf } from '../../../platform/http/streams.ts';
+import { requireSameOriginForAnyMethod } from '../../../platform/http/browser-security.ts';
+import { type ErrorSender, errorHandler } from '../../../platform/http/error-handler.ts';
+import { requestAbortSignal } from '../../../platform/http/streams.ts';
 import type { ServiceView } from '../../../services/api.ts';
 import type { LogOperations } from '../../../tasks/controller/logs/logs.ts';
 import { TaskSpec } from '../../../tasks/model/spec.ts';
@@ -67,11 +70,11 @@ interface WorkloadDeps {
  */
 class Workloads {
   readonly #deps: WorkloadDeps;
-  readonly #caller: KnownCaller;
+  readonly #caller: AuthenticatedCaller;
   readonly #signal: AbortSignal;
 
   /** @param signal Aborts when the client disconnects or this node shuts down. */
-  constructor(deps: WorkloadDeps, caller: KnownCaller, signal: AbortSignal) {
+  constructor(deps: WorkloadDeps, caller: AuthenticatedCaller, signal: AbortSignal) {
     this.#deps = deps;
     this.#caller = caller;
     this.#signal = signal;
@@ -176,7 +179,7 @@ class Workloads {
 
   #call<Where extends Route>(at: Where, input: InputOf<Where>): Promise<OutputOf<Where>> {
     const { endpoints } = this.#deps.operations;
-    return endpoints.ask(at, input, { caller: this.#caller, life: () => this.#signal });
+    return endpoints.invoke(at, input, { caller: this.#caller, life: () => this.#signal });
   }
 }
 
@@ -294,7 +297,11 @@ export function hypercoreRoutes(app: App, deps: Deps): void {
 
 function handleCall({ handler }: Rpc, deps: Deps, request: FastifyRequest, reply: FastifyReply) {
   const { body, query, caller } = request;
-  const workloads = new Workloads(deps, knownCaller(caller), lifeOf(reply, deps.stopping));
+  const workloads = new Workloads(
+    deps,
+    authenticatedCaller(caller),
+    requestAbortSignal(reply, deps.stopping),
+  );
   return handler(workloads, body ?? query);
 }
 
@@ -311,7 +318,8 @@ function httpRoutes(app: App, deps: Deps): void {
       schema: { ...common, ...(isSpawn ? { body: takes } : { querystring: takes }) },
       handler: async (request, reply) => {
         // `/stop` accepts GET, so cookie-authenticated requests need a CSRF check for every method.
-        if (request.caller.principal?.kind === 'session') requireOwnPage(request.raw);
+        if (request.caller.principal?.kind === 'session')
+          requireSameOriginForAnyMethod(request.raw);
         return { response: await handleCall(one, deps, request, reply) };
       },
     });
@@ -339,7 +347,7 @@ function grpcRoute(app: App, one: Rpc, deps: Deps): void {
       },
     },
     async (request, reply) => {
-      const { encodeAnswer } = await import('./grpc.ts');
+      const { encodeGrpcResponse: encodeAnswer } = await import('./grpc.ts');
       const result = await handleCall(one, deps, request, reply);
       const message = encodeAnswer(name, typeof result === 'string' ? { logs: result } : result);
       return end(reply, 0, {}, message);
@@ -347,9 +355,9 @@ function grpcRoute(app: App, one: Rpc, deps: Deps): void {
   );
 }
 
-const sendJsonError: ShowError = (reply, error) => void reply.send({ error: errorText(error) });
+const sendJsonError: ErrorSender = (reply, error) => void reply.send({ error: errorText(error) });
 
-const sendGrpcError: ShowError = (reply, error) => {
+const sendGrpcError: ErrorSender = (reply, error) => {
   const { grpcStatus } = errorMeanings[error.code];
   end(reply, grpcStatus, { 'grpc-message': encodeURIComponent(errorText(error)) });
 };

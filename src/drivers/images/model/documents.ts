@@ -141,7 +141,7 @@ export interface ImageUser {
 const uidMax = 2 ** 32 - 2;
 
 /** The user that replaces root when an image runs in a sandbox. */
-export const plainUser = { uid: 1000, name: 'muster' } as const;
+export const defaultImageUser = { uid: 1000, name: 'muster' } as const;
 
 /**
  * Resolves an image's `User` (`1000`, `1000:50`, `nginx` or empty) against its /etc/passwd, for a
@@ -167,8 +167,13 @@ export function userOf({ config }: ImageConfig, passwd: string): ImageUser {
   const gid = /^\d{1,9}$/.test(group) ? Number(group) : Number(found?.[3] ?? 0);
   const home = found?.[5] ?? '';
   if (uid === 0) {
-    const [name] = accounts.find(([, , other]) => other === String(plainUser.uid)) ?? [];
-    return { uid: plainUser.uid, gid: plainUser.uid, name: name ?? plainUser.name, home };
+    const [name] = accounts.find(([, , other]) => other === String(defaultImageUser.uid)) ?? [];
+    return {
+      uid: defaultImageUser.uid,
+      gid: defaultImageUser.uid,
+      name: name ?? defaultImageUser.name,
+      home,
+    };
   }
   return { uid, gid: Number.isSafeInteger(gid) ? gid : 0, name: found?.[0] ?? String(uid), home };
 }

@@ -41,12 +41,12 @@ export function registryName({ registry }: Pick<ImageReference, 'registry'>): st
 }
 
 /** Whether the registry is on loopback. As in Docker, such registries are accessed without TLS. */
-export function isOnThisMachine({ registry }: Pick<ImageReference, 'registry'>): boolean {
+export function isLoopbackRegistry({ registry }: Pick<ImageReference, 'registry'>): boolean {
   return /^(localhost|127\.[\d.]+)(:\d+)?$/.test(registry);
 }
 
 /** The canonical form of a name, such as `docker.io/library/python:latest`. */
-export function wholeName(reference: ImageReference): string {
+export function canonicalImageName(reference: ImageReference): string {
   const { repository, tag, digest } = reference;
   return `${registryName(reference)}/${repository}${digest === null ? `:${tag}` : `@${digest}`}`;
 }

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { parseImageName } from './reference.ts';
-import { pullProblem } from './registry-errors.ts';
+import { parsePullError } from './registry-errors.ts';
 
 test('engine pull errors are converted to Muster errors', () => {
   const hub =
@@ -51,8 +51,11 @@ test('engine pull errors are converted to Muster errors', () => {
   const reference = parseImageName('nope:1');
   assert.ok(reference);
   for (const [output, message, details] of cases) {
-    const problem = pullProblem(reference, output);
+    const problem = parsePullError(reference, output);
     assert.deepEqual([problem?.message, problem?.details], [message, details]);
   }
-  assert.equal(pullProblem(reference, 'write /var/lib/docker/tmp: no space left on device'), null);
+  assert.equal(
+    parsePullError(reference, 'write /var/lib/docker/tmp: no space left on device'),
+    null,
+  );
 });

@@ -2,11 +2,11 @@
  * Errors for failed image pulls, worded the same for Muster's registry client, Docker and Podman.
  */
 import { MusterError } from '../../../lib/errors.ts';
-import { type ImageReference, registryName, wholeName } from './reference.ts';
+import { canonicalImageName, type ImageReference, registryName } from './reference.ts';
 
 export function noSuchImage(reference: ImageReference, details: string): MusterError {
   // Most registries do not distinguish a missing image from a private one for anonymous clients.
-  return new MusterError('NOT_FOUND', `image not found: ${wholeName(reference)}`, {
+  return new MusterError('NOT_FOUND', `image not found: ${canonicalImageName(reference)}`, {
     details,
     suggestion: 'check the name; if the image is private, run docker login on that node',
   });
@@ -39,7 +39,7 @@ const isBusy = /toomanyrequests|rate limit|: (?:429|5\d\d)\b/i;
 const isUnreachable = /dial (?:tcp|udp)|pinging|Client\.Timeout|deadline exceeded|x509|tls: |EOF/;
 
 /** Converts a Docker or Podman pull error to a Muster error. Null if it is not recognised. */
-export function pullProblem(reference: ImageReference, output: string): MusterError | null {
+export function parsePullError(reference: ImageReference, output: string): MusterError | null {
   const line = output.trimEnd().split('\n').at(-1) ?? '';
   // Each wrapper prepends its own context, so the root cause comes last.
   const last = (line.split(': ').at(-1) ?? '').replace(/[.,]$/, '');

@@ -4,7 +4,7 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { askCli } from '../../../cli/testing/run-cli.ts';
+import { runCliToCompletion } from '../../../cli/testing/run-cli.ts';
 import { sendData, startTestNode } from '../../../client/testing/fake-node.ts';
 import type { AlertView } from '../model/alert.ts';
 
@@ -38,14 +38,14 @@ test('alerts lists by default, escapes control characters, and prints IDs with -
     sendData(response, [firing, resolved, resolved]),
   );
   t.after(() => node.close());
-  const { stdout, code } = await askCli(['alerts', '-n', '1'], { home: node.home });
+  const { stdout, code } = await runCliToCompletion(['alerts', '-n', '1'], { home: node.home });
   assert.equal(code, 0);
   assert.match(
     stdout,
     /17 +firing, acknowledged, silenced +gpu_hot +rig .*\(\\x1b\[2J\) has 91 °C/,
   );
   assert.equal(stdout.trimEnd().split('\n').length, 3);
-  const quiet = await askCli(['alerts', 'list', '--firing', '-q'], { home: node.home });
+  const quiet = await runCliToCompletion(['alerts', 'list', '--firing', '-q'], { home: node.home });
   assert.equal(quiet.stdout, '17\n');
 });
 
@@ -67,7 +67,7 @@ test('rule, ack and silence commands send only their own fields', async (t) => {
   t.after(() => node.close());
   const { home } = node;
   const run = async (...args: readonly string[]) => {
-    const { stderr, code } = await askCli(['alerts', ...args], { home });
+    const { stderr, code } = await runCliToCompletion(['alerts', ...args], { home });
     assert.equal(code, 0, stderr);
     const seen = node.seen.at(-1);
     return [seen?.method, seen?.url.pathname, JSON.parse(String(seen?.body) || 'null')];
@@ -94,7 +94,7 @@ test('rule, ack and silence commands send only their own fields', async (t) => {
     { node: 'nas', for_ms: 7_200_000 },
   ]);
   for (const flags of [[], ['--on', '--off'], ['--reset', '--on']]) {
-    const { code } = await askCli(['alerts', 'rule', 'gpu_hot', ...flags], { home });
+    const { code } = await runCliToCompletion(['alerts', 'rule', 'gpu_hot', ...flags], { home });
     assert.equal(code, 2);
   }
 });
@@ -103,7 +103,7 @@ test('alerts test exits with 1 if a channel fails', async (t) => {
   const result = { channel: 'email', target: 'ann@example.org', ok: false, error: 'no post' };
   const node = await startTestNode((_, response) => sendData(response, [result]));
   t.after(() => node.close());
-  const { stdout, code } = await askCli(['alerts', 'test'], { home: node.home });
+  const { stdout, code } = await runCliToCompletion(['alerts', 'test'], { home: node.home });
   assert.equal(code, 1);
   assert.match(stdout, /email +ann@example\.org +no +no post/);
 });
@@ -111,14 +111,14 @@ test('alerts test exits with 1 if a channel fails', async (t) => {
 test('logs reads a stopped daemon’s log file and rejects invalid flag combinations', async (t) => {
   const home = await mkdtemp(join(tmpdir(), 'cli-logs-'));
   t.after(() => rm(home, { recursive: true }));
-  const absent = await askCli(['logs'], { home });
+  const absent = await runCliToCompletion(['logs'], { home });
   assert.equal(absent.code, 4);
   await mkdir(join(home, 'logs'));
   const lines = ['info', 'warn', 'error'].map((level, at) =>
     JSON.stringify({ level, time: `2026-01-01T00:00:0${at}.000Z`, msg: `m${at}\u001b`, node: 'a' }),
   );
   await writeFile(join(home, 'logs', 'muster.log'), lines.join('\n'));
-  const { stdout, stderr } = await askCli(['logs', '--level', 'warn'], { home });
+  const { stdout, stderr } = await runCliToCompletion(['logs', '--level', 'warn'], { home });
   assert.equal(
     stdout,
     '2026-01-01T00:00:01.000Z  warn   m1\\x1b  node=a\n2026-01-01T00:00:02.000Z  error  m2\\x1b  node=a\n',
@@ -129,6 +129,6 @@ test('logs reads a stopped daemon’s log file and rejects invalid flag combinat
     ['--attempt', '1'],
     ['--follow', '--format', 'csv'],
   ]) {
-    assert.equal((await askCli(['logs', ...args], { home })).code, 2, args.join(' '));
+    assert.equal((await runCliToCompletion(['logs', ...args], { home })).code, 2, args.join(' '));
   }
 });

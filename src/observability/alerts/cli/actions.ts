@@ -155,7 +155,7 @@ export const listSilences = listing(
   (cli) => cli.request('GET /alerts/silences'),
   'no active silences',
 );
-export const endSilence = showing(silenceView, (cli, id) =>
+export const removeSilence = showing(silenceView, (cli, id) =>
   cli.request('DELETE /alerts/silences/:id', { id }),
 );
 

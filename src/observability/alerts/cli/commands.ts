@@ -38,14 +38,14 @@ function defineReading(alerts: MusterCommand, run: Run): void {
       min: 0,
       max: limits.alertsKeptMax,
     })
-    .guestAction(run(async () => (await actions()).listAlerts));
+    .remoteAction(run(async () => (await actions()).listAlerts));
 
   leaf(alerts, 'ack <alert>', 'acknowledge an alert', [
     ['muster alerts ack 17', 'no more notifications until it resolves'],
     ['muster alerts ack 17 --note "new fan on Friday"', 'add a note for other users'],
   ])
     .option('--note <note>', 'note shown with the alert')
-    .guestAction(run(async () => (await actions()).acknowledgeAlert));
+    .remoteAction(run(async () => (await actions()).acknowledgeAlert));
 }
 
 function defineRules(alerts: MusterCommand, run: Run): void {
@@ -55,7 +55,7 @@ function defineRules(alerts: MusterCommand, run: Run): void {
 
   leaf(rules, 'list', 'list alert rules with their thresholds and durations', [
     ['muster alerts rules list', 'the current settings'],
-  ]).guestAction(run(async () => (await actions()).listRules));
+  ]).remoteAction(run(async () => (await actions()).listRules));
 
   defineSetRule(rules, run, 'set');
   defineSetRule(alerts, run, 'rule', { isHidden: true });
@@ -82,7 +82,7 @@ function defineSetRule(parent: MusterCommand, run: Run, name: string, options?: 
     .option('--on', 'enable the rule')
     .option('--off', 'disable the rule')
     .option('--reset', 'restore the rule’s defaults')
-    .guestAction(run(async () => (await import('./actions.ts')).changeRule));
+    .remoteAction(run(async () => (await import('./actions.ts')).changeRule));
 }
 
 const numbers = { min: 0, max: 1e9, fractions: true };
@@ -91,7 +91,7 @@ function defineSilences(alerts: MusterCommand, run: Run): void {
   const silences = group(alerts, 'silences', 'suppress alert notifications for a period');
   leaf(silences, 'list', 'list active silences', [
     ['muster alerts silences list', 'includes their end times'],
-  ]).guestAction(run(async () => (await import('./actions.ts')).listSilences));
+  ]).remoteAction(run(async () => (await import('./actions.ts')).listSilences));
   defineCreateSilence(silences, run, 'create');
   defineRemoveSilence(silences, run, 'remove');
   defineCreateSilence(alerts, run, 'silence', { isHidden: true });
@@ -120,7 +120,7 @@ function defineCreateSilence(
     .option('--node <node>', 'silence only this node’s alerts')
     .choice('--rule <rule>', 'silence only this rule', alertRuleNames)
     .option('--note <note>', 'reason for the silence')
-    .guestAction(run(async () => (await import('./actions.ts')).silence));
+    .remoteAction(run(async () => (await import('./actions.ts')).silence));
 }
 
 function defineRemoveSilence(
@@ -135,7 +135,7 @@ function defineRemoveSilence(
     'remove a silence',
     [['muster alerts silences remove 0a1b2c3d', 'use the ID from: muster alerts silences']],
     options,
-  ).guestAction(run(async () => (await import('./actions.ts')).endSilence));
+  ).remoteAction(run(async () => (await import('./actions.ts')).removeSilence));
 }
 
 function defineChannels(alerts: MusterCommand, run: Run): void {
@@ -143,9 +143,9 @@ function defineChannels(alerts: MusterCommand, run: Run): void {
 
   leaf(alerts, 'channels', 'list notification channels and their delivery status', [
     ['muster alerts channels', 'configure them in the controller’s muster.toml'],
-  ]).guestAction(run(async () => (await actions()).listChannels));
+  ]).remoteAction(run(async () => (await actions()).listChannels));
 
   leaf(alerts, 'test', 'send a test notification through every channel', [
     ['muster alerts test', 'exits with 1 if any channel fails'],
-  ]).guestAction(run(async () => (await actions()).testChannels));
+  ]).remoteAction(run(async () => (await actions()).testChannels));
 }

@@ -15,7 +15,7 @@ import type { ClusterEvent } from '../../events/model/event-log.ts';
 import type { AlertMessage } from '../model/alert.ts';
 import type { AlertChannel } from '../ports.ts';
 import { Alerts } from './alerts.ts';
-import { ChannelFeeder } from './delivery.ts';
+import { ChannelSender } from './delivery.ts';
 
 const minuteMs = 60_000;
 
@@ -103,7 +103,7 @@ async function world(t: TestContext): Promise<World> {
         nodes: () => it.nodes,
         services: () => [],
         certificates: () => it.certificates,
-        happened: (all) => events.push(...all),
+        publishEvents: (all) => events.push(...all),
         consoleOrigin: () => 'https://192.0.2.1:7443',
       });
       t.after(() => alerts.stop());
@@ -119,14 +119,14 @@ async function world(t: TestContext): Promise<World> {
 /** Advances the clock, evaluates the rules and waits for the delivery attempts. */
 async function advance(it: World, alerts: Alerts, ms: number): Promise<void> {
   it.clock.advance(ms);
-  await alerts.look();
+  await alerts.evaluate();
   await settled(alerts);
 }
 
 /** Deliveries and commits in these tests take a few event loop iterations but no clock time. */
 async function settled(alerts: Alerts): Promise<void> {
   for (let turn = 0; turn < 20; turn++) await new Promise((resolve) => setImmediate(resolve));
-  await alerts.look();
+  await alerts.evaluate();
 }
 
 const hot = (): NodeStatus => ({
@@ -259,7 +259,7 @@ test('nodes are not reported offline during the grace period after a controller 
   await settled(alerts);
   assert.equal(alerts.pending.length, 1);
   it.clock.advance(-minuteMs);
-  await alerts.look();
+  await alerts.evaluate();
   assert.equal(alerts.pending.length, 0);
 });
 
@@ -303,10 +303,10 @@ test('failed tasks are counted, and rule changes survive a restart', async (t) =
   await alerts.setRule('tasks_failed', { threshold: 1 }, audit);
   const failure = { kind: 'task', what: 'failed', node: null, nodeId: null } as const;
   const event = { ...failure, taskId: 'x', cause: null, at: 0 };
-  alerts.heard([event, { ...event, what: 'completed' }]);
+  alerts.onClusterEvents([event, { ...event, what: 'completed' }]);
   await advance(it, alerts, 1000);
   assert.deepEqual(it.listener.lines, []);
-  alerts.heard([{ ...event, what: 'timeout' }]);
+  alerts.onClusterEvents([{ ...event, what: 'timeout' }]);
   await advance(it, alerts, 1000);
   assert.deepEqual(it.listener.lines, ['tasks_failed firing']);
   await advance(it, alerts, 16 * minuteMs);
@@ -337,13 +337,13 @@ const emptyMessage = { title: '', text: '', console: '', is_test: true, alerts: 
 test('after an initial burst, a channel receives one message per minute', async () => {
   const clock = new ManualClock();
   let sent = 0;
-  const sender = new ChannelFeeder({
+  const sender = new ChannelSender({
     channel: { name: 'email', target: 'ann', send: async () => void (sent += 1) },
     clock,
     log: { debug() {}, info() {}, warn() {}, error() {} },
     // The queue is never empty.
-    owed: () => (sent < 1000 ? [sent] : []),
-    told: async () => {},
+    undelivered: () => (sent < 1000 ? [sent] : []),
+    recordDelivery: async () => {},
     messageOf: () => ({ ...emptyMessage, cluster: { id: 'c', name: 'home' } }),
   });
   sender.wake();
@@ -367,8 +367,8 @@ test('a failed evaluation breaks neither later evaluations nor shutdown', async 
     },
   };
   it.nodes = [broken];
-  await assert.rejects(alerts.look(), /a defect/);
+  await assert.rejects(alerts.evaluate(), /a defect/);
   it.nodes = [machine('nas')];
-  await alerts.look();
+  await alerts.evaluate();
   await alerts.stop();
 });

@@ -24,17 +24,17 @@ import {
   type AlertMessage,
   type AlertRecord,
   alertView,
-  isOwed,
+  type DeliveryStatus,
   isSilenced,
   messageOf,
+  needsDelivery,
   type PendingAlert,
   pendingView,
   type Silence,
-  type Told,
-  withTold,
+  withDeliveryStatus,
 } from '../model/alert.ts';
 import { AlertTracker } from '../model/alert-state.ts';
-import { type ReadingFacts, RecentCount, readingsOf } from '../model/readings.ts';
+import { type ReadingInputs, readingsOf, SlidingWindowCounter } from '../model/readings.ts';
 import {
   type AlertRule,
   type AlertRuleChange,
@@ -42,12 +42,12 @@ import {
   type AlertRuleName,
   alertRuleNames,
   alertRules,
-  copyShownMs,
+  duplicateControllerAlertMs,
   failuresWindowMs,
   rulesInForce,
 } from '../model/rules.ts';
 import type { AlertChannel } from '../ports.ts';
-import { ChannelFeeder } from './delivery.ts';
+import { ChannelSender } from './delivery.ts';
 
 /** The evaluation interval, which matches the interval at which nodes report their status. */
 const evaluationIntervalMs = 5000;
@@ -69,9 +69,9 @@ interface AlertsDeps {
   readonly cluster: { readonly id: string; readonly name: string };
   nodes(): readonly NodeStatus[];
   services(): readonly ServiceCount[];
-  certificates(): ReadingFacts['certificates'];
+  certificates(): ReadingInputs['certificates'];
   /** Called when alerts fire or resolve. */
-  happened(events: readonly ClusterEvent[]): void;
+  publishEvents(events: readonly ClusterEvent[]): void;
   /** The console's origin, for links in notifications. */
   consoleOrigin(): string;
 }
@@ -82,9 +82,9 @@ interface AlertsDeps {
 export class Alerts {
   readonly #deps: AlertsDeps;
   readonly #tracker = new AlertTracker();
-  readonly #failures: RecentCount;
+  readonly #failures: SlidingWindowCounter;
   readonly silences: Silences;
-  readonly #senders: readonly ChannelFeeder<AlertRecord>[];
+  readonly #senders: readonly ChannelSender<AlertRecord>[];
   #duplicate: { readonly at: string; readonly heardMs: number } | null = null;
   #changes: AlertRuleChanges = {};
   /** The numbers of alerts whose latest state has not been stored yet. */
@@ -98,7 +98,7 @@ export class Alerts {
     this.#deps = deps;
     this.silences = new Silences(deps, () => this.#wakeChannels());
     const beforeMs = deps.clock.now() - failuresWindowMs;
-    this.#failures = new RecentCount(failuresWindowMs, failureBuckets, beforeMs);
+    this.#failures = new SlidingWindowCounter(failuresWindowMs, failureBuckets, beforeMs);
     this.#senders = deps.channels.map((channel) => this.#createSender(channel));
   }
 
@@ -143,7 +143,7 @@ export class Alerts {
   }
 
   /** Counts failed and timed-out tasks. */
-  heard(events: readonly ClusterEvent[]): void {
+  onClusterEvents(events: readonly ClusterEvent[]): void {
     for (const { kind, what } of events) {
       if (kind !== 'task' || (what !== 'failed' && what !== 'timeout')) continue;
       this.#failures.add(this.#deps.clock.now());
@@ -154,7 +154,7 @@ export class Alerts {
    * Records that a duplicate of this controller is running.
    * @param at The duplicate's address.
    */
-  copyFound(at: string): void {
+  onDuplicateController(at: string): void {
     this.#duplicate = { at, heardMs: this.#deps.clock.now() };
     this.#scheduleEvaluation(0);
   }
@@ -186,7 +186,7 @@ export class Alerts {
     return this.#changes[rule] !== undefined;
   }
 
-  get channels(): readonly ChannelFeeder<AlertRecord>[] {
+  get channels(): readonly ChannelSender<AlertRecord>[] {
     return this.#senders;
   }
 
@@ -245,23 +245,26 @@ export class Alerts {
   }
 
   /** Evaluates the rules now. Resolves when the resulting changes are stored. */
-  look(): Promise<void> {
+  evaluate(): Promise<void> {
     const evaluation = this.#evaluation.then(() => this.#evaluate());
     this.#evaluation = evaluation.catch(() => {});
     return evaluation;
   }
 
   async #evaluate(): Promise<void> {
-    const { nodes, happened } = this.#deps;
+    const { nodes, publishEvents: happened } = this.#deps;
     const all = nodes();
     const copy = this.#duplicate;
     const moment = this.#moment();
-    const changed = this.#tracker.look(moment, {
+    const changed = this.#tracker.evaluate(moment, {
       readings: readingsOf(all, {
         services: this.#deps.services(),
         certificates: this.#deps.certificates(),
         failures: this.#failures.count(moment.nowMs),
-        copy: copy && { at: copy.at, isRecent: moment.nowMs - copy.heardMs < copyShownMs },
+        copy: copy && {
+          at: copy.at,
+          isRecent: moment.nowMs - copy.heardMs < duplicateControllerAlertMs,
+        },
         isStarting: moment.nowMs - this.#startedMs < defaultTiming.reconnectMs,
       }),
       rules: this.rules,
@@ -269,7 +272,7 @@ export class Alerts {
     });
     happened(changed.map(alertEvent));
     for (const alert of changed) this.#queueDelivery(alert);
-    const forgotten = this.#tracker.forget().map(({ number }) => deleteAlert(number));
+    const forgotten = this.#tracker.pruneResolved().map(({ number }) => deleteAlert(number));
     await this.#persist(changed, forgotten);
     this.#wakeChannels();
   }
@@ -301,14 +304,14 @@ export class Alerts {
     }
   }
 
-  #createSender(channel: AlertChannel): ChannelFeeder<AlertRecord> {
+  #createSender(channel: AlertChannel): ChannelSender<AlertRecord> {
     const { clock, log } = this.#deps;
-    return new ChannelFeeder({
+    return new ChannelSender({
       channel,
       clock,
       log,
-      owed: () => this.#undelivered(channel.name),
-      told: (alerts, isGivenUp) =>
+      undelivered: () => this.#undelivered(channel.name),
+      recordDelivery: (alerts, isGivenUp) =>
         this.#recordDelivery(channel.name, alerts, ({ state }) => (isGivenUp ? 'given_up' : state)),
       messageOf: (alerts) => this.#message(alerts, false),
     });
@@ -316,19 +319,19 @@ export class Alerts {
 
   #undelivered(channel: string): readonly AlertRecord[] {
     return [...this.#tracker.resolved, ...this.#tracker.firing].filter((alert) =>
-      isOwed(alert, channel, this.isSilenced(alert)),
+      needsDelivery(alert, channel, this.isSilenced(alert)),
     );
   }
 
   async #recordDelivery(
     channel: string,
     alerts: readonly AlertRecord[],
-    statusOf: (alert: AlertRecord) => Told,
+    statusOf: (alert: AlertRecord) => DeliveryStatus,
   ): Promise<void> {
     // Read the alerts again, because they may have changed during delivery.
     const current = alerts.flatMap((alert) => {
       const found = this.#tracker.find(alert.number);
-      return found === undefined ? [] : [withTold(found, channel, statusOf(alert))];
+      return found === undefined ? [] : [withDeliveryStatus(found, channel, statusOf(alert))];
     });
     for (const record of current) this.#tracker.replace(record);
     await this.#persist(current);
@@ -351,7 +354,7 @@ export class Alerts {
       const failed = (error: unknown) => {
         this.#deps.log.error('alert evaluation failed', { problem: String(error) });
       };
-      void this.look()
+      void this.evaluate()
         .catch(failed)
         .finally(() => this.#scheduleEvaluation(evaluationIntervalMs));
     });

@@ -44,14 +44,14 @@ function recordOf(channel: AlertChannel): ChannelRecord {
   return known;
 }
 
-export interface ChannelFeederDeps<Item> {
+export interface ChannelSenderDeps<Item> {
   readonly channel: AlertChannel;
   readonly clock: Clock;
   readonly log: Log;
   /** Returns the items that still need delivery through this channel, oldest first. */
-  owed(): readonly Item[];
+  undelivered(): readonly Item[];
   /** Records that the items were delivered, or that retries are exhausted. Resolves when stored. */
-  told(items: readonly Item[], isGivenUp: boolean): Promise<void>;
+  recordDelivery(items: readonly Item[], isGivenUp: boolean): Promise<void>;
   messageOf(items: readonly Item[]): AlertMessage;
 }
 
@@ -59,17 +59,17 @@ export interface ChannelFeederDeps<Item> {
  * Sends undelivered items to one channel, one message at a time, and retries with exponential
  * backoff.
  */
-export class ChannelFeeder<Item> {
-  readonly #deps: ChannelFeederDeps<Item>;
+export class ChannelSender<Item> {
+  readonly #deps: ChannelSenderDeps<Item>;
   readonly #abortController = new AbortController();
   #running: Promise<void> | null = null;
   #cancelRetry: (() => void) | null = null;
   #failures = 0;
   readonly #rateLimit: TokenBucket;
   readonly #record: ChannelRecord;
-  readonly #waiting = () => this.#deps.owed().length;
+  readonly #waiting = () => this.#deps.undelivered().length;
 
-  constructor(deps: ChannelFeederDeps<Item>) {
+  constructor(deps: ChannelSenderDeps<Item>) {
     this.#deps = deps;
     this.#rateLimit = new TokenBucket(messagesPerSecond, burstSize, deps.clock.now());
     this.#record = recordOf(deps.channel);
@@ -133,7 +133,7 @@ export class ChannelFeeder<Item> {
   }
 
   async #run(): Promise<void> {
-    const { clock, owed, told, messageOf } = this.#deps;
+    const { clock, undelivered: owed, recordDelivery: told, messageOf } = this.#deps;
     while (!this.#abortController.signal.aborted) {
       const alerts = owed().slice(0, limits.alertsPerMessageMax);
       if (alerts.length === 0) return;
@@ -168,7 +168,7 @@ export class ChannelFeeder<Item> {
 
   async #afterFailure(alerts: readonly Item[]): Promise<void> {
     if (this.#abortController.signal.aborted) return;
-    const { channel, log, told } = this.#deps;
+    const { channel, log, recordDelivery: told } = this.#deps;
     this.#failures += 1;
     if (this.#failures >= limits.alertTriesMax) {
       this.#failures = 0;

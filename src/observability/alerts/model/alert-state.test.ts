@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
 import { limits } from '../../../lib/limits.ts';
-import { type AlertRecord, isOwed, isSilenced, withTold } from './alert.ts';
-import { type AlertLook, AlertTracker } from './alert-state.ts';
+import { type AlertRecord, isSilenced, needsDelivery, withDeliveryStatus } from './alert.ts';
+import { type AlertEvaluationInput, AlertTracker } from './alert-state.ts';
 import type { Reading } from './readings.ts';
 import { type AlertRuleChanges, rulesInForce } from './rules.ts';
 
@@ -20,52 +20,56 @@ function disk(value: number | null): Reading {
   return { rule: 'disk_full', subject: 'n1', node: 'nas', nodeId: 'n1', value, text };
 }
 
-function input(readings: readonly Reading[], changes: AlertRuleChanges = {}): AlertLook {
+function input(readings: readonly Reading[], changes: AlertRuleChanges = {}): AlertEvaluationInput {
   return { readings, rules: rulesInForce(changes), members };
 }
 
 /** Returns a tracker in which the disk alert for n1 has been firing since minute 10. */
 function firingTracker(): AlertTracker {
   const tracker = new AlertTracker();
-  tracker.look(moment(0), input([disk(95)]));
-  assert.equal(tracker.look(moment(10), input([disk(96)])).length, 1);
+  tracker.evaluate(moment(0), input([disk(95)]));
+  assert.equal(tracker.evaluate(moment(10), input([disk(96)])).length, 1);
   return tracker;
 }
 
 test('an alert fires once after its condition has lasted for the hold time', () => {
   const tracker = new AlertTracker();
-  assert.deepEqual(tracker.look(moment(0), input([disk(95)])), []);
-  assert.deepEqual(tracker.look(moment(9.9), input([disk(95)])), []);
+  assert.deepEqual(tracker.evaluate(moment(0), input([disk(95)])), []);
+  assert.deepEqual(tracker.evaluate(moment(9.9), input([disk(95)])), []);
   assert.equal(tracker.pending.length, 1);
-  const [alert, ...others] = tracker.look(moment(10), input([disk(96)]));
+  const [alert, ...others] = tracker.evaluate(moment(10), input([disk(96)]));
   assert.deepEqual(others, []);
   assert.equal(alert?.state, 'firing');
   assert.equal(alert.text, 'the disk is 96 % full');
   assert.equal(alert.since, moment(0).wallMs);
   assert.equal(alert.firedAt, moment(10).wallMs);
   assert.deepEqual(tracker.pending, []);
-  assert.deepEqual(tracker.look(moment(20), input([disk(99)])), []);
+  assert.deepEqual(tracker.evaluate(moment(20), input([disk(99)])), []);
   assert.equal(tracker.firing[0]?.value, 99);
 });
 
 test('recovery during the hold time drops the pending alert and resets the timer', () => {
   const tracker = new AlertTracker();
-  tracker.look(moment(0), input([disk(95)]));
-  tracker.look(moment(9), input([disk(50)]));
-  assert.deepEqual(tracker.look(moment(11), input([disk(95)])), []);
-  assert.deepEqual(tracker.look(moment(20), input([disk(95)])), []);
-  assert.equal(tracker.look(moment(21), input([disk(95)])).length, 1);
+  tracker.evaluate(moment(0), input([disk(95)]));
+  tracker.evaluate(moment(9), input([disk(50)]));
+  assert.deepEqual(tracker.evaluate(moment(11), input([disk(95)])), []);
+  assert.deepEqual(tracker.evaluate(moment(20), input([disk(95)])), []);
+  assert.equal(tracker.evaluate(moment(21), input([disk(95)])).length, 1);
 });
 
 test('a value that oscillates around the threshold produces one alert', () => {
   const tracker = firingTracker();
   for (const [at, value] of [89, 91, 88.5, 92, 89].entries()) {
-    assert.deepEqual(tracker.look(moment(11 + at), input([disk(value)])), []);
+    assert.deepEqual(tracker.evaluate(moment(11 + at), input([disk(value)])), []);
   }
-  assert.deepEqual(tracker.look(moment(20), input([disk(88)])), []);
-  assert.deepEqual(tracker.look(moment(20.5), input([disk(89)])), [], 'the recovery time restarts');
-  assert.deepEqual(tracker.look(moment(21), input([disk(80)])), []);
-  const [alert] = tracker.look(moment(22), input([disk(80)]));
+  assert.deepEqual(tracker.evaluate(moment(20), input([disk(88)])), []);
+  assert.deepEqual(
+    tracker.evaluate(moment(20.5), input([disk(89)])),
+    [],
+    'the recovery time restarts',
+  );
+  assert.deepEqual(tracker.evaluate(moment(21), input([disk(80)])), []);
+  const [alert] = tracker.evaluate(moment(22), input([disk(80)]));
   assert.equal(alert?.state, 'resolved');
   assert.equal(alert.ending, 'the disk is 80 % full');
   assert.deepEqual(tracker.firing, []);
@@ -73,9 +77,9 @@ test('a value that oscillates around the threshold produces one alert', () => {
 
 test('a firing alert resolves after ten minutes without data', () => {
   const tracker = firingTracker();
-  assert.deepEqual(tracker.look(moment(11), input([disk(null)])), []);
-  assert.deepEqual(tracker.look(moment(20), input([])), []);
-  const [alert] = tracker.look(moment(21), input([]));
+  assert.deepEqual(tracker.evaluate(moment(11), input([disk(null)])), []);
+  assert.deepEqual(tracker.evaluate(moment(20), input([])), []);
+  const [alert] = tracker.evaluate(moment(21), input([]));
   assert.match(alert?.ending ?? '', /no data/);
 });
 
@@ -84,10 +88,10 @@ test('removing a service resolves its alert', () => {
   const about = { subject: 'web', node: null, nodeId: null, text: '0 of 1' };
   const value = 1;
   const short = input([{ ...about, rule: 'service_short', value }]);
-  tracker.look(moment(0), short);
-  assert.equal(tracker.look(moment(60), short).length, 1);
+  tracker.evaluate(moment(0), short);
+  assert.equal(tracker.evaluate(moment(60), short).length, 1);
   assert.equal(
-    tracker.look(moment(61), input([]))[0]?.ending,
+    tracker.evaluate(moment(61), input([]))[0]?.ending,
     'the monitored resource was removed',
   );
 });
@@ -95,54 +99,56 @@ test('removing a service resolves its alert', () => {
 test('removing a node or disabling a rule resolves the affected alerts', () => {
   const withoutNode = { ...input([]), members: new Set<string>() };
   assert.match(
-    firingTracker().look(moment(11), withoutNode)[0]?.ending ?? '',
+    firingTracker().evaluate(moment(11), withoutNode)[0]?.ending ?? '',
     /removed from the cluster/,
   );
   const off = input([disk(99)], { disk_full: { enabled: false } });
   const tracker = firingTracker();
-  assert.match(tracker.look(moment(11), off)[0]?.ending ?? '', /disabled/);
-  assert.deepEqual(tracker.look(moment(30), off), []);
+  assert.match(tracker.evaluate(moment(11), off)[0]?.ending ?? '', /disabled/);
+  assert.deepEqual(tracker.evaluate(moment(30), off), []);
   assert.deepEqual(tracker.pending, []);
 });
 
 test('the threshold and hold time can be overridden', () => {
   const tracker = new AlertTracker();
   const changes = { disk_full: { threshold: 50, holdMs: 0 } };
-  assert.equal(tracker.look(moment(0), input([disk(51)], changes)).length, 1);
+  assert.equal(tracker.evaluate(moment(0), input([disk(51)], changes)).length, 1);
 });
 
 test('after a restart, alerts keep firing without a new notification and numbering continues', () => {
   const [alert] = firingTracker().firing;
   assert.ok(alert);
-  const stored = JSON.parse(JSON.stringify(withTold(alert, 'webhook', 'firing'))) as AlertRecord;
+  const stored = JSON.parse(
+    JSON.stringify(withDeliveryStatus(alert, 'webhook', 'firing')),
+  ) as AlertRecord;
   const tracker = new AlertTracker();
   // The monotonic clock restarts from zero.
   tracker.restore([stored], moment(0));
-  assert.deepEqual(tracker.look(moment(0.1), input([disk(null)])), []);
-  assert.deepEqual(tracker.look(moment(1), input([disk(97)])), []);
+  assert.deepEqual(tracker.evaluate(moment(0.1), input([disk(null)])), []);
+  assert.deepEqual(tracker.evaluate(moment(1), input([disk(97)])), []);
   const [firing] = tracker.firing;
-  assert.ok(firing && !isOwed(firing, 'webhook', false));
-  tracker.look(moment(2), input([disk(10)]));
-  const [over] = tracker.look(moment(3), input([disk(10)]));
-  assert.ok(over && isOwed(over, 'webhook', false));
+  assert.ok(firing && !needsDelivery(firing, 'webhook', false));
+  tracker.evaluate(moment(2), input([disk(10)]));
+  const [over] = tracker.evaluate(moment(3), input([disk(10)]));
+  assert.ok(over && needsDelivery(over, 'webhook', false));
   const next = { ...disk(99), subject: 'other' };
   const holding = { disk_full: { holdMs: 0 } };
-  assert.equal(tracker.look(moment(4), input([next], holding))[0]?.number, alert.number + 1);
+  assert.equal(tracker.evaluate(moment(4), input([next], holding))[0]?.number, alert.number + 1);
 });
 
 test('firing and resolution are delivered unless the alert is silenced or acknowledged', () => {
   const [alert] = firingTracker().firing;
   assert.ok(alert);
-  assert.ok(isOwed(alert, 'email', false));
-  assert.ok(!isOwed(alert, 'email', true));
+  assert.ok(needsDelivery(alert, 'email', false));
+  assert.ok(!needsDelivery(alert, 'email', true));
   const acknowledged = { by: 'local', at: 0, note: null };
-  assert.ok(!isOwed({ ...alert, acknowledged }, 'email', false));
+  assert.ok(!needsDelivery({ ...alert, acknowledged }, 'email', false));
   const resolved: AlertRecord = { ...alert, state: 'resolved' };
-  assert.ok(!isOwed(resolved, 'email', false), 'no firing notification was due');
-  assert.ok(isOwed(withTold(resolved, 'email', 'trying'), 'email', false));
-  assert.ok(isOwed(withTold(resolved, 'email', 'firing'), 'email', false));
-  assert.ok(!isOwed(withTold(resolved, 'email', 'resolved'), 'email', false));
-  assert.ok(!isOwed(withTold(resolved, 'email', 'given_up'), 'email', false));
+  assert.ok(!needsDelivery(resolved, 'email', false), 'no firing notification was due');
+  assert.ok(needsDelivery(withDeliveryStatus(resolved, 'email', 'trying'), 'email', false));
+  assert.ok(needsDelivery(withDeliveryStatus(resolved, 'email', 'firing'), 'email', false));
+  assert.ok(!needsDelivery(withDeliveryStatus(resolved, 'email', 'resolved'), 'email', false));
+  assert.ok(!needsDelivery(withDeliveryStatus(resolved, 'email', 'given_up'), 'email', false));
 });
 
 test('a silence matches its rule and node until it expires', () => {
@@ -167,7 +173,7 @@ test('for any readings, each alert fires before it resolves and the alert count 
       for (const [pause, values] of walk) {
         minutes += pause;
         const readings = values.map((each, at) => ({ ...disk(each), subject: `n${at}` }));
-        for (const { number, state } of tracker.look(moment(minutes), input(readings))) {
+        for (const { number, state } of tracker.evaluate(moment(minutes), input(readings))) {
           assert.equal(open.has(number), state === 'resolved');
           if (state === 'firing') open.add(number);
           else open.delete(number);
@@ -181,10 +187,10 @@ test('for any readings, each alert fires before it resolves and the alert count 
     ...disk(99),
     subject: `n${at}`,
   }));
-  tracker.look(moment(0), input(many));
+  tracker.evaluate(moment(0), input(many));
   assert.equal(tracker.pending.length, limits.alertsActiveMax);
-  tracker.look(moment(10), input(many));
-  tracker.look(moment(11), input(many, { disk_full: { enabled: false } }));
-  assert.equal(tracker.forget().length, limits.alertsActiveMax - limits.alertsKeptMax);
+  tracker.evaluate(moment(10), input(many));
+  tracker.evaluate(moment(11), input(many, { disk_full: { enabled: false } }));
+  assert.equal(tracker.pruneResolved().length, limits.alertsActiveMax - limits.alertsKeptMax);
   assert.equal(tracker.resolved.length, limits.alertsKeptMax);
 });

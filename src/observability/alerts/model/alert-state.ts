@@ -19,7 +19,7 @@ import { type AlertRule, type AlertRuleName, alertRules } from './rules.ts';
 const noDataTimeoutMs = 10 * 60_000;
 
 /** The input of one evaluation. */
-export interface AlertLook {
+export interface AlertEvaluationInput {
   readonly readings: readonly Reading[];
   readonly rules: Readonly<Record<AlertRuleName, AlertRule>>;
   /** The ids of the cluster's current members. */
@@ -83,7 +83,10 @@ export class AlertTracker {
   }
 
   /** Evaluates all readings, and returns the alerts that fired or resolved. */
-  look(moment: Moment, { readings, rules, members }: AlertLook): readonly AlertRecord[] {
+  evaluate(
+    moment: Moment,
+    { readings, rules, members }: AlertEvaluationInput,
+  ): readonly AlertRecord[] {
     const changed: AlertRecord[] = [];
     const seen = new Set<string>();
     for (const reading of readings) {
@@ -119,7 +122,7 @@ export class AlertTracker {
   }
 
   /** Removes and returns the oldest resolved alerts above the retention limit. */
-  forget(): readonly AlertRecord[] {
+  pruneResolved(): readonly AlertRecord[] {
     const count = Math.max(0, this.#resolved.length - limits.alertsKeptMax);
     return this.#resolved.splice(0, count);
   }
@@ -188,7 +191,7 @@ export class AlertTracker {
   #sweep(
     moment: Moment,
     seen: ReadonlySet<string>,
-    rules: AlertLook['rules'],
+    rules: AlertEvaluationInput['rules'],
     members: ReadonlySet<string>,
   ): readonly AlertRecord[] {
     for (const [key, { alert }] of this.#pending) {

@@ -26,7 +26,7 @@ export const alertTransitions = {
  * `trying` means that nothing has been delivered yet, and `given_up` that retries were exhausted.
  * The status is absent if the alert was silenced when it fired or the channel was added later.
  */
-export type Told = 'trying' | 'firing' | 'resolved' | 'given_up';
+export type DeliveryStatus = 'trying' | 'firing' | 'resolved' | 'given_up';
 
 export interface Acknowledgement {
   readonly by: string;
@@ -55,11 +55,11 @@ export interface AlertRecord extends PendingAlert {
   readonly ending: string | null;
   readonly acknowledged: Acknowledgement | null;
   /** Delivery status by channel name. */
-  readonly told: Readonly<Record<string, Told>>;
+  readonly told: Readonly<Record<string, DeliveryStatus>>;
 }
 
 /** Whether the alert's current state still has to be sent to the channel. */
-export function isOwed(alert: AlertRecord, channel: string, silenced: boolean): boolean {
+export function needsDelivery(alert: AlertRecord, channel: string, silenced: boolean): boolean {
   const told = alert.told[channel];
   if (alert.state === 'firing') {
     const isOpen = told === undefined || told === 'trying';
@@ -69,7 +69,11 @@ export function isOwed(alert: AlertRecord, channel: string, silenced: boolean): 
   return told === 'firing' || told === 'trying';
 }
 
-export function withTold(alert: AlertRecord, channel: string, told: Told): AlertRecord {
+export function withDeliveryStatus(
+  alert: AlertRecord,
+  channel: string,
+  told: DeliveryStatus,
+): AlertRecord {
   return { ...alert, told: { ...alert.told, [channel]: told } };
 }
 

@@ -21,7 +21,7 @@ export interface Reading {
 }
 
 /** The inputs other than node status. */
-export interface ReadingFacts {
+export interface ReadingInputs {
   /** The number of recently failed tasks. */
   readonly failures: number;
   readonly services: readonly ServiceCount[];
@@ -38,7 +38,10 @@ export interface ReadingFacts {
 }
 
 /** Returns the readings for all rules and subjects. */
-export function readingsOf(nodes: readonly NodeStatus[], inputs: ReadingFacts): readonly Reading[] {
+export function readingsOf(
+  nodes: readonly NodeStatus[],
+  inputs: ReadingInputs,
+): readonly Reading[] {
   const members = nodes.filter(({ state }) => state !== 'removed');
   return [
     ...members.flatMap((node) => nodeReadings(node, inputs.isStarting)),
@@ -129,7 +132,7 @@ function certificateReading({
   name,
   until,
   isSoon,
-}: ReadingFacts['certificates'][number]): Reading {
+}: ReadingInputs['certificates'][number]): Reading {
   return {
     rule: 'certificate_ends',
     subject: name,
@@ -140,7 +143,7 @@ function certificateReading({
   };
 }
 
-function copyReading(copy: ReadingFacts['copy']): Reading {
+function copyReading(copy: ReadingInputs['copy']): Reading {
   const what = `a copy of the controller was started at ${copy?.at ?? '?'} and was forced to stop`;
   return {
     rule: 'controller_copied',
@@ -164,7 +167,7 @@ function failureReading(failures: number): Reading {
 }
 
 /** Counts events in a sliding window, which is divided into `stepCount` buckets. */
-export class RecentCount {
+export class SlidingWindowCounter {
   readonly #stepMs: number;
   readonly #counts: number[];
   readonly #startMs: number;

@@ -17,7 +17,7 @@ export const alertRuleNames = [
 export type AlertRuleName = (typeof alertRuleNames)[number];
 
 /** The built-in definition of a rule. `AlertRule` holds the parts that users can change. */
-export interface AlertRuleKind {
+export interface AlertRuleDefinition {
   /** A description for users, which does not mention the threshold's value. */
   readonly about: string;
   /** The threshold's unit, or null for a true-or-false rule without a threshold. */
@@ -41,12 +41,12 @@ const minuteMs = 60_000;
 export const failuresWindowMs = 15 * minuteMs;
 
 /** How long the alert stays active after a duplicate controller was detected. */
-export const copyShownMs = 60 * minuteMs;
+export const duplicateControllerAlertMs = 60 * minuteMs;
 
 /**
  * The built-in rules. A test checks that their thresholds and hold times match `deploy/alerts.yml`.
  */
-export const alertRules: Readonly<Record<AlertRuleName, AlertRuleKind>> = {
+export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = {
   node_offline: {
     about: 'a node is offline and was not drained or stopped deliberately',
     unit: null,

@@ -4,7 +4,7 @@ import { createServer, type Socket } from 'node:net';
 import type { TestContext } from 'node:test';
 
 /** An e-mail as the server received it. */
-export interface TakenMail {
+export interface ReceivedMail {
   readonly from: string;
   readonly to: readonly string[];
   /** The header and body, with SMTP dot-stuffing removed. */
@@ -16,14 +16,14 @@ export interface TakenMail {
 export interface TestSmtpServer {
   /** `127.0.0.1:PORT` */
   readonly address: string;
-  readonly mails: readonly TakenMail[];
+  readonly mails: readonly ReceivedMail[];
   /** Rejects subsequent e-mails with this reply. Null accepts them again. */
   refuse(reply: string | null): void;
 }
 
 /** Starts an SMTP server (RFC 5321) on loopback that records the e-mails it receives. */
 export async function testSmtpServer(t: TestContext): Promise<TestSmtpServer> {
-  const mails: TakenMail[] = [];
+  const mails: ReceivedMail[] = [];
   const sockets = new Set<Socket>();
   let rejection: string | null = null;
   const server = createServer((socket) => {
@@ -55,14 +55,14 @@ export async function testSmtpServer(t: TestContext): Promise<TestSmtpServer> {
 
 class Session {
   readonly #socket: Socket;
-  readonly #onMail: (mail: TakenMail) => string;
+  readonly #onMail: (mail: ReceivedMail) => string;
   #rest = '';
   #data: string[] | null = null;
   #from = '';
   #to: string[] = [];
   #auth: string | null = null;
 
-  constructor(socket: Socket, onMail: (mail: TakenMail) => string) {
+  constructor(socket: Socket, onMail: (mail: ReceivedMail) => string) {
     this.#socket = socket;
     this.#onMail = onMail;
     this.#reply('220 test ESMTP');

@@ -4,7 +4,7 @@ import { createServer, type IncomingHttpHeaders } from 'node:http';
 import type { TestContext } from 'node:test';
 import type { AlertMessage } from '../model/alert.ts';
 
-export interface TakenPost {
+export interface ReceivedPost {
   readonly headers: IncomingHttpHeaders;
   readonly body: string;
   readonly message: AlertMessage;
@@ -12,16 +12,16 @@ export interface TakenPost {
 
 export interface TestWebhook {
   readonly url: string;
-  readonly posts: readonly TakenPost[];
+  readonly posts: readonly ReceivedPost[];
   /** Resolves when at least `count` requests have arrived. */
-  came(count: number): Promise<void>;
+  waitForPosts(count: number): Promise<void>;
   /** Sets the status and headers of subsequent responses. */
-  answer(status: number, headers?: Record<string, string>): void;
+  respondWith(status: number, headers?: Record<string, string>): void;
 }
 
 /** Starts an HTTP server on loopback that records the messages posted to it. */
 export async function testWebhook(t: TestContext): Promise<TestWebhook> {
-  const posts: TakenPost[] = [];
+  const posts: ReceivedPost[] = [];
   const waiting: { count: number; resolve(): void }[] = [];
   let status = 204;
   let extra: Record<string, string> = {};
@@ -46,12 +46,12 @@ export async function testWebhook(t: TestContext): Promise<TestWebhook> {
   return {
     url: `http://127.0.0.1:${port}/hook?token=t0p`,
     posts,
-    came: (count) =>
+    waitForPosts: (count) =>
       new Promise((resolve) => {
         if (posts.length >= count) resolve();
         else waiting.push({ count, resolve });
       }),
-    answer: (next, headers = {}) => {
+    respondWith: (next, headers = {}) => {
       status = next;
       extra = headers;
     },

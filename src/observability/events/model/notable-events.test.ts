@@ -1,14 +1,14 @@
 /** Tests the filtering and grouping of events for display. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { foldedEvents, tellingEvents } from './notable-events.ts';
+import { foldedEvents, notableEvents } from './notable-events.ts';
 
 function notable(text: string): string {
   const events = text.split(' ').map((word) => {
     const [type = '', id = null] = word.split(':');
     return { type: id === null ? type : `task.${type}`, task_id: id };
   });
-  const shown = tellingEvents(events).map(({ type, task_id: id }) =>
+  const shown = notableEvents(events).map(({ type, task_id: id }) =>
     id === null ? type : `${type.slice('task.'.length)}:${id}`,
   );
   return shown.join(' ');

@@ -12,7 +12,7 @@ const routineTypes = new Set(['task.pending', 'task.queued', 'task.assigned', 't
  * latest event or returns a started task to the queue.
  * @param events Oldest first.
  */
-export function tellingEvents<Event extends TypedEvent>(
+export function notableEvents<Event extends TypedEvent>(
   events: readonly Event[],
 ): readonly Event[] {
   const started = new Set<string>();
@@ -53,7 +53,7 @@ export function foldedEvents<Event extends NamedEvent>(
   events: readonly Event[],
 ): readonly FoldedEvent<Event>[] {
   const lines: { event: Event; times: number }[] = [];
-  for (const event of tellingEvents(events.toReversed()).toReversed()) {
+  for (const event of notableEvents(events.toReversed()).toReversed()) {
     const last = lines.at(-1);
     const isSame =
       event.task_name !== null &&

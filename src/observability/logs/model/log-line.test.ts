@@ -2,7 +2,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
-import { isLineWanted, logFieldsText, logLineJson, logLineView, parseLogLine } from './log-line.ts';
+import {
+  logFieldsText,
+  logLineJson,
+  logLineView,
+  matchesLogQuery,
+  parseLogLine,
+} from './log-line.ts';
 
 test('a line round-trips with secrets redacted, and other text is rejected', () => {
   const line = logLineView(5000, 'warn', 'a word', { node: 'nas', Token: 't0p', size: 3 });
@@ -25,7 +31,7 @@ test('terminal escape sequences in fields are escaped', () => {
 test('lines are filtered by level and age', () => {
   const line = logLineView(1000, 'info', 'x', {});
   const matches = (level: 'debug' | 'info' | 'warn', sinceMs: number | null) =>
-    isLineWanted(line, { level, sinceMs }, 3000);
+    matchesLogQuery(line, { level, sinceMs }, 3000);
   assert.ok(matches('debug', null) && matches('info', 2000));
   assert.ok(!matches('warn', null) && !matches('info', 1999));
 });

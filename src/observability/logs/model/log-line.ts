@@ -17,7 +17,7 @@ export const LogLine = Type.Object({
 export type LogLineView = Wire<typeof LogLine>;
 
 /** Selects lines from a daemon's log. */
-export interface LogLinesWanted {
+export interface LogLinesQuery {
   /** The minimum level. */
   readonly level: LogLevel;
   /** The maximum age of a line, or null for no limit. */
@@ -63,9 +63,9 @@ export function logLineJson({ time, level, message, fields }: LogLineView): stri
   return JSON.stringify({ level, time, ...fields, msg: message });
 }
 
-export function isLineWanted(
+export function matchesLogQuery(
   { time, level }: LogLineView,
-  { level: minLevel, sinceMs }: Pick<LogLinesWanted, 'level' | 'sinceMs'>,
+  { level: minLevel, sinceMs }: Pick<LogLinesQuery, 'level' | 'sinceMs'>,
   wallMs: number,
 ): boolean {
   if (logLevels.indexOf(level) < logLevels.indexOf(minLevel)) return false;

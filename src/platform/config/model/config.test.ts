@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { beaconTimings } from '../../../cluster/discovery/model/timing.ts';
 import { profiles } from '../../../cluster/gossip/model/swim/profile.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { type ConfigSources, listOf, loadConfig, paceOf, textOf } from './config.ts';
+import { type ConfigSources, listOf, loadConfig, textOf, timingOf } from './config.ts';
 
 function load(sources: Partial<ConfigSources> & { toml?: string }) {
   const { toml, ...rest } = sources;
@@ -102,7 +102,8 @@ test('the gossip key is validated, marked as secret and omitted from errors', ()
   assert.equal(details, 'MUSTER_GOSSIP_KEY');
 });
 
-const timing = (env: Record<string, string>) => paceOf(loadConfig({ flags: {}, env, file: null }));
+const timing = (env: Record<string, string>) =>
+  timingOf(loadConfig({ flags: {}, env, file: null }));
 
 test('the metered profile slows heartbeats, gossip and beacons', () => {
   const { heartbeatMs, gossip, beacons } = timing({ MUSTER_PROFILE: 'metered' });

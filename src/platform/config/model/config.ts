@@ -288,7 +288,7 @@ interface NodeTiming {
 const meteredHeartbeatMs = 60_000;
 
 /** `profile` sets all timings. `gossip.profile` and `beacon.profile` override their own part. */
-export function paceOf(config: Config): NodeTiming {
+export function timingOf(config: Config): NodeTiming {
   const isMetered = textOf(config, 'profile') === 'metered';
   const gossip = config['gossip.profile'].text ?? (isMetered ? 'calm' : 'lan');
   const beacons = config['beacon.profile'].text ?? (isMetered ? 'metered' : 'lan');

@@ -62,7 +62,7 @@ export interface Caller {
 }
 
 /** An authenticated caller. */
-export interface KnownCaller extends Caller {
+export interface AuthenticatedCaller extends Caller {
   readonly principal: Principal;
 }
 
@@ -75,12 +75,12 @@ export function userOf({ principal }: Caller): string | null {
  * Whether the principal signed in with a password. A key or link may have been given to someone
  * else.
  */
-export function isPerson(principal: Principal): boolean {
+export function isPasswordSession(principal: Principal): boolean {
   return principal.kind === 'session' && principal.actor === `user:${principal.user}`;
 }
 
 /** Throws UNAUTHENTICATED. */
-export function requireSignedIn(caller: Caller): asserts caller is KnownCaller {
+export function requireSignedIn(caller: Caller): asserts caller is AuthenticatedCaller {
   if (caller.principal !== null) return;
   throw new MusterError('UNAUTHENTICATED', 'you are not signed in', {
     suggestion:
@@ -89,7 +89,7 @@ export function requireSignedIn(caller: Caller): asserts caller is KnownCaller {
 }
 
 /** Returns the authenticated caller of a non-public route. Throws UNAUTHENTICATED. */
-export function knownCaller(caller: Caller): KnownCaller {
+export function authenticatedCaller(caller: Caller): AuthenticatedCaller {
   requireSignedIn(caller);
   return caller;
 }
@@ -98,7 +98,7 @@ export function knownCaller(caller: Caller): KnownCaller {
  * Rechecks permissions just before a slow request takes effect, because a key or role may have been
  * revoked in the meantime. Throws UNAUTHENTICATED.
  */
-export function requireStill(caller: Caller): void {
+export function requireStillAuthorised(caller: Caller): void {
   if (caller.mayStill?.() !== false) return;
   throw new MusterError(
     'UNAUTHENTICATED',
@@ -113,7 +113,7 @@ export function requireStill(caller: Caller): void {
  * Returns the credential that owns the keys, links and join codes that this caller creates.
  * Revoking it revokes them. Null for the local socket of a controller.
  */
-export function makerOf({ principal }: KnownCaller): Creator | null {
+export function creatorOfCaller({ principal }: AuthenticatedCaller): Creator | null {
   switch (principal.kind) {
     case 'key':
       return { kind: 'key', id: principal.keyId };
@@ -128,7 +128,10 @@ export function makerOf({ principal }: KnownCaller): Creator | null {
 }
 
 /** Throws UNAUTHENTICATED or PERMISSION_DENIED. */
-export function requireRole(caller: Caller, needed: ApiRole): asserts caller is KnownCaller {
+export function requireRole(
+  caller: Caller,
+  needed: ApiRole,
+): asserts caller is AuthenticatedCaller {
   requireSignedIn(caller);
   if (!hasRole(caller.principal.role, needed)) throw permissionDenied(caller.principal, needed);
 }
@@ -140,7 +143,7 @@ export function requireRole(caller: Caller, needed: ApiRole): asserts caller is 
  */
 export function requireScope(caller: Caller, tag: string | undefined): void {
   const { principal } = caller;
-  if (principal?.kind !== 'key' || mayUse(caller, tag)) return;
+  if (principal?.kind !== 'key' || hasScopeFor(caller, tag)) return;
   throw new MusterError('PERMISSION_DENIED', 'the API key does not have the required scope', {
     details: `${principal.actor} has the scopes: ${principal.scopes?.join(', ') ?? ''}`,
     suggestion:
@@ -149,7 +152,7 @@ export function requireScope(caller: Caller, tag: string | undefined): void {
 }
 
 /** Whether the caller's scopes allow this tag. The role is checked separately. */
-export function mayUse({ principal }: Caller, tag: string | undefined): boolean {
+export function hasScopeFor({ principal }: Caller, tag: string | undefined): boolean {
   if (principal?.kind !== 'key' || principal.scopes === undefined) return true;
   return scopesAllow(principal.scopes, tag);
 }
@@ -162,7 +165,7 @@ export function cappedCaller(caller: Caller, role: ApiRole): Caller {
 }
 
 /** Requires a request from the local socket. Throws UNAUTHENTICATED or PERMISSION_DENIED. */
-export function requireLocal(caller: Caller): asserts caller is KnownCaller {
+export function requireLocal(caller: Caller): asserts caller is AuthenticatedCaller {
   requireSignedIn(caller);
   if (caller.principal.kind === 'local') return;
   throw new MusterError(
@@ -192,7 +195,7 @@ function permissionDenied(principal: Principal, needed: ApiRole): MusterError {
       principal.role === null
         ? `${principal.actor} is a node and has no role`
         : `${principal.actor} has the role ${principal.role}`,
-    suggestion: isPerson(principal)
+    suggestion: isPasswordSession(principal)
       ? 'ask an admin to run muster users role or, for a system account, to edit [pam] in muster.toml'
       : `use a key with the role ${needed}; an admin can create one with: muster keys create`,
   });

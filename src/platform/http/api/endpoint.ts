@@ -196,7 +196,7 @@ export const Id = Type.String({ minLength: 1, maxLength: 128 });
  * Returns a helper that declares audited actions on one resource, such as `POST
  * /services/:id/stop`. The last path segment names the action.
  */
-export function changesOf<Out extends TSchema>(resource: string, output: Out) {
+export function actionEndpointsFor<Out extends TSchema>(resource: string, output: Out) {
   return <const Path extends `POST /${string}/:id/${string}`>(route: Path, summary: string) =>
     endpoint({
       route,

@@ -22,7 +22,7 @@ export interface SuccessEnvelope<Data> {
   readonly pagination?: PaginationView;
 }
 
-export const ErrorAnswer = namedObject('Error', {
+export const ErrorResponse = namedObject('Error', {
   status: Type.Literal('error'),
   timestamp: Time,
   error_code: Type.Enum(Object.keys(errorMeanings)),
@@ -33,4 +33,4 @@ export const ErrorAnswer = namedObject('Error', {
   suggestion: nullable(Type.String({ description: 'suggested next step' })),
   request_id: Type.String(),
 });
-export type ErrorEnvelope = Wire<typeof ErrorAnswer>;
+export type ErrorEnvelope = Wire<typeof ErrorResponse>;

@@ -2,8 +2,8 @@
 import type { ApiRole } from '../../../accounts/model/roles.ts';
 import type { InputOf, OutputOf, Route } from '../../../api.ts';
 import {
+  type AuthenticatedCaller,
   type Caller,
-  type KnownCaller,
   requireLocal,
   requireNode,
   requireRole,
@@ -13,14 +13,14 @@ import {
 import type { ApiEndpoint, ApiEndpoints, Operations, RoleRequirement } from './endpoint.ts';
 
 /** The caller and lifetime of a request. */
-export interface Asked {
+export interface EndpointContext {
   readonly caller: Caller;
   /** Aborts when the client disconnects or the node shuts down. Used by long-running handlers. */
   life(): AbortSignal;
 }
 
 /** Returns a request context that never aborts, for handlers that return immediately. */
-export function askedBy(caller: Caller): Asked {
+export function contextForCaller(caller: Caller): EndpointContext {
   return { caller, life: () => new AbortController().signal };
 }
 
@@ -31,7 +31,7 @@ export function askedBy(caller: Caller): Asked {
 export type EndpointMiddleware<Call> = <Result>(
   endpoint: ApiEndpoint,
   input: object,
-  context: Asked,
+  context: EndpointContext,
   work: (call: Call) => Promise<Result>,
 ) => Promise<Result>;
 
@@ -59,17 +59,17 @@ export class EndpointHandlers<Call> {
   }
 
   /** @param input Must already have been validated against the endpoint's schema. */
-  async ask<Where extends Route>(
+  async invoke<Where extends Route>(
     route: Where,
     input: InputOf<Where>,
-    context: Asked,
+    context: EndpointContext,
   ): Promise<OutputOf<Where>> {
     // The handler registered for this route returns this type.
-    return (await this.answer(route, input, context)) as OutputOf<Where>;
+    return (await this.invokeUntyped(route, input, context)) as OutputOf<Where>;
   }
 
-  /** Untyped variant of `ask`, for routes that are known only at run time. */
-  async answer(route: string, input: object, context: Asked): Promise<unknown> {
+  /** Untyped variant of `invoke`, for routes that are known only at run time. */
+  async invokeUntyped(route: string, input: object, context: EndpointContext): Promise<unknown> {
     const [endpoint, operation] = this.#handlers.get(route) ?? [];
     if (endpoint === undefined || operation === undefined)
       throw new Error(`no handler is registered for ${route}`);
@@ -83,12 +83,12 @@ export class EndpointHandlers<Call> {
 }
 
 /** The context that a handler receives in addition to its input. */
-interface AuthenticatedContext extends Asked {
-  readonly caller: KnownCaller;
+interface AuthenticatedContext extends EndpointContext {
+  readonly caller: AuthenticatedCaller;
 }
 
 /** Middleware for nodes without an audit log. It checks only the role. */
-export const conductAlone: EndpointMiddleware<AuthenticatedContext> = async (
+export const roleCheckMiddleware: EndpointMiddleware<AuthenticatedContext> = async (
   endpoint,
   input,
   context,
@@ -105,7 +105,7 @@ export const conductAlone: EndpointMiddleware<AuthenticatedContext> = async (
  * Enforces the access requirement of a route that is not a declared endpoint. The handler checks
  * resource ownership. Throws UNAUTHENTICATED or PERMISSION_DENIED.
  */
-export function requireNeeds(caller: Caller, requirement: RoleRequirement): void {
+export function requireAccess(caller: Caller, requirement: RoleRequirement): void {
   if (requirement === 'public') return;
   requireSignedIn(caller);
   if (requirement === 'node') return void requireNode(caller);

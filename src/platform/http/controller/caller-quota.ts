@@ -1,6 +1,6 @@
 /** A per-caller quota on long-lived operations, such as streams. */
 import { MusterError } from '../../../lib/errors.ts';
-import type { KnownCaller } from '../api/caller.ts';
+import type { AuthenticatedCaller } from '../api/caller.ts';
 
 /** Limits each caller to half of a shared limit, so that one caller cannot starve the others. */
 export class CallerQuota {
@@ -18,8 +18,8 @@ export class CallerQuota {
    * @param scope The quota applies separately to each scope.
    * @throws RESOURCE_EXHAUSTED if the caller has reached its quota.
    */
-  async during<Result>(
-    { principal: { actor } }: KnownCaller,
+  async withSlot<Result>(
+    { principal: { actor } }: AuthenticatedCaller,
     work: () => Promise<Result>,
     scope = '',
   ): Promise<Result> {

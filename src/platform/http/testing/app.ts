@@ -21,7 +21,7 @@ export function openApp(): App {
     clock,
     failedSignins: new FailedSignins(clock),
     peers: new Peers(() => assert.fail('unexpected client certificate')),
-    identities: { ofKey: () => undefined, ofSession: () => undefined },
+    identities: { findByKey: () => undefined, findBySession: () => undefined },
     refused: () => {},
   });
   return createApp({ authenticator, bodies: new BodyDeadline(clock, serverTiming), clock, log });

@@ -16,7 +16,7 @@ export interface TestCall {
   readonly signal?: AbortSignal;
 }
 
-export interface TestAnswer {
+export interface TestResponse {
   readonly status: number;
   readonly headers: Readonly<Record<string, string | string[] | undefined>>;
   readonly text: string;
@@ -26,9 +26,9 @@ export interface TestAnswer {
 }
 
 /** A response whose body has not been read yet. */
-export interface OpenAnswer {
+export interface StreamingTestResponse {
   readonly statusCode: number;
-  readonly headers: TestAnswer['headers'];
+  readonly headers: TestResponse['headers'];
   readonly body: Readable & { text(): Promise<string>; arrayBuffer(): Promise<ArrayBuffer> };
 }
 
@@ -53,7 +53,7 @@ export class TestClient {
           });
   }
 
-  async call(method: string, path: string, options: TestCall = {}): Promise<TestAnswer> {
+  async call(method: string, path: string, options: TestCall = {}): Promise<TestResponse> {
     const { statusCode: status, headers, body } = await this.open(method, path, options);
     const content = await body.text();
     const isJson = String(headers['content-type']).startsWith('application/json');
@@ -66,7 +66,7 @@ export class TestClient {
   }
 
   /** Resolves as soon as the response headers arrive. */
-  open(method: string, path: string, options: TestCall = {}): Promise<OpenAnswer> {
+  open(method: string, path: string, options: TestCall = {}): Promise<StreamingTestResponse> {
     const { key, cookie, json, headers, signal } = options;
     const body = json === undefined ? options.body : JSON.stringify(json);
     const isBuffered = body !== undefined && !(body instanceof Readable);
@@ -83,7 +83,7 @@ export class TestClient {
       },
       ...(signal !== undefined && { signal }),
     };
-    const { promise, resolve, reject } = Promise.withResolvers<OpenAnswer>();
+    const { promise, resolve, reject } = Promise.withResolvers<StreamingTestResponse>();
     const onResponse = (response: IncomingMessage) => {
       const { statusCode = 0 } = response;
       const consumers = { text: () => text(response), arrayBuffer: () => arrayBuffer(response) };

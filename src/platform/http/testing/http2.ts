@@ -49,7 +49,7 @@ export class RawHttp2 {
   request(streamId: number, headers: Readonly<Record<string, string>>, hasBody = false): void {
     const all = { ':method': 'GET', ':scheme': 'https', ':authority': 'x', ...headers };
     const flags = endHeaders | (hasBody ? 0 : endStream);
-    this.frame(frameTypes.headers, flags, streamId, packed(all));
+    this.frame(frameTypes.headers, flags, streamId, encodeHpackHeaders(all));
   }
 
   reset(streamId: number): void {
@@ -72,7 +72,7 @@ export class RawHttp2 {
 }
 
 /** Encodes HPACK literal fields without indexing (RFC 7541, 6.2.2). Strings may have 126 bytes. */
-export function packed(headers: Readonly<Record<string, string>>): Buffer {
+export function encodeHpackHeaders(headers: Readonly<Record<string, string>>): Buffer {
   const text = (value: string) => Buffer.concat([Buffer.from([value.length]), Buffer.from(value)]);
   const fields = Object.entries(headers).flatMap(([name, value]) => [text(name), text(value)]);
   return Buffer.concat(

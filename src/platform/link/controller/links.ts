@@ -6,7 +6,12 @@ import { randomUUID } from 'node:crypto';
 import { MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
-import { type AnswerTo, type DroppedEntries, type Question, Questions } from '../api.ts';
+import {
+  type DroppedEntries,
+  type LinkRequestType,
+  type LinkResponse,
+  PendingLinkRequests,
+} from '../api.ts';
 import type { DataOf, LinkMessage, MessageType, OutgoingMessage } from '../model/messages.ts';
 
 /** How long a node may take to call back after a request. */
@@ -39,7 +44,7 @@ export class Links {
   #queued: { readonly nodeId: string; readonly draft: OutgoingMessage }[] = [];
   readonly #clock: Clock;
   readonly #nameOf: (nodeId: string) => string | undefined;
-  readonly #requests: Questions;
+  readonly #requests: PendingLinkRequests;
 
   /** @param boot Distinguishes the request ids of this run of the controller from earlier ones. */
   constructor(deps: {
@@ -50,7 +55,7 @@ export class Links {
   }) {
     this.#clock = deps.clock;
     this.#nameOf = (nodeId) => deps.nameOf(nodeId);
-    this.#requests = new Questions(
+    this.#requests = new PendingLinkRequests(
       (ms, run) => deps.clock.after(ms, run),
       deps.boot,
       deps.onDropped,
@@ -112,7 +117,7 @@ export class Links {
   }
 
   /** Sends a message. Throws UNAVAILABLE if the node is not connected. */
-  tell(nodeId: string, draft: OutgoingMessage): void {
+  sendTo(nodeId: string, draft: OutgoingMessage): void {
     const session = this.#sessions.get(nodeId);
     if (session === undefined) throw this.#notConnected(nodeId, draft.message_type);
     session.send(draft);
@@ -121,7 +126,7 @@ export class Links {
   /**
    * Sends a message now, or when the node reconnects. The queue is bounded and lost on a restart.
    */
-  tellInTime(nodeId: string, draft: OutgoingMessage): void {
+  sendOrQueue(nodeId: string, draft: OutgoingMessage): void {
     const session = this.#sessions.get(nodeId);
     if (session !== undefined) return session.send(draft);
     this.#queued.push({ nodeId, draft });
@@ -134,22 +139,22 @@ export class Links {
   }
 
   /** Rejects with the node's error, or with UNAVAILABLE if the node does not respond. */
-  request<Kind extends Question>(
+  request<Kind extends LinkRequestType>(
     nodeId: string,
     kind: Kind,
     data: DataOf<Kind>,
-  ): Promise<AnswerTo<Kind>> {
-    return this.#requests.ask(nodeId, kind, data, (draft) => this.tell(nodeId, draft));
+  ): Promise<LinkResponse<Kind>> {
+    return this.#requests.request(nodeId, kind, data, (draft) => this.sendTo(nodeId, draft));
   }
 
   /** Handles a message if it is the response to a pending request, and returns whether it was. */
-  answered(nodeId: string, message: LinkMessage): boolean {
-    return this.#requests.take(nodeId, message);
+  handleResponse(nodeId: string, message: LinkMessage): boolean {
+    return this.#requests.acceptResponse(nodeId, message);
   }
 
   /** Creates a registry of pending callbacks from nodes. */
-  calls<Payload>(): Calls<Payload> {
-    return new Calls(this, this.#clock);
+  calls<Payload>(): NodeCallbacks<Payload> {
+    return new NodeCallbacks(this, this.#clock);
   }
 
   #notConnected(nodeId: string, kind: MessageType): MusterError {
@@ -170,7 +175,7 @@ interface Pending<Payload> {
  * controller never dials a worker: it sends a request with an id over the control link, and the
  * worker calls back with that id.
  */
-export class Calls<Payload> {
+export class NodeCallbacks<Payload> {
   readonly #links: Links;
   readonly #clock: Clock;
   readonly #pending = new Map<string, Pending<Payload>>();
@@ -198,7 +203,7 @@ export class Calls<Payload> {
     this.#pending.set(callId, { nodeId, arrived: resolve });
     try {
       signal.throwIfAborted();
-      this.#links.tell(nodeId, requestFor(callId));
+      this.#links.sendTo(nodeId, requestFor(callId));
       return await promise;
     } finally {
       // Avoid an unhandled rejection if the promise is never awaited.
@@ -211,7 +216,7 @@ export class Calls<Payload> {
 
   /** Throws NOT_FOUND unless this callback from this node is pending. */
   expect(callId: string, nodeId: string): void {
-    if (this.#pending.get(callId)?.nodeId !== nodeId) throw nobodyWaits();
+    if (this.#pending.get(callId)?.nodeId !== nodeId) throw unexpectedCallbackError();
   }
 
   /** Delivers a node's callback. Returns false if it is no longer pending. */
@@ -236,6 +241,6 @@ function cancelledError(): MusterError {
   return new MusterError('UNAVAILABLE', 'the request was cancelled');
 }
 
-export function nobodyWaits(): MusterError {
+export function unexpectedCallbackError(): MusterError {
   return new MusterError('NOT_FOUND', 'no pending request matches this callback');
 }

@@ -7,7 +7,7 @@ import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import type { LineConnection, LineHandlers, LineListener } from '../../../lib/ports/network.ts';
 import type { Queue } from '../../../tasks/controller/queue.ts';
-import { handle, isQuestion, type LinkHandlers } from '../api.ts';
+import { handle, isLinkRequest, type LinkHandlers } from '../api.ts';
 import { type Decoded, decodeLine, type LinkEnvelope } from '../model/line-codec.ts';
 import {
   type DataOf,
@@ -50,7 +50,7 @@ export interface LinkServerDeps {
    */
   readonly handlers: LinkHandlers<string>;
   /** Called with each heartbeat or metrics message from a registered node. */
-  measured(nodeId: string, data: DataOf<'metrics'>): void;
+  onMetrics(nodeId: string, data: DataOf<'metrics'>): void;
   /** Called when a node has registered. Returns the initial messages to send to it. */
   registered(nodeId: string, data: DataOf<'register'>): readonly OutgoingMessage[];
 }
@@ -120,9 +120,9 @@ export class LinkServer {
       }
       if (!isRegistered) return reject('not_registered', 'register first', message.message_id);
       if (message.message_type === 'heartbeat' || message.message_type === 'metrics') {
-        this.#deps.measured(peerNodeId, message.data);
+        this.#deps.onMetrics(peerNodeId, message.data);
       }
-      if (queue.links.answered(peerNodeId, message)) return;
+      if (queue.links.handleResponse(peerNodeId, message)) return;
       if (handled(message)) return;
       queue.message(peerNodeId, session.id, message);
     };
@@ -162,7 +162,7 @@ export class LinkServer {
       (this.#deps.queue.links.get(peerNodeId) ?? session).send(outgoing);
     };
     return (message) => {
-      const isRequest = isQuestion(message.message_type);
+      const isRequest = isLinkRequest(message.message_type);
       if (isRequest && openCount >= limits.linkQuestionsMax) {
         reject(message);
         return true;
@@ -197,7 +197,7 @@ export class LinkServer {
   #isDuplicate(connection: LineConnection, { boot }: DataOf<'register'>): boolean {
     const { queue, log } = this.#deps;
     const { peerNodeId: node, address } = connection;
-    const other = queue.otherDaemon(node, boot);
+    const other = queue.duplicateDaemonAddress(node, boot);
     if (other === null) return false;
     this.counters.second_daemon += 1;
     const fields = { node, address, other };
@@ -216,7 +216,7 @@ export class LinkServer {
       return connection.close();
     }
     const { envelope, clock } = this.#deps;
-    connection.write(envelope.seal(outgoing, connection.peerNodeId, clock.wallNow()).line);
+    connection.write(envelope.wrap(outgoing, connection.peerNodeId, clock.wallNow()).line);
   }
 }
 

@@ -156,7 +156,7 @@ export class LinkEnvelope {
   }
 
   /** Returns the encoded line and the message id that a response will refer to. */
-  seal(
+  wrap(
     outgoing: OutgoingMessage,
     targetId: string,
     wallMs: number,

@@ -1,7 +1,7 @@
 import { ClusterFacts } from '../../../cluster/enrolment/model/join-messages.ts';
 import { Gpus, MachineProfile, Measurement } from '../../../cluster/inventory/model/schemas.ts';
 import { LendingChange, LendingState } from '../../../cluster/lending/model/rules.ts';
-import { OwnCertificates } from '../../../gateway/model/custom-certificates.ts';
+import { CustomCertificates } from '../../../gateway/model/custom-certificates.ts';
 import { ServiceRoutes } from '../../../gateway/model/routes.ts';
 import { limits } from '../../../lib/limits.ts';
 import { type Static, type TSchema, Type } from '../../../lib/schema.ts';
@@ -386,7 +386,10 @@ export const ServiceRoutesMessage = message('service_routes', ServiceRoutes.prop
 /**
  * Custom certificates and their keys, for the gateway. Sent when a link opens and on every change.
  */
-export const CustomCertificatesMessage = message('custom_certificates', OwnCertificates.properties);
+export const CustomCertificatesMessage = message(
+  'custom_certificates',
+  CustomCertificates.properties,
+);
 
 /** Requests the access log and request counters of a node's gateway. */
 export const AccessLogRequest = message('access_log_request', {

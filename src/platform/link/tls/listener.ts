@@ -117,8 +117,8 @@ export class TlsListener implements LineListener {
     socket.on('error', () => {});
     socket.on('close', () => {
       this.#sockets.delete(socket);
-      this.#unauthenticated.giveBack(socket);
-      this.#members.giveBack(socket);
+      this.#unauthenticated.release(socket);
+      this.#members.release(socket);
     });
     const excess = this.#unauthenticated.take(addressGroup(plainAddress(socket)), socket);
     for (const evicted of excess) evicted.destroy();
@@ -143,7 +143,7 @@ export class TlsListener implements LineListener {
     socket: TLSSocket,
     accept: (connection: LineConnection) => LineHandlers,
   ): void {
-    this.#unauthenticated.giveBack(socket);
+    this.#unauthenticated.release(socket);
     const peer = readPeerCertificate(socket.getPeerCertificate());
     const isAllowed = peer.ok && this.#options.isAllowed(peer.value);
     if (!isAllowed) {

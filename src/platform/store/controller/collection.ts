@@ -131,7 +131,9 @@ export class AuditedCommit {
   }
 
   /** Returns a copy whose audit entry has details that only the operation knows. */
-  saying(fields: Readonly<Partial<Pick<AuditRecord, 'subject' | 'details'>>>): AuditedCommit {
+  withAuditFields(
+    fields: Readonly<Partial<Pick<AuditRecord, 'subject' | 'details'>>>,
+  ): AuditedCommit {
     const lines = this.#lines.map((line) =>
       line.kind === 'audit.append' ? { ...line, audit: { ...line.audit, ...fields } } : line,
     );
@@ -198,7 +200,7 @@ export function noSuch(
  * per-owner limit prevents one owner from starving the others.
  * @param what The plural noun, which is also the CLI command.
  */
-export function refuseTooMany(
+export function checkOwnerQuota(
   what: 'schedules' | 'secrets' | 'services' | 'volumes',
   all: readonly { readonly owner: string }[],
   owner: string,

@@ -21,7 +21,13 @@ function scriptedLoop(decide: (count: number) => Partial<Turn>, commit = async (
       const release = () => void calls.push('release');
       const takeBack = () => void calls.push('take back');
       const count = calls.filter((it) => it === 'turn').length;
-      return { writes: [write], isMoreToCome: false, release, takeBack, ...decide(count) };
+      return {
+        writes: [write],
+        isMoreToCome: false,
+        release,
+        rollBack: takeBack,
+        ...decide(count),
+      };
     },
     wakeAt: () => null,
     wake: () => {},

@@ -17,7 +17,7 @@ export interface Turn {
   /** Called once the writes are durable, to make their effects externally visible. */
   release(): void;
   /** Called if the commit failed. The writes must be included again in the next turn. */
-  takeBack(): void;
+  rollBack(): void;
 }
 
 export interface CommitLoopDeps {
@@ -147,7 +147,7 @@ export class CommitLoop {
         flushReleases();
         this.#problem = await committed;
         if (this.#problem !== null) {
-          turn.takeBack();
+          turn.rollBack();
           for (const waiter of turnWaiters) waiter.reject(this.#problem);
           this.#isDue = false;
           break;

@@ -6,7 +6,7 @@ import { DatabaseSync } from 'node:sqlite';
 import { promisify } from 'node:util';
 import { MusterError } from '../../../lib/errors.ts';
 import { fromSqliteError } from './database.ts';
-import { checkMigrations, ownMigrations } from './migrate.ts';
+import { bundledMigrations, checkMigrations } from './migrate.ts';
 
 const run = promisify(execFile);
 
@@ -90,7 +90,7 @@ export function verifyBackup(path: string): BackupSummary {
     const database = new DatabaseSync(path, { readOnly: true });
     try {
       checkIntegrity(database, path);
-      checkMigrations(database, ownMigrations());
+      checkMigrations(database, bundledMigrations());
       const pages = firstNumber(database, 'pragma page_count');
       return {
         tasks: firstNumber(database, 'select count(*) from tasks'),

@@ -3,14 +3,14 @@ import assert from 'node:assert/strict';
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { createSmallDisk, whyNoSmallDisks } from '../../../../tests/support/small-disk.ts';
+import { createSmallDisk, smallDiskSkipReason } from '../../../../tests/support/small-disk.ts';
 import { insert, newTask, taskId } from '../testing/records.ts';
 import { afterTest, storeAt } from '../testing/sqlite-store.ts';
 
 const storageFull = { name: 'MusterError', code: 'STORAGE_FULL' };
 
 test('a full disk rejects new tasks but stores other writes, also after a restart', {
-  skip: whyNoSmallDisks,
+  skip: smallDiskSkipReason,
 }, async (context) => {
   const disk = createSmallDisk(40);
   afterTest(context, () => disk.remove());

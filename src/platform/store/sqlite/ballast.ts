@@ -13,7 +13,7 @@ import { fromSqliteError } from './database.ts';
 const diskShareMax = 1 / 20;
 
 /** Returns the path of a database's ballast file. */
-export function reservePath(database: string): string {
+export function ballastPath(database: string): string {
   return `${database}-reserve`;
 }
 
@@ -21,21 +21,21 @@ export function reservePath(database: string): string {
  * A ballast file. It occupies disk space that other programs cannot take, and is deleted when the
  * disk is full, so that Muster can still start, store results and prune history.
  */
-export class Reserve {
+export class Ballast {
   readonly #path: string;
   readonly #bytesMax: number;
   #exists = false;
 
   /** @param database The database, or another path, next to which the file is created. */
   constructor(database: string, bytesMax: number = limits.storeReserveBytes) {
-    this.#path = reservePath(database);
+    this.#path = ballastPath(database);
     this.#bytesMax = bytesMax;
   }
 
   /**
    * Creates the file if twice its size is free. Returns whether the file exists at its full size.
    */
-  make(): boolean {
+  ensure(): boolean {
     if (this.#exists) return true;
     this.#write((size, freeBytes) => (freeBytes < 2 * size ? 0 : size));
     return this.#exists;
@@ -44,7 +44,7 @@ export class Reserve {
   /**
    * Reserves as much of the space as possible for the next start. Call after closing the database.
    */
-  keep(): void {
+  reclaim(): void {
     if (!this.#exists) this.#write((size, freeBytes) => Math.min(size, freeBytes));
   }
 
@@ -58,12 +58,12 @@ export class Reserve {
       writeIncompressible(this.#path, bytes);
       this.#exists = bytes === size;
     } catch {
-      this.spend();
+      this.release();
     }
   }
 
   /** Deletes the file to free its space. */
-  spend(): void {
+  release(): void {
     this.#exists = false;
     rmSync(this.#path, { force: true });
   }
@@ -87,7 +87,7 @@ function writeIncompressible(path: string, sizeBytes: number): void {
 }
 
 /** Runs `work`. Each time it fails on a full disk, runs the next cleanup step and retries. */
-export function withRoom<Result>(
+export function retryOnDiskFull<Result>(
   work: () => Result,
   cleanupSteps: readonly (() => void)[],
 ): Result {
@@ -97,7 +97,7 @@ export function withRoom<Result>(
   } catch (error) {
     if (!cleanUp || !isFull(error)) throw error;
     cleanUp();
-    return withRoom(work, others);
+    return retryOnDiskFull(work, others);
   }
 }
 
@@ -106,13 +106,13 @@ export function withRoom<Result>(
  * writes.
  * @param checkpoint Restarts the write-ahead log, so that it reuses its existing space.
  */
-export function sparingCommitter(
+export function diskFullAwareCommitter(
   commit: Committer,
-  reserve: Reserve,
+  reserve: Ballast,
   checkpoint: () => void,
 ): Committer {
   return (calls) => {
-    if (reserve.make()) {
+    if (reserve.ensure()) {
       try {
         return commit(calls);
       } catch (error) {
@@ -122,7 +122,7 @@ export function sparingCommitter(
     const indexes = [...calls.keys()];
     const essential = indexes.filter((index) => !isUnbounded(calls[index] ?? []));
     const work = () => commit(essential.map((index) => calls[index] ?? []));
-    const failed = withRoom(work, [checkpoint, () => reserve.spend(), checkpoint]);
+    const failed = retryOnDiskFull(work, [checkpoint, () => reserve.release(), checkpoint]);
     return [
       ...indexes
         .filter((index) => !essential.includes(index))

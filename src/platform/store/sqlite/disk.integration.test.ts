@@ -4,11 +4,11 @@ import { rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { Store } from '../ports.ts';
-import { createDisk, whyNoDisks } from '../testing/disk.ts';
+import { createDisk, testDiskSkipReason } from '../testing/disk.ts';
 import { finishedTask, insert, newTask, taskId } from '../testing/records.ts';
 import { storeAt } from '../testing/sqlite-store.ts';
 
-const skip = whyNoDisks();
+const skip = testDiskSkipReason();
 const storageFull = { name: 'MusterError', code: 'STORAGE_FULL' };
 
 /** Fills the disk until only `freeBytes` remain. */
@@ -76,7 +76,7 @@ test('a file system that becomes read-only rejects commits but still serves read
   const store = storeAt(context, join(disk.directory, 'muster.db'));
   await store.open();
   await store.commit([insert(newTask(1))]);
-  disk.breakDown();
+  disk.forceReadOnly();
   for (const n of [2, 3]) await assert.rejects(store.commit([insert(newTask(n))]), storageFull);
   await assertContainsExactly(store, [taskId(1)]);
   await store.close();

@@ -5,15 +5,15 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { type ErrorData, toErrorData } from '../../../lib/errors.ts';
 import type { Retention } from '../ports.ts';
-import { spareRows, takeSpare } from '../rows.ts';
+import { evictableRows, takeEvictable } from '../rows.ts';
 import { backupDatabase } from './backup.ts';
-import { Reserve, sparingCommitter, withRoom } from './ballast.ts';
+import { Ballast, diskFullAwareCommitter, retryOnDiskFull } from './ballast.ts';
 import { type Call, createCommitter } from './commit.ts';
 import { fromSqliteError, openDatabase, transact } from './database.ts';
 import { migrate } from './migrate.ts';
 import { createQueries, type Queries } from './queries.ts';
 import type { ThreadOptions } from './thread-client.ts';
-import { refuseDamagedLog } from './wal-corruption.ts';
+import { checkWalIntegrity } from './wal-corruption.ts';
 
 /** The result of a group commit. All calls that are not listed as failed were applied. */
 interface GroupResult {
@@ -36,14 +36,14 @@ export interface Engine extends Queries {
 
 /** Opens and migrates the database. Throws SQLite errors, system errors and MusterError. */
 export function openEngine(options: ThreadOptions): Engine {
-  if (!options.acceptsLoss) refuseDamagedLog(options.path);
-  const reserve = new Reserve(options.path);
-  const engine = withRoom(() => openWith(options, reserve), [() => reserve.spend()]);
-  reserve.make();
+  if (!options.acceptsLoss) checkWalIntegrity(options.path);
+  const reserve = new Ballast(options.path);
+  const engine = retryOnDiskFull(() => openWith(options, reserve), [() => reserve.release()]);
+  reserve.ensure();
   return engine;
 }
 
-function openWith({ path, migrations }: ThreadOptions, reserve: Reserve): Engine {
+function openWith({ path, migrations }: ThreadOptions, reserve: Ballast): Engine {
   const database = openDatabase(path);
   try {
     migrate(database, migrations);
@@ -63,7 +63,7 @@ function openWith({ path, migrations }: ThreadOptions, reserve: Reserve): Engine
         // The checkpoint itself needs more space than is free.
       }
     };
-    const commit = sparingCommitter(createCommitter(database), reserve, tryCheckpoint);
+    const commit = diskFullAwareCommitter(createCommitter(database), reserve, tryCheckpoint);
     return {
       ...createQueries(database),
       commit: (calls) => {
@@ -75,7 +75,10 @@ function openWith({ path, migrations }: ThreadOptions, reserve: Reserve): Engine
       },
       checkpoint,
       prune: (retention) => {
-        const pruned = withRoom(() => prune(retention), [tryCheckpoint, () => reserve.spend()]);
+        const pruned = retryOnDiskFull(
+          () => prune(retention),
+          [tryCheckpoint, () => reserve.release()],
+        );
         if (logPages() >= checkpointPages.busy) checkpoint();
         return pruned;
       },
@@ -92,7 +95,7 @@ function openWith({ path, migrations }: ThreadOptions, reserve: Reserve): Engine
       close: async () => {
         await lastBackup;
         database.close();
-        reserve.keep();
+        reserve.reclaim();
       },
     };
   } catch (error) {
@@ -211,11 +214,11 @@ function createChooser(database: DatabaseSync, countsSql: string, oldest: string
       const owners = counted
         .all()
         .map((row) => [String(row['owner']), Number(row['rows'])] as const);
-      evictable = spareRows(new Map(owners), bounds);
+      evictable = evictableRows(new Map(owners), bounds);
     }
     const found = rows.all(JSON.stringify([...evictable.keys()]), excess);
     return found
-      .filter(({ owner }) => takeSpare(evictable, String(owner)))
+      .filter(({ owner }) => takeEvictable(evictable, String(owner)))
       .map(({ seq = null }) => seq);
   };
 }

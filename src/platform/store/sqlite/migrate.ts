@@ -120,7 +120,7 @@ const files: Readonly<Record<string, string>> = {
  * Returns the bundled migrations. Do not call this in the store's thread, where hashing would cost
  * 1 MB.
  */
-export function ownMigrations(): readonly Migration[] {
+export function bundledMigrations(): readonly Migration[] {
   return Object.entries(files).map(([file, sql]) => ({
     number: Number(file.slice(0, 4)),
     name: file,

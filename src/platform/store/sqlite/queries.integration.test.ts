@@ -7,7 +7,7 @@ import type { TaskFilter } from '../ports.ts';
 import { createMemoryStore } from '../testing/memory-store.ts';
 import { insert, newTask, taskId } from '../testing/records.ts';
 import { temporaryStore } from '../testing/sqlite-store.ts';
-import { migrate, ownMigrations } from './migrate.ts';
+import { bundledMigrations, migrate } from './migrate.ts';
 import { listQueries } from './queries.ts';
 
 const singleFilters: readonly TaskFilter[] = [
@@ -26,7 +26,7 @@ for (const part of singleFilters) filters.push(...filters.map((one) => ({ ...one
 
 test('every filter combination selects its page and total from covering indexes', () => {
   using database = new DatabaseSync(':memory:');
-  migrate(database, ownMigrations());
+  migrate(database, bundledMigrations());
   for (const filter of filters) {
     for (const cursor of [{}, { after: 't1' }]) {
       const queries = listQueries(filter, { offset: 0, limit: 50, ...cursor });
@@ -47,7 +47,7 @@ test('every filter combination selects its page and total from covering indexes'
 
 test('running and failed tasks are found without scanning the history', () => {
   using database = new DatabaseSync(':memory:');
-  migrate(database, ownMigrations());
+  migrate(database, bundledMigrations());
   const queries = listQueries(
     { states: ['running', 'failed'], group: null },
     { offset: 0, limit: 50 },

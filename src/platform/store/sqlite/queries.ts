@@ -1,7 +1,7 @@
 /** The SQLite store's read queries. */
 import type { DatabaseSync, SQLInputValue, StatementSync } from 'node:sqlite';
 import { isTerminal, type TaskState } from '../../../tasks/model/states.ts';
-import type { ElementsWanted, Page, TaskFilter, TaskPage } from '../ports.ts';
+import type { ElementsQuery, Page, TaskFilter, TaskPage } from '../ports.ts';
 import { attemptColumns, auditColumns, type Row, taskColumns } from '../rows.ts';
 
 export interface PagedRows {
@@ -10,7 +10,7 @@ export interface PagedRows {
 }
 
 /** One batch of a long result. */
-export interface RowsFrom {
+export interface RowBatch {
   readonly rows: readonly Row[];
   /** Where the next batch starts, or undefined after the last batch. */
   readonly next: number | undefined;
@@ -22,8 +22,8 @@ export interface Queries {
   tasksOf(ids: readonly string[]): readonly Row[];
   tasksByPrefix(prefix: string, limit: number): readonly Row[];
   tasks(filter: TaskFilter, page: TaskPage): PagedRows;
-  elements(groupId: string, query: ElementsWanted): readonly Row[];
-  activeTasks(from: number): RowsFrom;
+  elements(groupId: string, query: ElementsQuery): readonly Row[];
+  activeTasks(from: number): RowBatch;
   /** Returns rows of state and count. */
   taskCounts(): readonly Row[];
   attempts(taskId: string): readonly Row[];
@@ -130,7 +130,7 @@ function withCommonStates(rare: readonly Row[], total: number, ended: number): r
   return [...rare, ...Object.entries(common).filter(([, count]) => count > 0)];
 }
 
-function elementsSql(by: ElementsWanted['by']): string {
+function elementsSql(by: ElementsQuery['by']): string {
   const query = `where group_id = ? and ${by === 'rank' ? by : 'element'} > ?`;
   if (by === 'rank') return `${selectTasks} ${query} order by rank limit ?`;
   const last = `select max(seq) from tasks ${query} group by element order by element limit ?`;

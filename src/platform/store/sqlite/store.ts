@@ -3,7 +3,7 @@ import { fromErrorData, MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
 import type { AttemptRecord, AuditRecord, TaskRecord } from '../../../tasks/model/records.ts';
 import type { TaskState } from '../../../tasks/model/states.ts';
-import type { ElementsWanted, Page, Paged, Retention, Store, TaskFilter, Write } from '../ports.ts';
+import type { ElementsQuery, Page, Paged, Retention, Store, TaskFilter, Write } from '../ports.ts';
 import {
   decodeAttempt,
   decodeAudit,
@@ -14,8 +14,8 @@ import {
 } from '../rows.ts';
 import type { Call } from './commit.ts';
 import { checkpointPages, type Engine } from './engine.ts';
-import { ownMigrations } from './migrate.ts';
-import type { RowsFrom } from './queries.ts';
+import { bundledMigrations } from './migrate.ts';
+import type { RowBatch } from './queries.ts';
 import { ThreadClient, type ThreadOptions } from './thread-client.ts';
 
 export interface SqliteStoreOptions {
@@ -32,7 +32,7 @@ export interface SqliteStoreOptions {
  * concurrent commits share one fsync.
  */
 export function createSqliteStore(options: SqliteStoreOptions): Store {
-  return new SqliteStore({ ...options, migrations: ownMigrations() });
+  return new SqliteStore({ ...options, migrations: bundledMigrations() });
 }
 
 interface Running {
@@ -86,7 +86,7 @@ class SqliteStore implements Store {
     return { items: rows.map(decodeTask), total };
   }
 
-  async elements(groupId: string, query: ElementsWanted): Promise<readonly TaskRecord[]> {
+  async elements(groupId: string, query: ElementsQuery): Promise<readonly TaskRecord[]> {
     const rows = await this.#open().thread.call('elements', groupId, query);
     return rows.map(decodeTask);
   }
@@ -95,7 +95,7 @@ class SqliteStore implements Store {
     const { thread } = this.#open();
     const tasks: TaskRecord[] = [];
     for (let from: number | undefined = 0; from !== undefined; ) {
-      const { rows, next }: RowsFrom = await thread.call('activeTasks', from);
+      const { rows, next }: RowBatch = await thread.call('activeTasks', from);
       for (const row of rows) tasks.push(decodeTask(row));
       from = next;
     }

@@ -42,7 +42,7 @@ export class ThreadClient<Engine extends MethodsOf<Engine>> {
   /**
    * Starts the thread. If it exits unexpectedly, pending calls are rejected and `onDeath` is
    * called.
-   * @param name The name of the thread's module; see `buildProgram`.
+   * @param name The name of the thread's module; see `buildExecutable`.
    * @param options Passed to the thread as `workerData`.
    */
   constructor(name: string, options: unknown, onDeath: () => void) {

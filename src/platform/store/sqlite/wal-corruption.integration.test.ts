@@ -7,7 +7,7 @@ import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
 import { storeAt, temporaryDirectory } from '../testing/sqlite-store.ts';
 import { createSqliteStore } from './store.ts';
-import { refuseDamagedLog } from './wal-corruption.ts';
+import { checkWalIntegrity } from './wal-corruption.ts';
 
 const writer = new URL('../testing/crash-writer.ts', import.meta.url).pathname;
 
@@ -35,14 +35,14 @@ test('a corrupt log is rejected unless data loss is accepted, and a torn tail is
   const path = await killed(context);
   const log = `${path}-wal`;
   const whole = readFileSync(log);
-  refuseDamagedLog(path);
+  checkWalIntegrity(path);
   truncateSync(log, whole.length / 2 - 100);
-  refuseDamagedLog(path);
+  checkWalIntegrity(path);
   const damaged = { code: 'INVALID_CONFIG', message: /log of the store is damaged/ };
   for (const position of [5, 17, 40, 200, Math.floor(whole.length / 4)]) {
     writeFileSync(log, whole);
     flip(log, position);
-    assert.throws(() => refuseDamagedLog(path), damaged, `at ${position}`);
+    assert.throws(() => checkWalIntegrity(path), damaged, `at ${position}`);
   }
   await assert.rejects(storeAt(context, path).open(), damaged);
   await assert.rejects(storeAt(context, path).open(), damaged, 'the log is left unchanged');

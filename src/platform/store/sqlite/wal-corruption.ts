@@ -11,8 +11,8 @@ const magic = 0x377f0682;
  * Throws INVALID_CONFIG if the log is corrupt. SQLite would silently drop all commits after the
  * damage.
  */
-export function refuseDamagedLog(database: string): void {
-  const lost = transactionsBehindDamage(database);
+export function checkWalIntegrity(database: string): void {
+  const lost = transactionsAfterCorruption(database);
   if (lost === 0) return;
   throw new MusterError('INVALID_CONFIG', 'the write-ahead log of the store is damaged', {
     details: `${database}-wal: at least ${lost} committed transactions follow the damaged part`,
@@ -27,7 +27,7 @@ export function refuseDamagedLog(database: string): void {
  * interrupted. Each transaction is synced before the next begins, so one that is followed by more
  * frames was once complete.
  */
-export function transactionsBehindDamage(database: string): number {
+export function transactionsAfterCorruption(database: string): number {
   let file: number;
   try {
     file = openSync(`${database}-wal`, 'r');

@@ -16,7 +16,7 @@ export interface TestDisk {
    * Triggers a file system error, which makes the kernel remount it read-only, as on a failing
    * disk.
    */
-  breakDown(): void;
+  forceReadOnly(): void;
   /**
    * Sets or clears a file's immutable flag, which also affects processes that have the file open.
    */
@@ -38,7 +38,7 @@ fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587d, struct.pack('I', 2))
  * Returns why test disks are unavailable on this machine, or false. Pass it as a test's `skip`
  * option.
  */
-export function whyNoDisks(): string | false {
+export function testDiskSkipReason(): string | false {
   if (process.getuid?.() !== 0) return 'mounting file systems needs root';
   try {
     for (const tool of ['losetup', 'mkfs.ext4', 'python3', 'chattr']) run('which', tool);
@@ -68,7 +68,8 @@ export function createDisk(context: TestContext, sizeMiB: number): TestDisk {
   });
   return {
     directory,
-    breakDown: () => writeFileSync(`/sys/fs/ext4/${deviceOf(directory)}/trigger_fs_error`, 'test'),
+    forceReadOnly: () =>
+      writeFileSync(`/sys/fs/ext4/${deviceOf(directory)}/trigger_fs_error`, 'test'),
     setWritable: (path, isWritable) => run('chattr', isWritable ? '-i' : '+i', path),
     cutPower: () => run('python3', '-c', cutPowerScript, directory),
     restart: () => {

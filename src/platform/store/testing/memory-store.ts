@@ -5,7 +5,7 @@ import type { Clock } from '../../../lib/ports/clock.ts';
 import type { AttemptRecord, AuditRecord, TaskRecord } from '../../../tasks/model/records.ts';
 import type { TaskState } from '../../../tasks/model/states.ts';
 import type {
-  ElementsWanted,
+  ElementsQuery,
   Page,
   Paged,
   Retention,
@@ -22,11 +22,11 @@ import {
   decodeTask,
   type EncodedWrite,
   encodeWrite,
+  evictableRows,
   type Row,
   type StoredDocument,
-  spareRows,
   type TaskColumn,
-  takeSpare,
+  takeEvictable,
   taskColumns,
 } from '../rows.ts';
 
@@ -148,7 +148,7 @@ class InMemoryStore implements MemoryStore {
     return { items: pageOf(left, page).map(decodeTask), total: rows.length };
   }
 
-  async elements(groupId: string, query: ElementsWanted): Promise<readonly TaskRecord[]> {
+  async elements(groupId: string, query: ElementsQuery): Promise<readonly TaskRecord[]> {
     const { by, after, limit } = query;
     const column = by === 'rank' ? by : 'element';
     const positionOf = (row: Row) => Number(taskCell(row, column) ?? Number.NaN);
@@ -244,12 +244,12 @@ function oldestOf<Item>(
   bounds: { readonly max: number; readonly ownMin: number },
 ): readonly Item[] {
   const held = Map.groupBy(items, ownerOf);
-  const evictable = spareRows(
+  const evictable = evictableRows(
     new Map([...held].map(([owner, { length }]) => [owner, length])),
     bounds,
   );
   return items
-    .filter((item) => takeSpare(evictable, ownerOf(item)))
+    .filter((item) => takeEvictable(evictable, ownerOf(item)))
     .slice(0, Math.min(Math.max(0, items.length - bounds.max), rowsPerPrune));
 }
 

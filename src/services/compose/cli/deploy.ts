@@ -2,7 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import type { Cli } from '../../../cli/cli.ts';
-import { readGiven } from '../../../cli/prompt.ts';
+import { readFileArgument } from '../../../cli/prompt.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { readEnvironment } from '../../../tasks/cli/prepare-spec.ts';
 import { parseVariables } from '../../../tasks/cli/spec.ts';
@@ -10,7 +10,7 @@ import { isPrivatePort } from '../../../tasks/model/port-spec.ts';
 import type { TaskSpec } from '../../../tasks/model/spec.ts';
 import type { ServiceView } from '../../api.ts';
 import { serviceListView } from '../../cli/columns.ts';
-import { countOf, untilReady } from '../../cli/deployment.ts';
+import { replicaCountFields, untilReady } from '../../cli/deployment.ts';
 import type { ComposeService } from './keys.ts';
 import { projectOf } from './project.ts';
 import { type ComposeFile, readCompose } from './read.ts';
@@ -26,7 +26,7 @@ export async function deployCompose(
   { detach = false, adopt = false }: { readonly detach?: boolean; readonly adopt?: boolean },
 ): Promise<number> {
   const directory = dirname(resolve(path));
-  const text = (await readGiven(path)).toString();
+  const text = (await readFileArgument(path)).toString();
   const dotEnv = await readFile(resolve(directory, '.env')).catch(() => Buffer.alloc(0));
   const env = { ...parseVariables(dotEnv, '.env'), ...cli.env };
   const file = readCompose(text, path, env);
@@ -36,7 +36,7 @@ export async function deployCompose(
   const services = [];
   for (const service of selected) {
     const spec = await specOf(cli, service, directory);
-    services.push({ name: service.name, spec, ...countOf(service.replicas) });
+    services.push({ name: service.name, spec, ...replicaCountFields(service.replicas) });
   }
   const secrets = await readSecrets(file, selected, { directory, env });
   const client = await cli.client();
@@ -121,7 +121,7 @@ async function readSecrets(
     const value =
       file === undefined
         ? env[variable ?? '']
-        : (await readGiven(resolve(directory, file))).toString();
+        : (await readFileArgument(resolve(directory, file))).toString();
     if (value !== undefined) values.set(name, value);
     else if (variable !== undefined) {
       throw new MusterError('INVALID_ARGUMENT', `the secret ${name} has no value`, {

@@ -9,12 +9,12 @@ import { parseDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { parseSize } from '../../../lib/size.ts';
 import type { TaskSpec } from '../../../tasks/model/spec.ts';
-import type { Place } from './place.ts';
+import type { YamlValue } from './place.ts';
 
 /** A Compose service, filled in as its keys are parsed. */
 export interface ComposeService {
   readonly name: string;
-  readonly at: Place;
+  readonly at: YamlValue;
   entrypoint: readonly string[];
   command: readonly string[];
   replicas: number | 'each' | undefined;
@@ -23,7 +23,7 @@ export interface ComposeService {
   /** An undefined value is taken from the CLI's environment. */
   readonly env: Record<string, string | undefined>;
   /** Dependencies by name, each with its position in the file. */
-  readonly needs: Map<string, Place>;
+  readonly needs: Map<string, YamlValue>;
   /** The service has a profile, so it is deployed only when named. */
   isOptional: boolean;
   /** Container ports that the file binds to a loopback address, with that address. */
@@ -36,7 +36,7 @@ interface Key {
   /** Description for the generated documentation. */
   readonly about: string;
   /** Absent if the key is accepted but ignored. */
-  readonly read?: (at: Place, service: ComposeService) => void;
+  readonly read?: (at: YamlValue, service: ComposeService) => void;
 }
 
 const ignored = (reason: string): Key => ({ about: `ignored:  ${reason}` });
@@ -157,23 +157,23 @@ export const serviceKeys: Readonly<Record<string, Key>> = {
   tty: ignored('services have no terminal'),
 };
 
-function wordsOf(at: Place): readonly string[] {
+function wordsOf(at: YamlValue): readonly string[] {
   if (Array.isArray(at.value)) return at.items().map((one) => one.text());
   const words = at.value === null ? [] : splitWords(at.text());
   if (words === null) at.problem('unterminated quote');
   return words ?? [];
 }
 
-const durationOf = (at: Place) => at.try(() => parseDuration(at.text())) ?? 0;
+const durationOf = (at: YamlValue) => at.try(() => parseDuration(at.text())) ?? 0;
 
-function readMemory(at: Place, { spec }: ComposeService): void {
+function readMemory(at: YamlValue, { spec }: ComposeService): void {
   const bytes = at.try(() => parseSize(at.text().replace(/b$/i, ''))) ?? 0;
   spec.resources = { ...spec.resources, memory_bytes: bytes };
 }
 
 type Ports = NonNullable<TaskSpec['ports']>;
 
-function readPorts(at: Place, { spec, loopbackPorts }: ComposeService): void {
+function readPorts(at: YamlValue, { spec, loopbackPorts }: ComposeService): void {
   let ports: Ports = {};
   for (const one of at.items()) {
     const fields = new Map(one.isMap ? one.fields().map((field) => [field.key, field]) : []);
@@ -198,7 +198,7 @@ function hostIpOf(text: string): string {
 }
 
 /** Reports an invalid address as a problem, so that a typo cannot make a port public. */
-function isLoopback(at: Place, host: string): boolean {
+function isLoopback(at: YamlValue, host: string): boolean {
   const address = host.replace(/^\[(.*)\]$/, '$1');
   const family = isIP(address);
   if (family === 0) {
@@ -219,7 +219,7 @@ export function withPort(ports: Ports | undefined, number: number, isPrivate: bo
 }
 
 /** Returns the container port, or reports a problem and returns undefined. */
-function portOf(at: Place, text: string): number | undefined {
+function portOf(at: YamlValue, text: string): number | undefined {
   const number = Number(/^(?:.*:)?(\d{1,5})(?:\/tcp)?$/.exec(text)?.[1]);
   if (number >= 1 && number <= 65_535) return number;
   at.problem('expected a single TCP port, e.g. 8080:80');
@@ -248,7 +248,7 @@ export function knownPortOf(image = ''): number | undefined {
   return Object.hasOwn(knownPorts, name) ? knownPorts[name] : undefined;
 }
 
-function readVolumes(at: Place, { spec }: ComposeService): void {
+function readVolumes(at: YamlValue, { spec }: ComposeService): void {
   spec.volumes = {};
   for (const one of at.items()) {
     const fields = new Map(one.isMap ? one.fields().map((field) => [field.key, field]) : []);
@@ -263,7 +263,7 @@ function readVolumes(at: Place, { spec }: ComposeService): void {
   if (Object.keys(spec.volumes).length === 0) delete spec.volumes;
 }
 
-function readSecrets(at: Place, { spec }: ComposeService): void {
+function readSecrets(at: YamlValue, { spec }: ComposeService): void {
   spec.secrets = {};
   for (const one of at.items()) {
     const fields = new Map(one.isMap ? one.fields().map((field) => [field.key, field]) : []);
@@ -280,7 +280,7 @@ const healthFields = {
   start_period: 'start_ms',
 } as const;
 
-function readHealth(at: Place, { spec }: ComposeService): void {
+function readHealth(at: YamlValue, { spec }: ComposeService): void {
   const health: NonNullable<TaskSpec['health']> = {};
   for (const one of at.fields()) {
     if (one.key === 'disable' || one.key === 'retries' || one.key === 'start_interval') continue;
@@ -308,7 +308,7 @@ function readHealth(at: Place, { spec }: ComposeService): void {
   if (Object.keys(health).length > 0) spec.health = health;
 }
 
-function readDeploy(at: Place, service: ComposeService): void {
+function readDeploy(at: YamlValue, service: ComposeService): void {
   for (const one of at.fields()) {
     if (one.key === 'replicas') service.replicas ??= one.number();
     else if (one.key === 'mode') readMode(one, service);
@@ -319,13 +319,13 @@ function readDeploy(at: Place, service: ComposeService): void {
   }
 }
 
-function readMode(at: Place, service: ComposeService): void {
+function readMode(at: YamlValue, service: ComposeService): void {
   const mode = at.text();
   if (mode === 'global') service.replicas = 'each';
   else if (mode !== 'replicated') at.problem('expected replicated or global');
 }
 
-function readResources(at: Place, service: ComposeService): void {
+function readResources(at: YamlValue, service: ComposeService): void {
   for (const kind of at.fields()) {
     // Ignore reservations: Muster always reserves the limit.
     if (kind.key === 'reservations' && kind.fields().every(({ key }) => key !== 'devices'))

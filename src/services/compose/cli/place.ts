@@ -13,7 +13,7 @@ export interface ComposeSource {
 type Path = readonly (string | number)[];
 
 /** A YAML value with its position. Accessors record a problem if the value has the wrong type. */
-export class Place {
+export class YamlValue {
   readonly #source: ComposeSource;
   readonly #path: Path;
   readonly value: unknown;
@@ -49,7 +49,7 @@ export class Place {
     return typeof this.value === 'object' && this.value !== null && !Array.isArray(this.value);
   }
 
-  fields(): readonly Place[] {
+  fields(): readonly YamlValue[] {
     if (this.value === null || this.value === undefined) return [];
     if (!this.isMap) {
       this.problem('expected a mapping');
@@ -59,13 +59,13 @@ export class Place {
   }
 
   /** Returns the items of a list. A single value is treated as a list of one. */
-  items(): readonly Place[] {
+  items(): readonly YamlValue[] {
     if (!Array.isArray(this.value)) return this.value === null ? [] : [this];
     return this.value.map((value: unknown, index) => this.#inner(index, value));
   }
 
-  #inner(key: string | number, value: unknown): Place {
-    return new Place(this.#source, value, [...this.#path, key]);
+  #inner(key: string | number, value: unknown): YamlValue {
+    return new YamlValue(this.#source, value, [...this.#path, key]);
   }
 
   text(): string {

@@ -5,7 +5,7 @@ import type { Environment } from '../../../cli/environment.ts';
 import { mostSimilar } from '../../../lib/compare-names.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { type ComposeService, interpolate, knownPortOf, serviceKeys, withPort } from './keys.ts';
-import { type ComposeSource, Place } from './place.ts';
+import { type ComposeSource, YamlValue } from './place.ts';
 
 /** Maximum number of problems listed in one error. */
 const problemsListedMax = 10;
@@ -57,7 +57,7 @@ export function readCompose(text: string, path: string, env: Environment): Compo
   } catch {
     source.problems.push({ line: 1, text: 'excessive YAML alias expansion' });
   }
-  const file = readFile(new Place(source, value));
+  const file = readFile(new YamlValue(source, value));
   throwIfProblems(source, path);
   return file;
 }
@@ -75,7 +75,7 @@ function throwIfProblems({ problems }: ComposeSource, path: string): void {
   });
 }
 
-function readFile(root: Place): ComposeFile {
+function readFile(root: YamlValue): ComposeFile {
   const secrets = new Map<string, ComposeSecret>();
   const services: ComposeService[] = [];
   let name: string | undefined;
@@ -96,7 +96,7 @@ function readFile(root: Place): ComposeFile {
   return { name, services: sortByDependency(services), secrets };
 }
 
-function readSecret(at: Place): ComposeSecret {
+function readSecret(at: YamlValue): ComposeSecret {
   rejectUnknownKeys(at, ['environment', 'external', 'file', 'name']);
   const fields = new Map(at.fields().map((field) => [field.key, field]));
   const file = fields.get('file')?.text();
@@ -104,11 +104,11 @@ function readSecret(at: Place): ComposeSecret {
   return { ...(file !== undefined && { file }), ...(variable !== undefined && { variable }) };
 }
 
-function rejectUnknownKeys(at: Place, known: readonly string[]): void {
+function rejectUnknownKeys(at: YamlValue, known: readonly string[]): void {
   for (const one of at.fields()) if (!known.includes(one.key)) one.problem('unsupported key');
 }
 
-function readService(at: Place): ComposeService {
+function readService(at: YamlValue): ComposeService {
   const service: ComposeService = {
     name: at.key,
     at,

@@ -2,22 +2,22 @@
 import type { InputOf } from '../../../api.ts';
 import { type Cli, commandName, listing, showing } from '../../../cli/cli.ts';
 import type { Tone } from '../../../cli/output.ts';
-import { isAttended, readGiven, readStdin } from '../../../cli/prompt.ts';
+import { canPrompt, readFileArgument, readStdin } from '../../../cli/prompt.ts';
 import { columnsOf, type Fields, timeAndAge, viewOf } from '../../../cli/render/column.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
-import { patiently } from '../../../client/reconnecting.ts';
+import { retryWhileUnavailable } from '../../../client/reconnecting.ts';
 import { commandText, shellWords } from '../../../lib/command-text.ts';
 import { formatDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { collectInputs, type Input, uploadInputs } from '../../cli/inputs.ts';
-import { tell } from '../../cli/notices.ts';
+import { printStatus } from '../../cli/notices.ts';
 import { fetchHint, prepareDirectory } from '../../cli/outputs.ts';
 import { prepareSpec } from '../../cli/prepare-spec.ts';
 import type { RunOptions } from '../../cli/spec.ts';
 import type { TaskEnd } from '../../cli/views.ts';
 import type { FileRef } from '../../model/spec.ts';
 import type { GroupView } from '../api.ts';
-import { filledIn, hasPlaceholder, shellCommand } from '../model/template.ts';
+import { hasPlaceholder, shellCommand, substitutePlaceholders } from '../model/template.ts';
 import { followGroup, readGroup } from './follow-array.ts';
 
 type Arguments = readonly string[];
@@ -28,7 +28,11 @@ const listMark = ':::';
 const newestMax = 10;
 
 /** Handles `muster run --array` and `--each`. */
-export async function runMany(cli: Cli, command: Arguments, options: RunOptions): Promise<number> {
+export async function runJobArray(
+  cli: Cli,
+  command: Arguments,
+  options: RunOptions,
+): Promise<number> {
   const { array, each = false } = options;
   if (array !== undefined && each) throw invalid('--array and --each cannot be used together');
   if (options.every !== undefined) {
@@ -92,7 +96,7 @@ async function mapNumbers(cli: Cli, words: Arguments, options: MapOptions): Prom
     );
   }
   const command = options.quote ? words : ['sh', '-c', words.join(' ')];
-  return await runMany(cli, command, options);
+  return await runJobArray(cli, command, options);
 }
 
 /** As in GNU parallel, the words form a shell command. Without any, each item is the command. */
@@ -105,12 +109,12 @@ function commandOf(words: Arguments, { quote = false }: MapOptions): string[] {
 async function readList(cli: Cli, { argFile, null: isNull }: MapOptions): Promise<Arguments> {
   if (cli.guest !== null)
     throw invalid(`pass the items as arguments: muster map COMMAND ${listMark} a b c`);
-  if (argFile === undefined && isAttended(cli)) {
+  if (argFile === undefined && canPrompt(cli)) {
     await cli.note(
       `enter one item per line, then press Ctrl-D; or pass the items after ${listMark}`,
     );
   }
-  const bytes = await (argFile === undefined ? readStdin() : readGiven(argFile));
+  const bytes = await (argFile === undefined ? readStdin() : readFileArgument(argFile));
   const end = isNull ? '\0' : '\n';
   const text = utf8(bytes);
   return text === '' ? [] : (text.endsWith(end) ? text.slice(0, -1) : text).split(end);
@@ -134,7 +138,7 @@ async function sendInputs(
   const files: FileRef[][] = [];
   for (const [at, text] of texts.entries()) {
     const flags = templates.map((template) => {
-      const flag = filledIn(template, text, at + 1);
+      const flag = substitutePlaceholders(template, text, at + 1);
       return template.includes(':') ? flag : `${flag}:${flag}`;
     });
     const inputs = await collectInputs(cli, flags);
@@ -163,13 +167,14 @@ async function submit(
   if (detach) {
     if (cli.format === 'table') await cli.out.write(`${group.id}\n`);
     else await cli.showOne(groupView, group);
-    if (hasFiles) tell(cli, `muster: fetch the outputs with: ${fetchHint(group.id)} --follow`);
+    if (hasFiles)
+      printStatus(cli, `muster: fetch the outputs with: ${fetchHint(group.id)} --follow`);
     return 0;
   }
   const files = hasFiles ? { files: { patterns: [], directory } } : {};
   const followed = followGroup(cli, client, group, { keepOrder, ...files });
   // Print this only after `followGroup` has installed its Ctrl-C handler.
-  tell(cli, `muster: ${group.id} has ${group.count} tasks`);
+  printStatus(cli, `muster: ${group.id} has ${group.count} tasks`);
   return await followed;
 }
 
@@ -241,7 +246,7 @@ export async function waitForGroup(
     const leftMs = Math.max(0, deadline - performance.now());
     const query = { id, timeout_ms: Math.min(20_000, Math.ceil(leftMs)) };
     const wait = () => client.request('GET /groups/:id/wait', query);
-    const group = await patiently(wait, id, leftMs);
+    const group = await retryWhileUnavailable(wait, id, leftMs);
     if (group.ended_at !== null) return endOfGroup(group);
     if (performance.now() < deadline) continue;
     throw new MusterError('TIMEOUT', 'timed out waiting for the job array', {

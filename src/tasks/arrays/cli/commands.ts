@@ -3,10 +3,10 @@ import { group, leaf, type MusterCommand, type Run } from '../../../cli/command.
 import { defineSubmit } from '../../cli/commands.ts';
 import {
   arrayOption,
+  defineArrayFlags,
   defineInputs,
-  defineMany,
   defineOutcome,
-  definePlace,
+  definePlacementFlags,
   defineResources,
 } from '../../cli/run-commands.ts';
 
@@ -14,7 +14,7 @@ function defineSchedules(program: MusterCommand, run: Run): void {
   const schedules = group(program, 'schedules', 'manage recurring tasks');
   const actions = () => import('../../schedules/cli.ts');
   const examples = [['muster schedules list', 'next run and last result']] as const;
-  leaf(schedules, 'list', 'list schedules', examples, { isDefault: true }).guestAction(
+  leaf(schedules, 'list', 'list schedules', examples, { isDefault: true }).remoteAction(
     run(async () => (await actions()).listSchedules),
   );
   const changes = [
@@ -24,14 +24,14 @@ function defineSchedules(program: MusterCommand, run: Run): void {
   for (const [action, summary, explanation] of changes) {
     leaf(schedules, `${action} <schedule>`, summary, [
       [`muster schedules ${action} s3`, explanation],
-    ]).guestAction(run(async () => (await actions()).changeSchedule(action)));
+    ]).remoteAction(run(async () => (await actions()).changeSchedule(action)));
   }
   leaf(schedules, 'run <schedule>', 'run a schedule now and print the task ID', [
     ['muster logs --follow $(muster schedules run s3)', 'the next run is unaffected'],
-  ]).guestAction(run(async () => (await actions()).runSchedule));
+  ]).remoteAction(run(async () => (await actions()).runSchedule));
   leaf(schedules, 'remove <schedule...>', 'remove schedules; running tasks continue', [
     ['muster schedules remove s3', 'create one with: muster run --every …'],
-  ]).guestAction(run(async () => (await actions()).removeSchedule));
+  ]).remoteAction(run(async () => (await actions()).removeSchedule));
 }
 
 /** Defines `map`, `submit`, `schedules` and `groups`. */
@@ -67,12 +67,12 @@ export function define(program: MusterCommand, run: Run): void {
     .option('-0, --null', 'items are separated by NUL, as from find -print0')
     .addOption(arrayOption())
     .option('--quote', 'run the command directly, without a shell');
-  defineMany(map);
-  definePlace(map);
+  defineArrayFlags(map);
+  definePlacementFlags(map);
   defineResources(map);
   defineInputs(map);
   defineOutcome(map);
-  map.guestAction(
+  map.remoteAction(
     run(async () => (await import('./actions.ts')).map),
     '--arg-file',
     '--null',
@@ -92,8 +92,8 @@ export function define(program: MusterCommand, run: Run): void {
   const actions = () => import('./actions.ts');
   leaf(groups, 'list', 'list job arrays, newest first', [
     ['muster groups list', 'progress and estimated time remaining'],
-  ]).guestAction(run(async () => (await actions()).listGroups));
+  ]).remoteAction(run(async () => (await actions()).listGroups));
   leaf(groups, 'show <group>', 'show a job array’s details', [
     ['muster groups show g12', 'list its tasks with: muster tasks list --group g12'],
-  ]).guestAction(run(async () => (await actions()).showGroup));
+  ]).remoteAction(run(async () => (await actions()).showGroup));
 }

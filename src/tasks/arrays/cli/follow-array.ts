@@ -7,13 +7,13 @@ import { type Cli, commandName } from '../../../cli/cli.ts';
 import { onInterrupt } from '../../../cli/environment.ts';
 import { type Output, OutputClosed } from '../../../cli/output.ts';
 import { showProgress } from '../../../cli/progress.ts';
-import { ask, isAttended } from '../../../cli/prompt.ts';
+import { canPrompt, promptLine } from '../../../cli/prompt.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
 import type { TaskView } from '../../api/tasks.ts';
-import { endNotice, showCut, signalExitCode, tell } from '../../cli/notices.ts';
-import { fetchOutputs, plainGlob, prepareDirectory, selectOutputs } from '../../cli/outputs.ts';
+import { disconnectReporter, endNotice, printStatus, signalExitCode } from '../../cli/notices.ts';
+import { fetchOutputs, normalizeGlob, prepareDirectory, selectOutputs } from '../../cli/outputs.ts';
 import { notStarted } from '../../model/states.ts';
 import type { GroupResultView, GroupView } from '../api.ts';
 
@@ -24,7 +24,7 @@ const retryDelayMs = 1000;
 /** Number of failures that are reported individually. The final summary counts all of them. */
 const noticesMax = 10;
 
-export interface FilesWanted {
+export interface ArrayFetchOptions {
   /** Globs to fetch. If empty, the outputs declared at submission. */
   readonly patterns: readonly string[];
   readonly directory: string;
@@ -32,11 +32,11 @@ export interface FilesWanted {
   readonly onFiles?: (count: number) => void;
 }
 
-export interface GroupFollowing {
+export interface FollowArrayOptions {
   /** Print results in index order instead of completion order. */
   readonly keepOrder?: boolean;
   /** Files to fetch as tasks end. If absent, none are fetched. */
-  readonly files?: FilesWanted;
+  readonly files?: ArrayFetchOptions;
   /** Do not print the tasks' output. */
   readonly isSilent?: boolean;
   /** Read only the results that exist now, without waiting. */
@@ -51,12 +51,12 @@ export async function readGroup(
   cli: Cli,
   client: MusterClient,
   id: string,
-  options: GroupFollowing,
+  options: FollowArrayOptions,
   signal?: AbortSignal,
 ): Promise<GroupView> {
   const { keepOrder = false, isOnce = false, isSilent = false, files } = options;
   const order = keepOrder ? 'index' : 'ended';
-  const show = showCut(cli);
+  const show = disconnectReporter(cli);
   let after: number | undefined;
   let bar: { readonly count: ReturnType<typeof showProgress>; shown: number } | undefined;
   let noticesLeft = noticesMax;
@@ -105,7 +105,7 @@ export async function followGroup(
   cli: Cli,
   client: MusterClient,
   { id }: Pick<GroupView, 'id'>,
-  options: GroupFollowing,
+  options: FollowArrayOptions,
 ): Promise<number> {
   const detached = new AbortController();
   let interrupted: NodeJS.Signals | undefined;
@@ -153,13 +153,13 @@ function watchInterrupts(
   let isCancelled = false;
   const stop = (signal: NodeJS.Signals) => {
     isCancelled = true;
-    tell(cli, `muster: cancelling ${id}; press Ctrl-C again to exit without waiting`);
+    printStatus(cli, `muster: cancelling ${id}; press Ctrl-C again to exit without waiting`);
     cancel(signal);
   };
   const promptCancel = async () => {
     isPrompting = true;
     const question = `\nmuster: cancel all tasks of ${id}? [Y/n] (n: detach and leave them running) `;
-    const response = await ask(question, finished.signal);
+    const response = await promptLine(question, finished.signal);
     isPrompting = false;
     if (finished.signal.aborted) return;
     if (/^n/i.test(response)) detach();
@@ -167,7 +167,7 @@ function watchInterrupts(
   };
   const release = onInterrupt(cli.guest, (signal) => {
     if (isCancelled) detach();
-    else if (signal !== 'SIGINT' || !isAttended(cli)) stop(signal);
+    else if (signal !== 'SIGINT' || !canPrompt(cli)) stop(signal);
     else if (!isPrompting) void promptCancel();
   });
   return () => {
@@ -215,11 +215,11 @@ async function printResult(
 async function copy(content: Readable, output: Output, prefix: string): Promise<void> {
   if (prefix === '') {
     // Without an encoding, the body yields buffers.
-    for await (const chunk of content) await output.writeOfTask(chunk as Buffer);
+    for await (const chunk of content) await output.writeTaskOutput(chunk as Buffer);
     return;
   }
   for await (const line of createInterface({ input: content })) {
-    await output.writeOfTask(Buffer.from(`${prefix}${line}\n`));
+    await output.writeTaskOutput(Buffer.from(`${prefix}${line}\n`));
   }
 }
 
@@ -231,12 +231,14 @@ async function fetchFilesOf(
   client: MusterClient,
   task: TaskView,
   filesBy: GroupView['outputs_keyed_by'],
-  { patterns, directory, onFiles }: FilesWanted,
+  { patterns, directory, onFiles }: ArrayFetchOptions,
 ): Promise<void> {
   if (task.outputs.length === 0) return;
   const declaredOutputs = async () =>
     (await client.request('GET /tasks/:id', { id: task.id })).spec?.outputs;
-  const globs = (patterns.length > 0 ? patterns : ((await declaredOutputs()) ?? [])).map(plainGlob);
+  const globs = (patterns.length > 0 ? patterns : ((await declaredOutputs()) ?? [])).map(
+    normalizeGlob,
+  );
   const { files } = selectOutputs(task.outputs, globs);
   const subdirectories = { name: '', node: task.node ?? '', index: String(task.index ?? '') };
   const into = join(directory, subdirectories[filesBy]);

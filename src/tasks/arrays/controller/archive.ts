@@ -86,7 +86,7 @@ async function addElement(
   if (state !== 'completed') archive.noteMissing(directory, `${state}: ${why}`);
   const names = new PortableNames();
   const add = async (name: string, mode: number, open: Open) => {
-    const entry = { name: `${directory}/${names.place(name)}`, mode: mode & 0o777 };
+    const entry = { name: `${directory}/${names.assign(name)}`, mode: mode & 0o777 };
     const problem = await archive.add({ ...entry, changedAt: endedAt ?? task.createdAt }, open);
     if (problem !== undefined) archive.noteMissing(`${directory}/${name}`, problem);
   };

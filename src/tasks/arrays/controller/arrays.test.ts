@@ -17,7 +17,7 @@ import {
 import { Services } from '../../../services/controller/services.ts';
 import { Queue } from '../../controller/queue.ts';
 import { newTask, type TaskRecord } from '../../model/records.ts';
-import { PlacesLeft, roomIn } from '../../model/scheduler/active-tasks.ts';
+import { QueueSlotBudget, queueCapacityFor } from '../../model/scheduler/active-tasks.ts';
 import { Dispatcher } from '../../model/scheduler/dispatcher.ts';
 import { Schedules } from '../../schedules/controller.ts';
 import type { GroupRecord } from '../model/array.ts';
@@ -282,7 +282,7 @@ test('the next run time is computed once, not on every tick', async () => {
   await schedules.add({ ...defaults, cron: '* * * * *' }, commitWith());
   const tasks = new Dispatcher();
   const turn = (wallMs: number) => {
-    const places = new PlacesLeft(tasks, roomIn(Number.POSITIVE_INFINITY));
+    const places = new QueueSlotBudget(tasks, queueCapacityFor(Number.POSITIVE_INFINITY));
     const changed = { isFleetChanged: false, changedGroups: new Set<string>(), places };
     const { steps, start } = schedules.reconcile({ wallMs, nowMs: 0 }, tasks, changed);
     for (const step of steps) step.apply();
@@ -306,7 +306,7 @@ test('schedules, arrays and services respect the queue limit of their owner', as
     random: createSystemRandom(),
     wake() {},
     addressOf: () => undefined,
-    tellRoutes() {},
+    publishRoutes() {},
   });
   const times = { cron: '* * * * *', zone: 'UTC', overlap: 'allow', missed: 'run' } as const;
   await schedules.add({ ...common, ...times, isPaused: false }, commitWith());
@@ -318,9 +318,9 @@ test('schedules, arrays and services respect the queue limit of their owner', as
   let taken = 2 * limits.ownActiveTasksMax;
   const turn = (minute: number) => {
     const at = { wallMs: minute * 60_000, nowMs: minute * 60_000 };
-    const places = new PlacesLeft(
+    const places = new QueueSlotBudget(
       { placesTaken: 0, placesTakenBy: () => taken },
-      roomIn(Number.POSITIVE_INFINITY),
+      queueCapacityFor(Number.POSITIVE_INFINITY),
     );
     const changed = { isFleetChanged: true, changedGroups: new Set<string>(), places };
     return [schedules, groups, services].map((one) => {

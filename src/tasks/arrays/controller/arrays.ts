@@ -8,9 +8,9 @@ import {
   type Step,
 } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
-import type { Notices } from '../../controller/notifications.ts';
-import type { ReconcileResult, Reconciler, WhatChanged } from '../../controller/reconciler.ts';
-import type { PlacesLeft } from '../../model/scheduler/active-tasks.ts';
+import type { TaskNotifications } from '../../controller/notifications.ts';
+import type { ReconcileChanges, ReconcileResult, Reconciler } from '../../controller/reconciler.ts';
+import type { QueueSlotBudget } from '../../model/scheduler/active-tasks.ts';
 import type { Dispatcher } from '../../model/scheduler/dispatcher.ts';
 import type { Batch } from '../../model/scheduler/outbox.ts';
 import { isTerminal } from '../../model/states.ts';
@@ -36,7 +36,7 @@ const lastNumber = 'last';
 export class Groups implements Reconciler {
   readonly #store: Store;
   readonly #wake: () => void;
-  readonly #notices: Pick<Notices, 'ended'> | undefined;
+  readonly #notices: Pick<TaskNotifications, 'ended'> | undefined;
   readonly #groups = new Collection<GroupRecord>('groups');
   readonly #progress = new Collection<GroupProgress>('group-progress');
   /** Keyed by array id and block number, such as `g12/0`. */
@@ -52,7 +52,7 @@ export class Groups implements Reconciler {
    * @param wake Schedules a tick of the queue.
    * @param notices If absent, no notification is sent when an array ends.
    */
-  constructor(store: Store, wake: () => void, notices?: Pick<Notices, 'ended'>) {
+  constructor(store: Store, wake: () => void, notices?: Pick<TaskNotifications, 'ended'>) {
     this.#store = store;
     this.#wake = wake;
     this.#notices = notices;
@@ -98,7 +98,7 @@ export class Groups implements Reconciler {
       this.#numbers.put(lastNumber, number),
       this.#groups.put(added.id, added),
     ];
-    await commit.saying({ subject: added.id }).commit(this.#store, [], steps);
+    await commit.withAuditFields({ subject: added.id }).commit(this.#store, [], steps);
     this.#markDue(added);
     return added;
   }
@@ -152,7 +152,7 @@ export class Groups implements Reconciler {
     return this.#due.size + this.#ended.size > 0 ? 0 : Number.POSITIVE_INFINITY;
   }
 
-  reconcile(at: Moment, tasks: Dispatcher, changed: WhatChanged): ReconcileResult {
+  reconcile(at: Moment, tasks: Dispatcher, changed: ReconcileChanges): ReconcileResult {
     const { isFleetChanged, changedGroups, places } = changed;
     const ended = [...this.#ended].flatMap((id) => {
       const group = this.find(id);
@@ -186,7 +186,7 @@ export class Groups implements Reconciler {
     at: Moment,
     tasks: Dispatcher,
     group: GroupRecord,
-    { count, places }: { readonly count: number; readonly places: PlacesLeft },
+    { count, places }: { readonly count: number; readonly places: QueueSlotBudget },
     out: ReconcileResult,
   ): void {
     const { id, owner, repeats: generation } = group;
@@ -246,7 +246,7 @@ export class Groups implements Reconciler {
   /**
    * Counts ended tasks in the same commit that stores them, so that each is counted exactly once.
    */
-  counted(at: Moment, { inserts, updates }: Batch): readonly Step[] {
+  stepsForBatch(at: Moment, { inserts, updates }: Batch): readonly Step[] {
     const turns = new Map<string, GroupTurn>();
     for (const record of [...inserts, ...updates]) {
       const { group: member, state, spec } = record;

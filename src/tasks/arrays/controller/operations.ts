@@ -8,7 +8,7 @@ import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
 import { PortableNames } from '../../../lib/zip.ts';
-import { type KnownCaller, requireRole } from '../../../platform/http/api/caller.ts';
+import { type AuthenticatedCaller, requireRole } from '../../../platform/http/api/caller.ts';
 import { type Input, type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
 import { CallerQuota } from '../../../platform/http/controller/caller-quota.ts';
 import { noSuch } from '../../../platform/store/controller/collection.ts';
@@ -40,7 +40,7 @@ export interface GroupOperationsDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly blobs: Pick<Blobs, 'get'>;
-  readonly queue: Pick<Queue, 'refuseImpossible' | 'watch'> & {
+  readonly queue: Pick<Queue, 'checkSatisfiable' | 'watch'> & {
     readonly dispatcher: DispatcherView;
   };
 }
@@ -123,7 +123,7 @@ export class GroupOperations {
       const { failed, cancelled, next, endedAt } = this.#deps.groups.progressOf(group);
       const isLeft = endedAt !== null && next < group.count;
       if (failed + cancelled === 0 && !isLeft) throw nothingFailed(group);
-      this.#deps.tasks.refuseForeign(caller, group.spec, group);
+      this.#deps.tasks.checkSpecAccess(caller, group.spec, group);
       const retried = { ...group, cancelReason: null, repeats: group.repeats + 1 };
       await this.#deps.groups.save(retried, commit);
       return this.#view(this.#find(id));
@@ -131,27 +131,30 @@ export class GroupOperations {
   };
 
   /** Opens the results of an array as a ZIP archive. The size is not known in advance. */
-  openArchive(caller: KnownCaller, id: string): GroupArchive {
+  openArchive(caller: AuthenticatedCaller, id: string): GroupArchive {
     const { groups, tasks } = this.#deps;
     const group = this.#find(id);
     const nodes = new PortableNames();
     const isByNode = filesBy(group) === 'node';
     const directoryOf = (task: TaskRecord) => {
       const { node, index } = tasks.view(task);
-      return isByNode && node !== null ? nodes.place(node) : String(index);
+      return isByNode && node !== null ? nodes.assign(node) : String(index);
     };
     const write = async (reader: ArchiveReader) =>
       writeGroupArchive({ ...this.#deps, directoryOf }, group, groups.progressOf(group), reader);
     const read = async (reader: ArchiveReader) =>
-      this.#archiveQuota.during(caller, () => write(reader));
+      this.#archiveQuota.withSlot(caller, () => write(reader));
     return { name: `${group.id}.zip`, read };
   }
 
-  async #newRecord(caller: KnownCaller, submission: Submission): Promise<Omit<GroupRecord, 'id'>> {
+  async #newRecord(
+    caller: AuthenticatedCaller,
+    submission: Submission,
+  ): Promise<Omit<GroupRecord, 'id'>> {
     const { tasks, queue, clock } = this.#deps;
     // The schema describes TaskSpec and only the wire type is read-only, so a copy is safe to cast.
     const own = structuredClone(submission.spec as TaskSpec);
-    const [spec = own] = await tasks.withWholeIds(caller, [own]);
+    const [spec = own] = await tasks.resolveDependencies(caller, [own]);
     rejectUnsupportedSpec(spec);
     const elements = this.#elementsOf(submission, spec);
     const group = {
@@ -166,8 +169,8 @@ export class GroupOperations {
       key: submission.idempotency_key ?? null,
     };
     await this.#check({ ...group, id: '' });
-    tasks.refuseForeign(caller, spec);
-    if (!submission.each_node) queue.refuseImpossible(spec);
+    tasks.checkSpecAccess(caller, spec);
+    if (!submission.each_node) queue.checkSatisfiable(spec);
     return group;
   }
 
@@ -202,7 +205,7 @@ export class GroupOperations {
     }
     const nodes = this.#deps.queue.dispatcher.nodesFor(spec).map(({ id }) => ({ node: id }));
     if (nodes.length === 0) {
-      this.#deps.queue.refuseImpossible(spec);
+      this.#deps.queue.checkSatisfiable(spec);
       throw new MusterError('UNSATISFIABLE', 'no online node matches the requirements', {
         suggestion: 'see: muster nodes list',
       });
@@ -325,7 +328,7 @@ export class GroupOperations {
     throw noSuch('group', id, []);
   }
 
-  #findForUpdate(caller: KnownCaller, id: string): GroupRecord {
+  #findForUpdate(caller: AuthenticatedCaller, id: string): GroupRecord {
     const group = this.#find(id);
     if (!this.#deps.tasks.isOwner(caller, group)) requireRole(caller, 'operator');
     return group;

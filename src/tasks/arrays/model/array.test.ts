@@ -5,11 +5,11 @@ import * as fc from '../../../../tests/support/properties.ts';
 import type { TaskState } from '../../model/states.ts';
 import {
   type ElementMarks,
+  elementsPerBlock,
   type GroupProgress,
   type GroupRecord,
   GroupTurn,
   newProgress,
-  stretchLength,
 } from './array.ts';
 
 function group(changes: Partial<GroupRecord> = {}): GroupRecord {
@@ -76,7 +76,7 @@ class ArrayHarness {
 test('each element completes once and the counts agree, for any order of failures and retries', () => {
   const steps = fc.array(fc.record({ pick: fc.nat(), end: fc.nat(3), repeats: fc.nat(9) }));
   const shape = fc.record({
-    count: fc.oneof(fc.integer({ min: 1, max: 30 }), fc.constant(stretchLength + 3)),
+    count: fc.oneof(fc.integer({ min: 1, max: 30 }), fc.constant(elementsPerBlock + 3)),
     first: fc.nat(5),
     step: fc.integer({ min: 1, max: 3 }),
     maxRunning: fc.option(fc.integer({ min: 1, max: 9 })),

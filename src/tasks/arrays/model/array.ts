@@ -78,7 +78,7 @@ export interface ElementMarks {
 }
 
 /** Number of elements per block of bitmaps. */
-export const stretchLength = 4096;
+export const elementsPerBlock = 4096;
 const noMarks: ElementMarks = { unfinished: '', again: '' };
 
 /** Limit on waiting tasks across all arrays. More would only use memory. */
@@ -146,7 +146,7 @@ export class GroupTurn {
     const { repeats, count } = this.#group;
     const { ended, failed, cancelled, again } = this.progress;
     if (repeats === this.progress.repeats) return;
-    for (let block = 0; block * stretchLength < count; block++) {
+    for (let block = 0; block * elementsPerBlock < count; block++) {
       const { unfinished, again: earlier } = this.#marks(block);
       if (!/[1-9a-f]/.test(unfinished)) continue;
       this.marks.set(block, { unfinished: '', again: union(unfinished, earlier) });
@@ -207,13 +207,13 @@ export class GroupTurn {
     const taken: number[] = [];
     for (let block = 0; taken.length < count; block++) {
       // Unreachable: `count` never exceeds the number of bits that are set.
-      if (block * stretchLength >= this.#group.count) break;
+      if (block * elementsPerBlock >= this.#group.count) break;
       const marks = this.#marks(block);
       const found = setBits(marks.again, count - taken.length);
       if (found.length === 0) continue;
       const again = found.reduce((left, offset) => withBit(left, offset, false), marks.again);
       this.marks.set(block, { ...marks, again });
-      taken.push(...found.map((offset) => block * stretchLength + offset));
+      taken.push(...found.map((offset) => block * elementsPerBlock + offset));
     }
     return taken;
   }
@@ -233,9 +233,9 @@ export class GroupTurn {
     };
     if (state === 'completed') this.progress = { ...counted, done: done + 1 };
     else {
-      const block = Math.floor(position / stretchLength);
+      const block = Math.floor(position / elementsPerBlock);
       const marks = this.#marks(block);
-      const unfinished = withBit(marks.unfinished, position % stretchLength, true);
+      const unfinished = withBit(marks.unfinished, position % elementsPerBlock, true);
       this.marks.set(block, { ...marks, unfinished });
       const isCancelled = state === 'cancelled';
       this.progress = isCancelled

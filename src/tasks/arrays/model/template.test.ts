@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { test } from 'node:test';
-import { filledIn, shellCommand, specOf } from './template.ts';
+import { shellCommand, specOf, substitutePlaceholders } from './template.ts';
 
 test('placeholders select path components as in GNU parallel', () => {
-  const parts = (text: string) => filledIn('{}|{.}|{/}|{//}|{/.}|{#}|{x}', text, 7);
+  const parts = (text: string) => substitutePlaceholders('{}|{.}|{/}|{//}|{/.}|{#}|{x}', text, 7);
   assert.equal(parts('a/b.c/d.tar.gz'), 'a/b.c/d.tar.gz|a/b.c/d.tar|d.tar.gz|a/b.c|d.tar|7|{x}');
   assert.equal(parts('.bashrc'), '.bashrc|.bashrc|.bashrc|.|.bashrc|7|{x}');
   assert.equal(parts('/x'), '/x|/x|x|/|x|7|{x}');

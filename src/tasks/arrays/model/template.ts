@@ -18,7 +18,7 @@ export interface GroupItem {
 const placeholder = /\{(|\.|\/|\/\/|\/\.|#)\}/g;
 
 /** Replaces the placeholders as GNU parallel does. `{#}` becomes the element's index. */
-export function filledIn(template: string, text: string, index: number): string {
+export function substitutePlaceholders(template: string, text: string, index: number): string {
   return template.replace(placeholder, (_, kind: string) => partOf(text, kind, index));
 }
 
@@ -58,7 +58,7 @@ export function specOf(spec: TaskSpec, item: GroupItem | undefined, index: numbe
   if (item === undefined) return spec;
   const { text, inputs = [], node } = item;
   const fill = (template: string) =>
-    text === undefined ? template : filledIn(template, text, index);
+    text === undefined ? template : substitutePlaceholders(template, text, index);
   return {
     ...spec,
     command: spec.command.map(fill),

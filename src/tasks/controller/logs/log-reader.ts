@@ -32,7 +32,7 @@ export interface TaskEvent {
 export type LogEvent = OutputEvent | TaskEvent;
 
 /** Selects the output to read. */
-export interface LogWanted {
+export interface LogReadOptions {
   readonly taskId: string;
   readonly streams: readonly OutputStream[];
   /** Read only this attempt. Null means the current attempt and later ones. */
@@ -63,7 +63,10 @@ export type Emit = (event: LogEvent) => Promise<void>;
 const settleMs = 25;
 
 /** Emits the output that exists now. */
-export async function readPresent(deps: AttemptOutputDeps, query: LogWanted): Promise<void> {
+export async function readExistingOutput(
+  deps: AttemptOutputDeps,
+  query: LogReadOptions,
+): Promise<void> {
   const { watch } = deps;
   const attempt = query.attempt ?? watch.task.attempt;
   if (attempt > watch.task.attempt) throw noSuchAttempt(watch.task, attempt);
@@ -76,7 +79,7 @@ export async function readPresent(deps: AttemptOutputDeps, query: LogWanted): Pr
 }
 
 /** Emits state changes and output until the task or the selected attempt ends. */
-export async function readFollowing(deps: AttemptOutputDeps, query: LogWanted): Promise<void> {
+export async function readFollowing(deps: AttemptOutputDeps, query: LogReadOptions): Promise<void> {
   const { watch, signal, emit } = deps;
   let attempt = query.attempt ?? query.resume?.attempt ?? Math.max(1, watch.task.attempt);
   let { tailBytes } = query;
@@ -104,7 +107,7 @@ export async function readFollowing(deps: AttemptOutputDeps, query: LogWanted): 
 /** Follows the streams concurrently. If one fails, the other is aborted. */
 async function followAttempt(
   deps: AttemptOutputDeps,
-  query: LogWanted,
+  query: LogReadOptions,
   attempt: number,
 ): Promise<void> {
   const failed = new AbortController();
@@ -124,7 +127,7 @@ async function followAttempt(
 
 function outputOf(
   deps: AttemptOutputDeps,
-  { resume }: LogWanted,
+  { resume }: LogReadOptions,
   attempt: number,
   stream: OutputStream,
 ): AttemptOutput {

@@ -2,7 +2,11 @@
 import { MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
-import { type Caller, type KnownCaller, requireNode } from '../../../platform/http/api/caller.ts';
+import {
+  type AuthenticatedCaller,
+  type Caller,
+  requireNode,
+} from '../../../platform/http/api/caller.ts';
 import type { CallerQuota } from '../../../platform/http/controller/caller-quota.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
 import type { StateEventView } from '../../api/logs.ts';
@@ -10,7 +14,7 @@ import type { TaskView } from '../../api/tasks.ts';
 import type { TaskRecord } from '../../model/records.ts';
 import type { Queue } from '../queue.ts';
 import type { TaskOperations } from '../tasks.ts';
-import { type Emit, type LogWanted, readFollowing, readPresent } from './log-reader.ts';
+import { type Emit, type LogReadOptions, readExistingOutput, readFollowing } from './log-reader.ts';
 import { NodeStreams, type StreamCall } from './node-streams.ts';
 import { TaskWatch } from './task-watch.ts';
 
@@ -35,7 +39,7 @@ export class Logs {
    */
   async read(
     task: TaskRecord,
-    options: LogWanted,
+    options: LogReadOptions,
     emit: Emit,
     signal: AbortSignal,
   ): Promise<TaskRecord> {
@@ -44,7 +48,7 @@ export class Logs {
     try {
       await watch.refresh();
       const deps = { watch, nodeStreams: this.#nodeStreams, emit, signal };
-      await (options.follow ? readFollowing(deps, options) : readPresent(deps, options));
+      await (options.follow ? readFollowing(deps, options) : readExistingOutput(deps, options));
       return watch.task;
     } finally {
       watch.close();
@@ -97,19 +101,19 @@ export class LogOperations {
   }
 
   /** Resolves the reference to the task whose log is requested. */
-  async find(taskId: string, caller: KnownCaller): Promise<TaskRecord> {
+  async find(taskId: string, caller: AuthenticatedCaller): Promise<TaskRecord> {
     return await this.#tasks.find(taskId, caller);
   }
 
   /** Like `Logs.read`, within the caller's quota. Resolves with the latest view of the task. */
   async read(
-    caller: KnownCaller,
+    caller: AuthenticatedCaller,
     task: TaskRecord,
-    options: LogWanted,
+    options: LogReadOptions,
     emit: Emit,
     signal: AbortSignal,
   ): Promise<TaskView> {
-    return await this.#quota.during(caller, async () =>
+    return await this.#quota.withSlot(caller, async () =>
       this.#tasks.view(await this.#logs.read(task, options, emit, signal)),
     );
   }

@@ -3,7 +3,11 @@
  * back with the data, because the controller never connects to a worker.
  */
 import type { Readable } from 'node:stream';
-import { type Calls, type Links, nobodyWaits } from '../../../platform/link/controller/links.ts';
+import {
+  type Links,
+  type NodeCallbacks,
+  unexpectedCallbackError,
+} from '../../../platform/link/controller/links.ts';
 import type { OutgoingMessage } from '../../../platform/link/model/messages.ts';
 
 export interface StreamCall {
@@ -14,7 +18,7 @@ export interface StreamCall {
 
 /** Matches stream requests with the callbacks from nodes. */
 export class NodeStreams {
-  readonly #calls: Calls<StreamCall>;
+  readonly #calls: NodeCallbacks<StreamCall>;
 
   constructor(links: Links) {
     this.#calls = links.calls();
@@ -43,9 +47,9 @@ export class NodeStreams {
     const { promise, resolve } = Promise.withResolvers<void>();
     body.once('close', resolve);
     body.once('end', resolve);
-    if (!this.#calls.deliver(streamId, nodeId, call)) throw nobodyWaits();
+    if (!this.#calls.deliver(streamId, nodeId, call)) throw unexpectedCallbackError();
     await promise;
-    if (!body.readableEnded) throw nobodyWaits();
+    if (!body.readableEnded) throw unexpectedCallbackError();
   }
 }
 

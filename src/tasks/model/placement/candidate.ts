@@ -2,7 +2,7 @@
 
 import type { NodeGpus } from './node-gpus.ts';
 import type { Resources } from './resources.ts';
-import type { VolumePlaces } from './volume-locations.ts';
+import type { VolumeLocations } from './volume-locations.ts';
 
 /** A node as the scheduler sees it. */
 export interface Candidate {
@@ -36,7 +36,7 @@ export interface Candidate {
   readonly features: ReadonlySet<string>;
   readonly isolationLevels: ReadonlySet<number>;
   /** The locations of all volumes in the cluster. Absent if there are none. */
-  readonly volumes?: VolumePlaces;
+  readonly volumes?: VolumeLocations;
   /** Directories that the node shares with tasks, read-only. */
   readonly directories?: readonly string[];
   /** Caches known to be on the node, as `account/name`. */

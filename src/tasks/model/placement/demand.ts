@@ -5,7 +5,7 @@
 import { limits } from '../../../lib/limits.ts';
 import { isolationLevels, priorities, type TaskSpec } from '../spec.ts';
 import type { GpuDemand, Resources } from './resources.ts';
-import { type Where, whereOf } from './selector.ts';
+import { type NodeSelector, parseNodeSelector } from './selector.ts';
 
 /** Default memory reservation of a task: enough for a small interpreter. */
 export const defaultMemoryBytes = 64 * 2 ** 20;
@@ -36,7 +36,7 @@ export interface Demand {
   readonly isPacked: boolean;
   /** The text of the node selector, or null for any node. `where` is its parsed form. */
   readonly node: string | null;
-  readonly where: Where | null;
+  readonly where: NodeSelector | null;
   readonly platform: string | null;
   readonly architecture: string | null;
   readonly tags: readonly string[];
@@ -86,7 +86,7 @@ function namesOf(named: object | undefined): readonly string[] {
 /** Returns the demand of a spec. `account` is the task's owner, which scopes its caches. */
 export function demandOf(spec: TaskSpec, group: string | null = null, account = ''): Demand {
   const { node = null } = spec.requirements ?? {};
-  const where = node === null ? null : whereOf(node);
+  const where = node === null ? null : parseNodeSelector(node);
   return {
     resources: {
       milliCpus: Math.ceil(cpusOf(spec) * 1000),
@@ -142,7 +142,7 @@ function cpusOf({ resources, lifetime }: TaskSpec): number {
 
 function gpuDemandOf(
   requested: NonNullable<TaskSpec['resources']>,
-  where: Where | null,
+  where: NodeSelector | null,
 ): GpuDemand | null {
   const { gpu_memory_bytes: memoryBytes = null, gpu_compute_capability: capability } = requested;
   const impliesGpu = memoryBytes !== null || capability !== undefined;

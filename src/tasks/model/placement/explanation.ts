@@ -1,7 +1,7 @@
 /** Types that explain a placement decision, and the error for a task that no node can ever run. */
 import { suggestionFor } from '../../../lib/compare-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { whereWords } from './selector.ts';
+import { selectorFieldNames } from './selector.ts';
 
 /** The result of one rule for one node. */
 export interface RuleVerdict {
@@ -43,7 +43,7 @@ function noMatchingNode({ nodes }: Explanation, selector: string): MusterError |
         .slice(0, 3)
         .map(({ detail }) => detail)
         .join('; '),
-      suggestion: `select by ${whereWords}, or a label; or wait for a matching node: --queue-if-unsatisfiable`,
+      suggestion: `select by ${selectorFieldNames}, or a label; or wait for a matching node: --queue-if-unsatisfiable`,
     });
   }
   const names = nodes.map(({ node }) => node);

@@ -10,7 +10,7 @@ import { NodeGpus } from './node-gpus.ts';
 import { couldEverFit, explain, place } from './place.ts';
 import type { Resources } from './resources.ts';
 import { rules } from './rules.ts';
-import { VolumePlaces } from './volume-locations.ts';
+import { VolumeLocations } from './volume-locations.ts';
 
 const gib = 2 ** 30;
 
@@ -66,7 +66,7 @@ test('a packed task goes to the fullest node that fits', () => {
 });
 
 test('a task waits for the node that has its volume, and the explanation gives the reason', () => {
-  const volumes = new VolumePlaces();
+  const volumes = new VolumeLocations();
   const of = { volumes, features: new Set(['volumes']) };
   const request = demand({ volumes: { data: '/data' } });
   const a = node('a', of);

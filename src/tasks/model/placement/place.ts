@@ -5,10 +5,10 @@
 import type { Candidate } from './candidate.ts';
 import type { Demand } from './demand.ts';
 import type { Explanation, NodeVerdict, RuleVerdict } from './explanation.ts';
-import { rules, rulesUnseen } from './rules.ts';
+import { rules, unregisteredNodeRules } from './rules.ts';
 
 /** Returns the name of the first rule that rejects the node, or null if the task may run there. */
-export function refusedBy(node: Candidate, demand: Demand, among = rules): string | null {
+export function firstFailedRule(node: Candidate, demand: Demand, among = rules): string | null {
   for (const rule of among) if (!rule.passes(node, demand)) return rule.name;
   return null;
 }
@@ -46,7 +46,7 @@ export function place<Node extends Candidate>(nodes: Iterable<Node>, demand: Dem
   let best: Node | null = null;
   let least = { cost: Number.POSITIVE_INFINITY, attemptCount: Number.POSITIVE_INFINITY };
   for (const node of nodes) {
-    if (refusedBy(node, demand) !== null) continue;
+    if (firstFailedRule(node, demand) !== null) continue;
     const cost = costOf(node, demand);
     const { attemptCount } = node;
     const isBetter = cost === least.cost ? attemptCount < least.attemptCount : cost < least.cost;
@@ -76,11 +76,11 @@ function couldFit(node: Candidate, demand: Demand): boolean {
 export function explain(nodes: Iterable<Candidate>, demand: Demand): Explanation {
   const verdicts: NodeVerdict[] = [];
   for (const node of nodes) {
-    const fits = refusedBy(node, demand) === null;
+    const fits = firstFailedRule(node, demand) === null;
     verdicts.push({
       node: node.name,
       fits,
-      rules: (node.isSeen === false ? rulesUnseen : rules).map((rule) => ({
+      rules: (node.isSeen === false ? unregisteredNodeRules : rules).map((rule) => ({
         rule: rule.name,
         pass: rule.passes(node, demand),
         detail: rule.describe(node, demand),
@@ -113,14 +113,14 @@ function summarise(verdicts: readonly NodeVerdict[], demand: Demand): string {
   if (fitting.length > 0) {
     return `${fitting.length} of ${verdicts.length} nodes can run the task now`;
   }
-  return volumeNodeBlocker(verdicts, demand) ?? blockersText(ableVerdicts(verdicts));
+  return volumeNodeBlocker(verdicts, demand) ?? blockersText(feasibleVerdicts(verdicts));
 }
 
 /**
  * Returns the verdicts of the nodes that could run the task later, or all verdicts if there are
  * none.
  */
-export function ableVerdicts(verdicts: readonly NodeVerdict[]): readonly NodeVerdict[] {
+export function feasibleVerdicts(verdicts: readonly NodeVerdict[]): readonly NodeVerdict[] {
   const able = verdicts.filter(({ rules: all }) =>
     all.every(({ rule, pass }) => pass || !lasting.has(rule)),
   );

@@ -9,7 +9,7 @@ import { defaultTiming } from '../timing.ts';
 import { type Demand, demandKey, demandOf } from './demand.ts';
 import { place } from './place.ts';
 import { Rankings } from './rankings.ts';
-import { VolumePlaces } from './volume-locations.ts';
+import { VolumeLocations } from './volume-locations.ts';
 
 const gib = 2 ** 30;
 const specs: readonly Partial<TaskSpec>[] = [
@@ -34,7 +34,7 @@ class TestFleet {
   #count = 0;
 
   constructor() {
-    const volumes = new VolumePlaces();
+    const volumes = new VolumeLocations();
     this.nodes = ['a', 'b', 'c', 'd'].map((id) => {
       const member = { id, name: id, draining: false };
       const node = new FleetNode(member, 0, defaultTiming, false, volumes);

@@ -4,7 +4,7 @@
 import { Heap } from '../../../lib/heap.ts';
 import type { Candidate } from './candidate.ts';
 import { anywhereKey, type Demand } from './demand.ts';
-import { costOf, refusedBy } from './place.ts';
+import { costOf, firstFailedRule } from './place.ts';
 import { hasCpus, rules } from './rules.ts';
 
 /**
@@ -217,7 +217,7 @@ export class Rankings<Node extends RankedNode> {
 export function admits(node: RankedNode, demand: Demand, among = rules): boolean {
   // Fast path: most nodes are full. No need to record that, because measurements do not free CPUs.
   if (!hasCpus(node, demand)) return false;
-  const rule = refusedBy(node, demand, among);
+  const rule = firstFailedRule(node, demand, among);
   if (rule !== null) node.refused(rule, demand);
   return rule === null;
 }

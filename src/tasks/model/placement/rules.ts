@@ -225,4 +225,6 @@ export const rules: readonly Rule[] = [
 ];
 
 /** The rules that can be evaluated for a node that has not registered yet. */
-export const rulesUnseen = rules.filter(({ name }) => name === 'node' || name === 'online');
+export const unregisteredNodeRules = rules.filter(
+  ({ name }) => name === 'node' || name === 'online',
+);

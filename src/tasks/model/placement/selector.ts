@@ -13,7 +13,7 @@ import type { LentGpu } from './resources.ts';
 /**
  * A parsed node selector. It has the syntax of the console's filter: `vram>8g os:debian -rack:2`.
  */
-export interface Where {
+export interface NodeSelector {
   /** Human-readable parse error, or null if the selector is valid. */
   readonly problem: string | null;
   /**
@@ -27,15 +27,15 @@ export interface Where {
 }
 
 /** The node properties that a selector can test. Both the scheduler and node lists provide them. */
-export type Place = Pick<
+export type SelectableNode = Pick<
   Candidate,
   'id' | 'name' | 'labels' | 'os' | 'platform' | 'architecture' | 'tags' | 'capacity'
 > & { readonly gpus: Pick<Candidate['gpus'], 'count'> };
 /** The GPU properties that a selector can test. */
-export type PlaceGpu = Pick<LentGpu, 'model' | 'memoryBytes'>;
+export type SelectableGpu = Pick<LentGpu, 'model' | 'memoryBytes'>;
 
 /** Node properties that are constant after startup, named like the console's columns. */
-const nodeFields: Fields<Place> = {
+const nodeFields: Fields<SelectableNode> = {
   os: ({ os }) => os,
   platform: ({ platform, architecture }) => `${platform} ${architecture}`,
   tags: ({ tags }) => [...tags].join(' '),
@@ -44,13 +44,13 @@ const nodeFields: Fields<Place> = {
   gpus: ({ gpus }) => gpus.count,
 };
 
-const gpuFields: Fields<PlaceGpu | null> = {
+const gpuFields: Fields<SelectableGpu | null> = {
   model: (gpu) => gpu?.model,
   // Round to the advertised size: a 24 GiB card reports 23.99 GiB.
   vram: (gpu) => gpu && Math.round(gpu.memoryBytes / 2 ** 30) * 2 ** 30,
 };
 
-const nameFields: Fields<Place> = {
+const nameFields: Fields<SelectableNode> = {
   name: ({ name }) => name,
   pc: ({ name }) => name,
   id: ({ id }) => id,
@@ -58,9 +58,11 @@ const nameFields: Fields<Place> = {
 };
 
 /** The selector fields other than labels, for use in messages. */
-export const whereWords = ['name', ...Object.keys(nodeFields), ...Object.keys(gpuFields)].join(
-  ', ',
-);
+export const selectorFieldNames = [
+  'name',
+  ...Object.keys(nodeFields),
+  ...Object.keys(gpuFields),
+].join(', ');
 
 /**
  * Returns the filter fields for a list of nodes or GPUs, so that a filter matches what `--on`
@@ -68,10 +70,10 @@ export const whereWords = ['name', ...Object.keys(nodeFields), ...Object.keys(gp
  * @param text The filter. Any unknown field in it is treated as a label.
  * @param extra Additional fields of the list. They hide labels with the same name.
  */
-export function whereFields<Row>(
+export function selectorFields<Row>(
   text: string,
-  placeOf: (row: Row) => Place,
-  gpuOf: (row: Row) => PlaceGpu | null,
+  placeOf: (row: Row) => SelectableNode,
+  gpuOf: (row: Row) => SelectableGpu | null,
   extra: Fields<Row>,
 ): Fields<Row> {
   const labels = parseTerms(text).flatMap(({ field }) =>
@@ -92,10 +94,10 @@ function fieldsOf<Row, Part>(fields: Fields<Part>, partOf: (row: Row) => Part): 
 }
 
 /** Cache of parsed selectors, because thousands of tasks often use the same one. */
-const parsed = new Map<string, Where>();
+const parsed = new Map<string, NodeSelector>();
 const parsedMax = 256;
 
-export function whereOf(text: string): Where {
+export function parseNodeSelector(text: string): NodeSelector {
   const cached = parsed.get(text);
   if (cached !== undefined) return cached;
   if (parsed.size >= parsedMax) parsed.clear();
@@ -126,7 +128,7 @@ interface Test {
   readonly isOfNames: boolean;
 }
 
-function parseWhere(text: string): Where {
+function parseWhere(text: string): NodeSelector {
   const tests: Test[] = [];
   const gpuTests: ((gpu: LentGpu | null) => boolean)[] = [];
   let problem: string | null = null;
@@ -168,7 +170,7 @@ function nameTest({ value, isNegated }: Term): (node: Candidate) => boolean {
 }
 
 /** Returns the fields for a term. A field that is not built in is looked up as a label. */
-function namesWith(field: string): Fields<Place> {
+function namesWith(field: string): Fields<SelectableNode> {
   if (Object.hasOwn(nameFields, field)) return nameFields;
   return { [field]: ({ labels = [] }) => labelOf(labels, field) };
 }

@@ -11,7 +11,7 @@ interface VolumeLocation {
  * because two databases on the same files would corrupt them. A volume is created on the node where
  * the first task that names it is placed.
  */
-export class VolumePlaces {
+export class VolumeLocations {
   readonly #locations = new Map<string, VolumeLocation>();
 
   put(name: string, nodeId: string): void {

@@ -4,7 +4,7 @@ import type { Readiness } from '../outcome.ts';
 import { type Demand, demandKey, demandOf } from '../placement/demand.ts';
 import type { TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
-import type { Fall } from './fleet-node.ts';
+import type { SuspectedCrash } from './fleet-node.ts';
 import type { ReadyTask } from './ready-queue.ts';
 
 /** Number of characters of spec JSON that occupy one queue slot. */
@@ -47,7 +47,7 @@ export class ActiveTask implements ReadyTask {
    * The nodes that became unresponsive right after this task started on them, in consecutive
    * attempts.
    */
-  falls: readonly Fall[] = [];
+  falls: readonly SuspectedCrash[] = [];
 
   /**
    * @param order See `ReadyTask`.

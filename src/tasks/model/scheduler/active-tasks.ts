@@ -11,20 +11,20 @@
 import { MusterError } from '../../../lib/errors.ts';
 import { Heap } from '../../../lib/heap.ts';
 import { limits } from '../../../lib/limits.ts';
-import { type AttemptOutcome, lastWords, type Readiness, withoutTails } from '../outcome.ts';
+import { type AttemptOutcome, describeExit, type Readiness, withoutTails } from '../outcome.ts';
 import type { TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
-import { isTerminal, mayBecome, type TaskState } from '../states.ts';
+import { canTransition, isTerminal, type TaskState } from '../states.ts';
 import type { Moment, Timing } from '../timing.ts';
 import { ActiveTask, slotLength, slotsOf } from './active-task.ts';
 import { type AttemptEnd, afterAttempt, backOffMsMax } from './after-attempt.ts';
 import { Dependents } from './dependencies.ts';
-import type { Fall } from './fleet-node.ts';
+import type { SuspectedCrash } from './fleet-node.ts';
 import type { Batch, Outbox } from './outbox.ts';
 import { type Decisions, ReadyQueue } from './ready-queue.ts';
 
 /** The capacity of the queue, in slots. */
-export interface QueueRoom {
+export interface QueueCapacity {
   readonly all: number;
   /** Limit per owner. */
   readonly own: number;
@@ -33,7 +33,7 @@ export interface QueueRoom {
 /**
  * Returns the queue capacity at which unfinished tasks use at most a quarter of the given memory.
  */
-export function roomIn(memoryBytes: number): QueueRoom {
+export function queueCapacityFor(memoryBytes: number): QueueCapacity {
   const share = Math.min(1, memoryBytes / 4 / slotLength / limits.activeTasksMax);
   const of = (places: number) => Math.floor(share * places);
   return { all: of(limits.activeTasksMax), own: of(limits.ownActiveTasksMax) };
@@ -223,7 +223,7 @@ export class ActiveTasks {
 
   assigned(at: Moment, task: ActiveTask, nodeId: string): void {
     const { record } = task;
-    task.endedBefore = record.reason ?? (record.outcome && lastWords(record.outcome));
+    task.endedBefore = record.reason ?? (record.outcome && describeExit(record.outcome));
     this.#transition(at.wallMs, task, 'assigned', null);
     record.attempt += 1;
     record.nodeId = nodeId;
@@ -234,7 +234,7 @@ export class ActiveTasks {
   }
 
   /** Records a node's report of what the task's start is waiting for, or of its progress. */
-  isAt({ nowMs }: Moment, task: ActiveTask, reason: string): void {
+  reportProgress({ nowMs }: Moment, task: ActiveTask, reason: string): void {
     const { state } = task.record;
     // Every report causes a write, so drop reports that arrive faster than a normal node sends
     // them.
@@ -351,7 +351,7 @@ export class ActiveTasks {
   /** Performs a transition. `sinceMs` is its wall-clock time. */
   #transition(sinceMs: number, task: ActiveTask, state: TaskState, reason: string | null): void {
     const { record } = task;
-    if (!mayBecome(record.state, state)) {
+    if (!canTransition(record.state, state)) {
       throw new Error(`task ${record.id} may not go from ${record.state} to ${state}`);
     }
     record.state = state;
@@ -409,7 +409,7 @@ class DelayedTasks {
  * Returns the names of the nodes that restarted or went offline. The others only lost their
  * connection, which alone can lose an attempt that has a short replacement timeout.
  */
-function crashedNodeNames(falls: readonly Fall[], { nowMs }: Moment): readonly string[] {
+function crashedNodeNames(falls: readonly SuspectedCrash[], { nowMs }: Moment): readonly string[] {
   if (falls.length === 0) return [];
   const died = falls.filter(({ node, boot }) => {
     return node.registration?.boot !== boot || node.liveness(nowMs).state === 'offline';
@@ -430,13 +430,13 @@ interface SlotUsage {
  * Allocates queue slots among the services, job arrays and schedules that start tasks in one tick.
  * Their tasks cannot be rejected like a submission, so the limits are enforced here.
  */
-export class PlacesLeft {
+export class QueueSlotBudget {
   readonly #tasks: SlotUsage;
-  readonly #capacity: QueueRoom;
+  readonly #capacity: QueueCapacity;
   #given = 0;
   readonly #givenTo = new Map<string, number>();
 
-  constructor(tasks: SlotUsage, room: QueueRoom) {
+  constructor(tasks: SlotUsage, room: QueueCapacity) {
     this.#tasks = tasks;
     this.#capacity = room;
   }
@@ -460,9 +460,9 @@ export class PlacesLeft {
 }
 
 /** Throws RESOURCE_EXHAUSTED if the queue has too few free slots for these tasks. */
-export function refuseTooMany(
+export function checkQueueCapacity(
   tasks: SlotUsage,
-  { all: max, own: ownMax }: QueueRoom,
+  { all: max, own: ownMax }: QueueCapacity,
   owner: string,
   specs: readonly TaskSpec[],
 ): void {

@@ -6,7 +6,7 @@ import { limits } from '../../../lib/limits.ts';
 import { newRecord } from '../../testing/cluster.ts';
 import type { TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
-import { mayBecome } from '../states.ts';
+import { canTransition } from '../states.ts';
 import { defaultTiming } from '../timing.ts';
 import { type AttemptEnd, afterAttempt } from './after-attempt.ts';
 
@@ -110,7 +110,7 @@ test('every outcome is a legal transition with bounded retries, losses and backo
       const cancelReason = isCancelled ? 'x' : null;
       const record = { ...newRecord('t', spec), retries, losses, cancelReason };
       const next = afterAttempt(record, end, 'why', defaultTiming);
-      assert.ok(mayBecome(isRunning ? 'running' : 'assigned', next.state));
+      assert.ok(canTransition(isRunning ? 'running' : 'assigned', next.state));
       assert.ok(next.retries <= Math.max(retries, maxRetries));
       assert.ok(next.losses <= limits.lostAttemptsMax);
       assert.ok(next.delayMs >= 0 && next.delayMs <= defaultTiming.retryDelayMaxMs);

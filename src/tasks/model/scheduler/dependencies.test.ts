@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { newRecord, TestCluster } from '../../testing/cluster.ts';
 import type { TaskSpec } from '../spec.ts';
-import { inOrder, linked } from './dependencies.ts';
+import { resolveDependencyNames, topologicalOrder } from './dependencies.ts';
 
 const task = (name: string, after?: TaskSpec['after']): TaskSpec => ({
   name,
@@ -13,19 +13,19 @@ const task = (name: string, after?: TaskSpec['after']): TaskSpec => ({
 
 test('dependency names within a submission resolve in any order', () => {
   const specs = [task('c', { a: 'ok', b: 'any', g7: 'ok' }), task('b', { a: 'failed' }), task('a')];
-  assert.deepEqual(inOrder(specs), [2, 1, 0]);
+  assert.deepEqual(topologicalOrder(specs), [2, 1, 0]);
   assert.deepEqual(
-    linked(specs, ['1', '2', '3']).map(({ after }) => after),
+    resolveDependencyNames(specs, ['1', '2', '3']).map(({ after }) => after),
     [{ 3: 'ok', 2: 'any', g7: 'ok' }, { 3: 'failed' }, undefined],
   );
 });
 
 test('cycles and ambiguous names are rejected', () => {
   const cycle = [task('a', { b: 'ok' }), task('b', { c: 'ok' }), task('c', { b: 'ok' }), task('d')];
-  assert.throws(() => inOrder(cycle), { details: 'b after c after b' });
-  assert.throws(() => inOrder([task('a', { a: 'ok' })]), { details: 'a after a' });
+  assert.throws(() => topologicalOrder(cycle), { details: 'b after c after b' });
+  assert.throws(() => topologicalOrder([task('a', { a: 'ok' })]), { details: 'a after a' });
   assert.throws(
-    () => inOrder([task('a'), task('a'), task('b', { a: 'ok' })]),
+    () => topologicalOrder([task('a'), task('a'), task('b', { a: 'ok' })]),
     /dependency name is ambiguous/,
   );
 });

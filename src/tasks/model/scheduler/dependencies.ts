@@ -2,12 +2,12 @@
  * Task dependencies (`after`): resolves names to ids, rejects cycles and releases waiting tasks.
  */
 import { MusterError } from '../../../lib/errors.ts';
-import type { AfterEnd, TaskSpec } from '../spec.ts';
+import type { DependencyCondition, TaskSpec } from '../spec.ts';
 import { isTerminal, type TaskState } from '../states.ts';
 import type { ActiveTask } from './active-task.ts';
 
 /** Whether a dependency's final state is the outcome that the dependent task requires. */
-function isSatisfied(required: AfterEnd, state: TaskState): boolean {
+function isSatisfied(required: DependencyCondition, state: TaskState): boolean {
   if (required === 'any') return true;
   return required === 'ok' ? state === 'completed' : state === 'failed' || state === 'timeout';
 }
@@ -62,9 +62,12 @@ export class Dependents {
  * ambiguous or the dependencies form a cycle.
  * @param ids The ids of the tasks, in the order of `specs`.
  */
-export function linked(specs: readonly TaskSpec[], ids: readonly string[]): readonly TaskSpec[] {
+export function resolveDependencyNames(
+  specs: readonly TaskSpec[],
+  ids: readonly string[],
+): readonly TaskSpec[] {
   if (specs.every(({ after }) => after === undefined)) return specs;
-  const order = inOrder(specs);
+  const order = topologicalOrder(specs);
   const indexes = new Map(order.flatMap((at) => (specs[at]?.name ? [[specs[at].name, at]] : [])));
   return specs.map((spec) => {
     if (spec.after === undefined) return spec;
@@ -76,8 +79,8 @@ export function linked(specs: readonly TaskSpec[], ids: readonly string[]): read
   });
 }
 
-/** Returns the indexes of the specs in topological order. Throws the same errors as `linked`. */
-export function inOrder(specs: readonly TaskSpec[]): readonly number[] {
+/** Returns the indexes of the specs in topological order. Throws the same errors as `resolveDependencyNames`. */
+export function topologicalOrder(specs: readonly TaskSpec[]): readonly number[] {
   const indexes = new Map<string, number[]>();
   for (const [at, { name }] of specs.entries()) {
     if (name !== undefined) indexes.set(name, [...(indexes.get(name) ?? []), at]);

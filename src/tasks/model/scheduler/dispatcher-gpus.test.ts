@@ -13,7 +13,7 @@ const heldBy = (cluster: TestCluster, taskId: string) =>
 
 function heartbeat(cluster: TestCluster, gpus: Gpu[]): void {
   const data = { system_metrics: {}, gpus, status: 'online', active_tasks: 0, last_activity: null };
-  cluster.say('a', { message_type: 'heartbeat', data: { ...data, status: 'online' } });
+  cluster.receiveFrom('a', { message_type: 'heartbeat', data: { ...data, status: 'online' } });
 }
 
 test('each task is assigned its own GPU, which is freed when the task ends', () => {

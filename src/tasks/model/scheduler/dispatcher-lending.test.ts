@@ -1,7 +1,7 @@
 /** Tests of how the dispatcher reacts to changes in lending. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { freelyLent, type LendingState } from '../../../cluster/lending/model/rules.ts';
+import { type LendingState, unrestrictedLending } from '../../../cluster/lending/model/rules.ts';
 import { TestCluster } from '../../testing/cluster.ts';
 
 function lend(cluster: TestCluster, nodeId: string, of: Partial<LendingState> = {}): void {
@@ -12,10 +12,10 @@ function lend(cluster: TestCluster, nodeId: string, of: Partial<LendingState> = 
     next_change_at: null,
     cpus: 4,
     memory_bytes: 2 ** 33,
-    rules: freelyLent,
+    rules: unrestrictedLending,
     ...of,
   };
-  cluster.say(nodeId, { message_type: 'lending', data });
+  cluster.receiveFrom(nodeId, { message_type: 'lending', data });
 }
 
 const atNight = { reasons: ['its owner lends it 19:00-07:00, next at 19:00'] };
@@ -24,7 +24,7 @@ test('a task waits while lending is closed and starts when it opens', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   lend(cluster, 'a', atNight);
-  assert.equal(cluster.dispatcher.refusal({ command: ['true'] }), null);
+  assert.equal(cluster.dispatcher.explainUnsatisfiable({ command: ['true'] }), null);
   const id = cluster.add();
   assert.equal(cluster.state(id), 'queued');
   const [verdict] = cluster.dispatcher.explain(cluster.at.wallMs, { command: ['true'] }).nodes;
@@ -66,13 +66,13 @@ test('lent capacity can grow and shrink without affecting running tasks', () => 
 test('one event with a cause is emitted when lending opens or closes', () => {
   const cluster = new TestCluster();
   cluster.join('a');
-  cluster.dispatcher.takeNews();
+  cluster.dispatcher.takeNodeChanges();
   lend(cluster, 'a', atNight);
   lend(cluster, 'a', { reasons: [...atNight.reasons, 'it is hot'] });
   lend(cluster, 'a');
   lend(cluster, 'a', { cpus: 1 });
   assert.deepEqual(
-    cluster.dispatcher.takeNews().map(({ to, cause }) => [to, cause]),
+    cluster.dispatcher.takeNodeChanges().map(({ to, cause }) => [to, cause]),
     [
       ['withheld', atNight.reasons[0]],
       ['lent', 'the lending rules allow tasks'],
@@ -85,7 +85,7 @@ test('a paused task shows the pause in its reason', () => {
   cluster.join('a');
   const id = cluster.add();
   cluster.start(id);
-  const rules = { ...freelyLent, when_closed: 'pause' } as const;
+  const rules = { ...unrestrictedLending, when_closed: 'pause' } as const;
   lend(cluster, 'a', { reasons: ['somebody uses it'], rules });
   assert.equal(cluster.task(id).reason, 'paused: somebody uses it');
   lend(cluster, 'a', { rules });

@@ -261,11 +261,11 @@ test('a node with a long heartbeat interval is assigned a longer lease', () => {
 
 test('each node state change emits one event with its cause', () => {
   const { cluster } = running();
-  cluster.dispatcher.takeNews();
+  cluster.dispatcher.takeNodeChanges();
   cluster.disconnect('a');
   cluster.disconnect('a');
   cluster.advanceWith(['b'], 30_000);
-  const events = cluster.dispatcher.takeNews().map(({ name, from, to, cause }) => {
+  const events = cluster.dispatcher.takeNodeChanges().map(({ name, from, to, cause }) => {
     return `${name}: ${from} to ${to}: ${cause}`;
   });
   assert.deepEqual(events, [

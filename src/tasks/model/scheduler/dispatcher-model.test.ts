@@ -9,7 +9,7 @@ import { addResources, noResources } from '../placement/candidate.ts';
 import { demandOf } from '../placement/demand.ts';
 import type { TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
-import { isTerminal, mayBecome, taskTransitions } from '../states.ts';
+import { canTransition, isTerminal, taskTransitions } from '../states.ts';
 
 /** One event. Tasks and nodes are selected by a number, modulo their count. */
 type Step =
@@ -156,20 +156,20 @@ class Walk {
     const attempt = Math.max(1, task.attempt - (step.kind === 'end' ? step.attemptsBack : 0));
     const ref = { task_id, attempt };
     if (step.kind === 'accept')
-      cluster.say(nodeId, { message_type: 'task_accepted', data: ref }, session);
+      cluster.receiveFrom(nodeId, { message_type: 'task_accepted', data: ref }, session);
     if (step.kind === 'start') {
       const data = { ...ref, started_at: 1 };
-      cluster.say(nodeId, { message_type: 'task_progress', data }, session);
+      cluster.receiveFrom(nodeId, { message_type: 'task_progress', data }, session);
     }
     if (step.kind === 'reject') {
       const data = { ...ref, reason: 'no' };
-      cluster.say(nodeId, { message_type: 'task_rejected', data }, session);
+      cluster.receiveFrom(nodeId, { message_type: 'task_rejected', data }, session);
     }
     if (step.kind !== 'end') return;
     const status = ends[step.how % ends.length] ?? 'failed';
     const result = status === 'completed' ? success : failure;
     const data = { ...ref, status, execution_time: 0, result };
-    cluster.say(nodeId, { message_type: 'task_result', data }, session);
+    cluster.receiveFrom(nodeId, { message_type: 'task_result', data }, session);
   }
 
   #node(step: Extract<Step, { node: number }>, nodeId: string): void {
@@ -184,7 +184,7 @@ class Walk {
       case 'stopping': {
         const status = step.kind === 'stopping' ? 'stopping' : 'online';
         const data = { system_metrics: {}, status, active_tasks: 0, last_activity: null } as const;
-        return cluster.say(nodeId, { message_type: 'heartbeat', data }, session ?? 0);
+        return cluster.receiveFrom(nodeId, { message_type: 'heartbeat', data }, session ?? 0);
       }
       case 'drain':
         return cluster.drain(nodeId, step.enabled);
@@ -263,7 +263,7 @@ function reachable(from: TaskRecord['state']): ReadonlySet<string> {
   // The cast is safe because the table's keys are exactly the task states.
   const states = Object.keys(taskTransitions) as TaskRecord['state'][];
   const seen = new Set([from]);
-  for (const state of seen) for (const to of states) if (mayBecome(state, to)) seen.add(to);
+  for (const state of seen) for (const to of states) if (canTransition(state, to)) seen.add(to);
   return seen;
 }
 

@@ -4,11 +4,11 @@
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { freelyLent } from '../../../cluster/lending/model/rules.ts';
+import { unrestrictedLending } from '../../../cluster/lending/model/rules.ts';
 import { makeTaskId } from '../../../lib/ids.ts';
 import { limits } from '../../../lib/limits.ts';
 import { newRecord, registration, TestCluster, testGpu } from '../../testing/cluster.ts';
-import { VolumePlaces } from '../placement/volume-locations.ts';
+import { VolumeLocations } from '../placement/volume-locations.ts';
 import type { TaskGroup } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
 import { defaultTiming } from '../timing.ts';
@@ -88,7 +88,7 @@ test('a task waits while other programs use the memory that it needs', () => {
       return { task_id, attempt: 1, memory_bytes: usedMib * mib };
     });
     const system_metrics = { memory_available_bytes: freeMib * mib };
-    cluster.say('a', { message_type: 'metrics', data: { system_metrics, attempts } });
+    cluster.receiveFrom('a', { message_type: 'metrics', data: { system_metrics, attempts } });
   };
   const add = (memoryMib: number) => cluster.add({ resources: { memory_bytes: memoryMib * mib } });
   measured(500);
@@ -109,7 +109,7 @@ test('the memory of an ended task is free before the next measurement', () => {
   const id = cluster.add({ resources: { memory_bytes: 800 * mib } });
   const attempts = [{ task_id: id, attempt: 1, memory_bytes: 800 * mib }];
   const system_metrics = { memory_available_bytes: 100 * mib };
-  cluster.say('a', { message_type: 'metrics', data: { system_metrics, attempts } });
+  cluster.receiveFrom('a', { message_type: 'metrics', data: { system_metrics, attempts } });
   const next = cluster.add({ resources: { memory_bytes: 800 * mib } });
   assert.equal(cluster.state(next), 'queued');
   cluster.end(id);
@@ -131,7 +131,8 @@ test('a node with a full disk gets no tasks until space is freed', () => {
 test('a task that no node could ever run is rejected with the reasons', () => {
   const cluster = new TestCluster();
   cluster.join('a');
-  const refuse = (spec: object) => cluster.dispatcher.refusal({ command: ['x'], ...spec });
+  const refuse = (spec: object) =>
+    cluster.dispatcher.explainUnsatisfiable({ command: ['x'], ...spec });
   assert.equal(refuse({}), null);
   assert.equal(refuse({ resources: { cpus: 4 } }), null);
   assert.match(refuse({ resources: { cpus: 5 } })?.summary ?? '', /^name-a: needs 5 CPUs, /);
@@ -142,12 +143,18 @@ test('no task is rejected while an unregistered node might fit it', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   cluster.handle({ type: 'member', member: { id: 'b', name: 'b', draining: false } });
-  assert.equal(cluster.dispatcher.refusal({ command: ['x'], resources: { cpus: 99 } }), null);
+  assert.equal(
+    cluster.dispatcher.explainUnsatisfiable({ command: ['x'], resources: { cpus: 99 } }),
+    null,
+  );
 });
 
 test('a task is rejected with a reason if the cluster has no worker', () => {
   const { dispatcher } = new TestCluster();
-  assert.equal(dispatcher.refusal({ command: ['x'] })?.summary, 'the cluster has no worker yet');
+  assert.equal(
+    dispatcher.explainUnsatisfiable({ command: ['x'] })?.summary,
+    'the cluster has no worker yet',
+  );
 });
 
 test('a waiting task is explained node by node', () => {
@@ -321,9 +328,9 @@ test('fair shares use the current lent capacity and GPU count', () => {
   lent.join('a', { cpus: 4, memoryBytes: 8 * gib });
   submitOf(lent, 'ann', { resources: { cpus: 1, memory_bytes: 3 * gib } });
   submitOf(lent, 'bob', { resources: { cpus: 2 } });
-  const open = { is_open: true, reasons: [], next_change_at: null, rules: freelyLent };
+  const open = { is_open: true, reasons: [], next_change_at: null, rules: unrestrictedLending };
   const data = { ...open, cpus: 4, memory_bytes: 4 * gib };
-  lent.say('a', { message_type: 'lending', data });
+  lent.receiveFrom('a', { message_type: 'lending', data });
   assert.deepEqual(firstOfTwo(lent), ['bob'], 'ann holds most of the lent memory');
 
   const found = new TestCluster();
@@ -331,7 +338,7 @@ test('fair shares use the current lent capacity and GPU count', () => {
   submitOf(found, 'ann', { resources: { cpus: 2 } });
   submitOf(found, 'bob', { resources: { cpus: 1, gpus: 1 } });
   const gpus = [0, 1, 2, 3].map((id) => testGpu(id));
-  found.say('a', { message_type: 'metrics', data: { system_metrics: {}, gpus } });
+  found.receiveFrom('a', { message_type: 'metrics', data: { system_metrics: {}, gpus } });
   assert.deepEqual(firstOfTwo(found), ['bob'], 'bob holds only one of four GPUs');
 });
 
@@ -411,7 +418,7 @@ test('a task blocked by its account limit starts when the account drops below it
 
 test('a task is placed elsewhere when its volume is deleted, without any node changing', () => {
   const cluster = new TestCluster();
-  const volumes = new VolumePlaces();
+  const volumes = new VolumeLocations();
   cluster.dispatcher = new Dispatcher(defaultTiming, volumes);
   for (const nodeId of ['a', 'b']) {
     cluster.handle({ type: 'member', member: { id: nodeId, name: nodeId, draining: false } });
@@ -434,7 +441,7 @@ test('the wait summary estimates how long the resources will be held, if possibl
   const why = () => cluster.dispatcher.explain(cluster.at.wallMs, { command: ['x'] }).summary;
   const reportProgress = (id: string, text: string) => {
     const data = { task_id: id, attempt: 1, message: text };
-    cluster.say('a', { message_type: 'task_progress', data });
+    cluster.receiveFrom('a', { message_type: 'task_progress', data });
   };
   const long = cluster.add({ timeout_ms: 3_600_000 });
   const other = cluster.add();

@@ -93,7 +93,7 @@ test('messages and disconnects from an older session are ignored', () => {
   const { cluster, id } = running();
   cluster.register('a', { attempts: [{ task_id: id, attempt: 1, state: 'running' }] });
   const data = { task_id: id, attempt: 1, status: 'failed', execution_time: 1 } as const;
-  cluster.say('a', { message_type: 'task_result', data: { ...data, result: success } }, 1);
+  cluster.receiveFrom('a', { message_type: 'task_result', data: { ...data, result: success } }, 1);
   cluster.handle({ type: 'disconnect', nodeId: 'a', session: 1 });
   assert.equal(cluster.state(id), 'running');
   assert.equal(cluster.dispatcher.node('a')?.session, 2);
@@ -137,7 +137,7 @@ test('a report about a stale attempt triggers a stale cancel', () => {
   const { cluster, id } = running();
   cluster.register('a');
   cluster.sent();
-  cluster.say('a', { message_type: 'task_accepted', data: { task_id: id, attempt: 1 } });
+  cluster.receiveFrom('a', { message_type: 'task_accepted', data: { task_id: id, attempt: 1 } });
   assert.deepEqual(cluster.sent(), [`a: stale SIGKILL ${id}/1`]);
 });
 
@@ -145,11 +145,11 @@ test('progress without a start, and messages that workers do not send, change no
   const cluster = new TestCluster();
   cluster.join('a');
   const id = cluster.add();
-  cluster.say('a', {
+  cluster.receiveFrom('a', {
     message_type: 'task_progress',
     data: { task_id: id, attempt: 1, percent: 5 },
   });
-  cluster.say('a', {
+  cluster.receiveFrom('a', {
     message_type: 'task_cancel',
     data: { task_id: id, attempt: 1, signal: 'SIGTERM' },
   });

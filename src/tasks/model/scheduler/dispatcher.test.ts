@@ -129,11 +129,11 @@ test('a result for an older attempt or from another node is ignored', () => {
   cluster.advance(1000);
   assert.equal(cluster.task(id).attempt, 2);
   const data = { task_id: id, status: 'completed', execution_time: 1, result: success } as const;
-  cluster.say('a', { message_type: 'task_result', data: { ...data, attempt: 1 } });
+  cluster.receiveFrom('a', { message_type: 'task_result', data: { ...data, attempt: 1 } });
   const other = cluster.task(id).nodeId === 'a' ? 'b' : 'a';
-  cluster.say(other, { message_type: 'task_result', data: { ...data, attempt: 2 } });
+  cluster.receiveFrom(other, { message_type: 'task_result', data: { ...data, attempt: 2 } });
   assert.equal(cluster.state(id), 'assigned');
-  cluster.say(other, {
+  cluster.receiveFrom(other, {
     message_type: 'task_progress',
     data: { task_id: id, attempt: 2, started_at: 1 },
   });
@@ -192,10 +192,10 @@ test('an assignment that the node could not parse counts as rejected', () => {
     code: 'BAD_MESSAGE',
     message: 'unreadable',
   };
-  cluster.say('a', { message_type: 'error', data: { ...data, original_message_id: 'x' } });
-  cluster.say('a', { message_type: 'error', data: { code: 'X', message: '' } });
+  cluster.receiveFrom('a', { message_type: 'error', data: { ...data, original_message_id: 'x' } });
+  cluster.receiveFrom('a', { message_type: 'error', data: { code: 'X', message: '' } });
   assert.equal(cluster.state(id), 'assigned');
-  cluster.say('a', { message_type: 'error', data });
+  cluster.receiveFrom('a', { message_type: 'error', data });
   assert.equal(cluster.state(id), 'pending');
   assert.equal(cluster.attempts[0]?.state, 'rejected');
 });

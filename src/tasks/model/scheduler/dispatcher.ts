@@ -18,7 +18,7 @@ import type { AttemptOutcome } from '../outcome.ts';
 import { type Demand, demandOf } from '../placement/demand.ts';
 import type { Explanation } from '../placement/explanation.ts';
 import { couldEverFit, explain, nodesFor, place } from '../placement/place.ts';
-import { VolumePlaces } from '../placement/volume-locations.ts';
+import { VolumeLocations } from '../placement/volume-locations.ts';
 import type { TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
 import type { TaskState } from '../states.ts';
@@ -111,7 +111,7 @@ export class Dispatcher {
   /** @param accountOf By default, each owner is its own account. */
   constructor(
     timing: Timing = defaultTiming,
-    volumes = new VolumePlaces(),
+    volumes = new VolumeLocations(),
     accountOf: AccountOf = (owner) => owner,
   ) {
     this.#timing = timing;
@@ -193,7 +193,7 @@ export class Dispatcher {
    * Explains why no node could ever run the spec. Returns null if one could, or if a node that has
    * not registered yet might.
    */
-  refusal(spec: TaskSpec): Explanation | null {
+  explainUnsatisfiable(spec: TaskSpec): Explanation | null {
     const demand = demandOf(spec);
     if (couldEverFit(this.#fleet.values(), demand)) return null;
     const nodes = [...this.#fleet.values()];
@@ -268,7 +268,7 @@ export class Dispatcher {
         return this.#disconnect(at, input.nodeId, input.session);
       case 'gossip':
         return this.#applyEvidence(at, (node) =>
-          node.gossipSays(input.verdicts.get(node.id) ?? 'unknown'),
+          node.setGossipVerdict(input.verdicts.get(node.id) ?? 'unknown'),
         );
       case 'beacons':
         return this.#applyEvidence(at, (node) => {
@@ -279,15 +279,15 @@ export class Dispatcher {
         this.#isPlacementDue = true;
         return;
       case 'stalled':
-        return this.#fleet.forgive(input.ms);
+        return this.#fleet.extendDeadlines(input.ms);
       case 'tick':
         return this.#tick(at);
     }
   }
 
   /** Returns the node state changes since the last call. */
-  takeNews(): readonly NodeChange[] {
-    return this.#fleet.takeNews();
+  takeNodeChanges(): readonly NodeChange[] {
+    return this.#fleet.takeNodeChanges();
   }
 
   /** Returns the monotonic time at which the next `tick` is due, or null if no timer is pending. */
@@ -320,7 +320,7 @@ export class Dispatcher {
         openings.recordAttempt();
       },
       shareOf: (account) => this.#shares.of(account),
-      isWorthAsking: (waiting) =>
+      shouldRetry: (waiting) =>
         (this.#reservation.isVacant && waiting.againMs <= at.nowMs) || openings.mayTake(waiting),
     });
     openings.clear();
@@ -428,7 +428,7 @@ export class Dispatcher {
     const isSameBoot = data.boot !== undefined && node.registration?.boot === data.boot;
     node.register(data, this.#timing);
     if (data.lending) this.#fleet.lend(at, node, data.lending);
-    this.#fleet.heard(at, node);
+    this.#fleet.markSeen(at, node);
     const reported = new Map(data.attempts.map((attempt) => [attempt.task_id, attempt]));
     for (const taskId of [...node.tasks.keys()]) {
       const task = this.#tasks.get(taskId);
@@ -475,7 +475,7 @@ export class Dispatcher {
       case 'heartbeat':
         if (node.measured(message.data)) this.#isPlacementDue = true;
         if (message.data.status === 'stopping') node.stopping = true;
-        this.#fleet.heard(at, node);
+        this.#fleet.markSeen(at, node);
         return this.#renewLease(node, message.message_id);
       case 'metrics':
         if (node.measured(message.data)) this.#isPlacementDue = true;
@@ -528,7 +528,7 @@ export class Dispatcher {
     const { started_at: startedAt, readiness, message: progressText } = message.data;
     if (startedAt !== undefined) this.#started(at, task);
     if (readiness !== undefined) this.#tasks.observed(task, readiness);
-    if (progressText !== undefined) this.#tasks.isAt(at, task, progressText);
+    if (progressText !== undefined) this.#tasks.reportProgress(at, task, progressText);
   }
 
   #started(at: Moment, task: ActiveTask): void {
@@ -568,7 +568,7 @@ export class Dispatcher {
   ): void {
     const ran = this.#fleet.get(task.record.nodeId ?? '');
     if (ran) this.#free(ran, task);
-    const fall = state === 'lost' ? ran?.fallWith(task.id) : null;
+    const fall = state === 'lost' ? ran?.suspectedCrashBy(task.id) : null;
     task.falls = fall ? [...task.falls, fall] : [];
     this.#tasks.endAttempt(at, task, state, reason, outcome);
     this.#isPlacementDue = true;

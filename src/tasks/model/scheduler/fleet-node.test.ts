@@ -16,7 +16,7 @@ function node(): FleetNode {
 function connected(): FleetNode {
   const fresh = node();
   fresh.session = 1;
-  fresh.heard(1000, 5000);
+  fresh.markSeen(1000, 5000);
   return fresh;
 }
 

@@ -23,7 +23,7 @@ import { NodeGpus } from '../placement/node-gpus.ts';
 import type { RankedNode } from '../placement/rankings.ts';
 import type { Resources } from '../placement/resources.ts';
 import { freeMemory } from '../placement/rules.ts';
-import { VolumePlaces } from '../placement/volume-locations.ts';
+import { VolumeLocations } from '../placement/volume-locations.ts';
 import type { Timing } from '../timing.ts';
 
 /** The controller's current view of a node: its record, what it has reported and what it runs. */
@@ -91,7 +91,7 @@ export interface NodeProfile {
 const crashWindowMs = 10_000;
 
 /** Records that a node stopped responding right after a task started on it. */
-export interface Fall {
+export interface SuspectedCrash {
   readonly node: FleetNode;
   /** The boot id of the node's daemon when the task started. */
   readonly boot: string | undefined;
@@ -177,7 +177,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
   readonly groups = new Map<string, number>();
   /** Caches used on this node since the controller started, least recently used first. */
   readonly caches = new Set<string>();
-  readonly volumes: VolumePlaces;
+  readonly volumes: VolumeLocations;
   /** The task that started here last, its start time, and the start time of the task before it. */
   #lastStart = { taskId: '', atMs: Number.NEGATIVE_INFINITY, beforeMs: Number.NEGATIVE_INFINITY };
   /** The daemon's boot id at that start. */
@@ -207,7 +207,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
     nowMs: number,
     timing: Timing,
     isNew: boolean,
-    volumes = new VolumePlaces(),
+    volumes = new VolumeLocations(),
   ) {
     this.volumes = volumes;
     this.id = member.id;
@@ -358,7 +358,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
     return mayFitNow;
   }
 
-  heard(nowMs: number, wallMs: number): void {
+  markSeen(nowMs: number, wallMs: number): void {
     this.lastHeardMs = nowMs;
     this.lastHeardWallMs = wallMs;
     this.leaseUntilMs = nowMs + this.leaseMs;
@@ -367,7 +367,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
   /**
    * Extends the deadlines after a controller stall, so that the stall does not count as silence.
    */
-  forgive(ms: number): void {
+  extendDeadlines(ms: number): void {
     this.lastHeardMs += ms;
     this.leaseUntilMs += ms;
     this.disconnectedMs += ms;
@@ -383,7 +383,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
   /**
    * Sets the gossip verdict. `unknown` does not replace `left`, because gossip forgets after a day.
    */
-  gossipSays(verdict: GossipVerdict): void {
+  setGossipVerdict(verdict: GossipVerdict): void {
     if (this.gossip !== 'left' || verdict !== 'unknown') this.gossip = verdict;
   }
 
@@ -409,7 +409,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
    * Returns the incident if the node stopped responding right after this task started, and no other
    * task started recently enough to be the cause. Otherwise returns null.
    */
-  fallWith(taskId: string): Fall | null {
+  suspectedCrashBy(taskId: string): SuspectedCrash | null {
     if (this.stopping || this.removed || this.#lastStart.taskId !== taskId) return null;
     const { atMs, beforeMs } = this.#lastStart;
     // The node may already have restarted.

@@ -3,14 +3,14 @@ import type { LendingState } from '../../../cluster/lending/model/rules.ts';
 import type { NodeChange } from '../../../cluster/nodes/model/liveness.ts';
 import type { Demand } from '../placement/demand.ts';
 import { admits, type RankedNode, Rankings } from '../placement/rankings.ts';
-import type { VolumePlaces } from '../placement/volume-locations.ts';
+import type { VolumeLocations } from '../placement/volume-locations.ts';
 import type { Moment, Timing } from '../timing.ts';
 import { FleetNode, type Member } from './fleet-node.ts';
 
 /** Holds all nodes, tracks their liveness and computes when the next sweep is due. */
 export class Fleet {
   readonly #timing: Timing;
-  readonly #volumes: VolumePlaces;
+  readonly #volumes: VolumeLocations;
   readonly #cameOnline: () => void;
   readonly #nodes = new Map<string, FleetNode>();
   readonly #rankings = new Rankings<FleetNode>();
@@ -21,7 +21,7 @@ export class Fleet {
   #isResized = false;
 
   /** @param cameOnline Called when a node may accept work that it did not accept before. */
-  constructor(timing: Timing, volumes: VolumePlaces, cameOnline: () => void) {
+  constructor(timing: Timing, volumes: VolumeLocations, cameOnline: () => void) {
     this.#volumes = volumes;
     this.#timing = timing;
     this.#cameOnline = cameOnline;
@@ -87,14 +87,14 @@ export class Fleet {
     this.#nextSweepMs = Number.POSITIVE_INFINITY;
   }
 
-  heard(at: Moment, node: FleetNode): void {
-    node.heard(at.nowMs, at.wallMs);
+  markSeen(at: Moment, node: FleetNode): void {
+    node.markSeen(at.nowMs, at.wallMs);
     this.observe(at, node);
   }
 
   /** Extends every node's deadlines after a controller stall. */
-  forgive(ms: number): void {
-    for (const node of this.#nodes.values()) node.forgive(ms);
+  extendDeadlines(ms: number): void {
+    for (const node of this.#nodes.values()) node.extendDeadlines(ms);
   }
 
   /** Re-evaluates a node's liveness, and records an event if its state has changed. */
@@ -139,7 +139,7 @@ export class Fleet {
   }
 
   /** Returns the node state changes since the last call. */
-  takeNews(): readonly NodeChange[] {
+  takeNodeChanges(): readonly NodeChange[] {
     const events = this.#events;
     this.#events = [];
     return events;
@@ -154,7 +154,7 @@ const exactCheckMax = 8;
 /**
  * The demand of a task that found no node. CPUs and memory are copied out as a fast first check.
  */
-export interface Wish {
+export interface UnplacedDemand {
   readonly milliCpus: number;
   readonly memoryBytes: number;
   readonly demand: Demand;
@@ -205,7 +205,7 @@ class Openings {
   }
 
   /** Returns false if none of the nodes can admit the demand. True means that one might. */
-  mayTake({ milliCpus, memoryBytes, demand }: Wish): boolean {
+  mayTake({ milliCpus, memoryBytes, demand }: UnplacedDemand): boolean {
     if (milliCpus > this.#milliCpus || memoryBytes > this.#memoryBytes) return false;
     if (this.#nodes.size > exactCheckMax) return true;
     for (const node of this.#nodes) if (admits(node, demand)) return true;

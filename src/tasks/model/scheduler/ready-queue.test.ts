@@ -24,7 +24,7 @@ const acceptAll: Decisions<Waiting, object> = {
     task.isReady = false;
   },
   shareOf: () => 0,
-  isWorthAsking: () => true,
+  shouldRetry: () => true,
 };
 
 /**
@@ -197,13 +197,13 @@ test('an unplaced task is retried only if it may fit or its retry time is 0', ()
   const queue = new ReadyQueue<Waiting>();
   const tasks = [waiting('0', 1), waiting('1', 2), waiting('2', 3), waiting('3', 3)];
   for (const task of tasks) queue.push(task);
-  const runPass = (isWorthAsking: Decisions<Waiting, object>['isWorthAsking'], againMs = 5) => {
+  const runPass = (isWorthAsking: Decisions<Waiting, object>['shouldRetry'], againMs = 5) => {
     const tried: string[] = [];
     const choose = ({ id }: Waiting) => {
       tried.push(id);
       return againMs;
     };
-    queue.assignAll({ ...acceptAll, choose, isWorthAsking });
+    queue.assignAll({ ...acceptAll, choose, shouldRetry: isWorthAsking });
     return tried.join('');
   };
   assert.equal(

@@ -1,7 +1,7 @@
 /** The queue of tasks that are waiting for a node, ordered by priority, fair share and age. */
 import { Heap } from '../../../lib/heap.ts';
 import type { Demand } from '../placement/demand.ts';
-import type { Wish } from './fleet.ts';
+import type { UnplacedDemand } from './fleet.ts';
 
 /** The properties of a task that the queue uses. */
 export interface ReadyTask {
@@ -37,7 +37,7 @@ interface Entry<Task> extends Waiting {
 }
 
 /** A task for which the last placement attempt found no node. */
-export interface Waiting extends Wish {
+export interface Waiting extends UnplacedDemand {
   /** The retry time that `choose` returned. 0 means retry in every pass. */
   readonly againMs: number;
 }
@@ -46,7 +46,7 @@ export interface Waiting extends Wish {
 export interface Decisions<Task, Node extends object> {
   /**
    * Returns a node for the task, or else the time before which a retry is needed only if capacity
-   * is freed (see `isWorthAsking`).
+   * is freed (see `shouldRetry`).
    * @param demand The task's demand. The same object is passed for all tasks in a bucket.
    */
   choose(task: Task, demand: Demand): Node | number;
@@ -54,7 +54,7 @@ export interface Decisions<Task, Node extends object> {
   /** Returns an account's current weighted share. It must not decrease during a pass. */
   shareOf(account: string): number;
   /** Whether to retry placement. Must be cheap, because it is called for every waiting bucket. */
-  isWorthAsking(waiting: Waiting): boolean;
+  shouldRetry(waiting: Waiting): boolean;
 }
 
 /** An account, with the next task to try for it. */
@@ -163,7 +163,7 @@ class AccountBuckets<Task extends ReadyTask> {
   }
 
   /** Starts a pass and returns its first entry. */
-  first(by: Pick<Decisions<Task, object>, 'isWorthAsking'>): Entry<Task> | undefined {
+  first(by: Pick<Decisions<Task, object>, 'shouldRetry'>): Entry<Task> | undefined {
     // Entries remain unvisited only if an exception aborted the previous pass.
     const left = this.#sorted.slice(this.#passed);
     this.#sorted = left.length === 0 ? this.#skipped : [...this.#skipped, ...left];
@@ -173,7 +173,7 @@ class AccountBuckets<Task extends ReadyTask> {
   }
 
   /** Returns the next entry to try in this pass. */
-  next(by: Pick<Decisions<Task, object>, 'isWorthAsking'>): Entry<Task> | undefined {
+  next(by: Pick<Decisions<Task, object>, 'shouldRetry'>): Entry<Task> | undefined {
     for (;;) {
       const sorted = this.#sorted[this.#passed];
       const other = this.#new.peek();
@@ -184,7 +184,7 @@ class AccountBuckets<Task extends ReadyTask> {
           other === undefined || (sorted !== undefined && isOlder(sorted.task, other.task));
         const entry = isSortedFirst ? sorted : other;
         if (entry === undefined) return undefined;
-        if (entry.againMs > 0 && !by.isWorthAsking(entry)) this.passOver(entry, entry.againMs);
+        if (entry.againMs > 0 && !by.shouldRetry(entry)) this.passOver(entry, entry.againMs);
         else if (entry.task.isReady) return entry;
         else this.#renew(entry);
       }

@@ -3,7 +3,7 @@ import { formatDuration } from '../../../lib/duration.ts';
 import { formatSize } from '../../../lib/size.ts';
 import type { Demand } from '../placement/demand.ts';
 import type { Explanation, RuleVerdict } from '../placement/explanation.ts';
-import { ableVerdicts, blockerOf, blockersText, explain, listed } from '../placement/place.ts';
+import { blockerOf, blockersText, explain, feasibleVerdicts, listed } from '../placement/place.ts';
 import { progressOf } from '../states.ts';
 import type { ActiveTask } from './active-task.ts';
 import type { AccountLimits } from './fair-share.ts';
@@ -40,7 +40,7 @@ export function whyWaiting(context: WaitContext, demand: Demand, taskId?: string
   }
   // The summary from `explain` already names the node that has the volumes.
   if (demand.volumes.length > 0) return { summary: found.summary, nodes: verdicts };
-  const able = ableVerdicts(verdicts);
+  const able = feasibleVerdicts(verdicts);
   const blocked = Map.groupBy(able, (verdict) => blockerOf(verdict)?.rule ?? '');
   const nodeOf = new Map(verdicts.map((verdict, index) => [verdict, nodes[index]]));
   const clauses = [...blocked].map(([rule, group]) => {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { execFile, spawnSync } from 'node:child_process';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import { musterProgram } from '../../../../tests/support/muster-program.ts';
+import { musterCommand } from '../../../../tests/support/muster-program.ts';
 import { progressLine } from '../../../cli/progress.ts';
 import { cliEnvironment } from '../../../cli/testing/run-cli.ts';
 import { sendData, sendEvent, startTestNode } from '../../../client/testing/fake-node.ts';
@@ -19,7 +19,7 @@ async function inTerminal(
   args: readonly string[],
   onOutput: (output: string) => void = () => {},
 ): Promise<string> {
-  const line = `stty cols ${columns}; ${shellWords([...musterProgram, ...args])}`;
+  const line = `stty cols ${columns}; ${shellWords([...musterCommand, ...args])}`;
   const env = { ...cliEnvironment({ home }), TERM: 'xterm', SHELL: '/bin/sh' };
   const run = promisify(execFile)('script', ['-qec', line, '/dev/null'], { env });
   run.child.stdin?.end();

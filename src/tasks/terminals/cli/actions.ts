@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Cli } from '../../../cli/cli.ts';
 import type { RemoteTerminal, TerminalTarget } from '../../../client/terminal-client.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
-import { showCut, signalExitCode } from '../../cli/notices.ts';
+import { disconnectReporter, signalExitCode } from '../../cli/notices.ts';
 import type { RunOptions } from '../../cli/spec.ts';
 
 /** Delay between attempts to reconnect to a terminal. */
@@ -43,12 +43,12 @@ export function requireTerminal({ detach, array, each, every }: RunOptions): voi
  * Stays attached to the task's terminal until the task ends, reconnecting as needed. Resolves with
  * false if the controller closes the session for being idle.
  */
-export async function sitAtTask(
+export async function stayAttachedToTask(
   cli: Cli,
   task: string,
   abortSignal: AbortSignal,
 ): Promise<boolean> {
-  const show = showCut(cli);
+  const show = disconnectReporter(cli);
   while (!abortSignal.aborted) {
     try {
       await runTerminal(cli, { task }, [], abortSignal);

@@ -94,9 +94,9 @@ const rpcMember = struct({
 });
 export type RpcMember = Infer<typeof rpcMember>;
 
-export const membersAnswer = struct({ members: list(rpcMember) });
-export const joinAnswer = struct({ num: int53 });
-export const keyAnswer = struct({
+export const membersResponse = struct({ members: list(rpcMember) });
+export const rpcJoinResponse = struct({ num: int53 });
+export const rpcKeyResponse = struct({
   messages: dictionary(text),
   keys: dictionary(int53),
   primaryKeys: dictionary(int53),
@@ -104,9 +104,9 @@ export const keyAnswer = struct({
   numNodes: int53,
   numResp: int53,
 });
-export const statsAnswer = dictionary(dictionary(text));
-export const coordinateAnswer = struct({ coord: coordinateRecord, ok: boolean });
-export const noCoordinateAnswer = struct({ coord: emptyStruct, ok: boolean });
+export const statsResponse = dictionary(dictionary(text));
+export const coordinateResponse = struct({ coord: coordinateRecord, ok: boolean });
+export const noCoordinateResponse = struct({ coord: emptyStruct, ok: boolean });
 
 /** Records sent by the `stream` and `monitor` commands. */
 export const memberEventRecord = struct({ event: text, members: list(rpcMember) });
@@ -123,7 +123,7 @@ export const queryRecord = struct(
 );
 export const logRecord = struct({ log: text });
 /** A record of a running query. `type` is `ack`, `response` or, finally, `done`. */
-export const queryAnswerRecord = struct({ type: text, from: text, payload: bytes });
+export const queryResponseRecord = struct({ type: text, from: text, payload: bytes });
 
 /** Limits of the agent RPC, and what happens when each is reached. */
 export const rpcLimits = {

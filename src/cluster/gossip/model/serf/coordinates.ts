@@ -145,7 +145,7 @@ export class Coordinates {
 const pingVersion = 1;
 
 /** Caches the coordinates received in ping acks, to estimate round-trip times between nodes. */
-export class DelaySpace {
+export class CoordinateCache {
   readonly #coordinates: Coordinates;
   readonly #others = new Map<string, Coordinate>();
   #payload: Uint8Array | undefined;
@@ -168,7 +168,7 @@ export class DelaySpace {
   }
 
   /** Records a ping's round-trip time and the coordinate in its ack payload. */
-  measured(node: string, roundTripMs: number, payload: Uint8Array): void {
+  recordPing(node: string, roundTripMs: number, payload: Uint8Array): void {
     const decoded = decode(coordinateRecord, payload, 1);
     if (payload[0] !== pingVersion || decoded.problem !== undefined) return;
     if (!this.#coordinates.update(node, decoded.value, roundTripMs)) return;

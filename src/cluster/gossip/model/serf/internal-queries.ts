@@ -26,7 +26,7 @@ export function encodeKeyRequest(key: Uint8Array): Uint8Array {
 }
 
 /** Applies a key query to the keyring, and returns the response payload. */
-export function answerKeyQuery(
+export function handleKeyQuery(
   operation: KeyOperation,
   payload: Uint8Array,
   ring: KeyRing | null,
@@ -89,7 +89,7 @@ export interface KeyResult {
 }
 
 /** Aggregates the responses to a key query. */
-export class KeyAnswers {
+export class KeyResponseCollector {
   readonly #nodes: number;
   #responses = 0;
   #errors = 0;
@@ -139,7 +139,7 @@ function toBase64(bytes: Uint8Array): string {
 }
 
 /** Encodes this node's record of the member whose name is in conflict, or nil if there is none. */
-export function encodeConflictAnswer(entry: MemberEntry | undefined): Uint8Array {
+export function encodeConflictResponse(entry: MemberEntry | undefined): Uint8Array {
   if (entry === undefined) return Uint8Array.of(serfTypes.conflictResponse, 0xc0);
   const { name, address, tags, status, versions } = entry.member;
   return encodeMessage(serfTypes.conflictResponse, memberRecord, {

@@ -35,7 +35,7 @@ export class LamportClock {
 }
 
 /** A ring buffer of the items seen at recent Lamport times, used to drop duplicates. */
-export class Recent<Item> {
+export class RecentBuffer<Item> {
   readonly #slots = new Map<number, { readonly lTime: number; readonly items: Item[] }>();
   readonly #isSame: (a: Item, b: Item) => boolean;
   /** Items with an earlier Lamport time are rejected. */

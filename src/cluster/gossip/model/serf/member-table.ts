@@ -64,7 +64,7 @@ export class MemberTable {
     return this.all().filter(({ member }) => member.status === status);
   }
 
-  joined(swim: SwimMember): void {
+  handleNodeJoin(swim: SwimMember): void {
     const known = this.#entries.get(swim.name);
     const intent = known === undefined ? this.#intents.get(swim.name) : undefined;
     const status = intent?.type === 'leave' ? 'leaving' : 'alive';
@@ -78,7 +78,7 @@ export class MemberTable {
     this.#deps.changed('join', entry);
   }
 
-  updated(swim: SwimMember): void {
+  handleNodeUpdate(swim: SwimMember): void {
     const entry = this.#entries.get(swim.name);
     if (entry === undefined) return;
     entry.member = toMember(swim, entry.member.status);
@@ -86,7 +86,7 @@ export class MemberTable {
     this.#deps.changed('update', entry);
   }
 
-  gone(swim: SwimMember): void {
+  handleNodeLeave(swim: SwimMember): void {
     const entry = this.#entries.get(swim.name);
     const status = entry?.member.status;
     if (entry === undefined || (status !== 'leaving' && status !== 'alive')) return;

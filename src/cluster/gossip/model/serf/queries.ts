@@ -11,7 +11,7 @@ import { serfLimits } from '../wire/limits.ts';
 import { texts } from '../wire/messages.ts';
 import { decode, encodeMessage } from '../wire/struct.ts';
 import { matchesExpression } from './expression.ts';
-import { type LamportClock, Recent } from './lamport-clock.ts';
+import { type LamportClock, RecentBuffer } from './lamport-clock.ts';
 import type { MemberTable } from './member-table.ts';
 import {
   type QueryMessage,
@@ -62,7 +62,7 @@ interface Deps {
 export class Queries {
   readonly #deps: Deps;
   readonly #open: OpenQueries;
-  readonly #recent = new Recent<number>((a, b) => a === b);
+  readonly #recent = new RecentBuffer<number>((a, b) => a === b);
 
   constructor(deps: Deps) {
     this.#deps = deps;
@@ -88,7 +88,7 @@ export class Queries {
    * @returns A function that closes the query early.
    * @throws PAYLOAD_TOO_LARGE, or RESOURCE_EXHAUSTED if too many queries are open.
    */
-  ask(request: QueryRequest, handlers: QueryHandlers): () => void {
+  sendQuery(request: QueryRequest, handlers: QueryHandlers): () => void {
     const { clock, random, queue } = this.#deps;
     const { queryBytesMax } = serfLimits;
     if (this.#open.size >= serfLimits.openQueriesMax) {

@@ -19,16 +19,16 @@ import { type JoinResult, Swim } from '../swim/swim.ts';
 import type { SwimDelegate, SwimInput } from '../swim/swim-types.ts';
 import { serfLimits, swimLimits } from '../wire/limits.ts';
 import { decode, encodeMessage, type WireType } from '../wire/struct.ts';
-import { type Coordinate, DelaySpace } from './coordinates.ts';
+import { type Coordinate, CoordinateCache } from './coordinates.ts';
 import {
-  answerKeyQuery,
   ConflictVotes,
-  encodeConflictAnswer,
+  encodeConflictResponse,
   encodeKeyRequest,
+  handleKeyQuery,
   internalPrefix,
   isKeyOperation,
-  KeyAnswers,
   type KeyOperation,
+  KeyResponseCollector,
   type KeyResult,
 } from './internal-queries.ts';
 import { LamportClock } from './lamport-clock.ts';
@@ -78,7 +78,7 @@ export class Serf {
   readonly #members: MemberTable;
   readonly #events: UserEvents;
   readonly #queries: Queries;
-  readonly #coordinates: DelaySpace;
+  readonly #coordinates: CoordinateCache;
   #tags: Tags;
   #state: SerfState = 'alive';
   #isSnapshotDue = false;
@@ -106,7 +106,7 @@ export class Serf {
     this.#swim = new Swim({ ...swimDeps, userBytesMax });
     this.#clock = this.#newClock();
     this.#queues = new GossipQueues(() => retransmitLimit(profile, this.#members.size));
-    this.#coordinates = new DelaySpace(random);
+    this.#coordinates = new CoordinateCache(random);
     this.#members = this.#newMemberTable();
     this.#events = this.#newUserEvents();
     this.#queries = this.#newQueries();
@@ -359,7 +359,7 @@ export class Serf {
    * @returns A function that closes the query early.
    */
   query(request: QueryRequest, handlers: QueryHandlers): () => void {
-    const close = this.#queries.ask(request, handlers);
+    const close = this.#queries.sendQuery(request, handlers);
     this.#swim.scheduleGossip();
     return close;
   }
@@ -371,7 +371,7 @@ export class Serf {
 
   /** Runs a keyring operation on all nodes. `key` is empty for `list-keys`. */
   changeKeys(operation: KeyOperation, key: Uint8Array, done: (result: KeyResult) => void): void {
-    const responses = new KeyAnswers(this.#swim.aliveCount);
+    const responses = new KeyResponseCollector(this.#swim.aliveCount);
     const close = this.query(
       { name: internalPrefix + operation, payload: encodeKeyRequest(key) },
       {
@@ -398,11 +398,11 @@ export class Serf {
         if (this.#queues.size > 0) this.#swim.scheduleGossip();
       },
       ackPayload: () => this.#coordinates.payload,
-      pinged: ({ name }, roundTripMs, payload) =>
-        this.#coordinates.measured(name, roundTripMs, payload),
-      joined: (member) => this.#members.joined(member),
-      updated: (member) => this.#members.updated(member),
-      gone: (member) => this.#members.gone(member),
+      notifyPingComplete: ({ name }, roundTripMs, payload) =>
+        this.#coordinates.recordPing(name, roundTripMs, payload),
+      notifyJoin: (member) => this.#members.handleNodeJoin(member),
+      notifyUpdate: (member) => this.#members.handleNodeUpdate(member),
+      notifyLeave: (member) => this.#members.handleNodeLeave(member),
       conflict: ({ name }) => {
         if (name === this.#options.name) this.#resolveConflict();
       },
@@ -436,8 +436,8 @@ export class Serf {
 
   #memberChanged(change: MemberChange, { member }: MemberEntry): void {
     const { snapshot } = this.#options;
-    if (change === 'join') snapshot?.joined(member.name, member.address);
-    if (change === 'leave' || change === 'failed') snapshot?.gone(member.name);
+    if (change === 'join') snapshot?.markAlive(member.name, member.address);
+    if (change === 'leave' || change === 'failed') snapshot?.markNotAlive(member.name);
     if (change === 'reap') this.#coordinates.forget(member.name);
     this.#outbox.push({ type: 'member', change, member });
   }
@@ -450,7 +450,7 @@ export class Serf {
   /** Records the clocks and schedules a snapshot write. An idle node sets no timer for this. */
   #scheduleSnapshot(): void {
     const { snapshot } = this.#options;
-    snapshot?.saw({
+    snapshot?.updateClocks({
       clock: this.#clock.time - 1,
       eventClock: this.#events.clock.time - 1,
       queryClock: this.#queries.clock.time - 1,
@@ -475,13 +475,13 @@ export class Serf {
     const operation = query.name.slice(internalPrefix.length);
     if (isKeyOperation(operation)) {
       const { keyRing } = this.#options.wire;
-      const { answer, hasChanged } = answerKeyQuery(operation, query.payload, keyRing);
+      const { answer, hasChanged } = handleKeyQuery(operation, query.payload, keyRing);
       if (hasChanged) this.#outbox.push({ type: 'keys' });
       this.#queries.respond(query, answer);
     } else if (operation === 'conflict') {
       const contested = new TextDecoder().decode(query.payload);
       if (contested === this.#options.name) return;
-      this.#queries.respond(query, encodeConflictAnswer(this.#members.get(contested)));
+      this.#queries.respond(query, encodeConflictResponse(this.#members.get(contested)));
     }
   }
 

@@ -29,10 +29,10 @@ test('reads a snapshot written by a Serf agent', () => {
 
 test('members and clocks round-trip through a snapshot', () => {
   const first = new Snapshot('', false);
-  first.joined('a', address);
-  first.joined('b', address);
-  first.gone('a');
-  first.saw({ clock: 3, eventClock: 1, queryClock: 0 });
+  first.markAlive('a', address);
+  first.markAlive('b', address);
+  first.markNotAlive('a');
+  first.updateClocks({ clock: 3, eventClock: 1, queryClock: 0 });
   const second = new Snapshot(first.drain()?.text ?? '', false);
   assert.deepEqual([...second.alive.keys()], ['b']);
   assert.deepEqual(second.clocks, { clock: 3, eventClock: 1, queryClock: 0 });
@@ -43,7 +43,7 @@ test('a graceful leave clears the members unless rejoinAfterLeave is set', () =>
   const leave = (rejoin: boolean) => {
     const first = new Snapshot(written, rejoin);
     first.leave();
-    first.joined('late', address);
+    first.markAlive('late', address);
     return new Snapshot(written + (first.drain()?.text ?? ''), rejoin).alive.size;
   };
   assert.equal(leave(false), 0);
@@ -55,8 +55,8 @@ test('the snapshot is compacted, and a truncated last line is ignored', () => {
   assert.deepEqual([...snapshot.alive.keys()], ['x']);
   let file = '';
   for (let i = 0; i < 5000; i++) {
-    snapshot.joined('flapping', address);
-    snapshot.gone('flapping');
+    snapshot.markAlive('flapping', address);
+    snapshot.markNotAlive('flapping');
     const more = snapshot.drain();
     if (more !== undefined) file = more.replaces ? more.text : file + more.text;
   }
@@ -66,6 +66,6 @@ test('the snapshot is compacted, and a truncated last line is ignored', () => {
 
 test('a node name with a newline cannot inject lines', () => {
   const snapshot = new Snapshot('', false);
-  snapshot.joined('evil\nalive: fake', address);
+  snapshot.markAlive('evil\nalive: fake', address);
   assert.equal(snapshot.drain(), undefined);
 });

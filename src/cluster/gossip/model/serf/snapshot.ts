@@ -74,18 +74,18 @@ export class Snapshot {
     }
   }
 
-  joined(name: string, address: Address): void {
+  markAlive(name: string, address: Address): void {
     this.#alive.set(name, addressText(address));
     this.#append(`alive: ${name} ${addressText(address)}`);
   }
 
-  gone(name: string): void {
+  markNotAlive(name: string): void {
     this.#alive.delete(name);
     this.#append(`not-alive: ${name}`);
   }
 
   /** Appends a line for each clock that has advanced. */
-  saw(clocks: SnapshotClocks): void {
+  updateClocks(clocks: SnapshotClocks): void {
     for (const [name, field] of Object.entries(clockNames)) {
       if (clocks[field] <= this.#clocks[field]) continue;
       this.#clocks = { ...this.#clocks, [field]: clocks[field] };

@@ -4,7 +4,7 @@ import { MusterError } from '../../../../lib/errors.ts';
 import type { BroadcastQueue } from '../swim/broadcast-queue.ts';
 import { encodeMessage } from '../wire/struct.ts';
 import type { LamportClock } from './lamport-clock.ts';
-import { Recent } from './lamport-clock.ts';
+import { RecentBuffer } from './lamport-clock.ts';
 import { serfTypes, type UserEventMessage, userEvent } from './messages.ts';
 import type { SerfOutput } from './serf-types.ts';
 
@@ -16,7 +16,7 @@ export class UserEvents {
   readonly #queue: BroadcastQueue;
   readonly #bytesMax: number;
   readonly #emit: (output: SerfOutput) => void;
-  readonly #recent = new Recent<SeenEvent>(
+  readonly #recent = new RecentBuffer<SeenEvent>(
     (a, b) => a.name === b.name && equalBytes(a.payload, b.payload),
   );
 

@@ -56,7 +56,7 @@ export interface SwimMember {
 }
 
 /** Whether the member is dead or has left. */
-export function isGone({ state }: SwimMember): boolean {
+export function isDeadOrLeft({ state }: SwimMember): boolean {
   return state === 'dead' || state === 'left';
 }
 
@@ -130,7 +130,7 @@ export class MemberList {
   }
 
   #reap(shouldReap: (member: SwimMember) => boolean): void {
-    const reaped = this.#order.filter((member) => isGone(member) && shouldReap(member));
+    const reaped = this.#order.filter((member) => isDeadOrLeft(member) && shouldReap(member));
     if (reaped.length === 0) return;
     for (const { name } of reaped) this.#byName.delete(name);
     this.#order = this.#order.filter((member) => this.#byName.has(member.name));

@@ -19,7 +19,7 @@ import {
 } from '../wire/messages.ts';
 import { encodeMessage } from '../wire/struct.ts';
 import { type Address, ipToText } from './address.ts';
-import { isGone, type SwimMember } from './member.ts';
+import { isDeadOrLeft, type SwimMember } from './member.ts';
 import type { SwimContext } from './swim-types.ts';
 import type { Timer } from './timers.ts';
 
@@ -53,7 +53,7 @@ export class Prober {
     if (this.#isProbing) return;
     const { members, name, timers, profile } = this.#context;
     const member = members.nextToProbe(
-      (candidate) => candidate.name !== name && !isGone(candidate),
+      (candidate) => candidate.name !== name && !isDeadOrLeft(candidate),
       (gone) => timers.now - gone.changedAt > profile.gossipToTheDeadMs,
     );
     if (member !== undefined) this.#probe(member);
@@ -93,7 +93,8 @@ export class Prober {
       acked: (payload) => {
         done();
         awareness.add(-1);
-        if (failure === undefined) delegate.pinged(member, timers.now - sentAt, payload);
+        if (failure === undefined)
+          delegate.notifyPingComplete(member, timers.now - sentAt, payload);
       },
       nacked: () => {
         if (failure !== undefined) failure.nacks += 1;
@@ -118,7 +119,7 @@ export class Prober {
   }
 
   #probeIndirectly(member: SwimMember, seqNo: number, timeoutMs: number): FailedPing {
-    const { members, profile, name, send, ask } = this.#context;
+    const { members, profile, name, send, sendStreamRequest: ask } = this.#context;
     const failure: FailedPing = { nacksExpected: 0, nacks: 0, isReachedByStream: false };
     const relays = members.pick(
       profile.indirectChecks,

@@ -26,7 +26,7 @@ import {
 import { encodeMessage } from '../wire/struct.ts';
 import { ipToText } from './address.ts';
 import {
-  isGone,
+  isDeadOrLeft,
   type MemberState,
   memberStateOf,
   type SwimMember,
@@ -132,8 +132,8 @@ export class Rumours {
     member.meta = copyOf(claim.meta);
     if (claim.vsn.length >= 6) member.versions = versionsOf(claim.vsn);
     if (oldState !== 'alive') this.#setState(member, 'alive');
-    if (oldState === 'dead' || oldState === 'left') delegate.joined(member);
-    else if (!equalBytes(oldMeta, member.meta)) delegate.updated(member);
+    if (oldState === 'dead' || oldState === 'left') delegate.notifyJoin(member);
+    else if (!equalBytes(oldMeta, member.meta)) delegate.notifyUpdate(member);
   }
 
   #newMember(claim: Alive, address: SwimMember['address']): SwimMember {
@@ -280,7 +280,7 @@ export class Rumours {
     if (member === undefined || this.#isRefuted(member, claim)) return;
     if (!this.#isPlausible(member, claim)) return;
     this.#endSuspicion(member.name);
-    if (isGone(member)) return;
+    if (isDeadOrLeft(member)) return;
     if (member.name === name && !this.#hasLeft) {
       this.#refute(member, claim.incarnation);
       return;
@@ -289,7 +289,7 @@ export class Rumours {
     broadcast(member.name, message, finished);
     member.incarnation = claim.incarnation;
     this.#setState(member, claim.node === claim.from ? 'left' : 'dead');
-    delegate.gone(member);
+    delegate.notifyLeave(member);
   }
 
   /**

@@ -8,7 +8,7 @@ import type { Timers } from './timers.ts';
 
 /**
  * An input to the state machine. An exchange is one TCP stream with one message in each direction.
- * An outgoing exchange starts with an `ask` output and ends with an `answered` or `failed` input.
+ * An outgoing exchange starts with an `sendStreamRequest` output and ends with an `answered` or `failed` input.
  * An incoming exchange starts with a `request` input and has a negative id.
  */
 export type SwimInput =
@@ -48,11 +48,11 @@ export interface SwimDelegate {
   /** Returns the payload to include in each ack. */
   ackPayload(): Uint8Array;
   /** A direct ping was acked. */
-  pinged(member: SwimMember, roundTripMs: number, payload: Uint8Array): void;
-  joined(member: SwimMember): void;
-  updated(member: SwimMember): void;
+  notifyPingComplete(member: SwimMember, roundTripMs: number, payload: Uint8Array): void;
+  notifyJoin(member: SwimMember): void;
+  notifyUpdate(member: SwimMember): void;
   /** A member died or left. */
-  gone(member: SwimMember): void;
+  notifyLeave(member: SwimMember): void;
   /** Another address claimed an existing member's name. The existing member keeps the name. */
   conflict(member: SwimMember, other: Address): void;
 }
@@ -101,11 +101,16 @@ export interface SwimContext {
    * Sends a request over TCP and calls `onResponse` once. Returns false if too many streams are
    * open.
    */
-  ask(to: Address, message: Uint8Array, timeoutMs: number, onResponse: AnswerHandler): boolean;
+  sendStreamRequest(
+    to: Address,
+    message: Uint8Array,
+    timeoutMs: number,
+    onResponse: StreamResponseHandler,
+  ): boolean;
 }
 
 /** Receives the response, or a string that explains the failure. */
-export type AnswerHandler = (answer: StreamMessage | string) => void;
+export type StreamResponseHandler = (answer: StreamMessage | string) => void;
 
 /**
  * Lifeguard's local health score, where 0 is healthy. Failed probes with missing nacks and

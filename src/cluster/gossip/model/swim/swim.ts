@@ -6,7 +6,7 @@
  * invariants.
  */
 import { concatBytes } from '../../../../lib/bytes.ts';
-import { sealOverheadBytes } from '../wire/key-ring.ts';
+import { encryptionOverheadBytes } from '../wire/key-ring.ts';
 import { swimLimits } from '../wire/limits.ts';
 import {
   accusation,
@@ -37,7 +37,7 @@ import { type Address, addressText } from './address.ts';
 import { BroadcastQueue } from './broadcast-queue.ts';
 import {
   findIncompatible,
-  isGone,
+  isDeadOrLeft,
   MemberList,
   type SwimMember,
   toNodeState,
@@ -48,8 +48,8 @@ import { type Profile, pushPullIntervalMs, retransmitLimit } from './profile.ts'
 import { randomFraction, type SwimRandom } from './random.ts';
 import { Rumours } from './rumours.ts';
 import {
-  type AnswerHandler,
   Awareness,
+  type StreamResponseHandler,
   type SwimContext,
   type SwimCounters,
   type SwimDelegate,
@@ -102,7 +102,7 @@ export class Swim {
   readonly #queue: BroadcastQueue;
   readonly #prober: Prober;
   readonly #rumours: Rumours;
-  readonly #exchanges = new Map<number, AnswerHandler>();
+  readonly #exchanges = new Map<number, StreamResponseHandler>();
   #lastExchange = 0;
   #outbox: SwimOutput[] = [];
   #lastGossipAt = -Infinity;
@@ -136,7 +136,7 @@ export class Swim {
         this.#queue.add(message, key, finished);
         this.scheduleGossip();
       },
-      ask: (to, message, timeoutMs, onResponse) =>
+      sendStreamRequest: (to, message, timeoutMs, onResponse) =>
         this.#sendStreamRequest(to, message, timeoutMs, onResponse),
     };
     this.#rumours = new Rumours(context);
@@ -188,12 +188,12 @@ export class Swim {
 
   /** Number of alive and suspect members, including this node. */
   get aliveCount(): number {
-    return this.#members.all().filter((member) => !isGone(member)).length;
+    return this.#members.all().filter((member) => !isDeadOrLeft(member)).length;
   }
 
   get hasOthersAlive(): boolean {
     const { name } = this.#options;
-    return this.#members.all().some((member) => member.name !== name && !isGone(member));
+    return this.#members.all().some((member) => member.name !== name && !isDeadOrLeft(member));
   }
 
   /** The local health score, from 0 (healthy) to `awarenessMax` - 1. */
@@ -307,7 +307,7 @@ export class Swim {
   /** The number of bytes available for broadcasts in one packet. */
   #broadcastCapacity(): number {
     const { label, keyRing, sealVersion } = this.#options.wire;
-    const encryptionBytes = keyRing === null ? 0 : sealOverheadBytes(sealVersion);
+    const encryptionBytes = keyRing === null ? 0 : encryptionOverheadBytes(sealVersion);
     const labelBytes = label.length === 0 ? 0 : 2 + label.length;
     const userBytes = this.#options.userBytesMax + compoundEntryBytes + 1;
     const defaultBytes =
@@ -383,7 +383,7 @@ export class Swim {
     to: Address,
     message: Uint8Array,
     timeoutMs: number,
-    onResponse: AnswerHandler,
+    onResponse: StreamResponseHandler,
   ): boolean {
     if (this.#exchanges.size >= swimLimits.exchangesMax) {
       this.counters.tooManyExchanges += 1;

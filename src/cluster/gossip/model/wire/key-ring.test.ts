@@ -4,7 +4,7 @@ import { createDecipheriv } from 'node:crypto';
 import { test } from 'node:test';
 import { copyOf } from '../../../../lib/bytes.ts';
 import { makeAesGcmKey } from '../../cipher.ts';
-import { KeyRing, seal, sealedBytes, unseal } from './key-ring.ts';
+import { decryptPayload, encryptedLength, encryptPayload, KeyRing } from './key-ring.ts';
 
 const key = (fill: number, length = 32) => new Uint8Array(length).fill(fill);
 const plain = new TextEncoder().encode('sixteen bytes...and more');
@@ -20,16 +20,16 @@ function ringOf(...keys: readonly Uint8Array[]): KeyRing {
 test('both encryption versions round-trip with any installed key and every key size', () => {
   for (const length of [16, 24, 32]) {
     for (const version of [0, 1] as const) {
-      const encrypted = seal(ringOf(key(1, length)), plain, { version, nonce, authData });
-      assert.equal(encrypted.length, sealedBytes(version, plain.length));
-      const decrypted = unseal(ringOf(key(2), key(1, length)), encrypted, authData);
+      const encrypted = encryptPayload(ringOf(key(1, length)), plain, { version, nonce, authData });
+      assert.equal(encrypted.length, encryptedLength(version, plain.length));
+      const decrypted = decryptPayload(ringOf(key(2), key(1, length)), encrypted, authData);
       assert.deepEqual(new Uint8Array(decrypted ?? []), plain);
     }
   }
 });
 
 test('the layout is version, nonce, AES-GCM ciphertext and tag', () => {
-  const encrypted = seal(ringOf(key(1)), plain, { version: 1, nonce, authData });
+  const encrypted = encryptPayload(ringOf(key(1)), plain, { version: 1, nonce, authData });
   assert.equal(encrypted[0], 1);
   assert.deepEqual(encrypted.subarray(1, 13), nonce);
   const decipher = createDecipheriv('aes-256-gcm', key(1), nonce);
@@ -41,15 +41,15 @@ test('the layout is version, nonce, AES-GCM ciphertext and tag', () => {
 
 test('decryption fails on a flipped bit, a wrong label, a wrong key or truncation', () => {
   const ring = ringOf(key(1));
-  const encrypted = seal(ring, plain, { version: 1, nonce, authData });
+  const encrypted = encryptPayload(ring, plain, { version: 1, nonce, authData });
   for (let at = 0; at < encrypted.length; at++) {
     const changed = copyOf(encrypted);
     changed[at] = (changed[at] ?? 0) ^ 1;
-    assert.equal(unseal(ring, changed, authData), undefined);
-    assert.equal(unseal(ring, encrypted.subarray(0, at), authData), undefined);
+    assert.equal(decryptPayload(ring, changed, authData), undefined);
+    assert.equal(decryptPayload(ring, encrypted.subarray(0, at), authData), undefined);
   }
-  assert.equal(unseal(ring, encrypted, new Uint8Array(0)), undefined);
-  assert.equal(unseal(ringOf(key(2)), encrypted, authData), undefined);
+  assert.equal(decryptPayload(ring, encrypted, new Uint8Array(0)), undefined);
+  assert.equal(decryptPayload(ringOf(key(2)), encrypted, authData), undefined);
 });
 
 test('keyring operations and their errors match memberlist', () => {

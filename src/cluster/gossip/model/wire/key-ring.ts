@@ -135,15 +135,15 @@ const versionHeaders = [new Uint8Array([0]), new Uint8Array([1])] as const;
  * Version 0 uses PKCS#7 padding and belongs to protocol version 1. Version 1 has no padding. Both
  * are read.
  */
-export type SealVersion = 0 | 1;
+export type EncryptionVersion = 0 | 1;
 
 /** The maximum number of bytes that encryption adds to a message. */
-export function sealOverheadBytes(version: SealVersion): number {
+export function encryptionOverheadBytes(version: EncryptionVersion): number {
   return 1 + nonceBytes + tagBytes + (version === 0 ? blockBytes : 0);
 }
 
 /** The exact length of an encrypted message. */
-export function sealedBytes(version: SealVersion, plainBytes: number): number {
+export function encryptedLength(version: EncryptionVersion, plainBytes: number): number {
   const padding = version === 0 ? blockBytes - (plainBytes % blockBytes) : 0;
   return 1 + nonceBytes + plainBytes + padding + tagBytes;
 }
@@ -152,10 +152,10 @@ export function sealedBytes(version: SealVersion, plainBytes: number): number {
  * Encrypts with the primary key. The output is the version, nonce, ciphertext and tag.
  * @param options.nonce 12 bytes that have never been used with this key.
  */
-export function seal(
+export function encryptPayload(
   ring: KeyRing,
   plain: Uint8Array,
-  options: { version: SealVersion; nonce: Uint8Array; authData: Uint8Array },
+  options: { version: EncryptionVersion; nonce: Uint8Array; authData: Uint8Array },
 ): Uint8Array {
   const { primary } = ring;
   if (primary === undefined) return plain;
@@ -165,13 +165,13 @@ export function seal(
 }
 
 /** Decrypts a message. Returns undefined if no installed key can decrypt it. */
-export function unseal(
+export function decryptPayload(
   ring: KeyRing,
   message: Uint8Array,
   authData: Uint8Array,
 ): Uint8Array | undefined {
   const version = message[0];
-  if ((version !== 0 && version !== 1) || message.length < sealedBytes(version, 0)) {
+  if ((version !== 0 && version !== 1) || message.length < encryptedLength(version, 0)) {
     return undefined;
   }
   const nonce = message.subarray(1, 1 + nonceBytes);

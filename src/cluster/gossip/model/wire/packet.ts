@@ -6,14 +6,14 @@
 import { crc32 } from 'node:zlib';
 import { allocateBytes, concatBytes, equalBytes, readUint32 } from '../../../../lib/bytes.ts';
 import { compressMessage, decompressBody } from './compression.ts';
-import { seal, unseal } from './key-ring.ts';
+import { decryptPayload, encryptPayload } from './key-ring.ts';
 import { wireLimits } from './limits.ts';
 import { messageTypes } from './messages.ts';
 import type { WireSettings } from './settings.ts';
 import { labelHeader, splitLabel } from './stream.ts';
 
 /** The reason for dropping a packet. The SWIM layer has a counter for each. */
-export type PacketProblem = 'label' | 'key' | 'checksum' | 'malformed';
+export type PacketDropReason = 'label' | 'key' | 'checksum' | 'malformed';
 
 /** Shorter messages are not worth compressing. */
 const compressBytesMin = 256;
@@ -26,12 +26,13 @@ const checksumHeaderBytes = 5;
 export function openPacket(
   packet: Uint8Array,
   settings: WireSettings,
-): readonly Uint8Array[] | PacketProblem {
+): readonly Uint8Array[] | PacketDropReason {
   const split = splitLabel(packet);
   if (typeof split === 'string') return 'malformed';
   if (!equalBytes(split.label, settings.label)) return 'label';
   let message: Uint8Array | undefined = split.rest;
-  if (settings.keyRing !== null) message = unseal(settings.keyRing, message, settings.label);
+  if (settings.keyRing !== null)
+    message = decryptPayload(settings.keyRing, message, settings.label);
   if (message === undefined) return 'key';
   if (message[0] === messageTypes.checksummed && message.length >= checksumHeaderBytes) {
     const body = message.subarray(checksumHeaderBytes);
@@ -75,7 +76,7 @@ export function makePacket(
   let body = compress && message.length >= compressBytesMin ? compressMessage(message) : message;
   if (keyRing !== null) {
     const { sealVersion: version, makeNonce } = settings;
-    body = seal(keyRing, body, { version, nonce: makeNonce(), authData: label });
+    body = encryptPayload(keyRing, body, { version, nonce: makeNonce(), authData: label });
   } else if (checksum) {
     body = withChecksum(body);
   }

@@ -1,5 +1,5 @@
 /** The settings shared by the packet and stream encodings. */
-import type { KeyRing, SealVersion } from './key-ring.ts';
+import type { EncryptionVersion, KeyRing } from './key-ring.ts';
 
 /** Framing settings. The label and keys must match across the cluster. */
 export interface WireSettings {
@@ -7,7 +7,7 @@ export interface WireSettings {
   readonly label: Uint8Array;
   /** Null disables encryption. */
   readonly keyRing: KeyRing | null;
-  readonly sealVersion: SealVersion;
+  readonly sealVersion: EncryptionVersion;
   /**
    * Compress outgoing messages if that makes them smaller. Incoming ones are always decompressed.
    */

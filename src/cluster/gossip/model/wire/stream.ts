@@ -1,7 +1,7 @@
 /** Framing and incremental decoding of memberlist's TCP streams. */
 import { concatBytes, copyOf, equalBytes, readUint32, uint32Bytes } from '../../../../lib/bytes.ts';
 import { compressMessage, decompressBody } from './compression.ts';
-import { seal, sealedBytes, unseal } from './key-ring.ts';
+import { decryptPayload, encryptedLength, encryptPayload } from './key-ring.ts';
 import { wireLimits } from './limits.ts';
 import {
   type Ack,
@@ -28,10 +28,13 @@ export function makeStreamBytes(message: Uint8Array, settings: WireSettings): Ui
   if (keyRing !== null) {
     const header = concatBytes(
       Uint8Array.of(messageTypes.encrypted),
-      uint32Bytes(sealedBytes(version, body.length)),
+      uint32Bytes(encryptedLength(version, body.length)),
     );
     const authData = concatBytes(header, label);
-    body = concatBytes(header, seal(keyRing, body, { version, nonce: makeNonce(), authData }));
+    body = concatBytes(
+      header,
+      encryptPayload(keyRing, body, { version, nonce: makeNonce(), authData }),
+    );
   }
   return concatBytes(labelHeader(label), body);
 }
@@ -175,7 +178,7 @@ export class StreamDecoder {
     const end = encryptedHeaderBytes + sealedLength;
     if (bytes.length < end) return this.#await(end);
     const authData = concatBytes(bytes.subarray(0, encryptedHeaderBytes), label);
-    const plain = unseal(keyRing, bytes.subarray(encryptedHeaderBytes, end), authData);
+    const plain = decryptPayload(keyRing, bytes.subarray(encryptedHeaderBytes, end), authData);
     if (plain === undefined) return problem('no installed keys could decrypt the message');
     return this.#readWhole(plain);
   }
