@@ -13,7 +13,7 @@ const clients = 50;
 const batchSize = 100;
 /**
  * Timed rounds, after one warm-up round. All tasks, batches included, must fit in
- * `limits.activeTasksMax`.
+ * `taskLimits.activeTasksMax`.
  */
 const rounds = 9;
 const tasksPerRound = 15_000;

@@ -2,9 +2,9 @@
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { limits } from '../src/lib/limits.ts';
 import { createSqliteStore } from '../src/platform/store/sqlite/store.ts';
 import { finishedTask, insert } from '../src/platform/store/testing/records.ts';
+import { taskLimits } from '../src/tasks/limits.ts';
 import { median } from './support/median.ts';
 import { startNode } from './support/node.ts';
 
@@ -32,7 +32,7 @@ const filters = {
 export async function run(): Promise<void> {
   const small = await startNode('127.0.0.20', { MUSTER_HOME: await homeWith(pageTasks) });
   const full = await startNode('127.0.0.21', {
-    MUSTER_HOME: await homeWith(limits.finishedTasksMax),
+    MUSTER_HOME: await homeWith(taskLimits.finishedTasksMax),
   });
   try {
     for (const [label, filter] of Object.entries(filters)) {

@@ -1,7 +1,7 @@
 /** Tests password hashing with real scrypt. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { limits } from '../lib/limits.ts';
+import { accountLimits } from './limits.ts';
 import { ScryptPasswords } from './scrypt-passwords.ts';
 
 const passwords = new ScryptPasswords();
@@ -43,7 +43,7 @@ test('verification takes as long for an unknown account', async () => {
 });
 
 test('checks run asynchronously and are rejected when the queue is full', async () => {
-  const all = Array.from({ length: limits.waitingSigninsMax + 3 }, () =>
+  const all = Array.from({ length: accountLimits.waitingSigninsMax + 3 }, () =>
     passwords.verifyPassword('x', { ...stored, n: 2 }),
   );
   const results = await Promise.allSettled(all);

@@ -1,7 +1,7 @@
 /** Password hashing with scrypt, and a concurrency limit for password checks. */
 import { randomBytes, scrypt, timingSafeEqual } from 'node:crypto';
 import { MusterError } from '../lib/errors.ts';
-import { limits } from '../lib/limits.ts';
+import { accountLimits } from './limits.ts';
 import type { StoredPassword } from './model/roles.ts';
 import type { Passwords } from './ports.ts';
 
@@ -73,7 +73,7 @@ export class PasswordCheckLimiter {
   /** Runs `work` when a slot is free. Rejects with RESOURCE_EXHAUSTED if the queue is full. */
   async take<Result>(work: () => Promise<Result>): Promise<Result> {
     if (this.#running >= this.#concurrencyMax) {
-      if (this.#waiting.length >= limits.waitingSigninsMax) throw tooManySigninsError();
+      if (this.#waiting.length >= accountLimits.waitingSigninsMax) throw tooManySigninsError();
       // A finishing check passes its slot directly to a waiter, so new calls cannot jump the queue.
       await new Promise<void>((resolve) => this.#waiting.push(resolve));
     } else this.#running += 1;
@@ -89,7 +89,7 @@ export class PasswordCheckLimiter {
 
 function tooManySigninsError(): MusterError {
   return new MusterError('RESOURCE_EXHAUSTED', 'too many concurrent sign-in attempts', {
-    details: `${limits.waitingSigninsMax} attempts are already queued`,
+    details: `${accountLimits.waitingSigninsMax} attempts are already queued`,
     suggestion: 'try again in a few seconds',
   });
 }

@@ -2,7 +2,7 @@
 import { createReadStream } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { MusterError, toMusterError } from '../lib/errors.ts';
-import { limits } from '../lib/limits.ts';
+import { serviceLimits } from '../services/limits.ts';
 import type { Cli } from './cli.ts';
 
 /** Whether the command is interactive, so that it can prompt the user. */
@@ -112,7 +112,7 @@ async function readAll(): Promise<string> {
     chunks.push(chunk as Buffer);
     bytes += chunks.at(-1)?.length ?? 0;
     // Stop reading; the node rejects the oversized value.
-    if (bytes > 2 * limits.secretBytesMax) break;
+    if (bytes > 2 * serviceLimits.secretBytesMax) break;
   }
   return Buffer.concat(chunks).toString();
 }

@@ -7,8 +7,8 @@ import { Readable, Transform } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { localPath, textOfName } from '../lib/byte-names.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
-import { limits } from '../lib/limits.ts';
 import { readTar } from '../lib/tar-reader.ts';
+import { taskLimits } from '../tasks/limits.ts';
 import type { FileRef } from '../tasks/model/spec.ts';
 import { fileError, networkFailure, notAFileError } from './errors.ts';
 import { HttpFailure } from './http-connections.ts';
@@ -31,9 +31,9 @@ export async function describeFile(local: string | Buffer, path: string): Promis
   try {
     const stats = await file.stat();
     if (!stats.isFile()) throw notAFileError(local);
-    if (stats.size > limits.blobBytesMax) {
+    if (stats.size > taskLimits.blobBytesMax) {
       throw new MusterError('PAYLOAD_TOO_LARGE', 'an input file is too large', {
-        details: `${local} has ${stats.size} bytes; at most ${limits.blobBytesMax} are allowed`,
+        details: `${local} has ${stats.size} bytes; at most ${taskLimits.blobBytesMax} are allowed`,
       });
     }
     return { path, mode: stats.mode & 0o777, ...(await hashFile(file)) };

@@ -221,7 +221,7 @@ export class MusterClient {
   }
 
   /**
-   * Submits up to `limits.batchTasksMax` tasks atomically. Resolves with their IDs in the same
+   * Submits up to `taskLimits.batchTasksMax` tasks atomically. Resolves with their IDs in the same
    * order.
    */
   async submitTasks(

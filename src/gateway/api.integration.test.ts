@@ -4,9 +4,9 @@ import { after, before, test } from 'node:test';
 import { testAuthority } from '../cluster/pki/testing/certificates.ts';
 import { createCertificateRequest } from '../cluster/pki/x509/certificate-request.ts';
 import { type TestCluster, testCluster } from '../daemon/testing/cluster.ts';
-import { limits } from '../lib/limits.ts';
 import { TestClient } from '../platform/http/testing/client.ts';
 import type { CertificateView } from './api.ts';
+import { gatewayLimits } from './limits.ts';
 import { testCertificates } from './testing/gateways.ts';
 
 let cluster: TestCluster;
@@ -38,7 +38,7 @@ test('a certificate is accepted only with its matching private key, which is nev
     return await authority.issue(request, { nodeId: null, name: 'n', names, addresses: [] });
   };
   // The CA adds one more host name.
-  const hostsMax = limits.ownCertificateHostsMax;
+  const hostsMax = gatewayLimits.ownCertificateHostsMax;
   const fitting = await issueFor(hostsMax - 1);
   const many = await issueFor(hostsMax);
   const cases: [string, string, RegExp][] = [

@@ -1,5 +1,5 @@
 /** API schema and endpoints for custom TLS certificates. */
-import { limits } from '../lib/limits.ts';
+
 import { Time, Type, type Wire } from '../lib/schema.ts';
 import {
   defineEndpoints,
@@ -9,6 +9,7 @@ import {
   refTo,
 } from '../platform/http/api/endpoint.ts';
 import { SecretName } from '../tasks/model/spec.ts';
+import { gatewayLimits } from './limits.ts';
 
 /**
  * A custom certificate. The private key is sent only to gateways and is never returned by the API.
@@ -25,7 +26,7 @@ export const Certificate = namedObject('Certificate', {
 export type CertificateView = Wire<typeof Certificate>;
 
 const pem = (description: string) =>
-  Type.String({ minLength: 1, maxLength: limits.ownCertificateBytesMax, description });
+  Type.String({ minLength: 1, maxLength: gatewayLimits.ownCertificateBytesMax, description });
 
 export const certificates = defineEndpoints('services', {
   list: endpoint({

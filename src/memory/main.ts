@@ -8,7 +8,6 @@ import { freemem, totalmem } from 'node:os';
 import { isPortTaken } from '../drivers/network/free-port.ts';
 import { toMusterError } from '../lib/errors.ts';
 import { version } from '../lib/executable.ts';
-import { limits } from '../lib/limits.ts';
 import type { RandomSource } from '../lib/ports/random.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { openFilesMax, returnIdleMemory } from '../lib/system/current-process.ts';
@@ -19,6 +18,7 @@ import {
 } from '../lib/system/detached-processes.ts';
 import { createSystemRandom } from '../lib/system/random.ts';
 import type { CudaMemory } from './gpu/cuda-memory.ts';
+import { memoryLimits } from './limits.ts';
 import { gpuKeyMin, type Header, handleText, memoryErrors, parseHandle } from './model/frames.ts';
 import { Regions } from './model/regions.ts';
 import type { ReplicaRecord } from './model/replica-record.ts';
@@ -367,7 +367,7 @@ class RunningMemory {
   #cacheName(digest: string, name: string): void {
     this.#authCache.set(digest, { name, untilMs: this.#clock.now() + authCacheMs });
     const [oldest] = this.#authCache.keys();
-    if (this.#authCache.size > limits.knownCallersMax && oldest !== undefined)
+    if (this.#authCache.size > memoryLimits.knownCallersMax && oldest !== undefined)
       this.#authCache.delete(oldest);
   }
 

@@ -4,9 +4,9 @@
  */
 import type { TlsCredentials } from '../cluster/identity/ports.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
-import { limits } from '../lib/limits.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import type { Log } from '../lib/ports/log.ts';
+import { memoryLimits } from './limits.ts';
 import { memoryErrors } from './model/frames.ts';
 import {
   type FromMemory,
@@ -173,7 +173,7 @@ export class NodeMemory {
     const { clock, newTicket } = this.#deps;
     const nowMs = clock.now();
     for (const [ticket, { untilMs }] of this.#tickets) {
-      if (untilMs > nowMs && this.#tickets.size < limits.memoryTicketsMax) break;
+      if (untilMs > nowMs && this.#tickets.size < memoryLimits.memoryTicketsMax) break;
       this.#tickets.delete(ticket);
     }
     const ticket = `${ticketPrefix}${newTicket()}`;
@@ -191,7 +191,7 @@ export class NodeMemory {
     throw new MusterError('UNAVAILABLE', "the node's memory process is not responding");
   }
 
-  /** Lists up to `limits.memoryRegionsListedMax` regions. */
+  /** Lists up to `memoryLimits.memoryRegionsListedMax` regions. */
   async list(): Promise<readonly MemoryRegion[]> {
     const all: MemoryRegion[] = [];
     let cursor = 0;
@@ -201,8 +201,8 @@ export class NodeMemory {
       if (found?.kind !== 'regions') break;
       all.push(...found.regions);
       cursor = found.next;
-    } while (cursor > 0 && all.length < limits.memoryRegionsListedMax);
-    return all.slice(0, limits.memoryRegionsListedMax);
+    } while (cursor > 0 && all.length < memoryLimits.memoryRegionsListedMax);
+    return all.slice(0, memoryLimits.memoryRegionsListedMax);
   }
 
   /**

@@ -1,5 +1,5 @@
 /** API schemas and endpoints for services and the access log. */
-import { limits } from '../lib/limits.ts';
+import { gatewayLimits } from '../gateway/limits.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../lib/schema.ts';
 import {
   actionEndpointsFor,
@@ -11,9 +11,11 @@ import {
   namedObject,
   refTo,
 } from '../platform/http/api/endpoint.ts';
+import { platformLimits } from '../platform/limits.ts';
 import { Spec, State } from '../tasks/api/tasks.ts';
 import { TaskSpec } from '../tasks/model/spec.ts';
 import { ComposeProject } from './compose/model/project.ts';
+import { serviceLimits } from './limits.ts';
 import { serviceStates } from './model/service.ts';
 
 const Version = Type.Integer({
@@ -84,11 +86,11 @@ export const AccessLogEntry = namedObject('AccessLogEntry', {
 export type AccessLogEntryView = Wire<typeof AccessLogEntry>;
 
 const name = Type.String({
-  maxLength: limits.serviceNameLengthMax,
+  maxLength: platformLimits.serviceNameLengthMax,
   pattern: '^[a-z0-9]([a-z0-9-]*[a-z0-9])?$',
   description: 'lower-case letters, digits and hyphens; also used in the host name NAME.local',
 });
-const replicas = Type.Integer({ minimum: 0, maximum: limits.serviceReplicasMax });
+const replicas = Type.Integer({ minimum: 0, maximum: serviceLimits.serviceReplicasMax });
 const eachNode = Type.Boolean({
   description: 'run one replica on every matching node instead of a fixed number',
 });
@@ -119,7 +121,7 @@ export const services = defineEndpoints('services', {
     input: {
       service: Type.Optional(name),
       limit: Type.Optional(
-        Type.Integer({ minimum: 1, maximum: limits.accessLinesMax, default: 100 }),
+        Type.Integer({ minimum: 1, maximum: platformLimits.accessLinesMax, default: 100 }),
       ),
     },
     output: Type.Array(refTo(AccessLogEntry)),
@@ -177,11 +179,11 @@ export const services = defineEndpoints('services', {
           },
           closed,
         ),
-        { maxItems: limits.servicesMax },
+        { maxItems: gatewayLimits.servicesMax },
       ),
       secrets: Type.Optional(
         Type.Array(Id, {
-          maxItems: limits.secretsMax,
+          maxItems: serviceLimits.secretsMax,
           description: 'names of the secrets that the deploy sets',
         }),
       ),

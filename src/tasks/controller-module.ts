@@ -9,7 +9,6 @@ import type { Keys } from '../accounts/controller/keys.ts';
 import type { Users } from '../accounts/controller/users.ts';
 import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
 import { uncaughtErrorLogEntry } from '../lib/errors.ts';
-import { limits } from '../lib/limits.ts';
 import type { ProcessMonitor } from '../lib/ports/process.ts';
 import type { Alerts } from '../observability/alerts/controller/alerts.ts';
 import type { AlertChannel } from '../observability/alerts/ports.ts';
@@ -33,6 +32,7 @@ import { type FileRetentionPolicy, Retention } from './controller/retention.ts';
 import { StdinSpool } from './controller/stdin-spool.ts';
 import { TaskOperations } from './controller/tasks.ts';
 import { Uploads } from './controller/uploads.ts';
+import { taskLimits } from './limits.ts';
 import type { AccountOf } from './model/scheduler/active-tasks.ts';
 import type { Blobs } from './ports/blobs.ts';
 import type { Schedules } from './schedules/controller.ts';
@@ -144,7 +144,7 @@ export function tasksModule(context: Context, { accounts, starters, ...deps }: T
   const retention = new Retention({ store, blobs, clock, log, filesKept, uploads, neededFiles });
   const logs = new Logs(queue, links, clock);
   /** Shared by the followers of task logs and node logs. */
-  const logQuota = new CallerQuota(limits.logFollowersMax);
+  const logQuota = new CallerQuota(taskLimits.logFollowersMax);
   const tasks = new TaskOperations({
     ...deps,
     ...starters,
@@ -156,7 +156,7 @@ export function tasksModule(context: Context, { accounts, starters, ...deps }: T
     uploads,
     retention,
   });
-  const places = new CallerQuota(limits.keptReadersMax);
+  const places = new CallerQuota(taskLimits.keptReadersMax);
   const operations = {
     tasks,
     files: new FileOperations({

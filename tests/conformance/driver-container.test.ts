@@ -11,11 +11,11 @@ import { Readable } from 'node:stream';
 import { after, before, describe, type TestContext, test } from 'node:test';
 import { ContainerDriver } from '../../src/drivers/container/container-driver.ts';
 import { ImageStore } from '../../src/drivers/images/image-store.ts';
+import { driverLimits } from '../../src/drivers/limits.ts';
 import { LoopbackPorts } from '../../src/drivers/network/loopback-ports.ts';
 import { AttemptNetworks } from '../../src/drivers/network/network-namespaces.ts';
 import type { DriverCapabilities, Launch } from '../../src/drivers/ports.ts';
 import { VolumeDirectories } from '../../src/drivers/process/volumes.ts';
-import { limits } from '../../src/lib/limits.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSystemRandom } from '../../src/lib/system/random.ts';
 import { collectFiles } from '../../src/tasks/files/collect-files.ts';
@@ -266,7 +266,7 @@ describe('a container image', { skip: missing ?? false }, () => {
     await world.driver.signal(graceful.key, 'SIGTERM');
     assert.equal((await graceful.exited).exitCode, 4);
     // The default process limit applies when the task sets none.
-    assert.equal(await graceful.stdout(), `${limits.processesDefault}\nup\nbye\n`);
+    assert.equal(await graceful.stdout(), `${driverLimits.processesDefault}\nup\nbye\n`);
   });
 
   test('receives secrets without the engine storing them', async (t) => {

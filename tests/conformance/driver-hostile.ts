@@ -11,8 +11,8 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'node:test';
+import { driverLimits } from '../../src/drivers/limits.ts';
 import type { Launch } from '../../src/drivers/ports.ts';
-import { limits } from '../../src/lib/limits.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { FileAttemptDirectories } from '../../src/tasks/files/attempt-directories.ts';
 import { until } from '../support/until.ts';
@@ -141,7 +141,8 @@ export function defaultLimitTests(subject: DriverSubject, level: number): void {
     const { stdout } = await world.run(['sh', '-c', 'ulimit -u 2>/dev/null || ulimit -p'], atLevel);
     const processLimit = Number(stdout);
     assert.ok(
-      processLimit >= limits.processesDefault && processLimit < limits.processesDefault + 10,
+      processLimit >= driverLimits.processesDefault &&
+        processLimit < driverLimits.processesDefault + 10,
       stdout,
     );
   });

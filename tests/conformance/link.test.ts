@@ -5,9 +5,9 @@ import { connect as connectPlain } from 'node:net';
 import { afterEach, beforeEach, test } from 'node:test';
 import { connect, type TLSSocket } from 'node:tls';
 import type { TlsCredentials } from '../../src/cluster/identity/ports.ts';
-import { limits } from '../../src/lib/limits.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSystemRandom } from '../../src/lib/system/random.ts';
+import { platformLimits } from '../../src/platform/limits.ts';
 import { handle } from '../../src/platform/link/api.ts';
 import { LinkServer } from '../../src/platform/link/controller/server.ts';
 import { LinkEnvelope } from '../../src/platform/link/model/line-codec.ts';
@@ -21,6 +21,7 @@ import { createTlsDialer } from '../../src/platform/link/tls/connection.ts';
 import { TlsListener } from '../../src/platform/link/tls/listener.ts';
 import { createMemoryStore } from '../../src/platform/store/testing/memory-store.ts';
 import { Queue } from '../../src/tasks/controller/queue.ts';
+import { taskLimits } from '../../src/tasks/limits.ts';
 import { createThrowawayAuthority } from '../support/throwaway-authority.ts';
 import { until } from '../support/until.ts';
 
@@ -300,7 +301,7 @@ test('messages before registration are rejected', async () => {
 
 test('an overlong line closes the link with an error, and the next link works', async () => {
   const socket = await rawPeer(node);
-  socket.write(`{"x":"${'a'.repeat(limits.linkLineBytesMax)}`);
+  socket.write(`{"x":"${'a'.repeat(taskLimits.linkLineBytesMax)}`);
   const [response] = await readResponses(socket, 1);
   assert.equal(response?.message_type === 'error' && response.data.code, 'LINE_TOO_LONG');
   if (!socket.closed) await once(socket, 'close');
@@ -451,7 +452,8 @@ test('a member that floods its link is throttled without losing messages', async
 
 test('a member that exceeds the link limit loses only its oldest link', async () => {
   const sockets: TLSSocket[] = [];
-  for (let count = 0; count <= limits.linksPerNodeMax; count++) sockets.push(await rawPeer(node));
+  for (let count = 0; count <= platformLimits.linksPerNodeMax; count++)
+    sockets.push(await rawPeer(node));
   await until('the oldest link is closed', () => sockets[0]?.closed);
   assert.deepEqual(
     sockets.slice(1).filter(({ closed }) => closed),

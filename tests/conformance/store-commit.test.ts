@@ -1,6 +1,5 @@
 /** Store conformance tests for commits: atomicity, ordering, validation and visibility. */
 import assert from 'node:assert/strict';
-import { limits } from '../../src/lib/limits.ts';
 import {
   finishedTask,
   insert,
@@ -11,6 +10,7 @@ import {
   taskId,
   update,
 } from '../../src/platform/store/testing/records.ts';
+import { taskLimits } from '../../src/tasks/limits.ts';
 import { storeTest } from './store-engines.ts';
 
 storeTest('committed records are read back unchanged', async (store) => {
@@ -173,7 +173,7 @@ storeTest('commits are applied in call order', async (store) => {
 });
 
 storeTest('a commit larger than a group commit batch is still atomic', async (store) => {
-  const tasks = Array.from({ length: 5 * limits.batchTasksMax }, (_, n) => newTask(n));
+  const tasks = Array.from({ length: 5 * taskLimits.batchTasksMax }, (_, n) => newTask(n));
   const [large, small] = await Promise.allSettled([
     store.commit([...tasks.map(insert), insert(newTask(1))]),
     store.commit([insert(newTask(100_000))]),

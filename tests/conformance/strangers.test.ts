@@ -12,6 +12,7 @@ import { limits } from '../../src/lib/limits.ts';
 import { TcpStreams } from '../../src/lib/net/tcp-streams.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { serverTiming } from '../../src/platform/http/server-timing.ts';
+import { platformLimits } from '../../src/platform/limits.ts';
 import { TlsListener } from '../../src/platform/link/tls/listener.ts';
 import { createThrowawayAuthority } from '../support/throwaway-authority.ts';
 import { until } from '../support/until.ts';
@@ -31,8 +32,8 @@ interface TestedServer {
 
 const longTimeoutMs = 600_000;
 const servers: Readonly<Record<string, TestedServer>> = {
-  link: { open: openLink, connectionsMax: limits.linkHandshakesMax },
-  https: { open: openHttps, connectionsMax: limits.httpConnectionsMax },
+  link: { open: openLink, connectionsMax: platformLimits.linkHandshakesMax },
+  https: { open: openHttps, connectionsMax: platformLimits.httpConnectionsMax },
   gossip: { open: openGossip, connectionsMax: limits.gossipStreamsMax },
 };
 

@@ -11,7 +11,7 @@ import {
 import type { BeaconMessage, BeaconRecord } from '../../src/cluster/discovery/model/messages.ts';
 import { beaconTimings } from '../../src/cluster/discovery/model/timing.ts';
 import { nodeIdOfKey } from '../../src/cluster/identity/model/node-id.ts';
-import { limits } from '../../src/lib/limits.ts';
+import { clusterLimits } from '../../src/cluster/limits.ts';
 import { Random } from '../../src/lib/testing/random.ts';
 
 /** Accepts every signature and proof, so that fuzzed input reaches the code behind those checks. */
@@ -105,7 +105,7 @@ export function checkBeacon(input: Uint8Array): boolean {
   beacon.setPeers([{ host: '10.0.0.9', port: 47_101 }]);
   beacon.tick({ now: 20_000, wallNow });
   beacon.receive({ now: 20_000, wallNow }, { host: '10.0.0.9', port: 47_101 }, 'unicast', input);
-  for (const { bytes } of beacon.drain()) assert.ok(bytes.length <= limits.beaconBytesMax);
+  for (const { bytes } of beacon.drain()) assert.ok(bytes.length <= clusterLimits.beaconBytesMax);
   assert.ok(beacon.neighbours(20_000).length + beacon.unknownPeers(20_000).length <= 1);
   return opened.kind !== 'dropped';
 }

@@ -11,11 +11,11 @@ import type { NodeView } from '../../src/cluster/nodes/api.ts';
 import { startCluster } from '../../src/daemon/testing/setup.ts';
 import { registration, TestWorker } from '../../src/daemon/testing/worker.ts';
 import { GatewayReport } from '../../src/gateway/model/access-log.ts';
-import { limits } from '../../src/lib/limits.ts';
 import type { LineHandlers } from '../../src/lib/ports/network.ts';
 import { Random } from '../../src/lib/testing/random.ts';
 import { TestClient } from '../../src/platform/http/testing/client.ts';
 import { documentedRoutes } from '../../src/platform/http/testing/routes.ts';
+import { platformLimits } from '../../src/platform/limits.ts';
 import { decodeLine } from '../../src/platform/link/model/line-codec.ts';
 import {
   type LinkMessage,
@@ -186,7 +186,7 @@ test('a member with too many outstanding requests is disconnected', () => {
   // A boot id that differs from the previous one would be rejected as a second daemon.
   link.lines([JSON.stringify({ ...register, data: { ...register.data, boot: undefined } })]);
   const routeRequest = hostileMessage(linkMessages.memory_route_request, random);
-  link.lines(Array.from({ length: limits.linkQuestionsMax }, () => routeRequest));
+  link.lines(Array.from({ length: platformLimits.linkQuestionsMax }, () => routeRequest));
   assert.equal(isClosed, false);
   link.lines(Array.from({ length: 1000 }, () => routeRequest));
   assert.equal(isClosed, true);

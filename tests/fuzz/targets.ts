@@ -22,13 +22,13 @@ import { readMdns } from '../../src/gateway/model/mdns.ts';
 import { upstreamRequestHead } from '../../src/gateway/model/upstream-request.ts';
 import { parseDuration } from '../../src/lib/duration.ts';
 import { MusterError } from '../../src/lib/errors.ts';
-import { limits } from '../../src/lib/limits.ts';
 import { printable } from '../../src/lib/printable.ts';
 import { parseSize } from '../../src/lib/size.ts';
 import { readTar } from '../../src/lib/tar-reader.ts';
 import { matches } from '../../src/lib/validate.ts';
 import { loadConfig } from '../../src/platform/config/model/config.ts';
 import { decodeLine, encodeLine, LineSplitter } from '../../src/platform/link/model/line-codec.ts';
+import { taskLimits } from '../../src/tasks/limits.ts';
 import { checkSpec } from '../../src/tasks/model/check-spec.ts';
 import { demandKey, demandOf } from '../../src/tasks/model/placement/demand.ts';
 import { TaskSpec } from '../../src/tasks/model/spec.ts';
@@ -155,7 +155,7 @@ function checkTaskSpec(input: Uint8Array): boolean {
     );
     assert.ok(!path.includes('\0'));
   }
-  assert.ok(Buffer.byteLength(JSON.stringify(value)) <= limits.specBytesMax);
+  assert.ok(Buffer.byteLength(JSON.stringify(value)) <= taskLimits.specBytesMax);
   const demand = demandOf(value);
   assert.ok(Object.values(demand.resources).every((amount) => Number.isSafeInteger(amount)));
   assert.ok(demandKey(demand, 2).length < 4096);

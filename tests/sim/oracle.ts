@@ -2,8 +2,9 @@
  * Checks the simulation's safety invariants against the true state of all clients, disks and
  * processes.
  */
-import { limits } from '../../src/lib/limits.ts';
+
 import type { DataOf } from '../../src/platform/link/model/messages.ts';
+import { taskLimits } from '../../src/tasks/limits.ts';
 import { addResources, noResources } from '../../src/tasks/model/placement/candidate.ts';
 import { demandOf } from '../../src/tasks/model/placement/demand.ts';
 import type { AttemptRecord, TaskRecord } from '../../src/tasks/model/records.ts';
@@ -106,12 +107,14 @@ export class Oracle {
       if (!this.#cancelRequested.has(task.id)) mismatch('no client cancelled it');
       return;
     }
-    if (task.losses > limits.lostAttemptsMax || task.reason?.startsWith('given up')) {
+    if (task.losses > taskLimits.lostAttemptsMax || task.reason?.startsWith('given up')) {
       // The last loss is not counted.
       const hasCrashedNodes = task.reason?.includes(
         'stopped responding right after the task started there',
       );
-      const lossesMin = hasCrashedNodes ? limits.felledNodesMax - 1 : limits.lostAttemptsMax;
+      const lossesMin = hasCrashedNodes
+        ? taskLimits.felledNodesMax - 1
+        : taskLimits.lostAttemptsMax;
       if (task.losses < lossesMin) mismatch(`only ${task.losses} attempts were lost`);
       return;
     }

@@ -1,19 +1,53 @@
 /** Generates docs/reference/limits.md from the limit tables and their doc comments. */
 import { readFileSync } from 'node:fs';
+import { accountLimits } from '../../src/accounts/limits.ts';
 import { serfLimits, swimLimits, wireLimits } from '../../src/cluster/gossip/model/wire/limits.ts';
+import { clusterLimits } from '../../src/cluster/limits.ts';
+import { driverLimits } from '../../src/drivers/limits.ts';
+import { gatewayLimits } from '../../src/gateway/limits.ts';
 import { formatDuration } from '../../src/lib/duration.ts';
 import { limits } from '../../src/lib/limits.ts';
 import { formatSize } from '../../src/lib/size.ts';
+import { mcpLimits } from '../../src/mcp/limits.ts';
+import { memoryLimits } from '../../src/memory/limits.ts';
+import { observabilityLimits } from '../../src/observability/limits.ts';
+import { platformLimits } from '../../src/platform/limits.ts';
+import { serviceLimits } from '../../src/services/limits.ts';
+import { taskLimits } from '../../src/tasks/limits.ts';
+import { webLimits } from '../../src/web/limits.ts';
 import { generatedFrom } from './generated-from.ts';
 
 interface Section {
-  readonly title: string | null;
+  readonly title: string;
   readonly source: string;
   readonly values: Readonly<Record<string, number>>;
 }
 
 const sections: readonly Section[] = [
-  { title: null, source: 'src/lib/limits.ts', values: limits },
+  { title: 'Accounts and sign-in', source: 'src/accounts/limits.ts', values: accountLimits },
+  {
+    title: 'Cluster membership and inventory',
+    source: 'src/cluster/limits.ts',
+    values: clusterLimits,
+  },
+  { title: 'Tasks', source: 'src/tasks/limits.ts', values: taskLimits },
+  { title: 'Drivers and images', source: 'src/drivers/limits.ts', values: driverLimits },
+  { title: 'Services', source: 'src/services/limits.ts', values: serviceLimits },
+  { title: 'Gateway', source: 'src/gateway/limits.ts', values: gatewayLimits },
+  { title: 'Remote memory', source: 'src/memory/limits.ts', values: memoryLimits },
+  {
+    title: 'Alerts, events and logs',
+    source: 'src/observability/limits.ts',
+    values: observabilityLimits,
+  },
+  { title: 'MCP', source: 'src/mcp/limits.ts', values: mcpLimits },
+  { title: 'Web console', source: 'src/web/limits.ts', values: webLimits },
+  {
+    title: 'API server, control link and store',
+    source: 'src/platform/limits.ts',
+    values: platformLimits,
+  },
+  { title: 'General', source: 'src/lib/limits.ts', values: limits },
   {
     title: 'Membership: failure detection (SWIM)',
     source: 'src/cluster/gossip/model/wire/limits.ts',
@@ -34,7 +68,7 @@ const sections: readonly Section[] = [
 /** Renders the page: the name, value and doc comment of every limit. */
 export function limitsPage(): string {
   return [
-    generatedFrom(...new Set(sections.map(({ source }) => source))),
+    generatedFrom('src/**/limits.ts'),
     '',
     '# Limits',
     '',
@@ -50,8 +84,7 @@ function table({ title, source, values }: Section): readonly string[] {
     ([name, value]) =>
       `| \`${name}\` | ${formatValue(name, value)} | ${commentAbove(code, name, source)} |`,
   );
-  const heading = title === null ? [] : ['', `## ${title}`];
-  return [...heading, '', '| Name | Value | Description |', '|---|---:|---|', ...rows];
+  return ['', `## ${title}`, '', '| Name | Value | Description |', '|---|---:|---|', ...rows];
 }
 
 function formatValue(name: string, value: number): string {

@@ -1,7 +1,9 @@
 /** API schemas and endpoints for API keys. */
-import { limits } from '../../lib/limits.ts';
+
 import { nullable, optional, Time, Type, type Wire } from '../../lib/schema.ts';
 import { defineEndpoints, endpoint, Id, named, refTo } from '../../platform/http/api/endpoint.ts';
+import { taskLimits } from '../../tasks/limits.ts';
+import { accountLimits } from '../limits.ts';
 import { apiRoles, scopes } from '../model/roles.ts';
 
 export const Role = Type.Enum([...apiRoles]);
@@ -48,7 +50,7 @@ export const keys = defineEndpoints('keys', {
     role: 'admin',
     input: {
       name: Type.String({
-        maxLength: limits.keyNameLengthMax,
+        maxLength: accountLimits.keyNameLengthMax,
         pattern: '^[A-Za-z0-9][A-Za-z0-9._-]*$',
         description: 'identifies the key in the audit log and as the owner of tasks',
       }),
@@ -61,7 +63,7 @@ export const keys = defineEndpoints('keys', {
         }),
         expires_in_ms: Type.Integer({
           minimum: 1000,
-          maximum: limits.keyLifeMsMax,
+          maximum: taskLimits.keyLifeMsMax,
           description: 'lifetime of the key; default: no expiry',
         }),
       }),

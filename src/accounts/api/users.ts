@@ -1,7 +1,10 @@
 /** API schemas and endpoints for user accounts. */
-import { limits } from '../../lib/limits.ts';
+
 import { Count, nullable, optional, Time, Type, type Wire } from '../../lib/schema.ts';
 import { defineEndpoints, endpoint, namedObject, refTo } from '../../platform/http/api/endpoint.ts';
+import { platformLimits } from '../../platform/limits.ts';
+import { taskLimits } from '../../tasks/limits.ts';
+import { accountLimits } from '../limits.ts';
 import { accountWeights, userNamePattern } from '../model/roles.ts';
 import { Role } from './keys.ts';
 
@@ -28,8 +31,8 @@ const name = Type.String({ maxLength: 64 });
  * rules.
  */
 const Password = Type.String({
-  maxLength: 4 * limits.passwordLengthMax,
-  description: `${limits.passwordLengthMin} to ${limits.passwordLengthMax} characters`,
+  maxLength: 4 * platformLimits.passwordLengthMax,
+  description: `${accountLimits.passwordLengthMin} to ${platformLimits.passwordLengthMax} characters`,
 });
 
 export const users = defineEndpoints('users', {
@@ -115,7 +118,7 @@ export const users = defineEndpoints('users', {
         max_running: nullable(
           Type.Integer({
             minimum: 1,
-            maximum: limits.activeTasksMax,
+            maximum: taskLimits.activeTasksMax,
             description: 'maximum number of concurrent tasks; null means no limit',
           }),
         ),

@@ -7,7 +7,7 @@ import {
   parseNumber,
   type Run,
 } from '../../cli/command.ts';
-import { limits } from '../../lib/limits.ts';
+import { taskLimits } from '../../tasks/limits.ts';
 import { accountWeights, apiRoles, scopes } from '../model/roles.ts';
 
 /** Defines `keys`, `signin-link`, `audit`, `users` and `sessions`. */
@@ -97,7 +97,7 @@ function defineAccounts(program: MusterCommand, run: Run): void {
     })
     .valueOrWord('--max-running <n>', 'maximum number of running tasks, or "all" for no limit', {
       word: 'all',
-      parse: (text) => parseNumber(text, { min: 1, max: limits.activeTasksMax }),
+      parse: (text) => parseNumber(text, { min: 1, max: taskLimits.activeTasksMax }),
     })
     .action(run(async () => (await actions()).limitUser));
 

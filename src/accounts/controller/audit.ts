@@ -3,7 +3,6 @@
  * endpoints.
  */
 import { toMusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import {
@@ -24,6 +23,7 @@ import { AuditedCommit, commitWith } from '../../platform/store/controller/colle
 import type { Store, Write } from '../../platform/store/ports.ts';
 import type { AuditRecord } from '../../tasks/model/records.ts';
 import type { AuditView, audit as endpoints } from '../api/audit.ts';
+import { accountLimits } from '../limits.ts';
 import type { ApiRole } from '../model/roles.ts';
 
 /** Maximum number of rate limiters. Above it, the oldest is evicted. */
@@ -177,7 +177,7 @@ export class AuditRateLimiter {
 
   async add(caller: Caller, change: AuditLine): Promise<void> {
     await this.#beginMinute(caller, change);
-    if (this.#minute.lines >= limits.repeatedAuditLinesMax) {
+    if (this.#minute.lines >= accountLimits.repeatedAuditLinesMax) {
       this.#minute.suppressed += 1;
       return;
     }
@@ -194,7 +194,7 @@ export class AuditRateLimiter {
       return;
     }
     // The entry limit also bounds the size of the set.
-    if (this.#minute.lines < limits.repeatedAuditLinesMax) this.#minute.known.add(known);
+    if (this.#minute.lines < accountLimits.repeatedAuditLinesMax) this.#minute.known.add(known);
     await this.add(caller, change);
   }
 

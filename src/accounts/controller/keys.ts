@@ -4,7 +4,6 @@ import { caFingerprintBytes } from '../../cluster/enrolment/model/join-code.ts';
 import type { Authority } from '../../cluster/identity/ports.ts';
 import { encodeBase32, fromHex } from '../../lib/bytes.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
 import {
@@ -14,6 +13,7 @@ import {
   type Step,
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
+import { accountLimits } from '../limits.ts';
 import {
   type ApiKeyRecord,
   apiKeyIdBytes,
@@ -103,9 +103,9 @@ export class Keys {
         suggestion: 'choose another name, or remove the old key first',
       });
     }
-    if (this.#records.size >= limits.apiKeysMax) {
+    if (this.#records.size >= accountLimits.apiKeysMax) {
       throw new MusterError('RESOURCE_EXHAUSTED', 'too many API keys', {
-        details: `the limit is ${limits.apiKeysMax}`,
+        details: `the limit is ${accountLimits.apiKeysMax}`,
         suggestion: 'remove unused keys; list them with: muster keys list',
       });
     }

@@ -1,6 +1,5 @@
 /** Browser sessions and single-use sign-in links. */
 import { hash } from 'node:crypto';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
 import type { Caller } from '../../platform/http/api/caller.ts';
@@ -10,6 +9,7 @@ import {
   type Step,
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
+import { accountLimits } from '../limits.ts';
 import { type ApiRole, type Creator, isCreatedBy } from '../model/roles.ts';
 
 /** Lifetime of a single-use sign-in link. */
@@ -80,8 +80,8 @@ export class Sessions {
 
   constructor(deps: SessionsDeps) {
     this.#deps = deps;
-    this.#links = new HashedSecrets(deps, 'signin_links', limits.signinLinksMax);
-    this.#sessions = new HashedSecrets(deps, 'sessions', limits.sessionsMax);
+    this.#links = new HashedSecrets(deps, 'signin_links', accountLimits.signinLinksMax);
+    this.#sessions = new HashedSecrets(deps, 'sessions', accountLimits.sessionsMax);
   }
 
   async start(): Promise<void> {

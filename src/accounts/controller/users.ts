@@ -1,7 +1,7 @@
 /** Cluster user accounts: storage and password rules. */
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { platformLimits } from '../../platform/limits.ts';
 import {
   type AuditedCommit,
   Collection,
@@ -9,6 +9,7 @@ import {
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import type { AccountLimits } from '../../tasks/model/scheduler/fair-share.ts';
+import { accountLimits } from '../limits.ts';
 import { type ApiRole, isUserName, type UserRecord } from '../model/roles.ts';
 import type { Passwords } from '../ports.ts';
 
@@ -69,9 +70,9 @@ export class Users {
     }
     checkPassword(name, password);
     this.#requireNameAvailable(name);
-    if (this.#records.size >= limits.usersMax) {
+    if (this.#records.size >= accountLimits.usersMax) {
       throw new MusterError('RESOURCE_EXHAUSTED', 'too many users', {
-        details: `the limit is ${limits.usersMax}`,
+        details: `the limit is ${accountLimits.usersMax}`,
         suggestion: 'remove unused accounts; list them with: muster users list',
       });
     }
@@ -156,7 +157,8 @@ export class Users {
  * name.
  */
 function checkPassword(name: string, password: string): void {
-  const { passwordLengthMin: min, passwordLengthMax: max } = limits;
+  const min = accountLimits.passwordLengthMin;
+  const max = platformLimits.passwordLengthMax;
   const { length } = password;
   if (length < min || length > max) {
     throw new MusterError(

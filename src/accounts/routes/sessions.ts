@@ -1,7 +1,6 @@
 /** HTTP routes that set and clear the session cookie: the `/session` API and the sign-in form. */
 import type { FastifyRequest } from 'fastify';
 import { sessionCookieName } from '../../gateway/model/cookie-redactor.ts';
-import { limits } from '../../lib/limits.ts';
 import { nullable, Time, Type } from '../../lib/schema.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { ControllerEndpoints } from '../../platform/controller/module.ts';
@@ -15,6 +14,7 @@ import { localPath, signinPage } from '../../platform/http/page.ts';
 import { acceptForms } from '../../platform/http/read-body.ts';
 import { jsonResponses, routeMetadata } from '../../platform/http/route-schema.ts';
 import type { FailedSignins, SigninGuard } from '../../platform/http/signin-throttle.ts';
+import { platformLimits } from '../../platform/limits.ts';
 import { Session } from '../api/sessions.ts';
 import { sessionIdOf } from '../controller/sessions.ts';
 import type { Credentials, SigninOperations } from '../controller/signin.ts';
@@ -22,7 +22,7 @@ import type { Credentials, SigninOperations } from '../controller/signin.ts';
 const SigninBody = Type.Object(
   {
     name: Type.String({ maxLength: 64 }),
-    password: Type.String({ maxLength: 4 * limits.passwordLengthMax }),
+    password: Type.String({ maxLength: 4 * platformLimits.passwordLengthMax }),
     remember: Type.Optional(
       Type.Boolean({ description: 'Keep the session for 30 days instead of 8 hours' }),
     ),
@@ -100,7 +100,7 @@ const SigninQuery = Type.Object({
 });
 const SigninForm = Type.Object({
   name: Type.String({ maxLength: 64 }),
-  password: Type.String({ maxLength: 4 * limits.passwordLengthMax }),
+  password: Type.String({ maxLength: 4 * platformLimits.passwordLengthMax }),
   remember: Type.Optional(Type.String()),
   next: Type.Optional(Type.String({ maxLength: 1024 })),
 });

@@ -13,8 +13,8 @@ import {
   verify,
 } from 'node:crypto';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { BeaconCrypto } from '../discovery/model/codec.ts';
+import { clusterLimits } from '../limits.ts';
 import { type CipherKey, KeyRing, keyBytes, type MakeCipherKey } from './model/wire/key-ring.ts';
 
 /**
@@ -107,7 +107,7 @@ export function createBeaconCrypto(): BeaconCrypto {
     const x = Buffer.from(raw).toString('base64url');
     const known = keys.get(x);
     if (known !== undefined) return known;
-    if (keys.size >= limits.nodesMax) keys.clear();
+    if (keys.size >= clusterLimits.nodesMax) keys.clear();
     const key = createPublicKey({ key: { kty: 'OKP', crv: 'Ed25519', x }, format: 'jwk' });
     keys.set(x, key);
     return key;

@@ -1,6 +1,5 @@
 /** Controller handlers that list nodes with their GPUs and stream live changes to that list. */
 import { compareNames } from '../../lib/compare-names.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTimeOrNull } from '../../lib/wall-time.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
@@ -8,6 +7,7 @@ import { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import { feedTable, type LiveCounts, LiveFeed } from '../../platform/http/controller/live-feed.ts';
 import { type FrameFollower, LiveTable } from '../../platform/http/model/live-table.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
+import { taskLimits } from '../../tasks/limits.ts';
 import { taskTitle } from '../../tasks/model/records.ts';
 import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
 import { type NodeView, nodeColumns } from '../nodes/api.ts';
@@ -42,7 +42,7 @@ const cacheTtlMs = 250;
 export class DeviceOperations {
   readonly #deps: DeviceOperationsDeps;
   readonly #feed: LiveFeed;
-  readonly #subscriberQuota = new CallerQuota(limits.liveFollowersMax);
+  readonly #subscriberQuota = new CallerQuota(taskLimits.liveFollowersMax);
   readonly counts: LiveCounts = { readers: 0, gaps: 0 };
   #cache: CachedDevices = { devices: [], version: -1, untilMs: 0 };
   /** The devices as of the feed's last read. */

@@ -1,9 +1,9 @@
 /** Collects a node's system, GPU and attempt metrics, and measures its clock drift with NTP. */
 import type { AttemptKey, Driver, DriverLoad } from '../../drivers/ports.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { DataOf, OutgoingMessage } from '../../platform/link/model/messages.ts';
+import { taskLimits } from '../../tasks/limits.ts';
 import type { AttemptLoad, Gpu } from './model/schemas.ts';
 import type { GpuProbe, Probe } from './ports.ts';
 
@@ -126,7 +126,7 @@ export class MetricsSampler {
 
   async #loads(keys: readonly AttemptKey[]): Promise<AttemptLoad[]> {
     const nowMs = this.#deps.clock.now();
-    const sampled = keys.slice(0, limits.attemptsPerNodeMax);
+    const sampled = keys.slice(0, taskLimits.attemptsPerNodeMax);
     const loads = await Promise.all(sampled.map((key) => this.#deps.driver.load(key)));
     const before = this.#cpuMs;
     this.#cpuMs = new Map();

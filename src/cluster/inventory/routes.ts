@@ -1,5 +1,5 @@
 /** HTTP routes for the device inventory: nodes and their GPUs, as a list and as a live stream. */
-import { limits } from '../../lib/limits.ts';
+
 import { Type } from '../../lib/schema.ts';
 import { authenticatedCaller } from '../../platform/http/api/caller.ts';
 import { closed, refTo } from '../../platform/http/api/endpoint.ts';
@@ -17,6 +17,7 @@ import {
   pageFields,
   routeMetadata,
 } from '../../platform/http/route-schema.ts';
+import { taskLimits } from '../../tasks/limits.ts';
 import { nodeFilter } from '../nodes/api.ts';
 import { Device, type DeviceView } from './api.ts';
 import type { DeviceOperations } from './controller.ts';
@@ -76,7 +77,7 @@ export function deviceStream(app: App, devices: DeviceOperations, stopping: Abor
           'viewer',
           'Server-sent events: one `snapshot` of the `nodes` and `gpus` tables, then at most one ' +
             '`device_update` per second. Send `Last-Event-ID` to resume. If that fails, the server ' +
-            `sends \`gap\` and a new snapshot. At most ${limits.liveFollowersMax} concurrent readers.`,
+            `sends \`gap\` and a new snapshot. At most ${taskLimits.liveFollowersMax} concurrent readers.`,
         ),
         querystring: LiveQuery,
         response: contentResponses('Server-sent events', 'text/event-stream'),

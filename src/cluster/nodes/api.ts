@@ -1,6 +1,5 @@
 /** API schemas and endpoints for nodes, their GPUs, metrics and lending rules. */
 import { localRoles } from '../../accounts/model/roles.ts';
-import { limits } from '../../lib/limits.ts';
 import { Count, nullable, Texts, Time, type TSchema, Type, type Wire } from '../../lib/schema.ts';
 import { isoTimeOrNull } from '../../lib/wall-time.ts';
 import {
@@ -12,10 +11,13 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
+import { platformLimits } from '../../platform/limits.ts';
+import { taskLimits } from '../../tasks/limits.ts';
 import { nodeRoles } from '../identity/model/node-roles.ts';
 import type { MetricName } from '../inventory/model/node-history.ts';
 import { AttemptLoad, Gpu, MachineProfile, SystemMetrics } from '../inventory/model/schemas.ts';
 import { LendingChange, LendingRules, LendingState } from '../lending/model/rules.ts';
+import { clusterLimits } from '../limits.ts';
 import { nodeStates } from './model/liveness.ts';
 
 /** The lending state and rules of a node, with ISO 8601 timestamps. */
@@ -184,7 +186,7 @@ export const nodes = defineEndpoints('nodes', {
       ...nodeFilter,
       where: Type.Optional(
         Type.String({
-          maxLength: limits.whereLengthMax,
+          maxLength: taskLimits.whereLengthMax,
           description:
             'node selector, as in `requirements.node` of a task: `vram>8g os:debian -rack:2`',
         }),
@@ -247,7 +249,7 @@ export const nodes = defineEndpoints('nodes', {
           pattern: '^[A-Za-z0-9][A-Za-z0-9._-]{0,62}=[A-Za-z0-9._-]{0,63}$',
           description: '`rack=2` sets a label and `rack=` removes it',
         }),
-        { minItems: 1, maxItems: limits.nodeLabelsMax },
+        { minItems: 1, maxItems: clusterLimits.nodeLabelsMax },
       ),
     },
     output: refTo(Node),
@@ -265,7 +267,7 @@ export const nodes = defineEndpoints('nodes', {
     role: 'admin',
     input: {
       id: Id,
-      name: Type.String({ minLength: 1, maxLength: limits.nodeNameLengthMax }),
+      name: Type.String({ minLength: 1, maxLength: platformLimits.nodeNameLengthMax }),
     },
     output: refTo(Node),
     audit: ({ id, name }) => ({ action: 'node.rename', subject: id, details: name }),

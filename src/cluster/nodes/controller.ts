@@ -6,7 +6,6 @@ import type { Audit, Call } from '../../accounts/controller/audit.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
 import { type Caller, requireNode } from '../../platform/http/api/caller.ts';
@@ -26,6 +25,7 @@ import {
   type MetricName,
   NodeHistory,
 } from '../inventory/model/node-history.ts';
+import { clusterLimits } from '../limits.ts';
 import {
   type nodes as endpoints,
   type GpuView,
@@ -155,9 +155,9 @@ function labelled(labels: NodeRecord['labels'], changes: readonly string[]) {
     if (value === '') all.delete(key);
     else all.set(key, value);
   }
-  if (all.size <= limits.nodeLabelsMax) return Object.fromEntries(all);
+  if (all.size <= clusterLimits.nodeLabelsMax) return Object.fromEntries(all);
   throw new MusterError('CONFLICT', 'the node has too many labels', {
-    details: `the limit is ${limits.nodeLabelsMax}`,
+    details: `the limit is ${clusterLimits.nodeLabelsMax}`,
     suggestion: 'remove a label: muster nodes label NODE KEY=',
   });
 }

@@ -5,7 +5,6 @@
 import type { Call } from '../../accounts/controller/audit.ts';
 import type { Keys } from '../../accounts/controller/keys.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import { Mutex } from '../../lib/mutex.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
@@ -27,6 +26,7 @@ import type {
   IssuedCertificate,
   SigningAuthority,
 } from '../identity/ports.ts';
+import { clusterLimits } from '../limits.ts';
 import type { ca as endpoints } from './api.ts';
 import {
   type CaState,
@@ -91,7 +91,7 @@ export class ClusterCa implements Authority {
   #cancelTimer: () => void = () => {};
   /** See `caEndMs`. */
   #endMs: number | undefined;
-  readonly #steps = new Mutex(limits.enrolmentQueueMax);
+  readonly #steps = new Mutex(clusterLimits.enrolmentQueueMax);
   #isStopped = false;
 
   constructor(deps: ClusterCaDeps) {

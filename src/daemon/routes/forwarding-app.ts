@@ -8,9 +8,9 @@ import { pipeline } from 'node:stream/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { KnownFleet } from '../../cluster/nodes/node/known-nodes.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { ConsoleFiles } from '../../lib/ports/process.ts';
+import { memoryLimits } from '../../memory/limits.ts';
 import type { LocalLogOperations } from '../../observability/logs/controller.ts';
 import { contextForCaller } from '../../platform/http/api/handlers.ts';
 import { type AppDeps, createApp } from '../../platform/http/app.ts';
@@ -204,7 +204,7 @@ export class KnownCallers {
     this.#validUntilMs.delete(name);
     this.#validUntilMs.set(name, this.#clock.now() + validForMs);
     const [oldest] = this.#validUntilMs.keys();
-    if (this.#validUntilMs.size > limits.knownCallersMax && oldest !== undefined) {
+    if (this.#validUntilMs.size > memoryLimits.knownCallersMax && oldest !== undefined) {
       this.#validUntilMs.delete(oldest);
     }
   }

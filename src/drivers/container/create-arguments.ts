@@ -1,7 +1,7 @@
 /** Builds the `docker create` or `podman create` command line for an attempt. */
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import { commandOf } from '../images/model/documents.ts';
+import { driverLimits } from '../limits.ts';
 import { hostsOf } from '../network/network-namespaces.ts';
 import type { Launch } from '../ports.ts';
 import { terminalPlaceholder } from '../process/launch-script.ts';
@@ -93,7 +93,7 @@ export function createArguments(
       ? []
       : ['--memory', String(memoryBytes), '--memory-swap', String(memoryBytes)]),
     ...(cpus === undefined ? [] : ['--cpus', String(cpus)]),
-    ...['--pids-limit', String(pids ?? limits.processesDefault)],
+    ...['--pids-limit', String(pids ?? driverLimits.processesDefault)],
     ...(fileSizeBytes === undefined ? [] : ['--ulimit', `fsize=${fileSizeBytes}`]),
     // Docker requires the quotes, because an unquoted comma starts another option.
     ...(nvidia.length === 0 ? [] : ['--gpus', `"device=${nvidia.join()}"`]),

@@ -4,7 +4,6 @@ import { readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { Readable } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { decompressIfNeeded, unusableImageError } from '../images/image-archive.ts';
 import { redactHostPaths } from '../images/model/redact-host-paths.ts';
@@ -26,6 +25,7 @@ import {
 } from '../images/peer-image.ts';
 import { Repository } from '../images/registry.ts';
 import { manifestsOf } from '../images/registry-image.ts';
+import { driverLimits } from '../limits.ts';
 import type { HeldImage, ImageSource } from '../ports.ts';
 import type { Engine } from './engine.ts';
 
@@ -203,7 +203,7 @@ export class EngineImages {
       mode: 0o600,
     });
     const all = (await readdir(directory)).filter((name) => name.startsWith(documentsPrefix));
-    if (all.length <= limits.imageDocumentsKeptMax) return;
+    if (all.length <= driverLimits.imageDocumentsKeptMax) return;
     const ages = all.map(async (name) => {
       const { mtimeMs } = await stat(join(directory, name));
       return { name, mtimeMs };

@@ -5,8 +5,8 @@ import { posix } from 'node:path';
 import type { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import { readTar, type TarEntry } from '../../lib/tar-reader.ts';
+import { driverLimits } from '../limits.ts';
 import { ArchiveManifests, ImageConfig, parseDocument } from './model/documents.ts';
 import { redactHostPaths } from './model/redact-host-paths.ts';
 import {
@@ -104,7 +104,7 @@ export class ImageArchive {
 
   async text(name: string): Promise<string> {
     const { offsetBytes, sizeBytes } = this.#find(name);
-    if (sizeBytes > limits.imageDocumentBytesMax) throw new Error(`${name} is too long`);
+    if (sizeBytes > driverLimits.imageDocumentBytesMax) throw new Error(`${name} is too long`);
     await using file = await open(this.#path);
     const { buffer, bytesRead } = await file.read(
       Buffer.alloc(sizeBytes),

@@ -6,7 +6,7 @@ import { type FileHandle, open } from 'node:fs/promises';
 import { pipeline, Readable, type Transform } from 'node:stream';
 import { createGunzip, createZstdDecompress } from 'node:zlib';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
+import { driverLimits } from '../limits.ts';
 import {
   type ImageConfig,
   ImageIndex,
@@ -79,7 +79,7 @@ export class ImageBounds {
   count(files: number, bytes: number): void {
     this.#files += files;
     this.#bytes += bytes;
-    if (this.#files > limits.imageFilesMax || this.#bytes > limits.imageBytesMax) {
+    if (this.#files > driverLimits.imageFilesMax || this.#bytes > driverLimits.imageBytesMax) {
       throw new Error('the image is too large');
     }
     if (this.#bytes < this.#nextDiskCheck) return;

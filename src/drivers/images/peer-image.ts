@@ -5,9 +5,9 @@ import { basename, join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import { formatSize } from '../../lib/size.ts';
 import { paddedBytes, tarEnd, tarHeader } from '../../lib/tar.ts';
+import { driverLimits } from '../limits.ts';
 import type { SentImage } from '../ports.ts';
 import { blobName, type ImageArchive, openArchive } from './image-archive.ts';
 import { ImageLayers, parseDocument } from './model/documents.ts';
@@ -110,7 +110,7 @@ export async function verifyImageParts(
   const { diff_ids: expected } = parseDocument(ImageLayers, config).rootfs;
   if (expected.length !== named.layers.length)
     throw new Error('the layer count does not match the config');
-  let remaining = limits.imageBytesMax;
+  let remaining = driverLimits.imageBytesMax;
   const count = (bytes: number) => {
     stop?.throwIfAborted();
     remaining -= bytes;

@@ -4,8 +4,8 @@ import { readFile } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { driverLimits } from '../limits.ts';
 import {
   type ImageReference,
   isLoopbackRegistry,
@@ -234,7 +234,7 @@ async function readBody(response: RegistryResponse): Promise<Buffer> {
   for await (const chunk of response.body()) {
     chunks.push(chunk);
     length += chunk.length;
-    if (length > limits.imageDocumentBytesMax)
+    if (length > driverLimits.imageDocumentBytesMax)
       throw new Error('the registry response is too large');
   }
   return Buffer.concat(chunks);

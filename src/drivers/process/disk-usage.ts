@@ -1,8 +1,9 @@
 /** Enforces the disk limits of running attempts by measuring their directories with `du`. */
 import { statfsSync } from 'node:fs';
 import { text } from 'node:stream/consumers';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { taskLimits } from '../../tasks/limits.ts';
+import { driverLimits } from '../limits.ts';
 import type { Attempt } from './attempt.ts';
 import { isCache } from './volumes.ts';
 
@@ -26,7 +27,7 @@ export function diskBytesDefault(directory: string): number | undefined {
   const { blocks, bavail, frsize } = statfsSync(directory);
   // Some file systems report no size.
   if (blocks === 0) return undefined;
-  return Math.max(limits.diskFreeBytesMin, Math.floor((bavail * frsize) / 2));
+  return Math.max(taskLimits.diskFreeBytesMin, Math.floor((bavail * frsize) / 2));
 }
 
 export interface DiskUsageMonitorDeps {
@@ -73,7 +74,7 @@ export class DiskUsageMonitor {
     const nowMs = clock.now();
     // Budget by CPU time, because on a busy machine a scan spends most of its time waiting.
     this.#dueMs = nowMs + Math.max((cpuMs + filesCpuMs) / cpuShareMax, nowMs - startedMs);
-    const isFull = bavail * frsize < limits.cachesFreeBytesMin;
+    const isFull = bavail * frsize < driverLimits.cachesFreeBytesMin;
     for (const attempt of order) {
       const { directory, record } = attempt.facts;
       if (isFull && Object.values(record.volumes ?? {}).some(isCache)) {
@@ -83,7 +84,7 @@ export class DiskUsageMonitor {
       const count = files.get(directory) ?? 0;
       if ((used.get(directory) ?? 0) * 1024 > diskBytes) {
         exceeded(attempt, `disk limit of ${diskBytes} bytes exceeded`);
-      } else if (count > Math.max(limits.diskFilesMin, ffree)) {
+      } else if (count > Math.max(driverLimits.diskFilesMin, ffree)) {
         exceeded(
           attempt,
           `too many files: the attempt created ${count}, and the disk has ${ffree} inodes free`,

@@ -40,7 +40,7 @@ export interface ExecHost {
   readonly showAttempts: readonly string[];
   /** First uid of the attempts, or undefined when they run as the daemon's user. */
   readonly uidBase: number | undefined;
-  /** The first of the `limits.attemptsPerNodeMax` runner slots for this run of the daemon. */
+  /** The first of the `taskLimits.attemptsPerNodeMax` runner slots for this run of the daemon. */
   readonly firstSlot: number;
   readonly bootId: string;
   readonly programs: Programs;

@@ -22,12 +22,12 @@ import { release } from 'node:os';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { MusterError, succeeds } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import { findCgroupsV1 } from '../../lib/linux/cgroup-v1.ts';
 import { findCgroupsV2 } from '../../lib/linux/cgroup-v2.ts';
 import type { Cgroups } from '../../lib/linux/cgroups.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { readBootId } from '../../lib/system/process-table.ts';
+import { taskLimits } from '../../tasks/limits.ts';
 import { ImageStore } from '../images/image-store.ts';
 import { egressResolver, makeEmptyNetwork } from '../network/isolated-network.ts';
 import { isSeccompArchitecture, seccompFilter } from '../sandbox/seccomp.ts';
@@ -321,7 +321,7 @@ const generations = 2;
  * leave a setuid program that gives its uid to any local user, so sandboxed attempts never use
  * these uids.
  */
-export const openSlots = generations * limits.attemptsPerNodeMax;
+export const openSlots = generations * taskLimits.attemptsPerNodeMax;
 /** The size of one daemon's uid range. */
 export const uidsPerDaemon = 2 * openSlots;
 const rangeCount = Math.floor((lastUid - firstUid) / uidsPerDaemon);
@@ -384,7 +384,7 @@ async function nextFirstSlot(file: string): Promise<number> {
   const last = Number.parseInt(await readFile(file, 'latin1').catch(() => '0'), 10);
   const generation = ((Number.isInteger(last) ? last : 0) + 1) % generations;
   await writeFile(file, `${generation}\n`, { mode: 0o600 });
-  return generation * limits.attemptsPerNodeMax;
+  return generation * taskLimits.attemptsPerNodeMax;
 }
 
 /** The locations of system programs on standard Linux, Termux on Android, and NixOS. */

@@ -1,11 +1,11 @@
 /** Validates a launch and prepares the attempt's directory, cgroup and limits for a runner. */
 import { basename, isAbsolute, relative } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { AttemptGroup, Cgroups, GroupLimits } from '../../lib/linux/cgroups.ts';
 import { readUptimeMs } from '../../lib/system/clock.ts';
 import { threadsByUid } from '../../lib/system/process-table.ts';
 import { stopSignalOf } from '../images/model/documents.ts';
+import { driverLimits } from '../limits.ts';
 import type { Launch } from '../ports.ts';
 import { attemptName, isUnclaimed } from './attempt.ts';
 import { diskBytesDefault } from './disk-usage.ts';
@@ -236,7 +236,7 @@ async function processLimits(
   const isCounted = pids === undefined ? ownUid !== undefined || hasOwnProcessCount : !hasGroup;
   if (!isCounted) return { ...size, ...memory };
   const overhead = isolationLevel >= 2 ? sandboxProcesses : 0;
-  const inside = overhead + (pids ?? limits.processesDefault);
+  const inside = overhead + (pids ?? driverLimits.processesDefault);
   if (hasOwnProcessCount) return { ...size, ...memory, processes: inside };
   const supervisors = runnerProcesses + (leased ? guardProcesses : 0);
   const others =

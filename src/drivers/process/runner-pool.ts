@@ -6,9 +6,9 @@
  * slot ranges when attempts have their own uids.
  */
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { nextTurn } from '../../lib/system/clock.ts';
+import { taskLimits } from '../../tasks/limits.ts';
 import { isNetworkIdle } from '../network/isolated-network.ts';
 import type { Runner, RunnerNetwork } from './runner.ts';
 
@@ -31,7 +31,7 @@ export interface RunnerPoolDeps {
   /** Starts a runner, passing `onGone` to its constructor. */
   start(slot: number, network: RunnerNetwork, onGone: (runner: Runner) => void): Promise<Runner>;
   readonly clock: Clock;
-  /** The first of the `limits.attemptsPerNodeMax` slots for new runners. */
+  /** The first of the `taskLimits.attemptsPerNodeMax` slots for new runners. */
   readonly firstSlot: number;
   /**
    * Offset of the slots for unsandboxed commands. They are separate because such a command can take
@@ -187,7 +187,7 @@ export class RunnerPool {
         'RESOURCE_EXHAUSTED',
         'this node has reached its limit of concurrent attempts',
         {
-          details: `the limit is ${limits.attemptsPerNodeMax}`,
+          details: `the limit is ${taskLimits.attemptsPerNodeMax}`,
           suggestion: 'retry after an attempt has ended',
         },
       );
@@ -321,5 +321,5 @@ export class RunnerPool {
 
 /** Whether the slot is in the range that starts at `first`. */
 function isAmong(slot: number, first: number): boolean {
-  return slot >= first && slot < first + limits.attemptsPerNodeMax;
+  return slot >= first && slot < first + taskLimits.attemptsPerNodeMax;
 }

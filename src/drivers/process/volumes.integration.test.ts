@@ -5,7 +5,7 @@ import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { limits } from '../../lib/limits.ts';
+import { driverLimits } from '../limits.ts';
 import { VolumeDirectories } from './volumes.ts';
 
 test('a cache is reused, never shared concurrently, and evicted when unused', async (context) => {
@@ -30,7 +30,7 @@ test('a cache is reused, never shared concurrently, and evicted when unused', as
   );
   await assert.rejects(directories.removeCache('ada.pip'), /still in use/);
   await directories.close(second.names, 'b.1');
-  const later = Date.now() + (limits.cacheDaysMax + 1) * 24 * 3_600_000;
+  const later = Date.now() + (driverLimits.cacheDaysMax + 1) * 24 * 3_600_000;
   await directories.evictCaches(later);
   const left = await readdir(join(root, 'volumes'));
   assert.deepEqual(left.toSorted(), ['_ada.pip.0', '_bob.pip.0'], 'caches in use are kept');

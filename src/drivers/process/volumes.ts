@@ -4,8 +4,8 @@ import { chmod, chown, lstat, mkdir, readdir, rename, statfs } from 'node:fs/pro
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import { removeTree } from '../../lib/system/remove-tree.ts';
+import { driverLimits } from '../limits.ts';
 
 const run = promisify(execFile);
 
@@ -100,8 +100,8 @@ export class VolumeDirectories {
     const oldestFirst = (await Promise.all(all)).toSorted((a, b) => a.usedAt - b.usedAt);
     for (const { name, usedAt, isHeld } of oldestFirst) {
       const { blocks, bavail } = await statfs(directory);
-      const isUnused = wallMs - usedAt > limits.cacheDaysMax * dayMs;
-      const isFull = bavail < blocks * limits.cachesFreeShareMin;
+      const isUnused = wallMs - usedAt > driverLimits.cacheDaysMax * dayMs;
+      const isFull = bavail < blocks * driverLimits.cachesFreeShareMin;
       if ((isUnused || (isFull && !isHeld)) && !this.#users.has(name)) await this.remove(name);
     }
   }

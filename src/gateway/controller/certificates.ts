@@ -9,7 +9,6 @@ import type { Authority, SecretBox } from '../../cluster/identity/ports.ts';
 import { expiresSoon, lanNames } from '../../cluster/pki/model/certificates.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { LanProbe } from '../../lib/ports/network.ts';
 import { isoTime } from '../../lib/wall-time.ts';
@@ -18,6 +17,7 @@ import type { DataOf } from '../../platform/link/model/messages.ts';
 import { Collection, noSuch } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import type { CertificateView, certificates as endpoints } from '../api.ts';
+import { gatewayLimits } from '../limits.ts';
 import { type CustomCertificates, hostLengthMax } from '../model/custom-certificates.ts';
 
 /** A stored custom certificate. Times are in milliseconds since the Unix epoch. */
@@ -89,7 +89,8 @@ export class Certificates {
         .toSorted((a, b) => compareNames(a.name, b.name)),
     set: async ({ name, certificate_pem: pem, key_pem: keyPem }, { commit }) => {
       const { store, clock, box } = this.#deps;
-      if (!this.#all.get(name) && this.#all.size >= limits.ownCertificatesMax) throw tooMany();
+      if (!this.#all.get(name) && this.#all.size >= gatewayLimits.ownCertificatesMax)
+        throw tooMany();
       const changedAt = clock.wallNow();
       const read = readCertificate(pem, keyPem, changedAt);
       const record = { name, ...read, changedAt, sealed: box.seal(sealName(name), keyPem) };
@@ -168,12 +169,12 @@ function readCertificate(pem: string, keyPem: string, wallNow: number) {
   // All certificates are sent to nodes in one message, so one that violates the schema would block
   // the rest.
   if (
-    hosts.length > limits.ownCertificateHostsMax ||
+    hosts.length > gatewayLimits.ownCertificateHostsMax ||
     hosts.some((it) => it.length > hostLengthMax)
   ) {
     throw invalidCertificate(
       `the certificate has too many or too long host names (${hosts.length} names)`,
-      `the limit is ${limits.ownCertificateHostsMax} names of up to ${hostLengthMax} characters: split them across several certificates`,
+      `the limit is ${gatewayLimits.ownCertificateHostsMax} names of up to ${hostLengthMax} characters: split them across several certificates`,
     );
   }
   const issuer = /^(?:O|CN)=(.*)$/m.exec(certificate.issuer)?.[1] ?? certificate.issuer;
@@ -209,7 +210,7 @@ function invalidCertificate(problem: string, suggestion: string): MusterError {
 
 function tooMany(): MusterError {
   return new MusterError('RESOURCE_EXHAUSTED', 'too many certificates', {
-    details: `the limit is ${limits.ownCertificatesMax}`,
+    details: `the limit is ${gatewayLimits.ownCertificatesMax}`,
     suggestion: 'remove a certificate, or use a wildcard certificate for *.DOMAIN',
   });
 }

@@ -1,6 +1,8 @@
 /** Schemas for the access log entries and request counters that a gateway reports. */
-import { limits } from '../../lib/limits.ts';
+
 import { type Static, Type } from '../../lib/schema.ts';
+import { platformLimits } from '../../platform/limits.ts';
+import { gatewayLimits } from '../limits.ts';
 
 /** Histogram bucket bounds in seconds. They range from page loads to downloads and WebSockets. */
 export const durationBounds = [0.005, 0.025, 0.1, 0.25, 1, 5, 30] as const;
@@ -13,7 +15,7 @@ export const responseClasses = ['1xx', '2xx', '3xx', '4xx', '5xx', 'cut'] as con
 export type ResponseClass = (typeof responseClasses)[number];
 
 const Count = Type.Number({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
-const name = Type.String({ maxLength: limits.serviceNameLengthMax });
+const name = Type.String({ maxLength: platformLimits.serviceNameLengthMax });
 
 /** The counters of one service on one gateway, since that gateway started. */
 export const ServiceCounts = Type.Object({
@@ -41,9 +43,9 @@ export const AccessLine = Type.Object({
   /** When the request arrived, in milliseconds since the Unix epoch. */
   at: Count,
   service: name,
-  method: Type.String({ maxLength: limits.accessMethodLengthMax }),
+  method: Type.String({ maxLength: gatewayLimits.accessMethodLengthMax }),
   /** Excludes the query string, which often contains secrets. */
-  path: Type.String({ maxLength: limits.accessPathLengthMax }),
+  path: Type.String({ maxLength: gatewayLimits.accessPathLengthMax }),
   address: Type.String({ maxLength: 64 }),
   /** 0 if no response was sent. */
   status: Type.Integer({ minimum: 0, maximum: 999 }),
@@ -54,9 +56,9 @@ export type AccessLine = Static<typeof AccessLine>;
 
 export const GatewayReport = Type.Object({
   connections: Count,
-  services: Type.Record(name, ServiceCounts, { maxProperties: limits.servicesMax }),
+  services: Type.Record(name, ServiceCounts, { maxProperties: gatewayLimits.servicesMax }),
   /** The most recent requests, oldest first. */
-  lines: Type.Array(AccessLine, { maxItems: limits.accessLinesMax }),
+  lines: Type.Array(AccessLine, { maxItems: platformLimits.accessLinesMax }),
   /**
    * Published ports that the gateway cannot listen on, with the reason. Absent if there are none.
    */
@@ -66,7 +68,7 @@ export const GatewayReport = Type.Object({
         port: Type.Integer({ minimum: 1, maximum: 65_535 }),
         problem: Type.String({ maxLength: 200 }),
       }),
-      { maxItems: limits.publishedPortsMax },
+      { maxItems: gatewayLimits.publishedPortsMax },
     ),
   ),
 });

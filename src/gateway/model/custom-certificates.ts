@@ -1,23 +1,24 @@
 /** Schema and host name matching for certificates that users upload. */
-import { limits } from '../../lib/limits.ts';
+
 import { type Static, Type } from '../../lib/schema.ts';
+import { gatewayLimits } from '../limits.ts';
 
 /** Maximum length of a DNS name. */
 export const hostLengthMax = 253;
 
-const pem = Type.String({ minLength: 1, maxLength: limits.ownCertificateBytesMax });
+const pem = Type.String({ minLength: 1, maxLength: gatewayLimits.ownCertificateBytesMax });
 
 /** The uploaded certificates, each with its private key and the host names that it covers. */
 export const CustomCertificates = Type.Object({
   certificates: Type.Array(
     Type.Object({
       hosts: Type.Array(Type.String({ maxLength: hostLengthMax }), {
-        maxItems: limits.ownCertificateHostsMax,
+        maxItems: gatewayLimits.ownCertificateHostsMax,
       }),
       certificate_pem: pem,
       key_pem: pem,
     }),
-    { maxItems: limits.ownCertificatesMax },
+    { maxItems: gatewayLimits.ownCertificatesMax },
   ),
 });
 export type CustomCertificates = Static<typeof CustomCertificates>;

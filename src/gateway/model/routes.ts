@@ -1,6 +1,10 @@
 /** The gateway's routing table and load balancing. The controller sends the table to every node. */
-import { limits } from '../../lib/limits.ts';
+
 import { type Static, Type } from '../../lib/schema.ts';
+import { platformLimits } from '../../platform/limits.ts';
+import { serviceLimits } from '../../services/limits.ts';
+import { taskLimits } from '../../tasks/limits.ts';
+import { gatewayLimits } from '../limits.ts';
 
 /**
  * A replica in the routing table. Only ready replicas are listed. A service without any keeps its
@@ -19,12 +23,12 @@ export type ServiceReplica = Static<typeof ServiceReplica>;
 
 export const ServiceRoute = Type.Object({
   /** The first DNS label of the service's host names. */
-  name: Type.String({ minLength: 1, maxLength: limits.serviceNameLengthMax }),
+  name: Type.String({ minLength: 1, maxLength: platformLimits.serviceNameLengthMax }),
   /**
    * A published TCP port on every gateway, for any protocol. If absent, routing is by host name.
    */
   port: Type.Optional(Type.Integer({ minimum: 1, maximum: 65_535 })),
-  replicas: Type.Array(ServiceReplica, { maxItems: limits.serviceReplicasMax }),
+  replicas: Type.Array(ServiceReplica, { maxItems: serviceLimits.serviceReplicasMax }),
   /** A user stopped the service, so the gateway does not suggest that clients retry soon. */
   is_stopped: Type.Optional(Type.Boolean()),
 });
@@ -41,14 +45,14 @@ export type LinkRoute = Static<typeof LinkRoute>;
 
 export const ServiceRoutes = Type.Object({
   services: Type.Array(ServiceRoute, {
-    maxItems: limits.servicesMax + limits.publishedPortsMax,
+    maxItems: gatewayLimits.servicesMax + gatewayLimits.publishedPortsMax,
   }),
   /**
    * A link that matches none of these uses the service's public route. This is a separate list so
    * that an older gateway ignores private ports instead of serving them.
    */
   links: Type.Optional(
-    Type.Array(LinkRoute, { maxItems: limits.servicesMax * limits.portsPerTaskMax }),
+    Type.Array(LinkRoute, { maxItems: gatewayLimits.servicesMax * taskLimits.portsPerTaskMax }),
   ),
 });
 export type ServiceRoutes = Static<typeof ServiceRoutes>;

@@ -1,5 +1,7 @@
 /** The gateway's in-memory access log and per-service request counters. */
-import { limits } from '../../lib/limits.ts';
+
+import { platformLimits } from '../../platform/limits.ts';
+import { gatewayLimits } from '../limits.ts';
 import {
   type AccessLine,
   durationBounds,
@@ -61,7 +63,7 @@ export class AccessLog {
     this.#count += 1;
     record.number = this.#count;
     this.#recent[this.#next] = record;
-    this.#next = (this.#next + 1) % limits.accessLinesMax;
+    this.#next = (this.#next + 1) % platformLimits.accessLinesMax;
   }
 
   /** Drops the counters of services that no longer exist. */
@@ -89,8 +91,8 @@ function classOf(status: number): ResponseClass {
 
 function lineOf(record: AccessRecord): AccessLine {
   const { number, at, service, address, status, bytes, ms } = record;
-  const method = record.method.slice(0, limits.accessMethodLengthMax);
+  const method = record.method.slice(0, gatewayLimits.accessMethodLengthMax);
   // Omit the query string, which often contains secrets.
-  const [path = ''] = record.target.slice(0, limits.accessPathLengthMax).split('?', 1);
+  const [path = ''] = record.target.slice(0, gatewayLimits.accessPathLengthMax).split('?', 1);
   return { number, at, service: service ?? '', method, path, address, status, bytes, ms };
 }

@@ -8,8 +8,8 @@
  * - A connection returns to the pool only after a complete request and a complete response.
  */
 import type { Socket } from 'node:net';
-import { limits } from '../../lib/limits.ts';
 import type { StreamHandlers } from '../../lib/ports/network.ts';
+import { gatewayLimits } from '../limits.ts';
 import { BodyReader } from '../model/body-reader.ts';
 import { HeadBuffer, headEnd } from '../model/head-buffer.ts';
 import {
@@ -246,8 +246,8 @@ export class Exchange implements StreamHandlers {
 
   #readHead(bytes: Buffer): void {
     const end = this.#partialHead.append(bytes);
-    if (end < 0 || end > limits.gatewayHeadBytesMax) {
-      if (this.#partialHead.length > limits.gatewayHeadBytesMax)
+    if (end < 0 || end > gatewayLimits.gatewayHeadBytesMax) {
+      if (this.#partialHead.length > gatewayLimits.gatewayHeadBytesMax)
         this.#failInvalidResponse('the upstream response headers are too large');
       return;
     }

@@ -22,10 +22,10 @@ import { WebSocket, WebSocketServer } from 'ws';
 import { until } from '../../../tests/support/until.ts';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import { freePort } from '../../drivers/network/free-port.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { matches } from '../../lib/validate.ts';
 import { frameTypes, RawHttp2 } from '../../platform/http/testing/http2.ts';
+import { gatewayLimits } from '../limits.ts';
 import { GatewayReport } from '../model/access-log.ts';
 import {
   connectToGateway,
@@ -387,7 +387,7 @@ test('HTTP/2 multiplexes requests with request and response bodies', async (cont
   const [{ ':status': status }] = await once(missing, 'response');
   assert.equal(status, 404);
   missing.close();
-  const headers = { accept: 'text/html', cookie: 'x'.repeat(limits.gatewayHeadBytesMax) };
+  const headers = { accept: 'text/html', cookie: 'x'.repeat(gatewayLimits.gatewayHeadBytesMax) };
   const large = session.request({ ':path': '/', ...headers });
   const [{ ':status': tooLarge }] = await once(large, 'response');
   assert.equal(tooLarge, 431);
@@ -621,7 +621,7 @@ test('a slow request gets status 408 and an unresponsive upstream causes status 
   slow.write('GET / HTTP/1.1\r\nhost: web.local\r\n');
   // Once this request completes, the gateway has also read the partial request.
   await text(await send({}));
-  clock.advance(limits.gatewayHeadMsMax + 1000);
+  clock.advance(gatewayLimits.gatewayHeadMsMax + 1000);
   assert.match(await res, /^HTTP\/1\.1 408 /);
 
   const req = Promise.withResolvers<void>();

@@ -19,10 +19,10 @@ import {
 import type { TlsCredentials } from '../../cluster/identity/ports.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import { addressGroup, FairShare } from '../../lib/fair-share.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { LinkedNetworks, Loopback } from '../../lib/ports/network.ts';
 import { tlsServerOptions } from '../../lib/tls-options.ts';
+import { gatewayLimits } from '../limits.ts';
 import type { GatewayReport } from '../model/access-log.ts';
 import { type CustomCertificates, coversHost } from '../model/custom-certificates.ts';
 import type { RequestHead } from '../model/http1.ts';
@@ -92,7 +92,7 @@ export class Gateway {
     readonly context: SecureContext;
   }[] = [];
   readonly #pendingContexts = new Map<string, Promise<SecureContext | null>>();
-  readonly #connections = new FairShare<Socket>(limits.gatewayConnectionsMax);
+  readonly #connections = new FairShare<Socket>(gatewayLimits.gatewayConnectionsMax);
   readonly #sockets = new Set<Socket>();
   readonly #clients = new Map<object, OpenClient>();
   #http2: Http2Connections | null = null;
@@ -161,7 +161,7 @@ export class Gateway {
         requestCert: true,
         // Browsers send no client certificate. Tunnels verify the peer's certificate themselves.
         rejectUnauthorized: false,
-        handshakeTimeout: limits.gatewayHeadMsMax,
+        handshakeTimeout: gatewayLimits.gatewayHeadMsMax,
         ALPNProtocols: ['h2', 'http/1.1', tunnelProtocol],
         SNICallback: (name, done) => {
           void this.#contextFor(name).then((context) => done(null, context));

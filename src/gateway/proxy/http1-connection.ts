@@ -7,7 +7,7 @@
  */
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
-import { limits } from '../../lib/limits.ts';
+import { gatewayLimits } from '../limits.ts';
 import { BodyReader } from '../model/body-reader.ts';
 import { HeadBuffer, headEnd } from '../model/head-buffer.ts';
 import {
@@ -64,7 +64,7 @@ export class Http1Connection implements Downstream {
     this.#socket = socket;
     this.#address = address;
     this.#isSecure = socket instanceof TLSSocket;
-    this.#deadline = gateway.now() + limits.gatewayHeadMsMax;
+    this.#deadline = gateway.now() + gatewayLimits.gatewayHeadMsMax;
     socket.on('data', (bytes: Buffer) => this.#data(bytes));
     socket.on('drain', () => {
       this.#exchange?.resume();
@@ -128,9 +128,9 @@ export class Http1Connection implements Downstream {
   #readHead(bytes: Buffer): void {
     const isNew = this.#partialHead.length === 0;
     const end = this.#partialHead.append(bytes);
-    if (end < 0 || end > limits.gatewayHeadBytesMax) {
-      if (isNew) this.#deadline = this.#gateway.now() + limits.gatewayHeadMsMax;
-      if (this.#partialHead.length <= limits.gatewayHeadBytesMax) return;
+    if (end < 0 || end > gatewayLimits.gatewayHeadBytesMax) {
+      if (isNew) this.#deadline = this.#gateway.now() + gatewayLimits.gatewayHeadMsMax;
+      if (this.#partialHead.length <= gatewayLimits.gatewayHeadBytesMax) return;
       return this.#rejectAndClose(tooLarge);
     }
     const unread = this.#partialHead.take();
@@ -241,7 +241,7 @@ export class Http1Connection implements Downstream {
     this.#request = null;
     this.#framing = 'passthrough';
     if (this.#isLast) return this.#close();
-    this.#deadline = this.#gateway.now() + limits.gatewayIdleMsMax;
+    this.#deadline = this.#gateway.now() + gatewayLimits.gatewayIdleMsMax;
     if (this.#unread !== null) this.#schedulePipelined();
     else if (this.#socket.isPaused()) this.#socket.resume();
   }

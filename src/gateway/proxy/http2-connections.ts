@@ -12,9 +12,10 @@ import {
   type ServerHttp2Stream,
 } from 'node:http2';
 import type { TLSSocket } from 'node:tls';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { Http2Requests, streamWindowBytes } from '../../platform/http/http2-requests.ts';
+import { platformLimits } from '../../platform/limits.ts';
+import { gatewayLimits } from '../limits.ts';
 import { BodyReader } from '../model/body-reader.ts';
 import { fieldOf, HeadError, type ResponseHead, readRequest, tooLarge } from '../model/http1.ts';
 import { serviceOfHost } from '../model/routes.ts';
@@ -39,13 +40,13 @@ export class Http2Connections {
     this.#requests = new Http2Requests(clock);
     this.#server = createServer({
       settings: {
-        maxConcurrentStreams: limits.http2StreamsMax,
+        maxConcurrentStreams: platformLimits.http2StreamsMax,
         // Above this size the connection is closed. Smaller oversized heads get status 431.
-        maxHeaderListSize: 4 * limits.gatewayHeadBytesMax,
+        maxHeaderListSize: 4 * gatewayLimits.gatewayHeadBytesMax,
         initialWindowSize: streamWindowBytes,
       },
     });
-    this.#server.setTimeout(limits.gatewayIdleMsMax, (session?: ServerHttp2Session) => {
+    this.#server.setTimeout(gatewayLimits.gatewayIdleMsMax, (session?: ServerHttp2Session) => {
       session?.close();
     });
   }
@@ -80,7 +81,7 @@ export class Http2Connections {
     stream.on('error', () => {});
     const text = requestText(headers, stream.endAfterHeaders);
     const accept = headers.accept ?? '';
-    const request = text.length > limits.gatewayHeadBytesMax ? tooLarge : readRequest(text);
+    const request = text.length > gatewayLimits.gatewayHeadBytesMax ? tooLarge : readRequest(text);
     if (request instanceof HeadError)
       return respondWithError(stream, proxyErrorOf(request), 'GET', accept);
     const record = this.#gateway.beginAccessRecord(serviceOfHost(request.host), request, address);

@@ -3,9 +3,9 @@
  * inside the network namespaces of linked attempts.
  */
 import { createServer, type Server, type Socket } from 'node:net';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { LinkedNetwork, LinkedNetworks } from '../../lib/ports/network.ts';
+import { gatewayLimits } from '../limits.ts';
 import { ClientHelloReader, exposesSessionCookie } from '../model/client-hello.ts';
 import { CookieRedactor } from '../model/cookie-redactor.ts';
 import type { ServiceReplica } from '../model/routes.ts';
@@ -109,7 +109,7 @@ export class PublishedPorts {
     const options = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 30_000 };
     const server = createServer({ ...options, allowHalfOpen: true, pauseOnConnect: true });
     // `trackConnection` also enforces this limit across all ports.
-    server.maxConnections = limits.gatewayConnectionsMax;
+    server.maxConnections = gatewayLimits.gatewayConnectionsMax;
     this.#servers.set(port, server);
     server
       .on('connection', (socket) => {

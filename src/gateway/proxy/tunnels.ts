@@ -4,7 +4,7 @@ import { connect, type TLSSocket } from 'node:tls';
 import { isSignedBy, pemsIn } from '../../cluster/identity/node/membership.ts';
 import type { TlsCredentials } from '../../cluster/identity/ports.ts';
 import { checkNodeIdentity, readPeerCertificate } from '../../cluster/pki/model/certificates.ts';
-import { limits } from '../../lib/limits.ts';
+import { gatewayLimits } from '../limits.ts';
 import type { ServiceReplica } from '../model/routes.ts';
 import { opened } from './connection-pool.ts';
 import type { LoadBalancer } from './load-balancer.ts';
@@ -103,7 +103,7 @@ async function openTunnel(
 }
 
 async function serveTunnel(socket: TLSSocket, replicas: LoadBalancer): Promise<void> {
-  const greeting = await firstLine(socket, limits.gatewayHeadMsMax);
+  const greeting = await firstLine(socket, gatewayLimits.gatewayHeadMsMax);
   const replica = greeting === null ? undefined : replicas.localReplica(greeting.line.trimEnd());
   if (replica === undefined || greeting === null) return void socket.destroy();
   try {

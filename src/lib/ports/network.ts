@@ -192,7 +192,7 @@ export interface LineConnection {
 export interface LineHandlers {
   /** Receives complete lines in order, without their newlines. */
   lines(lines: readonly string[]): void;
-  /** Called if a line exceeds `limits.linkLineBytesMax`. Nothing more can be read afterwards. */
+  /** Called if a line exceeds `taskLimits.linkLineBytesMax`. Nothing more can be read afterwards. */
   overflow(): void;
   /** Called once. `problem` is null if either side closed the connection deliberately. */
   closed(problem: MusterError | null): void;

@@ -14,10 +14,10 @@ import {
   testForwardingServer,
 } from '../../daemon/testing/cluster.ts';
 import { outputTail, TestWorker } from '../../daemon/testing/worker.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Caller } from '../../platform/http/api/caller.ts';
 import { contextForCaller } from '../../platform/http/api/handlers.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
+import { mcpLimits } from '../limits.ts';
 import { lines } from './tools.ts';
 
 const admin: Caller = {
@@ -229,8 +229,8 @@ test('control characters in output and names are escaped, and long text is trunc
   const { texts } = await running;
   assert.equal(JSON.parse(texts[0] ?? '').name, 'a\\u{202e}b\\x1b[31m');
   assert.match(texts[1] ?? '', /\]\n\\x1b\]0;title\\x07\\u\{202e\}evil\ttab\n\\x00$/);
-  const long = lines('x'.repeat(2 * limits.mcpTextLengthMax));
-  assert.ok(long.length < limits.mcpTextLengthMax + 100);
+  const long = lines('x'.repeat(2 * mcpLimits.mcpTextLengthMax));
+  assert.ok(long.length < mcpLimits.mcpTextLengthMax + 100);
   assert.match(long, /cut off: 50000 of 100000/);
 });
 

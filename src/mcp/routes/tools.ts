@@ -3,7 +3,6 @@ import type { InputOf, OutputOf, Route } from '../../api.ts';
 import type { HistoryView } from '../../cluster/nodes/api.ts';
 import { nodeStates } from '../../cluster/nodes/model/liveness.ts';
 import type { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { printable } from '../../lib/printable.ts';
 import { type Static, type TSchema, Type } from '../../lib/schema.ts';
@@ -15,8 +14,10 @@ import type { TaskView } from '../../tasks/api/tasks.ts';
 import type { LogOperations } from '../../tasks/controller/logs/logs.ts';
 import { withoutSecrets } from '../../tasks/controller/task-views.ts';
 import type { TaskOperations } from '../../tasks/controller/tasks.ts';
+import { taskLimits } from '../../tasks/limits.ts';
 import { TaskSpec } from '../../tasks/model/spec.ts';
 import { isTerminal, taskStates } from '../../tasks/model/states.ts';
+import { mcpLimits } from '../limits.ts';
 
 export const NoToolArguments = Type.Object({}, closed);
 
@@ -179,7 +180,7 @@ const listTasks = readOnlyTool({
       states: Type.Optional(Type.Array(Type.Enum(taskStates), { maxItems: taskStates.length })),
       node: Type.Optional(Type.String({ maxLength: 128, description: 'Node name or ID' })),
       owner: Type.Optional(Type.String({ maxLength: 256 })),
-      name: Type.Optional(Type.String({ maxLength: limits.taskNameLengthMax })),
+      name: Type.Optional(Type.String({ maxLength: taskLimits.taskNameLengthMax })),
       ...pageFields,
     },
     closed,
@@ -289,7 +290,7 @@ const RunInput = Type.Object(
     idempotency_key: Type.Optional(
       Type.String({
         minLength: 1,
-        maxLength: limits.idempotencyKeyLengthMax,
+        maxLength: taskLimits.idempotencyKeyLengthMax,
         pattern: '^[!-~]+$',
         description:
           'Repeating a call with the same key and arguments does not run the command again',
@@ -507,7 +508,7 @@ export function errorLine({ code, message, details, suggestion }: MusterError): 
 
 function truncate(text: string): string {
   const { length } = text;
-  if (length <= limits.mcpTextLengthMax) return text;
-  const shown = text.slice(0, limits.mcpTextLengthMax);
-  return `${shown}\n[cut off: ${limits.mcpTextLengthMax} of ${length} characters; request less data]`;
+  if (length <= mcpLimits.mcpTextLengthMax) return text;
+  const shown = text.slice(0, mcpLimits.mcpTextLengthMax);
+  return `${shown}\n[cut off: ${mcpLimits.mcpTextLengthMax} of ${length} characters; request less data]`;
 }

@@ -9,7 +9,6 @@ import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import { findNode } from '../../cluster/nodes/controller.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
@@ -21,6 +20,7 @@ import type { Queue } from '../../tasks/controller/queue.ts';
 import type { DispatcherView } from '../../tasks/controller/reconciler.ts';
 import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
 import type { memory as endpoints, MemoryAccessView } from '../api.ts';
+import { memoryLimits } from '../limits.ts';
 import { gpuKeyMin, parseHandle } from '../model/frames.ts';
 import { type ReplicaClaim, replicaPrefix } from '../model/replica-record.ts';
 import type { ReplicaRecords } from './replica-records.ts';
@@ -103,7 +103,7 @@ export class Memory {
     this.#admitted.delete(entry);
     this.#admitted.add(entry);
     const [oldest] = this.#admitted;
-    if (this.#admitted.size > limits.memoryGuestsMax && oldest !== undefined)
+    if (this.#admitted.size > memoryLimits.memoryGuestsMax && oldest !== undefined)
       this.#admitted.delete(oldest);
   }
 

@@ -1,8 +1,8 @@
 /** Tests the limits and cleanup of replica records. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { limits } from '../../lib/limits.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
+import { memoryLimits } from '../limits.ts';
 import { ReplicaRecords } from './replica-records.ts';
 
 const join = { kind: 'join', epoch: 0, backup: 'b', owner: 'user:anna' } as const;
@@ -11,7 +11,7 @@ test('one node cannot use up the replica records, and records are deleted with t
   const store = createMemoryStore();
   await store.open();
   const replicas = new ReplicaRecords(store);
-  for (let count = 0; count < limits.memoryReplicatedMax; count++)
+  for (let count = 0; count < memoryLimits.memoryReplicatedMax; count++)
     await replicas.claim(`aaaa${count}`, 'a', join);
   await assert.rejects(replicas.claim('aaaa', 'a', join), { code: 'RESOURCE_EXHAUSTED' });
   assert.equal((await replicas.claim('cccc', 'c', join))?.primary, 'c');

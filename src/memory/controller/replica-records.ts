@@ -1,8 +1,8 @@
 /** The controller's durable record of the primary and backup of each replicated region. */
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import { Collection, commitWith } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
+import { memoryLimits } from '../limits.ts';
 import { afterClaim, type ReplicaClaim, type ReplicaRecord } from '../model/replica-record.ts';
 
 /** Stores a `ReplicaRecord` for each replicated region, by handle. */
@@ -60,8 +60,9 @@ export class ReplicaRecords {
     if (after === before) return after;
     // An honest node stays below this limit. It stops a malicious one from using up the cluster's
     // limit.
-    const isAtNodeLimit = (this.#primaryCounts.get(nodeId) ?? 0) >= limits.memoryReplicatedMax;
-    if (before === null && (isAtNodeLimit || this.#all.size >= limits.replicatedRegionsMax)) {
+    const isAtNodeLimit =
+      (this.#primaryCounts.get(nodeId) ?? 0) >= memoryLimits.memoryReplicatedMax;
+    if (before === null && (isAtNodeLimit || this.#all.size >= memoryLimits.replicatedRegionsMax)) {
       throw new MusterError('RESOURCE_EXHAUSTED', 'too many replicated regions', {
         suggestion: 'free some regions (see muster mem list), or allocate without replication',
       });

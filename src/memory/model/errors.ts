@@ -1,5 +1,5 @@
 /** The texts of ERROR responses in the memory protocol. */
-import { limits } from '../../lib/limits.ts';
+import { memoryLimits } from '../limits.ts';
 import { type Allocation, leases, memoryErrors } from './frames.ts';
 
 /** The default text for each error code. */
@@ -37,8 +37,8 @@ export function allocationErrorText(
 
 function invalidAllocationText({ size, lease, seconds }: Allocation): string {
   if (size < 1) return 'the region size must be at least 1 byte';
-  if (size > limits.memoryRegionBytesMax) {
-    const gib = limits.memoryRegionBytesMax / 2 ** 30;
+  if (size > memoryLimits.memoryRegionBytesMax) {
+    const gib = memoryLimits.memoryRegionBytesMax / 2 ** 30;
     return `the region size limit is ${gib} GiB: allocate several regions`;
   }
   if (lease === leases.time && seconds === 0) return 'a timed lease must last at least 1 second';

@@ -5,7 +5,7 @@
  * or written. A region is inactive while it is loaded from disk, if it is corrupt or could not be
  * loaded, and while this node holds it as a backup.
  */
-import { limits } from '../../lib/limits.ts';
+import { memoryLimits } from '../limits.ts';
 import {
   type Allocation,
   type Handle,
@@ -125,7 +125,7 @@ export class Regions {
 
   /** The quota of one owner. All unauthenticated clients count as one owner. */
   get ownBytesMax(): number {
-    return Math.floor(this.lentBytes * limits.memoryOwnShareMax);
+    return Math.floor(this.lentBytes * memoryLimits.memoryOwnShareMax);
   }
 
   allocate(user: RegionUser, requested: RegionRequest, label: string, now: number): number {
@@ -290,7 +290,7 @@ export class Regions {
     const grants = this.#grants.get(slot) ?? new Map<string, number>();
     const before = grants.size;
     const isNewGrant = allowed !== 0 && !grants.has(grantee);
-    if (isNewGrant && (before >= limits.memoryGrantsMax || !this.#hasRoomForGrant(slot)))
+    if (isNewGrant && (before >= memoryLimits.memoryGrantsMax || !this.#hasRoomForGrant(slot)))
       return memoryErrors.QUOTA;
     if (allowed === 0) grants.delete(grantee);
     else grants.set(grantee, allowed);
@@ -545,7 +545,7 @@ export class Regions {
    */
   list(cursor: number, user: RegionUser | null, max: number): { slots: number[]; next: number } {
     const slots: number[] = [];
-    const end = Math.min(this.#slotCount, cursor + limits.memorySlotsLookedAtMax);
+    const end = Math.min(this.#slotCount, cursor + memoryLimits.memorySlotsLookedAtMax);
     let slot = cursor;
     for (; slot < end && slots.length < max; slot++) {
       if (this.#keys[slot] === 0) continue;
@@ -600,8 +600,8 @@ export class Regions {
     releasedBytes = 0,
     growth = this.memory.growthFor(size),
   ): number {
-    if (size < 1 || size > limits.memoryRegionBytesMax) return memoryErrors.INVALID;
-    if (this.#count >= limits.memoryRegionsMax) return memoryErrors.QUOTA;
+    if (size < 1 || size > memoryLimits.memoryRegionBytesMax) return memoryErrors.INVALID;
+    if (this.#count >= memoryLimits.memoryRegionsMax) return memoryErrors.QUOTA;
     // Wipe synchronously, so that an allocation right after a free does not have to wait.
     while (this.usedBytes + growth > this.lentBytes && this.memory.wipeNow());
     if (this.usedBytes + growth > this.lentBytes) return memoryErrors.NOMEM;
@@ -613,7 +613,7 @@ export class Regions {
   #diskError(size: number): number {
     const isStorable = this.#deps.isStorable?.(size) ?? false;
     if (!isStorable) return memoryErrors.NOMEM;
-    return this.persistent.count < limits.memoryPersistentMax ? 0 : memoryErrors.QUOTA;
+    return this.persistent.count < memoryLimits.memoryPersistentMax ? 0 : memoryErrors.QUOTA;
   }
 
   #lease(slot: number, user: RegionUser, { lease, seconds }: RegionRequest, now: number): void {

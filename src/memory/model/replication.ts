@@ -10,7 +10,7 @@
  * - Clocks affect only how long a failover takes, never its safety.
  */
 
-import { limits } from '../../lib/limits.ts';
+import { memoryLimits } from '../limits.ts';
 import {
   decodeAllocation,
   decodeGrant,
@@ -172,7 +172,7 @@ export class Replication {
   }
 
   get isFull(): boolean {
-    return this.#primaries.size + this.#backups.size >= limits.memoryReplicatedMax;
+    return this.#primaries.size + this.#backups.size >= memoryLimits.memoryReplicatedMax;
   }
 
   /** Returns whether another node is known to be the region's primary. */
@@ -451,7 +451,7 @@ export class Replication {
   #markDeposed(key: number): void {
     this.#deposedKeys.add(key);
     const [oldest] = this.#deposedKeys;
-    if (this.#deposedKeys.size > limits.memoryReplicatedMax && oldest !== undefined)
+    if (this.#deposedKeys.size > memoryLimits.memoryReplicatedMax && oldest !== undefined)
       this.#deposedKeys.delete(oldest);
   }
 

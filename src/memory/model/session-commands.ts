@@ -1,6 +1,6 @@
 /** The command table of a memory session, and the handlers for commands that do not access region content. */
 import { copyOf } from '../../lib/bytes.ts';
-import { limits } from '../../lib/limits.ts';
+import { memoryLimits } from '../limits.ts';
 import {
   allocationErrorText,
   batchResizeText,
@@ -196,7 +196,7 @@ function allocate(session: SessionState, head: Header): void {
     return;
   }
   // A ticket-scoped session remembers every handle that it allocates, so bound their number.
-  if (isNew && (session.scope?.size ?? 0) > limits.memoryFilesPerTaskMax)
+  if (isNew && (session.scope?.size ?? 0) > memoryLimits.memoryFilesPerTaskMax)
     return session.output.respondError(head, memoryErrors.QUOTA);
   const found = isNew ? 0 : session.findRegion(head, rights.own);
   if (found < 0) return;

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
 import { copyOf } from '../../lib/bytes.ts';
-import { limits } from '../../lib/limits.ts';
+import { memoryLimits } from '../limits.ts';
 import {
   commands,
   decodeErrorPayload,
@@ -205,7 +205,7 @@ test('an invalid allocation gets a specific error text', () => {
   const anna = new Client(newNode(), 'user:anna');
   for (const [wanted, pattern] of [
     [{ size: 0 }, /at least 1 byte/],
-    [{ size: limits.memoryRegionBytesMax + 1 }, /limit is 4 GiB/],
+    [{ size: memoryLimits.memoryRegionBytesMax + 1 }, /limit is 4 GiB/],
     [{ lease: leases.time }, /at least 1 second/],
     [{ isPersistent: true }, /needs a timed or until-freed lease/],
     [{ replicas: 2 }, /needs a timed or until-freed lease/],
@@ -237,7 +237,7 @@ test('a ticket-scoped session can access only its region and its own allocations
   assert.equal(helper.codeOf(commands.WRITE, other, encodeWrite(0, new Uint8Array(1e5))), DENIED);
   // Repeated ALLOC and FREE cannot grow the session's scope without bound.
   const allocation = encodeAllocation(defaults);
-  for (let count = 1; count < limits.memoryFilesPerTaskMax; count++)
+  for (let count = 1; count < memoryLimits.memoryFilesPerTaskMax; count++)
     helper.request(commands.FREE, helper.allocate());
   assert.equal(helper.codeOf(commands.ALLOC, noHandle, allocation), memoryErrors.QUOTA);
 });

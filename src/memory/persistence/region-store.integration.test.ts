@@ -10,10 +10,10 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
 import type { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
 import { createDisk, testDiskSkipReason } from '../../platform/store/testing/disk.ts';
+import { taskLimits } from '../../tasks/limits.ts';
 import { type Handle, leases, memoryErrors, rights } from '../model/frames.ts';
 import { Regions } from '../model/regions.ts';
 import { RegionStore } from './region-store.ts';
@@ -220,14 +220,14 @@ test('a wrong wall clock at startup does not expire leases', async (context) => 
       // The second region's lease has expired.
       wallNow: () => system.wallNow() + 2000 + offMs,
       after(delayMs, callback) {
-        if (delayMs !== limits.clockSettlesMs) return system.after(delayMs, callback);
+        if (delayMs !== taskLimits.clockSettlesMs) return system.after(delayMs, callback);
         settle = callback;
         return () => {};
       },
     });
     const { regions, anna } = second;
     const survivors = handles.map((handle) => {
-      regions.freeExpired(now() + limits.clockSettlesMs / 1000);
+      regions.freeExpired(now() + taskLimits.clockSettlesMs / 1000);
       return regions.find(handle, anna, rights.read) >= 0;
     });
     assert.deepEqual(survivors, [true, true]);

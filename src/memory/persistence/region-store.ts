@@ -3,11 +3,11 @@ import { statfsSync, statSync } from 'node:fs';
 import { chmod, mkdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
 import { readOrCreateSecret } from '../../lib/system/private-files.ts';
 import { ThreadClient } from '../../platform/store/sqlite/thread-client.ts';
+import { taskLimits } from '../../tasks/limits.ts';
 import { leases, memoryErrors } from '../model/frames.ts';
 import type { StoreBatch, StoredChange } from '../model/persistent-regions.ts';
 import type { Regions } from '../model/regions.ts';
@@ -16,7 +16,7 @@ import type { PersistedChange, PersistedRegion, RegionsEngine, RegionsFile } fro
 /** Maximum number of chunks per transaction. Copying them blocks all clients. */
 const chunksMax = 128;
 const retryMs = 1000;
-const settlesSeconds = limits.clockSettlesMs / 1000;
+const settlesSeconds = taskLimits.clockSettlesMs / 1000;
 /** The fraction of the disk that persistent regions must leave free. */
 const reservedShare = 0.05;
 
@@ -79,7 +79,7 @@ export class RegionStore {
   async open(): Promise<void> {
     const { regions, clock, report } = this.#deps;
     const restored = new Map<PersistedRegion, number>();
-    this.#stopTimer = clock.after(limits.clockSettlesMs, () => this.#correctLeases(restored));
+    this.#stopTimer = clock.after(taskLimits.clockSettlesMs, () => this.#correctLeases(restored));
     const exists = await succeeds(stat(this.#path));
     if (!exists) return;
     try {

@@ -9,7 +9,7 @@ import { until } from '../../../tests/support/until.ts';
 import { MemoryClient } from '../../client/memory-client.ts';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import { testCertificates } from '../../gateway/testing/gateways.ts';
-import { limits } from '../../lib/limits.ts';
+import { memoryLimits } from '../limits.ts';
 import {
   commands,
   encodeAllocation,
@@ -56,7 +56,7 @@ test('a TLS client that does not authenticate is disconnected after the timeout'
     clock.advance(1000);
     return socket.destroyed;
   });
-  assert.ok(clock.now() - startMs > limits.memoryStalledSeconds * 1000);
+  assert.ok(clock.now() - startMs > memoryLimits.memoryStalledSeconds * 1000);
 });
 
 test('the number of connections stays within the socket limit', async (context) => {

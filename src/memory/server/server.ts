@@ -3,9 +3,9 @@ import { createSecureContext, type SecureContext } from 'node:tls';
 import type { TlsCredentials } from '../../cluster/identity/ports.ts';
 import { readPeerCertificate } from '../../cluster/pki/model/certificates.ts';
 import { addressGroup, FairShare } from '../../lib/fair-share.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { tlsServerOptions } from '../../lib/tls-options.ts';
+import { memoryLimits } from '../limits.ts';
 import { memoryErrors } from '../model/frames.ts';
 import { ResponseBuffer, responseBufferBytesMax } from '../model/outgoing.ts';
 import type { Regions } from '../model/regions.ts';
@@ -53,7 +53,7 @@ export class MemoryServer {
   /** Open sockets, by client address. */
   readonly #connections: FairShare<Socket>;
   /** Bytes buffered for partial requests and unsent responses, by client address. */
-  readonly #buffered = new FairShare<Socket>(limits.memoryKeptBytesMax);
+  readonly #buffered = new FairShare<Socket>(memoryLimits.memoryKeptBytesMax);
   /** Connections in the middle of a request or response, with the time of their last progress. */
   readonly #busy = new Map<Socket, number>();
   /** TLS connections that have not authenticated, with their start time, oldest first. */
@@ -72,7 +72,7 @@ export class MemoryServer {
 
   constructor(deps: MemoryServerDeps) {
     this.#deps = deps;
-    this.#connections = new FairShare(Math.min(limits.memoryConnectionsMax, deps.socketsMax));
+    this.#connections = new FairShare(Math.min(memoryLimits.memoryConnectionsMax, deps.socketsMax));
   }
 
   get connections(): number {
@@ -296,10 +296,10 @@ export class MemoryServer {
     regions.freeExpired(now);
     if (regions.memory.isBusy) this.#work();
     for (const [socket, since] of this.#busy) {
-      if (now - since > limits.memoryStalledSeconds) socket.terminate();
+      if (now - since > memoryLimits.memoryStalledSeconds) socket.terminate();
     }
     for (const [socket, since] of this.#unauthenticated) {
-      if (now - since <= limits.memoryStalledSeconds) break;
+      if (now - since <= memoryLimits.memoryStalledSeconds) break;
       socket.terminate();
     }
     if (now - this.#revalidatedAt >= revalidateSeconds) this.#revalidate(now);

@@ -1,6 +1,5 @@
 /** API schemas and endpoints for alerts, alert rules, silences and notification channels. */
 import { formatDuration } from '../../lib/duration.ts';
-import { limits } from '../../lib/limits.ts';
 import { Count, nullable, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -10,12 +9,14 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
+import { taskLimits } from '../../tasks/limits.ts';
+import { observabilityLimits } from '../limits.ts';
 import { AlertSchema } from './model/alert.ts';
 import { alertRuleNames } from './model/rules.ts';
 
 const nullableText = nullable(Type.String());
 const RuleName = Type.Enum([...alertRuleNames]);
-const Note = Type.Optional(Type.String({ maxLength: limits.alertNoteLengthMax }));
+const Note = Type.Optional(Type.String({ maxLength: observabilityLimits.alertNoteLengthMax }));
 
 export const Alert = named('Alert', AlertSchema);
 
@@ -106,7 +107,7 @@ export const alerts = defineEndpoints('cluster', {
       hold_ms: Type.Optional(
         Type.Integer({
           minimum: 0,
-          maximum: limits.timeoutMsMax,
+          maximum: taskLimits.timeoutMsMax,
           description: 'how long the condition must hold before the alert fires',
         }),
       ),
@@ -151,7 +152,7 @@ export const alerts = defineEndpoints('cluster', {
     input: {
       rule: Type.Optional(RuleName),
       node: Type.Optional(Type.String({ maxLength: 128, description: 'name or id; default: all' })),
-      for_ms: Type.Integer({ minimum: 1000, maximum: limits.alertSilenceMsMax }),
+      for_ms: Type.Integer({ minimum: 1000, maximum: observabilityLimits.alertSilenceMsMax }),
       note: Note,
     },
     output: refTo(Silence),

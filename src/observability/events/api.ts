@@ -1,7 +1,8 @@
 /** API schema and endpoint for cluster events. */
-import { limits } from '../../lib/limits.ts';
+
 import { nullable, Time, Type, type Wire } from '../../lib/schema.ts';
 import { defineEndpoints, endpoint, namedObject, refTo } from '../../platform/http/api/endpoint.ts';
+import { observabilityLimits } from '../limits.ts';
 import { eventKinds } from './model/event-log.ts';
 
 /** A cluster event, such as a state change of a node or task. */
@@ -35,7 +36,11 @@ export const events = defineEndpoints('cluster', {
     role: 'viewer',
     input: {
       limit: Type.Optional(
-        Type.Integer({ minimum: 1, maximum: limits.taskEventsMax, default: countDefault }),
+        Type.Integer({
+          minimum: 1,
+          maximum: observabilityLimits.taskEventsMax,
+          default: countDefault,
+        }),
       ),
       kind: Type.Optional(EventKind),
     },

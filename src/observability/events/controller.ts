@@ -1,11 +1,11 @@
 /** The controller's in-memory event history, event streaming and the event endpoints. */
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import { Notifier } from '../../lib/notifier.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
+import { observabilityLimits } from '../limits.ts';
 import { countDefault, type EventView, type events as endpoints } from './api.ts';
 import {
   type ClusterEvent,
@@ -42,10 +42,10 @@ export type Followed =
  */
 export class Events {
   readonly #log = new EventLog({
-    node: limits.nodeEventsMax,
-    task: limits.taskEventsMax,
-    alert: limits.alertEventsMax,
-    cluster: limits.clusterEventsMax,
+    node: observabilityLimits.nodeEventsMax,
+    task: observabilityLimits.taskEventsMax,
+    alert: observabilityLimits.alertEventsMax,
+    cluster: observabilityLimits.clusterEventsMax,
   });
   readonly #changes = new Notifier();
   readonly #counts = new Map<string, EventCount>();
@@ -101,7 +101,7 @@ export class Events {
     { begun, emit }: EventFollower,
     signal: AbortSignal,
   ): Promise<void> {
-    if (this.#followers >= limits.eventFollowersMax) throw tooManyFollowers();
+    if (this.#followers >= observabilityLimits.eventFollowersMax) throw tooManyFollowers();
     this.#followers += 1;
     begun();
     // On abort, wake all subscribers so that this one exits its loop. Racing the signal for each
@@ -127,7 +127,7 @@ export class Events {
 
 function tooManyFollowers(): MusterError {
   return new MusterError('RESOURCE_EXHAUSTED', 'too many open event streams', {
-    details: `the limit is ${limits.eventFollowersMax} streams`,
+    details: `the limit is ${observabilityLimits.eventFollowersMax} streams`,
     suggestion: 'try again later, or poll /api/v1/events',
   });
 }
@@ -140,7 +140,7 @@ export type FollowedView =
 /** The event endpoints. */
 export class EventOperations {
   readonly #events: Events;
-  readonly #quota = new CallerQuota(limits.eventFollowersMax);
+  readonly #quota = new CallerQuota(observabilityLimits.eventFollowersMax);
 
   constructor(events: Events) {
     this.#events = events;

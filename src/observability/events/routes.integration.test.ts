@@ -5,8 +5,8 @@ import { connect } from '../../client/connect.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { type TestCluster, testCluster } from '../../daemon/testing/cluster.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
-import { limits } from '../../lib/limits.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
+import { observabilityLimits } from '../limits.ts';
 import { Events } from './controller.ts';
 import type { ClusterEvent } from './model/event-log.ts';
 
@@ -95,18 +95,18 @@ test('events are not buffered for a slow reader, which receives a gap event inst
   const following = events.follow(0, ['task'], { begun: () => {}, emit }, stopping.signal);
   events.record([event]);
   await stalled.promise;
-  events.record(Array.from({ length: limits.taskEventsMax + 10 }, () => event));
+  events.record(Array.from({ length: observabilityLimits.taskEventsMax + 10 }, () => event));
   resume.resolve();
   await following;
   assert.deepEqual(seen.slice(0, 3), [1, 'gap', 12]);
-  assert.equal(seen.length, limits.taskEventsMax + 2);
+  assert.equal(seen.length, observabilityLimits.taskEventsMax + 2);
 });
 
 test('the number of concurrent readers is limited', async () => {
   const events = new Events('abc');
   const stopping = new AbortController();
   const follower = { begun: () => {}, emit: async () => {} };
-  const all = Array.from({ length: limits.eventFollowersMax }, () =>
+  const all = Array.from({ length: observabilityLimits.eventFollowersMax }, () =>
     events.follow(0, ['node'], follower, stopping.signal),
   );
   await assert.rejects(events.follow(0, ['node'], follower, stopping.signal), {

@@ -3,12 +3,12 @@
  */
 import { findNode } from '../../cluster/nodes/controller.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { NodeLog } from '../../lib/ports/log.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import type { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import type { Logs } from '../../tasks/controller/logs/logs.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
+import { observabilityLimits } from '../limits.ts';
 import { type LogLinesQuery, type LogLineView, parseLogLine } from './model/log-line.ts';
 
 /** Receives log lines until the signal aborts. */
@@ -89,7 +89,7 @@ async function readNodeLog(
     ({ message_type: 'node_log_request', data: { stream_id: id, ...query, ...since } }) as const;
   let rest = '';
   let hasBegun = false;
-  let remainingBytes = query.follow ? Infinity : limits.logBytesShownMax;
+  let remainingBytes = query.follow ? Infinity : observabilityLimits.logBytesShownMax;
   const decoder = new TextDecoder();
   await logs.receive(nodeId, requestFor, signal, async (chunk) => {
     if (!hasBegun) begun();
@@ -99,9 +99,9 @@ async function readNodeLog(
     const lines = (rest + decoder.decode(chunk, { stream: true })).split('\n');
     rest = lines.pop() ?? '';
     // The node's data is untrusted: drop oversized and malformed lines.
-    if (rest.length > limits.logLineBytesMax) rest = '';
+    if (rest.length > observabilityLimits.logLineBytesMax) rest = '';
     for (const text of lines) {
-      const line = text.length > limits.logLineBytesMax ? null : parseLogLine(text);
+      const line = text.length > observabilityLimits.logLineBytesMax ? null : parseLogLine(text);
       if (line !== null) await emit(line);
     }
   });
@@ -109,7 +109,7 @@ async function readNodeLog(
 
 function logTooLargeError(nodeId: string): MusterError {
   return new MusterError('UNAVAILABLE', 'the log output from the node exceeds the size limit', {
-    details: `node ${nodeId} sent more than ${limits.logBytesShownMax} bytes`,
+    details: `node ${nodeId} sent more than ${observabilityLimits.logBytesShownMax} bytes`,
     suggestion: 'request fewer lines, or follow the log',
   });
 }

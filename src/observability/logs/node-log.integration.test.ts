@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
-import { limits } from '../../lib/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
+import { observabilityLimits } from '../limits.ts';
 import type { LogLinesQuery, LogLineView } from './model/log-line.ts';
 import { createRateLimitedLog, createTappedLog, LocalLog } from './node-log.ts';
 import { createPinoLog, LogRotation } from './pino-log.ts';
@@ -108,16 +108,16 @@ test('a repeated message is rate-limited on its own and reports the number suppr
     for (let port = 0; port < 10_000; port++) log.warn('a link was refused', { port });
   };
   flood();
-  assert.equal(lines.length, limits.logRepeatsMax);
+  assert.equal(lines.length, observabilityLimits.logRepeatsMax);
   log.info('the node is up', { node: 'a' });
   manual.advance(6000);
   flood();
-  assert.deepEqual(lines.slice(limits.logRepeatsMax), [
+  assert.deepEqual(lines.slice(observabilityLimits.logRepeatsMax), [
     ['the node is up', { node: 'a' }],
-    ['a link was refused', { port: 0, suppressed: 10_000 - limits.logRepeatsMax }],
+    ['a link was refused', { port: 0, suppressed: 10_000 - observabilityLimits.logRepeatsMax }],
   ]);
   manual.advance(24 * 3600 * 1000);
   lines.length = 0;
   flood();
-  assert.equal(lines.length, limits.logRepeatsMax);
+  assert.equal(lines.length, observabilityLimits.logRepeatsMax);
 });

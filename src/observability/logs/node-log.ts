@@ -1,9 +1,9 @@
 /** Reading and following this daemon's log, and log wrappers that add a tap and rate limiting. */
 import { statSync } from 'node:fs';
 import { open } from 'node:fs/promises';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log, LogFields, LogLevel, LogLine, LogTap, NodeLog } from '../../lib/ports/log.ts';
+import { observabilityLimits } from '../limits.ts';
 import {
   type LogLinesQuery,
   type LogLineView,
@@ -72,7 +72,7 @@ class LineQueue {
 
   add(line: LogLineView): void {
     this.#lines.push(line);
-    if (this.#lines.length > limits.logLinesWaitingMax) this.#lines.shift();
+    if (this.#lines.length > observabilityLimits.logLinesWaitingMax) this.#lines.shift();
     this.#wake();
   }
 
@@ -108,7 +108,7 @@ async function newest(
 /** Reads the current file backwards from offset `size`, and then the rotated files. */
 async function* fileChunks(path: string, size: number): AsyncGenerator<readonly LogLineView[]> {
   yield* backwards(path, size);
-  for (let age = 1; age <= limits.oldLogFilesMax; age++) {
+  for (let age = 1; age <= observabilityLimits.oldLogFilesMax; age++) {
     const older = `${path}.${age}`;
     const olderSize = statSync(older, { throwIfNoEntry: false })?.size;
     if (olderSize === undefined) return;
@@ -214,13 +214,13 @@ export function createRateLimitedLog(log: Log, clock: Clock): Log {
     (message: string, fields: LogFields = {}) => {
       const nowMs = clock.now();
       const bucket = buckets.get(message) ?? {
-        left: limits.logRepeatsMax,
+        left: observabilityLimits.logRepeatsMax,
         atMs: nowMs,
         suppressed: 0,
       };
       buckets.set(message, bucket);
       const refills = Math.floor((nowMs - bucket.atMs) / refillIntervalMs);
-      bucket.left = Math.min(limits.logRepeatsMax, bucket.left + refills);
+      bucket.left = Math.min(observabilityLimits.logRepeatsMax, bucket.left + refills);
       bucket.atMs += refills * refillIntervalMs;
       if (bucket.left === 0) {
         bucket.suppressed += 1;

@@ -2,8 +2,8 @@
 import { copyFileSync, existsSync, fstatSync, renameSync, statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { destination, pino, stdTimeFunctions } from 'pino';
-import { limits } from '../../lib/limits.ts';
 import type { Log } from '../../lib/ports/log.ts';
+import { observabilityLimits } from '../limits.ts';
 
 /**
  * Opens the daemon's log. The returned `path` is the log file, or null if a service manager keeps
@@ -35,7 +35,7 @@ export function createPinoLog(
   const target = destination({
     ...(path === null ? { dest: 1 } : { dest: path, mkdir: true, mode: 0o600 }),
     sync: true,
-    maxLength: limits.logUnwrittenBytesMax,
+    maxLength: observabilityLimits.logUnwrittenBytesMax,
   });
   // If the disk is full or read-only, unwritten data is retried with the next line.
   target.on('error', () => {});
@@ -82,7 +82,10 @@ export class LogRotation {
 
   constructor(
     path: string,
-    bounds: LogBounds = { bytesMax: limits.logFileBytesMax, kept: limits.oldLogFilesMax },
+    bounds: LogBounds = {
+      bytesMax: observabilityLimits.logFileBytesMax,
+      kept: observabilityLimits.oldLogFilesMax,
+    },
   ) {
     this.#path = path;
     this.#bounds = bounds;

@@ -15,8 +15,8 @@ import type { FastifyReply } from 'fastify';
 import { until } from '../../../tests/support/until.ts';
 import { type TestCluster, testCluster } from '../../daemon/testing/cluster.ts';
 import { toMusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
+import { platformLimits } from '../limits.ts';
 import { Forwarder } from './forwarder.ts';
 import { ApiServer } from './server.ts';
 import { serverTiming } from './server-timing.ts';
@@ -61,7 +61,7 @@ const gets = (length: number) => Array.from({ length }, (_, n) => get(n)).join('
 for (const transport of ['TLS', 'the local socket'] as const) {
   test(`pipelined requests over ${transport} are handled one at a time`, async (t) => {
     const { asked: pending, ways: transports } = await waitingServer(t);
-    const count = 1 + limits.pipelinedRequestsMax;
+    const count = 1 + platformLimits.pipelinedRequestsMax;
     const socket = transports[transport]();
     let received = '';
     socket.on('data', (bytes) => (received += bytes));
@@ -86,7 +86,7 @@ for (const transport of ['TLS', 'the local socket'] as const) {
     const socket = transports[transport]()
       .on('error', () => {})
       .resume();
-    socket.write(gets(2 + limits.pipelinedRequestsMax));
+    socket.write(gets(2 + platformLimits.pipelinedRequestsMax));
     await until('the end of the connection', () => socket.closed);
     assert.ok(pending.length <= 1, `${pending.length} were started`);
   });

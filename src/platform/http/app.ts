@@ -10,9 +10,10 @@ import Fastify, {
 import { hasRole } from '../../accounts/model/roles.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { replacementForLegacyPath } from '../../lib/legacy-names.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
+import { taskLimits } from '../../tasks/limits.ts';
+import { platformLimits } from '../limits.ts';
 import { type Caller, requireScope, requireSignedIn } from './api/caller.ts';
 import { requireAccess } from './api/handlers.ts';
 import type { App } from './app-types.ts';
@@ -26,7 +27,7 @@ import { acceptJson, limitBodies } from './read-body.ts';
 import { compileValidator } from './validation.ts';
 
 /** Long enough for a path in a task's working directory with every character percent-encoded. */
-const maxParamLength = 3 * limits.pathLengthMax;
+const maxParamLength = 3 * taskLimits.pathLengthMax;
 
 export interface AppDeps {
   readonly authenticator: Authenticator;
@@ -40,7 +41,7 @@ export function createApp({ authenticator, bodies, clock, log }: AppDeps): App {
   const handleError = errorHandler();
   const app: App = Fastify({
     genReqId: requestIds(),
-    bodyLimit: limits.requestBytesMax,
+    bodyLimit: taskLimits.requestBytesMax,
     routerOptions: { maxParamLength },
     // The plugins only add routes, so a timeout could only be caused by an overloaded machine.
     pluginTimeout: 0,
@@ -56,7 +57,7 @@ export function createApp({ authenticator, bodies, clock, log }: AppDeps): App {
   app.decorateRequest('caller');
   app.setErrorHandler(handleError);
   app.addHook('onRoute', (route) => {
-    if (route.config?.open) route.bodyLimit ??= limits.strangersRequestBytesMax;
+    if (route.config?.open) route.bodyLimit ??= platformLimits.strangersRequestBytesMax;
     else if (route.schema?.needs === undefined) {
       throw new Error(`route ${route.url} must declare a required role or be open`);
     }

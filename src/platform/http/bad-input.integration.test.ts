@@ -8,7 +8,8 @@ import { test } from 'node:test';
 import { connect, type TLSSocket } from 'node:tls';
 import { until } from '../../../tests/support/until.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
-import { limits } from '../../lib/limits.ts';
+import { taskLimits } from '../../tasks/limits.ts';
+import { platformLimits } from '../limits.ts';
 
 const { cluster, client } = await startCluster();
 const key = await cluster.key('admin');
@@ -51,7 +52,7 @@ const badSpecs: readonly [what: string, spec: unknown, says: RegExp][] = [
   ['empty program', { command: [''] }, /command\/0 .* name is empty/],
   [
     'an argument that is too long',
-    { command: ['x'.repeat(limits.argumentBytesMax + 1)] },
+    { command: ['x'.repeat(taskLimits.argumentBytesMax + 1)] },
     /at most 131072/,
   ],
   ['unknown field', { command, comand: 1 }, /unknown field comand.*did you mean command\?/],
@@ -158,7 +159,7 @@ test('an invalid task in a batch is identified, and no task is submitted', async
     assertError(response, 400, 'INVALID_ARGUMENT');
     assert.match(response.text, /tasks\/1\//);
   }
-  const many = Array.from({ length: limits.batchTasksMax + 1 }, () => good);
+  const many = Array.from({ length: taskLimits.batchTasksMax + 1 }, () => good);
   const tooMany = await client.call('POST', '/api/v1/tasks/batch', { key, json: { tasks: many } });
   assertError(tooMany, 400, 'INVALID_ARGUMENT');
   assert.match(tooMany.text, /at most 1000 items/);
@@ -167,7 +168,9 @@ test('an invalid task in a batch is identified, and no task is submitted', async
 });
 
 test('a task that is too large for the control link is rejected', async () => {
-  const json = { command: ['echo', ...Array<string>(5).fill('x'.repeat(limits.argumentBytesMax))] };
+  const json = {
+    command: ['echo', ...Array<string>(5).fill('x'.repeat(taskLimits.argumentBytesMax))],
+  };
   assertError(await client.call('POST', '/api/v1/tasks', { key, json }), 413, 'PAYLOAD_TOO_LARGE');
 });
 
@@ -485,7 +488,7 @@ test('public routes limit the body to 64 KiB', async () => {
   for (const path of open) {
     const response = await client.call('POST', path.replace('{id}', 'x'), {
       headers,
-      body: JSON.stringify('x'.repeat(limits.strangersRequestBytesMax)),
+      body: JSON.stringify('x'.repeat(platformLimits.strangersRequestBytesMax)),
     });
     assertError(response, 413, 'PAYLOAD_TOO_LARGE', path);
     assert.match(response.text, /at most 65536 bytes/);
@@ -501,13 +504,13 @@ test('an unknown path returns 404 without waiting for the body', async () => {
 });
 
 test('only the client with too many incomplete bodies has a request aborted', async () => {
-  const length = limits.requestBytesMax;
+  const length = taskLimits.requestBytesMax;
   const type = `content-type: application/json\r\ncontent-length: ${length}\r\n\r\n{`;
   const other = (await rawConnection()).resume();
   const otherKey = await cluster.key('operator');
   other.write(`${head('POST', '/api/v1/tasks', otherKey)}${type}`);
   const greedy: TLSSocket[] = [];
-  for (let started = 0; started * length <= limits.requestBytesUnderWayMax; started++) {
+  for (let started = 0; started * length <= platformLimits.requestBytesUnderWayMax; started++) {
     const raw = await rawConnection();
     raw.write(`${head('POST', '/api/v1/tasks')}${type}`);
     greedy.push(raw.resume());

@@ -1,8 +1,8 @@
 /** Enforces the deadline for receiving a request body. */
 import type { IncomingMessage } from 'node:http';
 import { FairShare } from '../../lib/fair-share.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { platformLimits } from '../limits.ts';
 import type { ServerTiming } from './server-timing.ts';
 
 /**
@@ -15,7 +15,7 @@ export class BodyDeadline {
   readonly #timing: ServerTiming;
   /** The start time (monotonic ms) of each pending body, oldest first. */
   readonly #waiting = new Map<IncomingMessage, number>();
-  readonly #bytes = new FairShare<IncomingMessage>(limits.requestBytesUnderWayMax);
+  readonly #bytes = new FairShare<IncomingMessage>(platformLimits.requestBytesUnderWayMax);
   #stopTimer: (() => void) | null = null;
 
   constructor(clock: Clock, timing: ServerTiming) {

@@ -16,8 +16,8 @@ import type { TlsCredentials } from '../../cluster/identity/ports.ts';
 import { checkNodeIdentity } from '../../cluster/pki/model/certificates.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { addressGroup, FairShare } from '../../lib/fair-share.ts';
-import { limits } from '../../lib/limits.ts';
 import { tlsError } from '../../lib/tls-errors.ts';
+import { platformLimits } from '../limits.ts';
 import type { Upgrade } from './upgrade.ts';
 
 interface ForwarderDeps {
@@ -25,7 +25,7 @@ interface ForwarderDeps {
   credentials(): TlsCredentials;
   /** Returns the controllers in the order in which to try them. */
   controllers(): readonly ForwardTarget[];
-  /** Default: `limits.forwardedCallsMax`. */
+  /** Default: `platformLimits.forwardedCallsMax`. */
   readonly callsMax?: number;
 }
 
@@ -62,7 +62,7 @@ export class Forwarder {
 
   constructor(deps: ForwarderDeps) {
     this.#deps = deps;
-    this.#calls = new FairShare(deps.callsMax ?? limits.forwardedCallsMax);
+    this.#calls = new FairShare(deps.callsMax ?? platformLimits.forwardedCallsMax);
   }
 
   /** Aborts requests in progress. */

@@ -5,8 +5,8 @@ import { connect, constants, createServer } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import test from 'node:test';
 import { until } from '../../../tests/support/until.ts';
-import { limits } from '../../lib/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
+import { platformLimits } from '../limits.ts';
 import { Http2Requests, streamWindowBytes } from './http2-requests.ts';
 
 test('unread bodies are bounded by resetting streams of the largest client', async (context) => {
@@ -26,7 +26,9 @@ test('unread bodies are bounded by resetting streams of the largest client', asy
   // A TCP server's address is an AddressInfo.
   const { port } = server.address() as AddressInfo;
   const perConnection = 15;
-  const count = Math.ceil(limits.http2BodyBytesPerAddressMax / (perConnection * streamWindowBytes));
+  const count = Math.ceil(
+    platformLimits.http2BodyBytesPerAddressMax / (perConnection * streamWindowBytes),
+  );
   const connections = Array.from({ length: count + 1 }, () => connect(`http://127.0.0.1:${port}`));
   context.after(() => {
     for (const session of connections) session.destroy();
@@ -66,9 +68,11 @@ test('at the request limit, the oldest stream of the busiest client is reset', a
     return streams;
   };
   const all = await open(1);
-  while (all.length < limits.http2RequestsMax) {
+  while (all.length < platformLimits.http2RequestsMax) {
     all.push(
-      ...(await open(Math.min(limits.http2StreamsMax, limits.http2RequestsMax - all.length))),
+      ...(await open(
+        Math.min(platformLimits.http2StreamsMax, platformLimits.http2RequestsMax - all.length),
+      )),
     );
   }
   const ended = () => all.flatMap(({ closed, rstCode }, at) => (closed ? [[at, rstCode]] : []));

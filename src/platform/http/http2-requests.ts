@@ -1,8 +1,8 @@
 /** Limits on concurrent HTTP/2 requests and their buffered bytes, across all connections. */
 import type { ServerHttp2Session, ServerHttp2Stream } from 'node:http2';
 import { addressGroup, FairShare } from '../../lib/fair-share.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { platformLimits } from '../limits.ts';
 
 /** The flow-control window of one stream: how much a client can send before the server reads it. */
 export const streamWindowBytes = 256 << 10;
@@ -18,7 +18,7 @@ const checkIntervalMs = 250;
 export class Http2Requests {
   readonly #clock: Clock;
   readonly #streams = new Map<ServerHttp2Stream, string>();
-  readonly #open = new FairShare<ServerHttp2Stream>(limits.http2RequestsMax);
+  readonly #open = new FairShare<ServerHttp2Stream>(platformLimits.http2RequestsMax);
   #isCheckScheduled = false;
 
   constructor(clock: Clock) {
@@ -52,7 +52,8 @@ export class Http2Requests {
   }
 
   #checkBuffers(): void {
-    const { http2BodyBytesMax: max, http2BodyBytesPerAddressMax: addressMax } = limits;
+    const max = platformLimits.http2BodyBytesMax;
+    const addressMax = platformLimits.http2BodyBytesPerAddressMax;
     const held = new FairShare<ServerHttp2Stream>(max, addressMax);
     for (const [stream, from] of this.#streams) {
       const bytes = stream.readableLength + stream.writableLength;

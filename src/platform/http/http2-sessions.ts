@@ -20,8 +20,8 @@ import {
 import type { Readable, ReadableOptions } from 'node:stream';
 import { TLSSocket } from 'node:tls';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { platformLimits } from '../limits.ts';
 import { Http2Requests, streamWindowBytes } from './http2-requests.ts';
 
 interface Http2Options {
@@ -55,7 +55,7 @@ export class Http2Sessions {
       Http2ServerRequest: Http2Request,
       Http2ServerResponse: Http2Response,
       settings: {
-        maxConcurrentStreams: limits.http2StreamsMax,
+        maxConcurrentStreams: platformLimits.http2StreamsMax,
         maxHeaderListSize: headBytesMax,
         initialWindowSize: streamWindowBytes,
       },

@@ -19,9 +19,9 @@ import {
   testForwardingServer,
 } from '../../daemon/testing/cluster.ts';
 import { untilStdinComes } from '../../daemon/testing/setup.ts';
-import { limits } from '../../lib/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
+import { platformLimits } from '../limits.ts';
 import { Http2Sessions } from './http2-sessions.ts';
 import type { ApiServer } from './server.ts';
 import { serverTiming } from './server-timing.ts';
@@ -193,7 +193,7 @@ test('oversized headers are rejected', async () => {
 
 test('the server advertises its limit on concurrent streams', async () => {
   const session = await open();
-  assert.equal(session.remoteSettings.maxConcurrentStreams, limits.http2StreamsMax);
+  assert.equal(session.remoteSettings.maxConcurrentStreams, platformLimits.http2StreamsMax);
 });
 
 test('a rapid reset attack closes the connection', async () => {

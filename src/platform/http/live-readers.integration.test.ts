@@ -7,8 +7,8 @@ import { connect } from 'node:tls';
 import { readSse } from '../../client/sse.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
-import { limits } from '../../lib/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
+import { platformLimits } from '../limits.ts';
 import { serverTiming } from './server-timing.ts';
 
 /** The factor by which timers run faster than real time. */
@@ -60,7 +60,7 @@ test('a stalled reader is disconnected and does not delay other readers', async 
     for (const worker of workers) {
       worker.measured({
         system_metrics: {},
-        gpus: Array.from({ length: limits.devicesPerNodeMax }, (_, id) => ({
+        gpus: Array.from({ length: platformLimits.devicesPerNodeMax }, (_, id) => ({
           id,
           model: randomBytes(64).toString('hex'),
         })),

@@ -2,7 +2,7 @@
  * Server-rendered HTML: an escaping template tag, the page layout, and the error and sign-in pages.
  */
 import type { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
+import { platformLimits } from '../limits.ts';
 
 /** Returns a complete HTML document. */
 export function page(title: string, content: Html): string {
@@ -98,7 +98,7 @@ ${errorNotice}
 <p><label for="name">Name</label>
 <input id="name" name="name" value="${name}" autocomplete="username" autocapitalize="none" spellcheck="false" maxlength="64" required autofocus></p>
 <p><label for="password">Password</label>
-<input id="password" name="password" type="password" autocomplete="current-password" maxlength="${limits.passwordLengthMax}" required></p>
+<input id="password" name="password" type="password" autocomplete="current-password" maxlength="${platformLimits.passwordLengthMax}" required></p>
 <p><label><input type="checkbox" name="remember" value="yes"> Remember me on this device for 30 days</label></p>
 <p><button type="submit">Sign in</button></p>
 </form>

@@ -1,6 +1,7 @@
 /** Helpers that build route schemas: metadata, responses and common parameters. */
-import { limits } from '../../lib/limits.ts';
+
 import { Time, type TSchema, Type } from '../../lib/schema.ts';
+import { taskLimits } from '../../tasks/limits.ts';
 import { roleRequirements as needsTexts, type RoleRequirement, refTo } from './api/endpoint.ts';
 import { ErrorResponse, Pagination } from './api/envelope.ts';
 
@@ -60,7 +61,11 @@ export const uploadBody = {
 
 export const pageFields = {
   page: Type.Integer({ minimum: 1, maximum: 1_000_000, default: 1 }),
-  page_size: Type.Integer({ minimum: 1, maximum: limits.pageSizeMax, default: limits.pageSizeMax }),
+  page_size: Type.Integer({
+    minimum: 1,
+    maximum: taskLimits.pageSizeMax,
+    default: taskLimits.pageSizeMax,
+  }),
 };
 
 export const IdParams = Type.Object({ id: Type.String({ minLength: 1, maxLength: 128 }) });

@@ -6,7 +6,7 @@ import type { AddressInfo } from 'node:net';
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { after, test } from 'node:test';
-import { limits } from '../../lib/limits.ts';
+import { taskLimits } from '../../tasks/limits.ts';
 import { openApp } from './testing/app.ts';
 
 const app = openApp();
@@ -61,7 +61,7 @@ test('an encoded slash is part of a parameter and does not split the path', asyn
     'GET /tasks/:id/files/*',
     { id: 'a', '*': 'b c/../d' },
   ]);
-  const tooLong = `/tasks/${'x'.repeat(3 * limits.pathLengthMax + 1)}`;
+  const tooLong = `/tasks/${'x'.repeat(3 * taskLimits.pathLengthMax + 1)}`;
   for (const path of ['/tasks/%zz', '/tasks/%ff', '/%', tooLong]) {
     assert.equal(await found('GET', path), 400, path);
   }

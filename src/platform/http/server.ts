@@ -20,12 +20,12 @@ import { createServer as createTlsServer, TLSSocket, type Server as TlsServer } 
 import type { TlsCredentials } from '../../cluster/identity/ports.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { addressGroup, FairShare } from '../../lib/fair-share.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { ChannelAcceptor } from '../../lib/ports/network.ts';
 import type { ConsoleFiles } from '../../lib/ports/process.ts';
 import { tlsServerOptions } from '../../lib/tls-options.ts';
+import { platformLimits } from '../limits.ts';
 import type { App } from './app-types.ts';
 import { registerGroupSocket } from './authenticate.ts';
 import { failure } from './envelope.ts';
@@ -244,7 +244,7 @@ export class ApiServer {
     server: Server,
     address: { readonly host: string; readonly port: number } | { readonly path: string },
   ): Promise<void> {
-    const open = new FairShare<Socket>(limits.httpConnectionsMax);
+    const open = new FairShare<Socket>(platformLimits.httpConnectionsMax);
     server.on('connection', (socket: Socket) => {
       track(this.#sockets, socket);
       socket.once('close', () => open.release(socket));

@@ -4,10 +4,10 @@
 import { LendingState } from '../../cluster/lending/model/rules.ts';
 import { GatewayReport } from '../../gateway/model/access-log.ts';
 import { type ErrorCode, errorMeanings, MusterError, toMusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import { Count, type Static, Type } from '../../lib/schema.ts';
 import { dropInvalidEntries, matches } from '../../lib/validate.ts';
 import { MemoryAccess } from '../../memory/api.ts';
+import { memoryLimits } from '../../memory/limits.ts';
 import { RetainedFileList } from '../../tasks/model/outcome.ts';
 import type { DataOf, LinkMessage, MessageType, OutgoingMessage } from './model/messages.ts';
 
@@ -78,7 +78,7 @@ const responseSchemas = {
         replicas_in_sync: Type.Optional(Count),
         is_backup: Type.Optional(Type.Boolean()),
       }),
-      { maxItems: limits.memoryRegionsListedMax },
+      { maxItems: memoryLimits.memoryRegionsListedMax },
     ),
   }),
   /** Handled by a node. */

@@ -8,11 +8,11 @@
  * connection is always dialling or has a retry scheduled.
  */
 import { MusterError, toMusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { DialLine, LineConnection, LineTarget } from '../../lib/ports/network.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
+import { platformLimits } from '../limits.ts';
 import { type LinkRequestType, type LinkResponse, PendingLinkRequests } from './api.ts';
 import { decodeLine, type LinkEnvelope } from './model/line-codec.ts';
 import {
@@ -176,7 +176,7 @@ export class LinkClient {
    */
   send(outgoing: OutgoingMessage): boolean {
     const connection = this.#connection;
-    if (!connection || connection.backlogBytes > limits.linkBacklogBytesMax) return false;
+    if (!connection || connection.backlogBytes > platformLimits.linkBacklogBytesMax) return false;
     const { envelope, clock } = this.#deps;
     const { line, messageId } = envelope.wrap(outgoing, connection.peerNodeId, clock.wallNow());
     if (outgoing.message_type === 'heartbeat' || outgoing.message_type === 'register') {

@@ -45,7 +45,7 @@ export interface TaskFilter {
 export interface Page {
   /** 0-based. */
   readonly offset: number;
-  /** The API limits this to `limits.pageSizeMax`. The store accepts any value. */
+  /** The API limits this to `taskLimits.pageSizeMax`. The store accepts any value. */
   readonly limit: number;
   /** Order by creation time. Default: newest first. */
   readonly order?: 'newest' | 'oldest';
@@ -105,7 +105,7 @@ export interface Retention {
  * - INTERNAL: the file is corrupt.
  * - UNAVAILABLE: the store is not open.
  *
- * `commit` may also reject with RESOURCE_EXHAUSTED (`limits.waitingWritesMax`), or with
+ * `commit` may also reject with RESOURCE_EXHAUSTED (`platformLimits.waitingWritesMax`), or with
  * INVALID_ARGUMENT if an id contains NUL or a lone surrogate. In other text, these characters are
  * replaced by U+FFFD.
  */

@@ -8,8 +8,8 @@ import { confirm } from '../../cli/prompt.ts';
 import { ago, columnsOf, viewOf } from '../../cli/render/column.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import { printable } from '../../lib/printable.ts';
+import { platformLimits } from '../../platform/limits.ts';
 import { prepareSpec } from '../../tasks/cli/prepare-spec.ts';
 import { requireCommand } from '../../tasks/cli/run.ts';
 import { portsOf, type RunOptions } from '../../tasks/cli/spec.ts';
@@ -226,7 +226,7 @@ async function accessLog(
   service: string | undefined,
   { follow, lines = accessLinesDefault }: { readonly follow: boolean; readonly lines?: number },
 ): Promise<void> {
-  const limit = follow ? limits.accessLinesMax : lines;
+  const limit = follow ? platformLimits.accessLinesMax : lines;
   let known: ReadonlySet<string> | undefined;
   for (;;) {
     const entries = await client.request('GET /access-log', { service, limit });

@@ -7,14 +7,15 @@ import {
   parseNumber,
   type Run,
 } from '../../cli/command.ts';
-import { limits } from '../../lib/limits.ts';
+import { platformLimits } from '../../platform/limits.ts';
 import {
   defineInputs,
   definePlacementFlags,
   defineResources,
 } from '../../tasks/cli/run-commands.ts';
+import { serviceLimits } from '../limits.ts';
 
-const replicasRange = { min: 0, max: limits.serviceReplicasMax };
+const replicasRange = { min: 0, max: serviceLimits.serviceReplicasMax };
 
 /** Defines `deploy`, `forward` and `services`. */
 export function define(program: MusterCommand, run: Run): void {
@@ -117,7 +118,7 @@ function defineLogs(services: MusterCommand, run: Run): void {
     )
     .number('-n, --lines <n>', 'number of access log entries (default: 100)', {
       min: 1,
-      max: limits.accessLinesMax,
+      max: platformLimits.accessLinesMax,
     })
     .remoteAction(run(async () => (await import('./actions.ts')).serviceLogs));
 }

@@ -3,9 +3,9 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Call } from '../../accounts/controller/audit.ts';
 import { hasRole } from '../../accounts/model/roles.ts';
 import type { Gateways } from '../../gateway/controller/reports.ts';
+import { gatewayLimits } from '../../gateway/limits.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
 import { type AuthenticatedCaller, requireRole } from '../../platform/http/api/caller.ts';
@@ -294,7 +294,7 @@ export class ServiceOperations {
     version: Pick<ServiceRecord, 'spec' | 'image' | 'isEach'>,
   ): ServiceRecord {
     const { services, queue, clock } = this.#deps;
-    checkOwnerQuota('services', services.all, owner, limits.servicesMax);
+    checkOwnerQuota('services', services.all, owner, gatewayLimits.servicesMax);
     if (queue.nodes().some((node) => node.name === name)) throw namedLikeNode(name);
     const why = reservedNames.get(name);
     if (why !== undefined) throw reservedName(name, why);
@@ -349,9 +349,9 @@ export class ServiceOperations {
         },
       );
     }
-    if (own.length + taken.length > limits.publishedPortsMax) {
+    if (own.length + taken.length > gatewayLimits.publishedPortsMax) {
       throw new MusterError('RESOURCE_EXHAUSTED', 'too many published ports', {
-        details: `the limit is ${limits.publishedPortsMax}`,
+        details: `the limit is ${gatewayLimits.publishedPortsMax}`,
       });
     }
   }

@@ -11,7 +11,6 @@ import type {
   ServiceRoutes,
 } from '../../gateway/model/routes.ts';
 import { toHex } from '../../lib/bytes.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
 import {
@@ -34,6 +33,7 @@ import type { QueueSlotBudget } from '../../tasks/model/scheduler/active-tasks.t
 import type { Dispatcher } from '../../tasks/model/scheduler/dispatcher.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import { defaultTiming, type Moment } from '../../tasks/model/timing.ts';
+import { serviceLimits } from '../limits.ts';
 import {
   type GroupMember,
   type ReplicaSlots,
@@ -251,7 +251,7 @@ export class Services implements Reconciler {
     const services = this.all.filter(({ spec }) => spec.ports !== undefined);
     this.#isRouting ||= services.every(({ id }) => this.#hasReplicaReports(at, tasks, id));
     if (!this.#isRouting) return;
-    let left: number = limits.routedReplicasMax;
+    let left: number = serviceLimits.routedReplicasMax;
     const routes: ServiceRoute[] = [];
     const links: LinkRoute[] = [];
     for (const { id, name, spec, isStopped, replicas: wanted } of services) {

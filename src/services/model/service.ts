@@ -8,11 +8,13 @@
  * replica. It stops a ready replica only after the replacement is ready, unless the replacement
  * cannot be scheduled while the old replica runs.
  */
-import { limits } from '../../lib/limits.ts';
+
+import { taskLimits } from '../../tasks/limits.ts';
 import type { TaskRecord } from '../../tasks/model/records.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import type { TaskState } from '../../tasks/model/states.ts';
 import type { ComposeProject } from '../compose/model/project.ts';
+import { serviceLimits } from '../limits.ts';
 
 /** One version of a service's configuration. */
 export interface ServiceVersion {
@@ -172,9 +174,9 @@ function withVersion(service: ServiceRecord): readonly ServiceVersion[] {
   const others = service.earlier.filter((version) => !isSame(version, present));
   const retained: ServiceVersion[] = [present];
   let bytes = JSON.stringify(spec).length;
-  for (const version of others.slice(0, limits.serviceVersionsMax - 1)) {
+  for (const version of others.slice(0, serviceLimits.serviceVersionsMax - 1)) {
     bytes += JSON.stringify(version.spec).length;
-    if (bytes > limits.specBytesMax) break;
+    if (bytes > taskLimits.specBytesMax) break;
     retained.push(version);
   }
   return retained;

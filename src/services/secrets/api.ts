@@ -1,5 +1,5 @@
 /** API schema and endpoints for secrets. */
-import { limits } from '../../lib/limits.ts';
+
 import { Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -9,6 +9,7 @@ import {
   refTo,
 } from '../../platform/http/api/endpoint.ts';
 import { SecretName } from '../../tasks/model/spec.ts';
+import { serviceLimits } from '../limits.ts';
 
 /** A secret's metadata. The value is delivered only to the tasks that use it. */
 export const Secret = namedObject('Secret', {
@@ -40,7 +41,7 @@ export const secrets = defineEndpoints('services', {
       name: SecretName,
       value: Type.String({
         minLength: 1,
-        maxLength: limits.secretBytesMax,
+        maxLength: serviceLimits.secretBytesMax,
         pattern: '^[^\\u0000]*$',
       }),
     },

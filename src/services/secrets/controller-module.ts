@@ -4,7 +4,6 @@ import type { Call } from '../../accounts/controller/audit.ts';
 import type { SecretBox } from '../../cluster/identity/ports.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import { requireRole } from '../../platform/http/api/caller.ts';
@@ -12,6 +11,7 @@ import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
 import type { TaskCreators } from '../../tasks/controller/spec-references.ts';
 import type { TaskOperations } from '../../tasks/controller/tasks.ts';
+import { serviceLimits } from '../limits.ts';
 import { type SecretView, secrets as secretEndpoints } from './api.ts';
 import { noSuchSecret, type SecretRecord, Secrets } from './controller.ts';
 
@@ -68,7 +68,7 @@ export function secretOperations(deps: {
       if (known && !tasks.isOwner(caller, known)) requireRole(caller, 'operator');
       const suggestion = `choose another name, or remove the secret first with \`muster secrets remove ${name}\``;
       if (known) tasks.checkNoDisclosure(caller, known, `the secret ${name}`, suggestion);
-      if (Buffer.byteLength(value) > limits.secretBytesMax) throw tooLong(name);
+      if (Buffer.byteLength(value) > serviceLimits.secretBytesMax) throw tooLong(name);
       const { owner } = known ?? { owner: caller.principal.actor };
       return view(await secrets.set({ name, owner }, value, commit));
     },
@@ -84,7 +84,7 @@ export function secretOperations(deps: {
 
 function tooLong(name: string): MusterError {
   return new MusterError('PAYLOAD_TOO_LARGE', `the secret ${name} is too long`, {
-    details: `the limit is ${limits.secretBytesMax} bytes`,
+    details: `the limit is ${serviceLimits.secretBytesMax} bytes`,
     suggestion: 'encrypt the file, send it as an input, and store its key as the secret',
   });
 }

@@ -2,7 +2,6 @@
 import type { SecretBox } from '../../cluster/identity/ports.ts';
 import type { AttemptKey } from '../../drivers/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import {
   type AuditedCommit,
@@ -16,6 +15,8 @@ import {
   type SpecUsersDeps,
   specUsers,
 } from '../../tasks/controller/spec-references.ts';
+import { taskLimits } from '../../tasks/limits.ts';
+import { serviceLimits } from '../limits.ts';
 
 /** A stored secret. Times are wall-clock milliseconds since 1970. */
 export interface SecretRecord {
@@ -62,7 +63,7 @@ export class Secrets {
   ): Promise<SecretRecord> {
     const { store, clock, box } = this.#deps;
     const known = this.find(name);
-    if (known === undefined) checkOwnerQuota('secrets', this.all, owner, limits.secretsMax);
+    if (known === undefined) checkOwnerQuota('secrets', this.all, owner, serviceLimits.secretsMax);
     const changedAt = clock.wallNow();
     const { createdAt } = known ?? { createdAt: changedAt };
     const secret = { name, owner, createdAt, changedAt, sealed: box.seal(name, value) };
@@ -111,7 +112,7 @@ export class Secrets {
 
 export function noSuchSecret(name: string): MusterError {
   return new MusterError('NOT_FOUND', 'there is no such secret', {
-    details: `no secret is named ${JSON.stringify(name.slice(0, limits.secretNameLengthMax))}`,
+    details: `no secret is named ${JSON.stringify(name.slice(0, taskLimits.secretNameLengthMax))}`,
     suggestion:
       'create the secret with `muster secrets set NAME`, or list secrets with `muster secrets list`',
   });

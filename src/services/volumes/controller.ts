@@ -1,5 +1,5 @@
 /** The controller's records of volumes and caches, and the handlers for the volume endpoints. */
-import { limits } from '../../lib/limits.ts';
+import { driverLimits } from '../../drivers/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import {
   type AuditedCommit,
@@ -11,6 +11,7 @@ import { VolumeLocations } from '../../tasks/model/placement/volume-locations.ts
 import type { TaskRecord } from '../../tasks/model/records.ts';
 import type { AccountOf } from '../../tasks/model/scheduler/active-tasks.ts';
 import { type ComposeProject, inProject } from '../compose/model/project.ts';
+import { serviceLimits } from '../limits.ts';
 
 /** A stored volume. */
 export interface VolumeRecord {
@@ -73,7 +74,7 @@ export class Volumes {
 
   /** The caches that have not expired. Nodes delete expired ones in `VolumeDirectories.evictCaches`. */
   get caches(): readonly CacheRecord[] {
-    const since = this.#clock.wallNow() - limits.cacheDaysMax * dayMs;
+    const since = this.#clock.wallNow() - driverLimits.cacheDaysMax * dayMs;
     return this.#caches.all().flatMap(([, cache]) => (cache.usedAt < since ? [] : [cache]));
   }
 
@@ -100,7 +101,7 @@ export class Volumes {
       }
     }
     if (used.size === 0) return [];
-    const excess = Math.max(0, this.#caches.size + used.size - limits.cachesMax);
+    const excess = Math.max(0, this.#caches.size + used.size - serviceLimits.cachesMax);
     const oldest = this.#caches.all().slice(0, excess);
     return [
       ...oldest.map(([id]) => this.#caches.delete(id)),

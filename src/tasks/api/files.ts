@@ -1,5 +1,5 @@
 /** API schemas and endpoints for retained task files and for pruning stored files. */
-import { limits } from '../../lib/limits.ts';
+
 import { Count, Type, type Wire } from '../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -8,6 +8,7 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
+import { taskLimits } from '../limits.ts';
 
 export const Prunable = namedObject('Prunable', {
   files: Count,
@@ -27,7 +28,7 @@ const pruneInput = {
   unused_ms: Type.Optional(
     Type.Integer({
       minimum: 0,
-      maximum: limits.keyLifeMsMax,
+      maximum: taskLimits.keyLifeMsMax,
       description:
         'only files unused for at least this long; default: all inputs, and outputs unused for 30 minutes',
     }),

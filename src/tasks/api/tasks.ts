@@ -1,5 +1,5 @@
 /** API schemas and endpoints for tasks and their attempts. */
-import { limits } from '../../lib/limits.ts';
+
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -10,6 +10,7 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
+import { taskLimits } from '../limits.ts';
 import { Usage } from '../model/outcome.ts';
 import { OutputFile, TaskSpec } from '../model/spec.ts';
 import { type AttemptState, attemptTransitions, taskStates } from '../model/states.ts';
@@ -100,7 +101,7 @@ export const taskFilter = {
     state: Type.String({ maxLength: 128, description: 'one or more states, separated by commas' }),
     node: Type.String({ maxLength: 128, description: 'name or id' }),
     owner: Type.String({ maxLength: 256 }),
-    name: Type.String({ maxLength: limits.taskNameLengthMax }),
+    name: Type.String({ maxLength: taskLimits.taskNameLengthMax }),
     group: Type.String({
       maxLength: 64,
       description: 'id of a job array, or `none` for tasks outside any job array',

@@ -1,5 +1,5 @@
 /** API schemas and endpoints for job arrays, which the API calls groups. */
-import { limits } from '../../lib/limits.ts';
+
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   closed,
@@ -11,6 +11,7 @@ import {
   refTo,
 } from '../../platform/http/api/endpoint.ts';
 import { Spec, Task, waitMsMax } from '../api/tasks.ts';
+import { taskLimits } from '../limits.ts';
 import { FileRef } from '../model/spec.ts';
 
 export const groupStates = ['queued', 'running', 'completed', 'failed', 'cancelled'] as const;
@@ -104,19 +105,25 @@ export const groups = defineEndpoints('tasks', {
         items: Type.Array(
           Type.Object(
             {
-              text: Type.String({ maxLength: limits.argumentBytesMax, pattern: '^[^\\u0000]*$' }),
-              inputs: Type.Optional(Type.Array(FileRef, { maxItems: limits.filesPerTaskMax })),
+              text: Type.String({
+                maxLength: taskLimits.argumentBytesMax,
+                pattern: '^[^\\u0000]*$',
+              }),
+              inputs: Type.Optional(Type.Array(FileRef, { maxItems: taskLimits.filesPerTaskMax })),
             },
             closed,
           ),
-          { minItems: 1, maxItems: limits.groupElementsMax },
+          { minItems: 1, maxItems: taskLimits.groupElementsMax },
         ),
         each_node: Type.Boolean(),
-        max_running: Type.Integer({ minimum: 1, maximum: limits.groupElementsMax }),
+        max_running: Type.Integer({ minimum: 1, maximum: taskLimits.groupElementsMax }),
         fail_fast: Type.Boolean({
           description: 'cancel the remaining tasks after the first failure',
         }),
-        idempotency_key: Type.String({ minLength: 1, maxLength: limits.idempotencyKeyLengthMax }),
+        idempotency_key: Type.String({
+          minLength: 1,
+          maxLength: taskLimits.idempotencyKeyLengthMax,
+        }),
       }),
     },
     output: refTo(Group),

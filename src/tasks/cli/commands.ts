@@ -9,7 +9,7 @@ import {
   numberOption,
   type Run,
 } from '../../cli/command.ts';
-import { limits } from '../../lib/limits.ts';
+import { taskLimits } from '../limits.ts';
 import { taskStates } from '../model/states.ts';
 
 const signalNames = ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGKILL', 'SIGUSR1', 'SIGUSR2'];
@@ -83,7 +83,7 @@ function defineList(parent: MusterCommand, run: Run, shortcut?: string): void {
     .duration('--since <duration>', 'show only tasks created within this period')
     .number('-n, --limit <n>', 'maximum number of tasks (default: 50 in a table, otherwise all)', {
       min: 1,
-      max: limits.finishedTasksMax + limits.activeTasksMax,
+      max: taskLimits.finishedTasksMax + taskLimits.activeTasksMax,
     })
     .remoteAction(run(async () => (await import('./actions.ts')).listTasks));
 }
@@ -119,14 +119,14 @@ function defineReading(tasks: MusterCommand, run: Run): void {
 }
 
 export function linesOption(description: string): Option {
-  return numberOption('-n, --lines <n>', description, { min: 0, max: limits.logLinesShownMax });
+  return numberOption('-n, --lines <n>', description, { min: 0, max: taskLimits.logLinesShownMax });
 }
 
 /** Hidden alias of `--lines`, as in Docker and kubectl. */
 export function tailOption(): Option {
   return numberOption('--tail <n>', 'same as --lines', {
     min: 0,
-    max: limits.logLinesShownMax,
+    max: taskLimits.logLinesShownMax,
   }).hideHelp();
 }
 

@@ -8,7 +8,7 @@ import { fileError } from '../../client/errors.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { textOfName } from '../../lib/byte-names.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
+import { taskLimits } from '../limits.ts';
 import type { FileRef } from '../model/spec.ts';
 
 /** A local file and its description as a task input. */
@@ -95,7 +95,7 @@ interface Found {
 async function collect(localPath: string | Buffer, path: string, found: Found): Promise<void> {
   const stats = await stat(localPath).catch(() => undefined);
   if (!stats?.isDirectory()) return addFile(localPath, path, found);
-  if (found.directories++ === limits.filesPerTaskMax) throw tooMany('directories');
+  if (found.directories++ === taskLimits.filesPerTaskMax) throw tooMany('directories');
   const names = await readdir(localPath, { encoding: 'buffer' }).catch((error: unknown) => {
     throw fileError(error, localPath);
   });
@@ -126,13 +126,13 @@ function addFile(localPath: string | Buffer, path: string, { files }: Found): vo
       suggestion: 'give one of the files another path: --input LOCAL:PATH',
     });
   }
-  if (files.size === limits.filesPerTaskMax) throw tooMany('files');
+  if (files.size === taskLimits.filesPerTaskMax) throw tooMany('files');
   files.set(path, localPath);
 }
 
 function tooMany(what: string): MusterError {
   return new MusterError('INVALID_ARGUMENT', `--input: too many ${what}`, {
-    details: `the limit per task is ${limits.filesPerTaskMax}`,
+    details: `the limit per task is ${taskLimits.filesPerTaskMax}`,
     suggestion: 'archive the files with tar cf in.tar DIRECTORY, then use --input in.tar',
   });
 }

@@ -10,7 +10,6 @@ import { renderJsonLine } from '../../cli/render/json.ts';
 import type { NodeLogQuery } from '../../client/follow.ts';
 import type { LogQuery } from '../../client/muster-client.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import { printable } from '../../lib/printable.ts';
 import {
   type LogLevel,
@@ -20,6 +19,7 @@ import {
   parseLogLine,
 } from '../../observability/logs/model/log-line.ts';
 import type { OutputStreamName } from '../api/logs.ts';
+import { taskLimits } from '../limits.ts';
 import { notStarted } from '../model/states.ts';
 import { disconnectReporter } from './notices.ts';
 
@@ -106,7 +106,7 @@ async function followTail(cli: Cli, id: string, query: StreamQuery, lines: numbe
   await followLogs(cli, id, { ...query, tailBytes: bytes.length + 1 }, true);
 }
 
-/** Reads the last `lines` lines of a stream, up to `limits.tailBytesMax` bytes. */
+/** Reads the last `lines` lines of a stream, up to `taskLimits.tailBytesMax` bytes. */
 async function readTail(
   cli: Cli,
   id: string,
@@ -114,11 +114,15 @@ async function readTail(
   lines: number,
 ): Promise<{ readonly bytes: Buffer; readonly isWhole: boolean }> {
   const client = await cli.client();
-  for (let tailBytes = tailBytesMin; ; tailBytes = Math.min(tailBytes * 4, limits.tailBytesMax)) {
+  for (
+    let tailBytes = tailBytesMin;
+    ;
+    tailBytes = Math.min(tailBytes * 4, taskLimits.tailBytesMax)
+  ) {
     const end = await buffer(await client.readLog(id, { ...query, tailBytes }));
     const start = startOfLines(end, lines);
     const isAll = end.length < tailBytes;
-    if (start === undefined && !isAll && tailBytes < limits.tailBytesMax) continue;
+    if (start === undefined && !isAll && tailBytes < taskLimits.tailBytesMax) continue;
     return { bytes: end.subarray(start ?? 0), isWhole: isAll && (start ?? 0) === 0 };
   }
 }

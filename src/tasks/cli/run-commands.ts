@@ -4,7 +4,7 @@
  */
 import { Option } from 'commander';
 import { invalidFlagValue, leaf, type MusterCommand, type Run } from '../../cli/command.ts';
-import { limits } from '../../lib/limits.ts';
+import { taskLimits } from '../limits.ts';
 import { TaskSpec, taskNotificationChannels } from '../model/spec.ts';
 import { missedRuns, overlaps } from '../schedules/model/schedule.ts';
 
@@ -137,7 +137,7 @@ export function defineArrayFlags(command: MusterCommand): void {
     .optionsGroup('Job arrays:')
     .number('-j, --max-running <n>', 'maximum number of tasks running at once', {
       min: 1,
-      max: limits.groupElementsMax,
+      max: taskLimits.groupElementsMax,
     })
     .option('-k, --keep-order', 'print output in index order instead of completion order')
     .option('--fail-fast', 'cancel all tasks when one fails');
@@ -162,7 +162,7 @@ export function defineOutcome(command: MusterCommand): void {
     .duration('--grace <duration>', 'grace period between SIGTERM and SIGKILL (default: 10s)')
     .number('--retries <n>', 'number of retries after a failure', {
       min: 0,
-      max: limits.retriesMax,
+      max: taskLimits.retriesMax,
     })
     .duration(
       '--retry-delay <duration>',

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
+import { taskLimits } from '../limits.ts';
 import { collectInputs, splitInput } from './inputs.ts';
 import { forgottenFiles, taskExitCode } from './notices.ts';
 import { normalizeGlob, prepareDirectory, selectOutputs } from './outputs.ts';
@@ -215,7 +215,7 @@ test('inputs that collide, escape, form cycles or exceed the limit are rejected'
     code: 'INVALID_ARGUMENT',
   });
   await mkdir(join(directory, 'many'));
-  for (let i = 0; i <= limits.filesPerTaskMax; i++)
+  for (let i = 0; i <= taskLimits.filesPerTaskMax; i++)
     await writeFile(join(directory, `many/${i}`), '');
   await assert.rejects(collectInputs({ guest: null }, [join(directory, 'many')]), /too many files/);
 });

@@ -10,7 +10,7 @@ import { canPrompt, readFileArgument, readStdin } from '../../cli/prompt.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { suggestionFor } from '../../lib/compare-names.ts';
 import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
+import { taskLimits } from '../limits.ts';
 import { topologicalOrder } from '../model/scheduler/dependencies.ts';
 import { TaskSpec } from '../model/spec.ts';
 import { prepareSpec } from './prepare-spec.ts';
@@ -23,7 +23,7 @@ import {
 import type { RunOptions } from './spec.ts';
 
 /** Request size limit, minus an allowance for the batch envelope. */
-const batchBytesMax = limits.requestBytesMax - 1024;
+const batchBytesMax = taskLimits.requestBytesMax - 1024;
 
 /** Submits the tasks from a file or stdin in batches, and prints their IDs in file order. */
 export async function submitTasks(
@@ -84,7 +84,7 @@ function* batches(specs: readonly TaskSpec[]): Generator<readonly TaskSpec[]> {
   for (const spec of specs) {
     const size = Buffer.byteLength(JSON.stringify(spec)) + 1;
     if (
-      batch.length === limits.batchTasksMax ||
+      batch.length === taskLimits.batchTasksMax ||
       (batch.length > 0 && bytes + size > batchBytesMax)
     ) {
       yield batch;

@@ -2,10 +2,10 @@
 import { hasRole } from '../../accounts/model/roles.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { elementOf, isTaskId } from '../../lib/ids.ts';
-import { limits } from '../../lib/limits.ts';
 import { type AuthenticatedCaller, userOf } from '../../platform/http/api/caller.ts';
 import type { Store, TaskFilter } from '../../platform/store/ports.ts';
 import type { Groups } from '../arrays/controller/arrays.ts';
+import { taskLimits } from '../limits.ts';
 import type { TaskRecord } from '../model/records.ts';
 import { activeStates, type TaskState } from '../model/states.ts';
 import type { Schedules } from '../schedules/controller.ts';
@@ -100,7 +100,7 @@ async function ownTask(
     return own && !(account && states.includes(account.state)) ? own : account;
   }
   // Service replicas do not count as the caller's most recent task.
-  const page = { offset: 0, limit: limits.pageSizeMax };
+  const page = { offset: 0, limit: taskLimits.pageSizeMax };
   const { items } = await queue.tasks({ owner, group: null }, page);
   const single = items.find(({ group }) => group === null);
   const jobArray = groups.all.findLast((group) => group.owner === owner);
@@ -114,7 +114,7 @@ async function taskNamed(
   filter: TaskFilter,
   states: readonly TaskState[],
 ): Promise<TaskRecord | undefined> {
-  if ((filter.name?.length ?? 0) > limits.taskNameLengthMax) return undefined;
+  if ((filter.name?.length ?? 0) > taskLimits.taskNameLengthMax) return undefined;
   const newest = async (of: TaskFilter) =>
     (await queue.tasks(of, { offset: 0, limit: 1 })).items[0];
   return (await newest({ ...filter, states })) ?? (await newest(filter));

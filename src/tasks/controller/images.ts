@@ -3,10 +3,10 @@ import { hasRole } from '../../accounts/model/roles.ts';
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import { parseImageName } from '../../drivers/images/model/reference.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { type Caller, requireNode } from '../../platform/http/api/caller.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
+import { taskLimits } from '../limits.ts';
 import type { TaskRecord } from '../model/records.ts';
 import type { NodeStatus } from '../model/scheduler/fleet-node.ts';
 import { inputOfImage } from '../model/spec.ts';
@@ -170,7 +170,7 @@ export class Images {
   async #acquireSlot(nodeId: string, signal: AbortSignal): Promise<void> {
     const sender = this.#senders.get(nodeId) ?? { count: 0, waiting: [] };
     this.#senders.set(nodeId, sender);
-    if (sender.count >= limits.imagesSentMax) {
+    if (sender.count >= taskLimits.imagesSentMax) {
       const { promise, resolve } = Promise.withResolvers<void>();
       sender.waiting.push(resolve);
       signal.addEventListener('abort', () => resolve(), { once: true });

@@ -1,6 +1,5 @@
 /** Live feeds of the task list, which send a page and then its changes. */
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Events } from '../../observability/events/controller.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
@@ -15,6 +14,7 @@ import type { FrameFollower } from '../../platform/http/model/live-table.ts';
 import { LiveTable } from '../../platform/http/model/live-table.ts';
 import type { Page, Paged, TaskFilter } from '../../platform/store/ports.ts';
 import type { LiveTaskTotals, LiveTaskView, TaskView } from '../api/tasks.ts';
+import { taskLimits } from '../limits.ts';
 
 export interface LiveTaskOperationsDeps {
   readonly clock: Clock;
@@ -63,7 +63,7 @@ interface SharedFeed {
 export class LiveTaskOperations {
   readonly #deps: LiveTaskOperationsDeps;
   readonly #feeds = new Map<string, SharedFeed>();
-  readonly #quota = new CallerQuota(limits.liveFollowersMax);
+  readonly #quota = new CallerQuota(taskLimits.liveFollowersMax);
   readonly counts: LiveCounts = { readers: 0, gaps: 0 };
   #feedCount = 0;
 
@@ -118,7 +118,7 @@ export class LiveTaskOperations {
    * At the limit, evicts an idle feed, or else the oldest feed of the caller that holds the most.
    */
   #evictIfFull(requester: string): void {
-    if (this.#feeds.size < limits.liveTaskListsMax) return;
+    if (this.#feeds.size < taskLimits.liveTaskListsMax) return;
     for (const [key, { feed }] of this.#feeds) {
       if (feed.followers === 0) return void this.#feeds.delete(key);
     }
@@ -132,7 +132,7 @@ export class LiveTaskOperations {
       return evicted.abort();
     }
     throw new MusterError('RESOURCE_EXHAUSTED', 'too many distinct live task lists', {
-      details: `the limit is ${limits.liveTaskListsMax}`,
+      details: `the limit is ${taskLimits.liveTaskListsMax}`,
       suggestion: 'use the same filter as an existing live list, or poll /api/v1/tasks',
     });
   }

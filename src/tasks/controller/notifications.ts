@@ -1,7 +1,6 @@
 /** Notifications for finished tasks and job arrays. */
 import { formatDuration } from '../../lib/duration.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { printable } from '../../lib/printable.ts';
@@ -11,6 +10,7 @@ import type { AlertChannel } from '../../observability/alerts/ports.ts';
 import type { Events } from '../../observability/events/controller.ts';
 import { Collection, type Step } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
+import { taskLimits } from '../limits.ts';
 import { causeOf, type TaskRecord, taskTitle } from '../model/records.ts';
 import type { Batch } from '../model/scheduler/outbox.ts';
 import type { TaskSpec } from '../model/spec.ts';
@@ -140,7 +140,7 @@ export class TaskNotifications implements Reconciler {
   ): readonly Step[] {
     const names = this.#deps.channels.map(({ name }) => name);
     const selected = names.filter((name) => notify.some((one) => one === name || one === 'all'));
-    const capacity = limits.noticesMax - this.#pending.size;
+    const capacity = taskLimits.noticesMax - this.#pending.size;
     return selected.slice(0, Math.max(0, capacity)).map((channel) => {
       return this.#pending.put(`${id}/${channel}`, { channel, path, text: printable(text) });
     });

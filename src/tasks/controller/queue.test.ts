@@ -3,11 +3,11 @@ import assert from 'node:assert/strict';
 import { afterEach, beforeEach, test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
 import type { DataOf, OutgoingMessage } from '../../platform/link/model/messages.ts';
 import { createMemoryStore, type MemoryStore } from '../../platform/store/testing/memory-store.ts';
+import { taskLimits } from '../limits.ts';
 import { checkQueueCapacity, queueCapacityFor } from '../model/scheduler/active-tasks.ts';
 import { isTerminal } from '../model/states.ts';
 import { Queue } from './queue.ts';
@@ -265,7 +265,7 @@ test('a large spec counts as several tasks against the queue limit', () => {
   const env = Object.fromEntries(['A', 'B', 'C'].map((name) => [name, 'x'.repeat(4096)]));
   const left = (places: number) => ({
     placesTaken: 0,
-    placesTakenBy: () => limits.ownActiveTasksMax - places,
+    placesTakenBy: () => taskLimits.ownActiveTasksMax - places,
   });
   const large = queueCapacityFor(8 * 2 ** 30);
   checkQueueCapacity(left(4), large, 'greedy', [{ ...spec, env }]);

@@ -4,12 +4,12 @@
  */
 import { parseDuration } from '../../lib/duration.ts';
 import { toMusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { parseSize } from '../../lib/size.ts';
 import { type Config, textOf } from '../../platform/config/model/config.ts';
 import type { Store } from '../../platform/store/ports.ts';
+import { taskLimits } from '../limits.ts';
 import type { TaskRecord } from '../model/records.ts';
 import type { BlobInfo, Blobs } from '../ports/blobs.ts';
 import type { Uploads } from './uploads.ts';
@@ -150,7 +150,7 @@ export class Retention {
       const name = referenced.get(sha256);
       // An unreferenced file may belong to a task that is about to be submitted or to finish.
       const isYoung = name === undefined || (name === 'output' && unusedMs === undefined);
-      const settleMs = isYoung ? limits.filesSettleMs : 0;
+      const settleMs = isYoung ? taskLimits.filesSettleMs : 0;
       const isFree = !needed.has(sha256) && !uploads.isAwaited(sha256);
       return isFree && usedAt < now - Math.max(unusedMs ?? 0, settleMs);
     });
@@ -198,8 +198,10 @@ export class Retention {
   /** Runs one pruning round. It writes nothing if there is nothing to prune. */
   async run(): Promise<void> {
     const { store, blobs, clock } = this.#deps;
-    const { finishedTasksMax, auditLinesMax: auditMax, ownHistoryMin: ownMin } = limits;
-    const bytesMax = Math.min(limits.historyBytesMax, blobs.usage.diskBytes * diskShare);
+    const finishedTasksMax = taskLimits.finishedTasksMax;
+    const auditMax = taskLimits.auditLinesMax;
+    const ownMin = taskLimits.ownHistoryMin;
+    const bytesMax = Math.min(taskLimits.historyBytesMax, blobs.usage.diskBytes * diskShare);
     const bounds = { finishedTasksMax, auditMax, ownMin, bytesMax };
     while (!this.#isStopped && (await store.prune(bounds)) > 0);
     const isFull = blobs.isDiskLow || blobs.usage.bytes > this.bytesMax;
@@ -218,12 +220,12 @@ export class Retention {
     const toDelete = selectEvictions(files, this.#deps.neededFiles(), {
       bytesMax: Math.min(this.bytesMax, lowDiskTarget),
       usedBefore: isAgeKnown ? now - filesKept.ageMsMax : Number.NEGATIVE_INFINITY,
-      settledBefore: now - limits.filesSettleMs,
+      settledBefore: now - taskLimits.filesSettleMs,
     });
     if (toDelete.size === 0) return;
     // The sweep skips files that were used after they were listed.
     const deleted = await this.#sweep(
-      now - limits.filesSettleMs,
+      now - taskLimits.filesSettleMs,
       (sha256) => !toDelete.has(sha256),
     );
     log.info('deleted old task files', sizeOfFiles(deleted));
@@ -242,7 +244,7 @@ export class Retention {
     if (Math.abs(aheadMs - before) > clockJumpMs) {
       this.#wall = { aheadMs, sinceMs: nowMs, wasSet: Number.isFinite(before) };
     }
-    if (nowMs - this.#wall.sinceMs < limits.clockSettlesMs) return false;
+    if (nowMs - this.#wall.sinceMs < taskLimits.clockSettlesMs) return false;
     if (this.#wall.wasSet) for (const { sha256 } of await blobs.list()) await blobs.stat(sha256);
     this.#wall.wasSet = false;
     return true;

@@ -13,9 +13,9 @@ import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { isTaskId } from '../../lib/ids.ts';
-import { limits } from '../../lib/limits.ts';
 import { Notifier } from '../../lib/notifier.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { taskLimits } from '../limits.ts';
 import { isTerminal } from '../model/states.ts';
 import type { Queue } from './queue.ts';
 import type { Sender, Uploads } from './uploads.ts';
@@ -148,7 +148,7 @@ export class StdinSpool {
 
   /** Waits for a change, and enforces the timeout for a sender to connect. */
   async #waitForChange(spool: Spool, changed: Promise<void>): Promise<void> {
-    const cancelTimeout = this.#clock.after(limits.stdinSenderMs, () =>
+    const cancelTimeout = this.#clock.after(taskLimits.stdinSenderMs, () =>
       this.#onSenderTimeout(spool),
     );
     try {
@@ -174,7 +174,7 @@ export class StdinSpool {
       for (;;) {
         const chunk = await this.#nextChunk(spool, chunks);
         if (chunk === undefined) break;
-        if (spool.sizeBytes + chunk.length > limits.blobBytesMax) throw tooLarge();
+        if (spool.sizeBytes + chunk.length > taskLimits.blobBytesMax) throw tooLarge();
         uncheckedBytes += chunk.length;
         if (uncheckedBytes > uncheckedBytesMax) {
           uncheckedBytes = 0;
@@ -224,7 +224,7 @@ export class StdinSpool {
     for (;;) {
       const changed = spool.changes.next();
       this.#checkWritable(spool);
-      if (spool.sizeBytes - spool.takenBytes <= limits.stdinAheadBytesMax) return;
+      if (spool.sizeBytes - spool.takenBytes <= taskLimits.stdinAheadBytesMax) return;
       await changed;
     }
   }
@@ -236,7 +236,7 @@ export class StdinSpool {
 
   #onSenderTimeout(spool: Spool): void {
     if (spool.phase !== 'awaited') return;
-    const reason = `no input was sent within ${limits.stdinSenderMs / 60_000} minutes`;
+    const reason = `no input was sent within ${taskLimits.stdinSenderMs / 60_000} minutes`;
     void this.#onStreamFailure(spool, new MusterError('TIMEOUT', reason));
   }
 
@@ -326,6 +326,6 @@ function diskFull(): MusterError {
 
 function tooLarge(): MusterError {
   return new MusterError('PAYLOAD_TOO_LARGE', 'the stdin is too large', {
-    details: `the limit is ${limits.blobBytesMax} bytes`,
+    details: `the limit is ${taskLimits.blobBytesMax} bytes`,
   });
 }

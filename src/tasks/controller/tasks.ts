@@ -11,7 +11,6 @@ import { type Creator, hasRole } from '../../accounts/model/roles.ts';
 import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { derivedTaskIds, isGroupId } from '../../lib/ids.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Events } from '../../observability/events/controller.ts';
 import { taskEvent } from '../../observability/events/model/event-log.ts';
@@ -29,6 +28,7 @@ import { noSuchSecret, type Secrets } from '../../services/secrets/controller.ts
 import type { Volumes } from '../../services/volumes/controller.ts';
 import { type tasks as endpoints, type TaskView, waitMsMax } from '../api/tasks.ts';
 import type { Groups } from '../arrays/controller/arrays.ts';
+import { taskLimits } from '../limits.ts';
 import { checkSpec } from '../model/check-spec.ts';
 import type { TaskRecord } from '../model/records.ts';
 import { resolveDependencyNames } from '../model/scheduler/dependencies.ts';
@@ -363,7 +363,7 @@ export class TaskOperations {
       const first = this.#deps.volumes.find(name) ?? [...users.take(1)][0];
       if (first === undefined) {
         const { owner } = holder ?? { owner: caller.principal.actor };
-        checkOwnerQuota('volumes', this.#deps.volumes.all, owner, limits.volumesMax);
+        checkOwnerQuota('volumes', this.#deps.volumes.all, owner, taskLimits.volumesMax);
       }
       if (first && !this.isOwner(caller, first)) requireRole(caller, 'operator');
       // The volume's owner could mount it later and read the service's data.

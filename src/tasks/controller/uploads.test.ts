@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { after, test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
-import { limits } from '../../lib/limits.ts';
 import { FileBlobs } from '../files/blob-store.ts';
+import { taskLimits } from '../limits.ts';
 import { Uploads } from './uploads.ts';
 
 const directories: string[] = [];
@@ -51,7 +51,7 @@ test('an account that reaches its quota does not block other accounts', async ()
   uploads.release([first]);
   const running = await send(alice, mib);
   needed.add(running);
-  clock.advance(limits.filesSettleMs + 1);
+  clock.advance(taskLimits.filesSettleMs + 1);
   await send(alice, 1.5 * mib);
   await assert.rejects(send(alice, 1.5 * mib), { code: 'STORAGE_FULL' });
 });
@@ -81,6 +81,6 @@ test('a file is awaited until every expected submission arrives or times out', a
   uploads.submitted(alice.account, new Set(['file']));
   assert.equal(uploads.isAwaited('file'), false);
   uploads.expect(bob.account, 'file');
-  clock.advance(limits.filesSettleMs);
+  clock.advance(taskLimits.filesSettleMs);
   assert.equal(uploads.isAwaited('file'), false);
 });

@@ -1,9 +1,9 @@
 /** Per-account disk quotas for uploads, and tracking of files that await their task. */
 import type { Readable } from 'node:stream';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { formatSize } from '../../lib/size.ts';
+import { taskLimits } from '../limits.ts';
 import type { BlobStored, Blobs } from '../ports/blobs.ts';
 
 /** Overhead charged per file, because even a small file occupies a disk block. */
@@ -91,7 +91,7 @@ export class Uploads {
     const uploadName = `coming ${this.#uploadCount}`;
     try {
       this.charge(sender, uploadName, blockBytes);
-      const stored = await this.#deps.blobs.put(sha256, content, limits.blobBytesMax, (bytes) =>
+      const stored = await this.#deps.blobs.put(sha256, content, taskLimits.blobBytesMax, (bytes) =>
         this.charge(sender, uploadName, bytes),
       );
       const share = this.#shares.get(uploadName);
@@ -116,7 +116,7 @@ export class Uploads {
     this.#awaited.delete(sha256);
     this.#awaited.set(sha256, awaited);
     const [oldest = sha256] = this.#awaited.keys();
-    if (this.#awaited.size > limits.uploadsCountedMax) this.#awaited.delete(oldest);
+    if (this.#awaited.size > taskLimits.uploadsCountedMax) this.#awaited.delete(oldest);
   }
 
   /** Records that the account has submitted a task with these files. */
@@ -133,7 +133,7 @@ export class Uploads {
 
   /** Whether any account is about to submit a task with this file. */
   isAwaited(sha256: string): boolean {
-    const since = this.#deps.clock.now() - limits.filesSettleMs;
+    const since = this.#deps.clock.now() - taskLimits.filesSettleMs;
     return [...(this.#awaited.get(sha256)?.values() ?? [])].some(({ askedMs }) => askedMs > since);
   }
 
@@ -176,7 +176,7 @@ export class Uploads {
     const before = this.#accountBytes.get(share.account) ?? 0;
     this.#accountBytes.set(share.account, before + share.bytes);
     const [oldest = name] = this.#shares.keys();
-    if (this.#shares.size > limits.uploadsCountedMax) this.release([oldest]);
+    if (this.#shares.size > taskLimits.uploadsCountedMax) this.release([oldest]);
   }
 
   #touch(name: string, share: Share): void {
@@ -211,7 +211,7 @@ export class Uploads {
    * them.
    */
   #forgetSettled(): void {
-    const settledMs = this.#deps.clock.now() - limits.filesSettleMs;
+    const settledMs = this.#deps.clock.now() - taskLimits.filesSettleMs;
     let needed: ReadonlySet<string> | undefined;
     for (const [name, share] of this.#shares) {
       if (share.usedMs > settledMs) return;

@@ -26,8 +26,8 @@ import { afterEach, beforeEach, test } from 'node:test';
 import { createSmallDisk, smallDiskSkipReason } from '../../../tests/support/small-disk.ts';
 import { until } from '../../../tests/support/until.ts';
 import { readDiskSpace } from '../../cluster/inventory/probes/live-metrics.ts';
-import { limits } from '../../lib/limits.ts';
 import { createSystemClock, nextTurn } from '../../lib/system/clock.ts';
+import { taskLimits } from '../limits.ts';
 import { progressFile } from '../model/spec.ts';
 import { FileAttemptDirectories, type FileAttemptDirectoriesDeps } from './attempt-directories.ts';
 import { collectFiles } from './collect-files.ts';
@@ -75,7 +75,7 @@ test('an archive of sparse files stays sparse, and an oversized archive is rejec
   assert.ok(blocks * 512 < 1 << 20, `${blocks}`);
   const listed = spawnSync('tar', ['--list', '--verbose', '--file', archive], { encoding: 'utf8' });
   assert.match(listed.stdout, / 41943040 .* a\n.* 41943040 .* b\n/);
-  const huge = [...files, await produced('c', limits.blobBytesMax)];
+  const huge = [...files, await produced('c', taskLimits.blobBytesMax)];
   await assert.rejects(directories.pack(directory, huge), { code: 'PAYLOAD_TOO_LARGE' });
   assert.equal((await stat(archive)).size, size);
 });
@@ -242,13 +242,13 @@ test('the tail of a log has its last bytes and its total size', async () => {
   const directories = await started();
   const directory = await directories.create(assignment('a'));
   assert.deepEqual(await directories.tail(directory, 'stdout'), { size_bytes: 0, tail_base64: '' });
-  const text = `${'x'.repeat(limits.outputTailBytesMax)}end`;
+  const text = `${'x'.repeat(taskLimits.outputTailBytesMax)}end`;
   await writeFile(join(directory, 'stdout'), text);
   const tail = await directories.tail(directory, 'stdout');
   assert.equal(tail.size_bytes, text.length);
   assert.equal(
     Buffer.from(tail.tail_base64, 'base64').toString(),
-    text.slice(-limits.outputTailBytesMax),
+    text.slice(-taskLimits.outputTailBytesMax),
   );
 });
 
@@ -480,12 +480,16 @@ test('files that could not be stored are retained for a day, across restarts', a
   const kept = join(root, 'ended', 'a.1', 'work', 'result');
   assert.equal(await readFile(kept, 'utf8'), 'precious');
   timers.length = 0;
-  const wrong = { ...slow, wallNow: () => slow.wallNow() + 10 * limits.keptWorkMs };
+  const wrong = { ...slow, wallNow: () => slow.wallNow() + 10 * taskLimits.keptWorkMs };
   await new FileAttemptDirectories({ root, clock: wrong }).start();
-  assert.equal(timers.shift()?.ms, limits.clockSettlesMs, 'expiry waits for the clock to settle');
+  assert.equal(
+    timers.shift()?.ms,
+    taskLimits.clockSettlesMs,
+    'expiry waits for the clock to settle',
+  );
   await new FileAttemptDirectories({ root, clock: slow }).start();
   const [end] = timers;
-  assert.ok(end && end.ms > limits.keptWorkMs - 3_600_000 && end.ms <= limits.keptWorkMs);
+  assert.ok(end && end.ms > taskLimits.keptWorkMs - 3_600_000 && end.ms <= taskLimits.keptWorkMs);
   end.act();
   await until('the file is deleted', () =>
     stat(kept).then(

@@ -20,10 +20,10 @@ import type { AttemptKey } from '../../drivers/ports.ts';
 import { localPath } from '../../lib/byte-names.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { exactPattern } from '../../lib/glob.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { printable } from '../../lib/printable.ts';
 import { emptyDirectory } from '../../lib/system/remove-tree.ts';
+import { taskLimits } from '../limits.ts';
 import type { Assignment } from '../model/assignment.ts';
 import type { OutputTail } from '../model/outcome.ts';
 import { progressFile } from '../model/spec.ts';
@@ -82,8 +82,8 @@ export class FileAttemptDirectories implements AttemptDirectories {
     });
     this.#ended = new RetainedLogs({
       place: join(deps.root, 'ended'),
-      countMax: deps.endedMax ?? limits.endedAttemptsMax,
-      bytesMax: deps.endedBytesMax ?? limits.endedOutputBytesMax,
+      countMax: deps.endedMax ?? taskLimits.endedAttemptsMax,
+      bytesMax: deps.endedBytesMax ?? taskLimits.endedOutputBytesMax,
       sizeBytes: (directory) => {
         const kept = (stream: OutputStream) =>
           this.sizeBytes(directory, stream) - this.beginBytes(directory, stream);
@@ -187,7 +187,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     await using file = await openUntrusted(join(directory, 'work', progressFile));
     if (!file) return null;
     const { size } = await file.stat();
-    const end = Buffer.alloc(Math.min(size, limits.progressBytesMax));
+    const end = Buffer.alloc(Math.min(size, taskLimits.progressBytesMax));
     const { bytesRead } = await file.read(end, 0, end.length, size - end.length);
     const lines = end.toString('utf8', 0, bytesRead).split(/[\r\n]+/);
     // Skip the last line, which may be incomplete.
@@ -255,7 +255,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     if (size === 0) return { size_bytes: 0, tail_base64: '' };
     await using file = await openUntrusted(join(directory, stream));
     if (!file) return { size_bytes: size, tail_base64: '' };
-    const tail = Buffer.alloc(Math.min(size, limits.outputTailBytesMax));
+    const tail = Buffer.alloc(Math.min(size, taskLimits.outputTailBytesMax));
     const { bytesRead } = await file.read(tail, 0, tail.length, size - tail.length);
     return { size_bytes: size, tail_base64: tail.toString('base64', 0, bytesRead) };
   }

@@ -16,10 +16,10 @@ import {
   type PatternState,
   startPatterns,
 } from '../../lib/glob.ts';
-import { limits } from '../../lib/limits.ts';
 import { nextTurn } from '../../lib/system/clock.ts';
 import { paddedBytes, tarEnd, tarHeader } from '../../lib/tar.ts';
 import { matches } from '../../lib/validate.ts';
+import { taskLimits } from '../limits.ts';
 import { FileRef } from '../model/spec.ts';
 import type { ProducedFile } from '../ports/attempt-directories.ts';
 import { writeWithHoles } from './blob-store.ts';
@@ -41,7 +41,7 @@ const stepsPerTurn = 100_000;
 export async function collectFiles(
   root: string,
   globs: readonly string[],
-  directoryBytesMax: number = limits.outputDirectoryBytesMax,
+  directoryBytesMax: number = taskLimits.outputDirectoryBytesMax,
 ): Promise<readonly ProducedFile[]> {
   const files: ProducedFile[] = [];
   const realRoot = await realpath(root);
@@ -50,9 +50,9 @@ export async function collectFiles(
     const file = await inspect(realRoot, candidate, uid);
     if (!file) continue;
     files.push(file);
-    if (files.length > limits.outputFilesMax) {
+    if (files.length > taskLimits.outputFilesMax) {
       throw new MusterError('PAYLOAD_TOO_LARGE', 'the task produced too many output files', {
-        details: `more than ${limits.outputFilesMax} files match ${globs.join(' ')}`,
+        details: `more than ${taskLimits.outputFilesMax} files match ${globs.join(' ')}`,
         suggestion: 'pack the files into one archive, or use a narrower pattern',
       });
     }
@@ -102,7 +102,7 @@ async function* candidates(
       const { name } = entry;
       effort.steps += stepsPerEntry;
       const places = isAll ? visit.places : followPatterns(visit.places, name, effort);
-      if (effort.steps > limits.outputSearchStepsMax) throw searchTooLarge(globs);
+      if (effort.steps > taskLimits.outputSearchStepsMax) throw searchTooLarge(globs);
       if (effort.steps > pauseAt) {
         await nextTurn();
         pauseAt = effort.steps + stepsPerTurn;
@@ -289,7 +289,7 @@ async function withoutMatch(globs: readonly string[], paths: readonly string[]):
     let isMatched = false;
     for (const path of paths) {
       steps += glob.length * path.length;
-      if (steps > limits.outputSearchStepsMax) return found;
+      if (steps > taskLimits.outputSearchStepsMax) return found;
       if (steps > pauseAt) {
         await nextTurn();
         pauseAt = steps + stepsPerTurn;
@@ -345,7 +345,7 @@ const chunkBytes = 64 << 10;
 /** Writes the files to a tar archive, and resolves with its size in bytes. */
 export async function packFiles(files: readonly ProducedFile[], target: string): Promise<number> {
   const { sizeBytes, content } = archiveOf(files);
-  if (sizeBytes > limits.blobBytesMax) throw tooLarge(sizeBytes);
+  if (sizeBytes > taskLimits.blobBytesMax) throw tooLarge(sizeBytes);
   const archive = await open(target, 'w', 0o600);
   try {
     await writeWithHoles(archive, content);
@@ -369,7 +369,7 @@ export function archiveOf(files: readonly ProducedFile[]) {
 
 function tooLarge(packedBytes: number): MusterError {
   return new MusterError('PAYLOAD_TOO_LARGE', 'the combined output files are too large', {
-    details: `the archive would have ${packedBytes} bytes; the limit is ${limits.blobBytesMax}`,
+    details: `the archive would have ${packedBytes} bytes; the limit is ${taskLimits.blobBytesMax}`,
   });
 }
 

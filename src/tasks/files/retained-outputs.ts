@@ -2,14 +2,14 @@
 import { statfsSync } from 'node:fs';
 import { readdir, stat } from 'node:fs/promises';
 import { basename, join } from 'node:path';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { taskLimits } from '../limits.ts';
 
 /** Maximum fraction of the disk that the logs of finished attempts may use. */
 const shareMax = 1 / 10;
 /** The low-disk threshold is this fraction of the disk, clamped to the two bounds below. */
 const lowShare = 1 / 20;
-const lowBytesMin = 2 * limits.diskFreeBytesMin;
+const lowBytesMin = 2 * taskLimits.diskFreeBytesMin;
 const lowBytesMax = 128 << 20;
 
 export interface RetainedLogsDeps {
@@ -173,9 +173,11 @@ export class RetainedWork {
    */
   #keepSince(directory: string, sinceMs: number): void {
     const { clock } = this.#deps;
-    const remainingMs = () => Math.max(0, sinceMs + limits.keptWorkMs - clock.wallNow());
+    const remainingMs = () => Math.max(0, sinceMs + taskLimits.keptWorkMs - clock.wallNow());
     if (remainingMs() > 0) return this.#keep(directory, remainingMs());
-    const cancel = clock.after(limits.clockSettlesMs, () => this.#keep(directory, remainingMs()));
+    const cancel = clock.after(taskLimits.clockSettlesMs, () =>
+      this.#keep(directory, remainingMs()),
+    );
     this.#retained.set(directory, cancel);
   }
 
@@ -185,9 +187,9 @@ export class RetainedWork {
   }
 
   async add(directory: string): Promise<void> {
-    this.#keep(directory, limits.keptWorkMs);
+    this.#keep(directory, taskLimits.keptWorkMs);
     const [oldest = directory] = this.#retained.keys();
-    if (this.#retained.size > limits.keptWorkMax) await this.#discard(oldest);
+    if (this.#retained.size > taskLimits.keptWorkMax) await this.#discard(oldest);
   }
 
   /** Deletes all retained working directories, and resolves with whether there were any. */

@@ -1,8 +1,8 @@
 /** Tests of how a worker derives an attempt's result from its outcome. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { limits } from '../../lib/limits.ts';
 import { decodeLine, encodeLine } from '../../platform/link/model/line-codec.ts';
+import { taskLimits } from '../limits.ts';
 import { message } from '../testing/cluster.ts';
 import { attemptResult, type Ending, minimalResult } from './attempt-result.ts';
 import type { AttemptOutcome } from './outcome.ts';
@@ -64,7 +64,7 @@ test('the reason for stopping an attempt overrides the reason in its outcome', (
 
 test('an output list that is too large for the link is dropped and fails the attempt', () => {
   const outputs = Array.from({ length: 1000 }, (_, index) => ({
-    path: `${'\u0001'.repeat(limits.pathLengthMax - 4)}${index}`,
+    path: `${'\u0001'.repeat(taskLimits.pathLengthMax - 4)}${index}`,
     sha256: 'a'.repeat(64),
     size_bytes: 1,
   }));

@@ -1,6 +1,7 @@
 /** Builds the `task_result` message that a worker sends when an attempt ends. */
-import { limits } from '../../lib/limits.ts';
+
 import type { DataOf } from '../../platform/link/model/messages.ts';
+import { taskLimits } from '../limits.ts';
 import type { Assignment } from './assignment.ts';
 import type { AttemptOutcome } from './outcome.ts';
 
@@ -14,7 +15,7 @@ export interface Ending {
 }
 
 /** A result and its envelope must fit on one line of the control link, with a safety margin. */
-const outcomeBytesMax = limits.linkLineBytesMax / 2;
+const outcomeBytesMax = taskLimits.linkLineBytesMax / 2;
 
 /**
  * Returns the result to report to the controller for an attempt that has ended.

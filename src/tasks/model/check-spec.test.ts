@@ -1,8 +1,8 @@
 /** Tests of task spec validation. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { limits } from '../../lib/limits.ts';
 import { matches } from '../../lib/validate.ts';
+import { taskLimits } from '../limits.ts';
 import { checkSpec } from './check-spec.ts';
 import { TaskSpec } from './spec.ts';
 
@@ -142,7 +142,10 @@ test('the size limit applies to the bytes of the spec as JSON', () => {
     details({ command: ['echo', argument, argument] }) ?? '',
     /too large.*the limit is 524288/,
   );
-  assert.equal(details({ command: ['echo', 'a'.repeat(limits.specBytesMax - 100)] }), undefined);
+  assert.equal(
+    details({ command: ['echo', 'a'.repeat(taskLimits.specBytesMax - 100)] }),
+    undefined,
+  );
 });
 
 test('a health check requires a port', () => {
@@ -160,9 +163,9 @@ test('every field counts towards the size limit', () => {
     { ports, health: { command: words } },
     { image: 'a', entrypoint: words },
     { after: Object.fromEntries(words.map((word, at) => [`${at}${word}`, 'ok' as const])) },
-    { command: ['é'.repeat(limits.specBytesMax / 2)] },
+    { command: ['é'.repeat(taskLimits.specBytesMax / 2)] },
   ]) {
     assert.match(details(spec) ?? '', /^the task is too large: the spec is \d+ bytes as JSON/);
   }
-  assert.equal(details({ command: ['é'.repeat(limits.specBytesMax / 2 - 100)] }), undefined);
+  assert.equal(details({ command: ['é'.repeat(taskLimits.specBytesMax / 2 - 100)] }), undefined);
 });

@@ -1,7 +1,7 @@
 /** Validates the rules of a task spec that its JSON schema cannot express. */
 import { parseImageName } from '../../drivers/images/model/reference.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
+import { taskLimits } from '../limits.ts';
 import { checkMountPoints } from './mount-points.ts';
 import { needsSandbox } from './placement/demand.ts';
 import { parseNodeSelector } from './placement/selector.ts';
@@ -258,12 +258,12 @@ function checkTimes(spec: TaskSpec): Violation | undefined {
 function checkSize(spec: TaskSpec): Violation | undefined {
   const text = JSON.stringify(spec);
   // Fast path: a UTF-16 code unit takes at most three bytes in UTF-8.
-  if (text.length * 3 <= limits.specBytesMax) return undefined;
+  if (text.length * 3 <= taskLimits.specBytesMax) return undefined;
   const bytes = new TextEncoder().encode(text).length;
-  if (bytes <= limits.specBytesMax) return undefined;
+  if (bytes <= taskLimits.specBytesMax) return undefined;
   return {
     field: '',
-    details: `the spec is ${bytes} bytes as JSON; the limit is ${limits.specBytesMax}`,
+    details: `the spec is ${bytes} bytes as JSON; the limit is ${taskLimits.specBytesMax}`,
     tooLarge: true,
   };
 }

@@ -1,8 +1,9 @@
 /**
  * Schemas for what a node reports about an attempt: outcome, resource usage, output and readiness.
  */
-import { limits } from '../../lib/limits.ts';
+
 import { type Static, Type } from '../../lib/schema.ts';
+import { taskLimits } from '../limits.ts';
 import { OutputFile } from './spec.ts';
 
 const Count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
@@ -22,8 +23,8 @@ export type Usage = Static<typeof Usage>;
 export const OutputTail = Type.Object({
   /** Total number of bytes that the attempt wrote to the stream. */
   size_bytes: Count,
-  /** The last bytes (at most `limits.outputTailBytesMax`), base64. */
-  tail_base64: Type.String({ maxLength: 2 * limits.outputTailBytesMax }),
+  /** The last bytes (at most `taskLimits.outputTailBytesMax`), base64. */
+  tail_base64: Type.String({ maxLength: 2 * taskLimits.outputTailBytesMax }),
 });
 export type OutputTail = Static<typeof OutputTail>;
 
@@ -40,7 +41,7 @@ export const AttemptOutcome = Type.Object({
   isolation_level: Type.Optional(Type.Integer({ minimum: 0, maximum: 4 })),
   stdout: Type.Optional(OutputTail),
   stderr: Type.Optional(OutputTail),
-  outputs: Type.Optional(Type.Array(OutputFile, { maxItems: limits.outputsListedMax })),
+  outputs: Type.Optional(Type.Array(OutputFile, { maxItems: taskLimits.outputsListedMax })),
   /** The command succeeded but its output files were not stored. Such a task is not retried. */
   lacks_outputs: Type.Optional(Type.Boolean()),
   usage: Type.Optional(Usage),
@@ -51,8 +52,8 @@ export type AttemptOutcome = Static<typeof AttemptOutcome>;
 export const RetainedFileList = Type.Object({
   /** The files, truncated to fit in the message. `files_total` is the full count. */
   files: Type.Array(
-    Type.Object({ path: Type.String({ maxLength: limits.pathLengthMax }), size_bytes: Count }),
-    { maxItems: limits.outputsListedMax },
+    Type.Object({ path: Type.String({ maxLength: taskLimits.pathLengthMax }), size_bytes: Count }),
+    { maxItems: taskLimits.outputsListedMax },
   ),
   files_total: Count,
   /** Size of the stream that a download of the files transfers. */

@@ -1,5 +1,6 @@
-import { limits } from '../../lib/limits.ts';
 import { optional, type Static, Type } from '../../lib/schema.ts';
+import { memoryLimits } from '../../memory/limits.ts';
+import { taskLimits } from '../limits.ts';
 
 /**
  * The schema of a task spec. It is the body of `POST /api/v1/tasks`, the stored spec and, with
@@ -37,7 +38,7 @@ const name = (max: number, description: string) =>
 const relativePath = (description: string) =>
   Type.String({
     minLength: 1,
-    maxLength: limits.pathLengthMax,
+    maxLength: taskLimits.pathLengthMax,
     // Use `[\s\S]`, because `.` stops at a newline and `a\n/../b` must be rejected too.
     pattern: '^(?!/)(?!([\\s\\S]*/)?\\.\\.(/|$))([^\\u0000\\\\]|\\\\x(5C|[89A-F][0-9A-F]))+$',
     description,
@@ -47,15 +48,15 @@ export const Sha256 = Type.String({
   description: 'SHA-256, lower-case hex',
 });
 
-export const SecretName = name(limits.secretNameLengthMax, 'secret name, e.g. DB_PASSWORD');
+export const SecretName = name(taskLimits.secretNameLengthMax, 'secret name, e.g. DB_PASSWORD');
 
-export const VolumeName = name(limits.secretNameLengthMax, 'volume name, e.g. data');
+export const VolumeName = name(taskLimits.secretNameLengthMax, 'volume name, e.g. data');
 
 export const FileRef = Type.Object(
   {
     path: relativePath('path of the file in the working directory'),
     sha256: Sha256,
-    size_bytes: Type.Integer({ minimum: 0, maximum: limits.blobBytesMax }),
+    size_bytes: Type.Integer({ minimum: 0, maximum: taskLimits.blobBytesMax }),
     mode: Type.Optional(
       Type.Integer({ minimum: 0, maximum: 0o777, description: 'permission bits' }),
     ),
@@ -71,7 +72,7 @@ export const OutputFile = Type.Object(
     packed_files: Type.Optional(
       Type.Integer({
         minimum: 1,
-        maximum: limits.outputFilesMax,
+        maximum: taskLimits.outputFilesMax,
         description:
           'number of files in this tar archive; set only if the outputs were archived because there were too many to list',
       }),
@@ -96,10 +97,10 @@ export const taskNotificationChannels = [
 
 export const TaskSpec = Type.Object(
   {
-    name: Type.Optional(text(limits.taskNameLengthMax, 'display name')),
+    name: Type.Optional(text(taskLimits.taskNameLengthMax, 'display name')),
     driver: Type.Optional(Type.Enum(['exec'], { default: 'exec' })),
     command: Type.Array(
-      Type.String({ maxLength: limits.argumentBytesMax, pattern: '^[^\\u0000]*$' }),
+      Type.String({ maxLength: taskLimits.argumentBytesMax, pattern: '^[^\\u0000]*$' }),
       {
         description:
           'program and arguments, run without a shell; may be empty with an image, to use the image’s default command',
@@ -108,13 +109,13 @@ export const TaskSpec = Type.Object(
     ...optional({
       image: Type.String({
         minLength: 1,
-        maxLength: limits.pathLengthMax,
+        maxLength: taskLimits.pathLengthMax,
         pattern: '^[^\\u0000]*$',
         description:
           'container image to run in: a registry image such as `python:3`, or an input file such as `./site.tar`',
       }),
       entrypoint: Type.Array(
-        Type.String({ maxLength: limits.argumentBytesMax, pattern: '^[^\\u0000]*$' }),
+        Type.String({ maxLength: taskLimits.argumentBytesMax, pattern: '^[^\\u0000]*$' }),
         {
           minItems: 1,
           maxItems: 1024,
@@ -123,9 +124,9 @@ export const TaskSpec = Type.Object(
       ),
       env: Type.Record(
         Type.String({ pattern: '^[A-Za-z_][A-Za-z0-9_]*$', maxLength: 256 }),
-        Type.String({ maxLength: limits.argumentBytesMax, pattern: '^[^\\u0000]*$' }),
+        Type.String({ maxLength: taskLimits.argumentBytesMax, pattern: '^[^\\u0000]*$' }),
         // `checkSpec` validates the names, so that the error can explain the problem.
-        { additionalProperties: true, maxProperties: limits.environmentVariablesMax },
+        { additionalProperties: true, maxProperties: taskLimits.environmentVariablesMax },
       ),
       secrets: Type.Record(
         SecretName,
@@ -134,25 +135,25 @@ export const TaskSpec = Type.Object(
           pattern: '^([A-Za-z_][A-Za-z0-9_]*|/run/secrets/[A-Za-z0-9][A-Za-z0-9._-]*)$',
         }),
         {
-          maxProperties: limits.secretsPerTaskMax,
+          maxProperties: taskLimits.secretsPerTaskMax,
           description:
             'maps a secret name to the environment variable, or the file under /run/secrets, that receives its value',
         },
       ),
       volumes: Type.Record(
         VolumeName,
-        Type.String({ maxLength: limits.pathLengthMax, pattern: '^/[^\\u0000]+$' }),
+        Type.String({ maxLength: taskLimits.pathLengthMax, pattern: '^/[^\\u0000]+$' }),
         {
-          maxProperties: limits.volumesPerTaskMax,
+          maxProperties: taskLimits.volumesPerTaskMax,
           description:
             'maps a volume name to its mount point; a volume outlives the task and stays on the node where it was created',
         },
       ),
       mounts: Type.Record(
-        Type.String({ maxLength: limits.pathLengthMax, pattern: '^/[^\\u0000]+$' }),
-        Type.String({ maxLength: limits.pathLengthMax, pattern: '^/[^\\u0000]+$' }),
+        Type.String({ maxLength: taskLimits.pathLengthMax, pattern: '^/[^\\u0000]+$' }),
+        Type.String({ maxLength: taskLimits.pathLengthMax, pattern: '^/[^\\u0000]+$' }),
         {
-          maxProperties: limits.volumesPerTaskMax,
+          maxProperties: taskLimits.volumesPerTaskMax,
           description:
             'maps a directory that nodes share to a read-only mount point; the task runs on a node that shares it',
         },
@@ -163,12 +164,12 @@ export const TaskSpec = Type.Object(
           'notification channels to use when the task ends: the cluster’s alert channels and browsers',
       }),
       caches: Type.Array(VolumeName, {
-        maxItems: limits.cachesPerTaskMax,
+        maxItems: taskLimits.cachesPerTaskMax,
         description:
           'directories under `~/.cache`, such as `pip`, that persist on a node for later tasks of the same account',
       }),
       workdir: text(
-        limits.pathLengthMax,
+        taskLimits.pathLengthMax,
         'directory in which the command starts: absolute, or relative to the working directory',
       ),
       lifetime: Type.Enum(['task', 'service'], {
@@ -176,7 +177,7 @@ export const TaskSpec = Type.Object(
           'a `service` is restarted whenever it exits, regardless of exit status; default: `task`',
       }),
       ports: Type.Record(
-        Type.String({ pattern: '^[a-z][a-z0-9_]*$', maxLength: limits.portNameLengthMax }),
+        Type.String({ pattern: '^[a-z][a-z0-9_]*$', maxLength: taskLimits.portNameLengthMax }),
         Type.Object(
           {
             ...optional({
@@ -199,7 +200,7 @@ export const TaskSpec = Type.Object(
           closed,
         ),
         {
-          maxProperties: limits.portsPerTaskMax,
+          maxProperties: taskLimits.portsPerTaskMax,
           description:
             'named listening ports, available in the environment and arguments as `MUSTER_PORT_NAME`; the first is also `PORT`',
         },
@@ -208,7 +209,7 @@ export const TaskSpec = Type.Object(
         Type.String({ pattern: '^[a-z0-9]([a-z0-9-]*[a-z0-9])?$', maxLength: 63 }),
         Type.Integer({ minimum: 1, maximum: 65_535 }),
         {
-          maxProperties: limits.linksPerTaskMax,
+          maxProperties: taskLimits.linksPerTaskMax,
           description:
             'services that the task can reach by name, each on the given port: { db: 5432 }',
         },
@@ -238,7 +239,7 @@ export const TaskSpec = Type.Object(
             }),
             start_ms: Type.Integer({
               minimum: 1000,
-              maximum: limits.timeoutMsMax,
+              maximum: taskLimits.timeoutMsMax,
               description: 'time allowed for the first successful check; default 120000',
             }),
           }),
@@ -262,24 +263,24 @@ export const TaskSpec = Type.Object(
         description: 'earliest start time, ISO 8601',
       }),
       after: Type.Record(
-        Type.String({ pattern: '^[^\\u0000]+$', maxLength: limits.taskNameLengthMax }),
+        Type.String({ pattern: '^[^\\u0000]+$', maxLength: taskLimits.taskNameLengthMax }),
         Type.Enum(['ok', 'any', 'failed']),
         {
-          maxProperties: limits.batchTasksMax,
+          maxProperties: taskLimits.batchTasksMax,
           description:
             'tasks and job arrays to wait for, by id or by name within one submission, each with its required outcome; ' +
             'the task is cancelled if one has a different outcome',
         },
       ),
-      inputs: Type.Array(FileRef, { maxItems: limits.filesPerTaskMax }),
+      inputs: Type.Array(FileRef, { maxItems: taskLimits.filesPerTaskMax }),
       outputs: Type.Array(relativePath('a file, a directory or a glob, e.g. out/*'), {
-        maxItems: limits.filesPerTaskMax,
+        maxItems: taskLimits.filesPerTaskMax,
       }),
       memory_inputs: Type.Record(
         relativePath('path of the file in the working directory'),
         Type.String({ pattern: '^[0-9a-f]{16}$' }),
         {
-          maxProperties: limits.memoryFilesPerTaskMax,
+          maxProperties: memoryLimits.memoryFilesPerTaskMax,
           description:
             'maps a file path to the handle of a remote memory region, which is read directly from its node',
         },
@@ -291,7 +292,7 @@ export const TaskSpec = Type.Object(
           pattern: '^(?!/)(?!(.*/)?\\.\\.(/|$))[A-Za-z0-9._/-]+$',
         }),
         {
-          maxItems: limits.memoryFilesPerTaskMax,
+          maxItems: memoryLimits.memoryFilesPerTaskMax,
           description:
             'files to store in remote memory for a day, labelled with the task id and their path',
         },
@@ -335,7 +336,9 @@ export const TaskSpec = Type.Object(
         {
           pids: Type.Optional(Type.Integer({ minimum: 1, maximum: 4_194_304 })),
           file_size_bytes: Type.Optional(Type.Integer({ minimum: 0, maximum: 2 ** 53 - 1 })),
-          output_bytes: Type.Optional(Type.Integer({ minimum: 0, maximum: limits.outputBytesMax })),
+          output_bytes: Type.Optional(
+            Type.Integer({ minimum: 0, maximum: taskLimits.outputBytesMax }),
+          ),
         },
         closed,
       ),
@@ -343,7 +346,7 @@ export const TaskSpec = Type.Object(
         {
           ...optional({
             node: text(
-              limits.whereLengthMax,
+              taskLimits.whereLengthMax,
               'node name, id or selector, such as `vram>8g os:debian -rack:2`',
             ),
             platform: name(32, 'linux, darwin, android …'),
@@ -368,18 +371,18 @@ export const TaskSpec = Type.Object(
       priority: Type.Enum(['low', 'normal', 'high', 'urgent']),
       timeout_ms: Type.Integer({
         minimum: 1,
-        maximum: limits.timeoutMsMax,
+        maximum: taskLimits.timeoutMsMax,
         description: 'wall-clock limit of one attempt',
       }),
       grace_ms: Type.Integer({
         minimum: 0,
-        maximum: limits.graceMsMax,
+        maximum: taskLimits.graceMsMax,
         description:
           'grace period between SIGTERM and SIGKILL; default 10000; the owner of a node may set a lower limit',
       }),
       max_retries: Type.Integer({
         minimum: 0,
-        maximum: limits.retriesMax,
+        maximum: taskLimits.retriesMax,
         description:
           'maximum number of retries (default: 0); lost attempts are always replaced and do not count',
       }),
@@ -389,7 +392,7 @@ export const TaskSpec = Type.Object(
       }),
       retry_delay_ms: Type.Integer({
         minimum: 0,
-        maximum: limits.timeoutMsMax,
+        maximum: taskLimits.timeoutMsMax,
         description: 'initial retry backoff, doubled after each retry; default 1000',
       }),
       on_oom: Type.Enum(['fail', 'continue'], {
@@ -397,7 +400,7 @@ export const TaskSpec = Type.Object(
           'outcome if the OOM killer terminates a process but the command still exits with 0; default fail',
       }),
       on_disconnect: Type.Enum(['reschedule', 'exclusive', 'wait']),
-      replace_after_ms: Type.Integer({ minimum: 1000, maximum: limits.timeoutMsMax }),
+      replace_after_ms: Type.Integer({ minimum: 1000, maximum: taskLimits.timeoutMsMax }),
       queue_if_unsatisfiable: Type.Boolean({
         description: 'queue the task even if no known node could ever run it',
       }),

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
+import { taskLimits } from '../limits.ts';
 import { collectOutcome } from './collect-outcome.ts';
 
 /**
@@ -135,7 +135,7 @@ test('outputs that are too many to list are packed into one archive', async () =
   assert.equal((await collected(1001, 'frame-')).outcome.outputs?.length, 1001);
   const long = '☃'.repeat(340);
   for (const [count, name] of [
-    [limits.outputsListedMax + 1, ''],
+    [taskLimits.outputsListedMax + 1, ''],
     [900, long],
   ] as const) {
     const { outcome } = await collected(count, name);

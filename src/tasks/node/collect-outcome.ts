@@ -5,8 +5,8 @@
 import { Readable } from 'node:stream';
 import type { DriverExit } from '../../drivers/ports.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
+import { taskLimits } from '../limits.ts';
 import type { Assignment } from '../model/assignment.ts';
 import type { AttemptOutcome, OutputTail, RetainedFileList } from '../model/outcome.ts';
 import { isolationLevels, type OutputFile } from '../model/spec.ts';
@@ -189,9 +189,9 @@ async function diagnoseFailure(
 }
 
 function canBeListed(files: readonly ProducedFile[]): boolean {
-  if (files.length > limits.outputsListedMax) return false;
+  if (files.length > taskLimits.outputsListedMax) return false;
   const names = Buffer.byteLength(JSON.stringify(files.map(({ path }) => path)));
-  return names + files.length * listedFileBytes <= limits.outputListBytesMax;
+  return names + files.length * listedFileBytes <= taskLimits.outputListBytesMax;
 }
 
 /**
@@ -211,7 +211,7 @@ async function storeWithRetry(
     } catch (error) {
       const problem = toMusterError(error);
       if (problem.code === 'STORAGE_FULL') {
-        fullUntilMs ??= deps.clock.now() + limits.fullDiskTimeoutMs;
+        fullUntilMs ??= deps.clock.now() + taskLimits.fullDiskTimeoutMs;
         if (deps.clock.now() >= fullUntilMs) throw problem;
       } else if (!isUnreachableError(problem)) throw problem;
       if (stopping.aborted) throw problem;
@@ -263,7 +263,7 @@ export class RetainedFileSender {
    * finishes.
    */
   async #withReaderSlot<Result>(work: () => Promise<Result>): Promise<Result> {
-    if (this.#count >= limits.keptReadersMax) throw tooManyReaders();
+    if (this.#count >= taskLimits.keptReadersMax) throw tooManyReaders();
     this.#count += 1;
     try {
       return await work();
@@ -277,10 +277,10 @@ export class RetainedFileSender {
 function boundedList(found: readonly ProducedFile[]): RetainedFileList['files'] {
   const files: RetainedFileList['files'] = [];
   let bytes = 0;
-  for (const { path, sizeBytes } of found.slice(0, limits.outputsListedMax)) {
+  for (const { path, sizeBytes } of found.slice(0, taskLimits.outputsListedMax)) {
     const file = { path, size_bytes: sizeBytes };
     bytes += Buffer.byteLength(JSON.stringify(file));
-    if (bytes > limits.outputListBytesMax) break;
+    if (bytes > taskLimits.outputListBytesMax) break;
     files.push(file);
   }
   return files;
@@ -291,7 +291,7 @@ function tooManyReaders(): MusterError {
     'RESOURCE_EXHAUSTED',
     'too many concurrent reads of retained files on this node',
     {
-      details: `the limit is ${limits.keptReadersMax}`,
+      details: `the limit is ${taskLimits.keptReadersMax}`,
       suggestion: 'try again in a few seconds',
     },
   );

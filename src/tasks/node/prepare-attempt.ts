@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto';
 import { posix } from 'node:path';
 import type { ImageSource, Launch } from '../../drivers/ports.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
+import { taskLimits } from '../limits.ts';
 import type { Assignment } from '../model/assignment.ts';
 import { inputOfImage, isolationLevels, progressFile, type TaskSpec } from '../model/spec.ts';
 import { feedStdin } from './feed-stdin.ts';
@@ -306,7 +306,7 @@ function launchOf(
     ...(pids === undefined ? {} : { pids }),
     ...(fileSizeBytes === undefined ? {} : { fileSizeBytes }),
     ...(diskBytes === undefined ? {} : { diskBytes }),
-    outputBytes: outputBytes ?? limits.outputBytesDefault,
+    outputBytes: outputBytes ?? taskLimits.outputBytesDefault,
     losesOldest: spec.lifetime === 'service',
     leased: spec.on_disconnect === 'exclusive',
     ...(Number.isFinite(leaseMs) ? { leaseMs } : {}),

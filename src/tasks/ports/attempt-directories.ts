@@ -88,7 +88,7 @@ export interface AttemptDirectories {
   placeInput(directory: string, path: string, source: string, mode: number): Promise<void>;
   /**
    * The regular files under `work/` that match the globs, following symlinks that stay inside it.
-   * Rejects with PAYLOAD_TOO_LARGE if there are more than `limits.outputFilesMax`.
+   * Rejects with PAYLOAD_TOO_LARGE if there are more than `taskLimits.outputFilesMax`.
    */
   collect(directory: string, globs: readonly string[]): Promise<readonly ProducedFile[]>;
   /** Packs the files into one archive next to the working directory. */

@@ -9,10 +9,10 @@ import { connect } from 'node:tls';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
-import { limits } from '../../lib/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import type { TaskView } from '../api/tasks.ts';
 import { StdinSpool } from '../controller/stdin-spool.ts';
+import { taskLimits } from '../limits.ts';
 import { isTerminal } from '../model/states.ts';
 
 const { cluster, client } = await startCluster();
@@ -223,7 +223,7 @@ test('backpressure pauses a stdin upload until the node reads', async () => {
   let produced = 0;
   const paused = Promise.withResolvers<void>();
   let watchdog: NodeJS.Timeout | undefined;
-  const total = limits.stdinAheadBytesMax + (48 << 20);
+  const total = taskLimits.stdinAheadBytesMax + (48 << 20);
   const body = new Readable({
     highWaterMark: 1 << 20,
     read() {
@@ -327,7 +327,7 @@ test('a task is cancelled if its stdin is not sent in time', async () => {
   const writing = spool.write(sent, content, sender);
   content.write('x');
   assert.equal(String((await first).value), 'x');
-  clock.advance(limits.stdinSenderMs);
+  clock.advance(taskLimits.stdinSenderMs);
   await assert.rejects(never);
   const task = await stateOf(unsent);
   assert.match(task.reason ?? '', /no input was sent within 5 minutes/);

@@ -5,8 +5,8 @@ import { readSse } from '../../client/sse.ts';
 import { TableMirror } from '../../client/table-mirror.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
-import { limits } from '../../lib/limits.ts';
 import type { LiveTaskTotals, LiveTaskView, TaskView } from '../api/tasks.ts';
+import { taskLimits } from '../limits.ts';
 
 const { cluster, client } = await startCluster();
 const key = await cluster.key('operator');
@@ -86,10 +86,12 @@ test('long commands are truncated', async () => {
 });
 
 test('at the limit, pages without followers are evicted, and followed pages are not', async () => {
-  for (let at = 0; at < limits.liveTaskListsMax; at += 1) {
+  for (let at = 0; at < taskLimits.liveTaskListsMax; at += 1) {
     await client.call('GET', `/stream/tasks?limit=1&name=other${at}`, { key });
   }
-  const opening = Array.from({ length: limits.liveTaskListsMax }, (_, at) => open(`?name=f${at}`));
+  const opening = Array.from({ length: taskLimits.liveTaskListsMax }, (_, at) =>
+    open(`?name=f${at}`),
+  );
   const followed = await Promise.all(opening);
   for (const { next } of followed) await next();
   const response = await client.call('GET', '/stream/tasks?name=more', { key });

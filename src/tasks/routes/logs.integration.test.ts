@@ -6,11 +6,11 @@ import { afterEach, beforeEach, test } from 'node:test';
 import { readSse, type SseEvent } from '../../client/sse.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { outputTail, TestWorker } from '../../daemon/testing/worker.ts';
-import { limits } from '../../lib/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import type { LogEventView, StateEventView } from '../api/logs.ts';
 import type { TaskView } from '../api/tasks.ts';
 import { Logs } from '../controller/logs/logs.ts';
+import { taskLimits } from '../limits.ts';
 
 const { cluster, client } = await startCluster();
 const key = await cluster.key('operator');
@@ -241,7 +241,7 @@ test('invalid UTF-8 is sent as base64, and characters are never split', async ()
   assert.equal((await log.rest()).end.state, 'completed');
 });
 
-const large = 'x'.repeat(limits.outputTailBytesMax);
+const large = 'x'.repeat(taskLimits.outputTailBytesMax);
 
 test('if the node is offline, only the tail is returned and the gap is reported', async () => {
   const id = await submit();
@@ -383,7 +383,7 @@ test('the number of concurrent readers is limited', async () => {
     resume: null,
   };
   const read = () => logs.read(task, wanted, async () => undefined, stopping.signal);
-  const readers = Array.from({ length: limits.logFollowersMax }, read);
+  const readers = Array.from({ length: taskLimits.logFollowersMax }, read);
   await assert.rejects(read(), { code: 'RESOURCE_EXHAUSTED' });
   stopping.abort();
   await Promise.all(readers);

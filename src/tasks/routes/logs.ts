@@ -2,7 +2,6 @@
 import { isUtf8 } from 'node:buffer';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import { type Static, Type } from '../../lib/schema.ts';
 import type {
   LocalLogOperations,
@@ -43,6 +42,7 @@ import type {
   OutputStream,
 } from '../controller/logs/log-reader.ts';
 import type { LogOperations } from '../controller/logs/logs.ts';
+import { taskLimits } from '../limits.ts';
 import type { TaskRecord } from '../model/records.ts';
 
 const LogQuery = Type.Object(
@@ -55,7 +55,7 @@ const LogQuery = Type.Object(
     tail_bytes: Type.Optional(
       Type.Integer({
         minimum: 0,
-        maximum: limits.tailBytesMax,
+        maximum: taskLimits.tailBytesMax,
         description: 'Return only this many bytes from the end',
       }),
     ),
@@ -372,13 +372,13 @@ const NodeLogQuery = Type.Object(
     since_ms: Type.Optional(
       Type.Integer({
         minimum: 0,
-        maximum: limits.timeoutMsMax,
+        maximum: taskLimits.timeoutMsMax,
         description: 'Maximum age of the lines to return, in milliseconds',
       }),
     ),
     lines: Type.Integer({
       minimum: 0,
-      maximum: limits.logLinesShownMax,
+      maximum: taskLimits.logLinesShownMax,
       default: linesDefault,
       description: 'Number of recent lines to return',
     }),

@@ -2,7 +2,7 @@
  * HTTP routes for task files: outputs, retained files, job array archives and content-addressed
  * blobs.
  */
-import { limits } from '../../lib/limits.ts';
+
 import { Count, Type } from '../../lib/schema.ts';
 import { authenticatedCaller } from '../../platform/http/api/caller.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
@@ -24,6 +24,7 @@ import {
 } from '../../platform/http/streams.ts';
 import type { GroupOperations } from '../arrays/controller/operations.ts';
 import type { FileOperations } from '../controller/files.ts';
+import { taskLimits } from '../limits.ts';
 import { Sha256 } from '../model/spec.ts';
 
 const OutputParams = Type.Object({
@@ -78,7 +79,7 @@ const RetainedParams = Type.Object({
   id: Type.String({ minLength: 1, maxLength: 128 }),
   '*': Type.String({
     minLength: 1,
-    maxLength: limits.pathLengthMax,
+    maxLength: taskLimits.pathLengthMax,
     description: 'Path of the file in the working directory',
   }),
 });

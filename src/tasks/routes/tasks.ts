@@ -1,5 +1,5 @@
 /** HTTP routes that submit tasks, stream the task list and receive standard input. */
-import { limits } from '../../lib/limits.ts';
+
 import { Count, Type } from '../../lib/schema.ts';
 import { authenticatedCaller } from '../../platform/http/api/caller.ts';
 import { closed, refTo } from '../../platform/http/api/endpoint.ts';
@@ -20,9 +20,10 @@ import type { FileOperations } from '../controller/files.ts';
 import type { LiveTaskOperations } from '../controller/live-tasks.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
 import { taskFilterOf } from '../controller/tasks.ts';
+import { taskLimits } from '../limits.ts';
 
 const Batch = Type.Object(
-  { tasks: Type.Array(refTo(Spec), { minItems: 1, maxItems: limits.batchTasksMax }) },
+  { tasks: Type.Array(refTo(Spec), { minItems: 1, maxItems: taskLimits.batchTasksMax }) },
   closed,
 );
 
@@ -30,7 +31,7 @@ const SubmitHeaders = Type.Object({
   'idempotency-key': Type.Optional(
     Type.String({
       minLength: 1,
-      maxLength: limits.idempotencyKeyLengthMax,
+      maxLength: taskLimits.idempotencyKeyLengthMax,
       pattern: '^[!-~]+$',
       description:
         'A unique key for each submission. Repeating a request with the same key and body returns the ' +

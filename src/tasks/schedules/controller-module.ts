@@ -1,7 +1,6 @@
 /** Controller module for schedules. */
 import type { Call } from '../../accounts/controller/audit.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
@@ -10,6 +9,7 @@ import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import { checkOwnerQuota, noSuch } from '../../platform/store/controller/collection.ts';
 import type { Queue } from '../controller/queue.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
+import { taskLimits } from '../limits.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import { type ScheduleView, schedules as scheduleEndpoints } from './api.ts';
 import { Schedules } from './controller.ts';
@@ -70,7 +70,7 @@ export function scheduleOperations(deps: {
       await tasks.check(spec);
       tasks.checkSpecAccess(caller, spec);
       queue.checkSatisfiable(spec);
-      checkOwnerQuota('schedules', schedules.all, caller.principal.actor, limits.schedulesMax);
+      checkOwnerQuota('schedules', schedules.all, caller.principal.actor, taskLimits.schedulesMax);
       const state = { overlap, missed, isPaused: false };
       const definition = { owner: caller.principal.actor, createdAt, spec, cron, zone, ...state };
       return view(await schedules.add(definition, commit));

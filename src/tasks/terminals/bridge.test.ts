@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Channel, ChannelMessage } from '../../lib/ports/network.ts';
+import { taskLimits } from '../limits.ts';
 import { bridge } from './controller.ts';
 
 /** One end of a channel, controlled by the test. */
@@ -72,9 +72,9 @@ test('a client disconnect closes the terminal on the node', async () => {
 
 test('an idle terminal is closed with an error, and input resets the timeout', async () => {
   const { clock, person: client, end } = bridged();
-  clock.advance(limits.terminalIdleMs - 1);
+  clock.advance(taskLimits.terminalIdleMs - 1);
   await client.inject(Uint8Array.of(13));
-  clock.advance(limits.terminalIdleMs - 1);
+  clock.advance(taskLimits.terminalIdleMs - 1);
   assert.deepEqual(client.sent, []);
   clock.advance(1);
   const { last } = await end;
@@ -84,7 +84,7 @@ test('an idle terminal is closed with an error, and input resets the timeout', a
 
 test('an active terminal is closed at its maximum lifetime', async () => {
   const { clock, person: client, node, end } = bridged();
-  for (let elapsedMs = 0; elapsedMs < limits.terminalLifeMs; elapsedMs += 600_000) {
+  for (let elapsedMs = 0; elapsedMs < taskLimits.terminalLifeMs; elapsedMs += 600_000) {
     await node.inject(Uint8Array.of(10));
     clock.advance(600_000);
   }

@@ -7,7 +7,6 @@ import type { ApiRole } from '../../accounts/model/roles.ts';
 import { findNode } from '../../cluster/nodes/controller.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Channel } from '../../lib/ports/network.ts';
 import {
@@ -22,6 +21,7 @@ import type { Links, NodeCallbacks } from '../../platform/link/controller/links.
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { Queue } from '../controller/queue.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
+import { taskLimits } from '../limits.ts';
 import { isTerminal } from '../model/states.ts';
 import { errorControl, parseControl, type TerminalEnd } from './model/control.ts';
 
@@ -43,7 +43,7 @@ export class Terminals {
    * (the node is not connected or does not call back) or RESOURCE_EXHAUSTED.
    */
   async connect(nodeId: string, params: TerminalRequestData, client: Channel): Promise<BridgeEnd> {
-    if (this.#count >= limits.terminalsMax) throw tooManyTerminals();
+    if (this.#count >= taskLimits.terminalsMax) throw tooManyTerminals();
     this.#count += 1;
     try {
       const node = await this.#call(nodeId, params, client);
@@ -74,7 +74,7 @@ export class Terminals {
 
 function tooManyTerminals(): MusterError {
   return new MusterError('RESOURCE_EXHAUSTED', 'too many terminals on this controller', {
-    details: `the limit is ${limits.terminalsMax}`,
+    details: `the limit is ${taskLimits.terminalsMax}`,
     suggestion: 'close a terminal and try again',
   });
 }
@@ -112,8 +112,8 @@ interface TerminalOperationsDeps {
  */
 export class TerminalOperations {
   readonly #deps: TerminalOperationsDeps;
-  readonly #quota = new CallerQuota(limits.terminalsMax);
-  readonly #quotaPerNode = new CallerQuota(limits.terminalsPerNodeMax);
+  readonly #quota = new CallerQuota(taskLimits.terminalsMax);
+  readonly #quotaPerNode = new CallerQuota(taskLimits.terminalsPerNodeMax);
 
   constructor(deps: TerminalOperationsDeps) {
     this.#deps = deps;
@@ -240,8 +240,8 @@ export async function bridge(client: Channel, node: Channel, clock: Clock): Prom
   let stopTimer = () => {};
   const checkTimeouts = () => {
     const remainingMs = Math.min(
-      usedMs + limits.terminalIdleMs - clock.now(),
-      startMs + limits.terminalLifeMs - clock.now(),
+      usedMs + taskLimits.terminalIdleMs - clock.now(),
+      startMs + taskLimits.terminalLifeMs - clock.now(),
     );
     if (remainingMs <= 0) end();
     else stopTimer = clock.after(remainingMs, checkTimeouts);
@@ -263,12 +263,12 @@ export async function bridge(client: Channel, node: Channel, clock: Clock): Prom
 }
 
 function terminalTimeout(idleMs: number): MusterError {
-  const isIdle = idleMs >= limits.terminalIdleMs;
+  const isIdle = idleMs >= taskLimits.terminalIdleMs;
   return new MusterError(
     'TIMEOUT',
     isIdle ? 'the terminal was idle for too long' : 'the terminal reached its maximum lifetime',
     {
-      details: `the limit is ${formatDuration(isIdle ? limits.terminalIdleMs : limits.terminalLifeMs)}`,
+      details: `the limit is ${formatDuration(isIdle ? taskLimits.terminalIdleMs : taskLimits.terminalLifeMs)}`,
       suggestion: 'open a new terminal',
     },
   );
@@ -284,7 +284,7 @@ interface ConnectionOperationsDeps {
 export class ConnectionOperations {
   readonly #deps: ConnectionOperationsDeps;
   readonly #calls: NodeCallbacks<Channel>;
-  readonly #quota = new CallerQuota(limits.connectionsMax);
+  readonly #quota = new CallerQuota(taskLimits.connectionsMax);
 
   constructor(deps: ConnectionOperationsDeps) {
     this.#deps = deps;

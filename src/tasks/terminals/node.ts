@@ -14,10 +14,10 @@ import type {
   TerminalSize,
 } from '../../drivers/pty/ports.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { Channel } from '../../lib/ports/network.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
+import { taskLimits } from '../limits.ts';
 import { endOfBytes, errorControl, parseControl, type TerminalControl } from './model/control.ts';
 
 /** A shell's exit status for a command that cannot be executed. */
@@ -120,7 +120,7 @@ export class NodeTerminals {
     recheck: () => Promise<unknown>,
   ): Promise<Pty> {
     if (this.#isStopped) throw new MusterError('UNAVAILABLE', 'this node is stopping');
-    if (this.#count >= limits.terminalsPerNodeMax) throw tooManyTerminals();
+    if (this.#count >= taskLimits.terminalsPerNodeMax) throw tooManyTerminals();
     const free = () => {
       this.#count -= 1;
     };
@@ -216,7 +216,7 @@ function signalStatus(signal: string | null): number {
 
 function tooManyTerminals(): MusterError {
   return new MusterError('RESOURCE_EXHAUSTED', 'too many terminals on this node', {
-    details: `the limit is ${limits.terminalsPerNodeMax}`,
+    details: `the limit is ${taskLimits.terminalsPerNodeMax}`,
     suggestion: 'close a terminal and try again',
   });
 }
@@ -304,7 +304,7 @@ class TaskTerminal {
   #remember(bytes: Buffer): void {
     this.#recent.push(bytes);
     this.#recentBytes += bytes.length;
-    while (this.#recentBytes - (this.#recent[0]?.length ?? 0) >= limits.terminalRecentBytes) {
+    while (this.#recentBytes - (this.#recent[0]?.length ?? 0) >= taskLimits.terminalRecentBytes) {
       this.#recentBytes -= this.#recent.shift()?.length ?? 0;
     }
   }

@@ -14,11 +14,11 @@ import {
 import { TestWorker } from '../../daemon/testing/worker.ts';
 import { HelperPtys } from '../../drivers/pty/helper-pty.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import { dialWebSocket } from '../../lib/net/websocket-channel.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import type { ApiServer } from '../../platform/http/server.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
+import { taskLimits } from '../limits.ts';
 import { NodeTerminals } from './node.ts';
 
 const clock = createSystemClock();
@@ -243,7 +243,7 @@ test('invalid requests are rejected with an error', async () => {
 
 test('one caller can use at most half of the terminals of a node', async () => {
   const greedy = { query: 'node=pi', headers: bearer(admin) };
-  const sockets = Array.from({ length: limits.terminalsPerNodeMax / 2 }, () => open(greedy));
+  const sockets = Array.from({ length: taskLimits.terminalsPerNodeMax / 2 }, () => open(greedy));
   await Promise.all(sockets.map((socket) => once(socket, 'message')));
   const { last } = await session(greedy, script);
   assert.equal(last['error_code'], 'RESOURCE_EXHAUSTED');

@@ -1,7 +1,6 @@
 /** WebSocket routes for terminals and for connections to the ports of tasks. */
 import type { FastifyRequest } from 'fastify';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { ChannelAcceptor } from '../../lib/ports/network.ts';
 import { optional, type Static, Type } from '../../lib/schema.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
@@ -9,6 +8,7 @@ import type { App } from '../../platform/http/app-types.ts';
 import { requireSameOriginForAnyMethod } from '../../platform/http/browser-security.ts';
 import { IdParams, routeMetadata, switchesProtocols } from '../../platform/http/route-schema.ts';
 import { acceptChannel } from '../../platform/http/upgrade.ts';
+import { taskLimits } from '../limits.ts';
 import type {
   ConnectionOperations,
   OpenTerminalOptions,
@@ -16,7 +16,12 @@ import type {
 } from './controller.ts';
 
 const length = (description: string, initial: number) =>
-  Type.Integer({ minimum: 1, maximum: limits.terminalLengthMax, default: initial, description });
+  Type.Integer({
+    minimum: 1,
+    maximum: taskLimits.terminalLengthMax,
+    default: initial,
+    description,
+  });
 
 const AttachQuery = Type.Object(
   {
@@ -30,7 +35,7 @@ const AttachQuery = Type.Object(
         description: 'Node name or ID. The node must allow shell access',
       }),
       command: Type.String({
-        maxLength: limits.terminalCommandLengthMax,
+        maxLength: taskLimits.terminalCommandLengthMax,
         description: 'The command and its arguments as a JSON array. Defaults to a shell',
       }),
     }),
@@ -117,7 +122,7 @@ function terminalOptionsOf({
 function parseArgv(json: string): readonly string[] {
   try {
     const argv: unknown = JSON.parse(json);
-    const isList = Array.isArray(argv) && argv.length <= limits.terminalArgumentsMax;
+    const isList = Array.isArray(argv) && argv.length <= taskLimits.terminalArgumentsMax;
     if (
       isList &&
       argv.every((argument) => typeof argument === 'string' && !argument.includes('\0'))
@@ -129,7 +134,7 @@ function parseArgv(json: string): readonly string[] {
     // Reported below.
   }
   throw new MusterError('INVALID_ARGUMENT', 'the command must be a JSON array of strings', {
-    details: `the limit is ${limits.terminalArgumentsMax} strings, without NUL characters`,
+    details: `the limit is ${taskLimits.terminalArgumentsMax} strings, without NUL characters`,
   });
 }
 
@@ -142,7 +147,7 @@ export interface ConnectionRoutesDeps {
 const Query = Type.Object({
   port: Type.Optional(
     Type.String({
-      maxLength: limits.portNameLengthMax,
+      maxLength: taskLimits.portNameLengthMax,
       description: 'Port name. Defaults to the first port',
     }),
   ),

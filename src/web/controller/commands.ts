@@ -4,10 +4,10 @@
  */
 import type { Duplex } from 'node:stream';
 import { MusterError } from '../../lib/errors.ts';
-import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { CommandLine, CommandStream } from '../../lib/ports/process.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
+import { webLimits } from '../limits.ts';
 
 export interface CommandLineRequest {
   readonly argv: readonly string[];
@@ -53,11 +53,12 @@ export class CommandOperations {
   ): Promise<number> {
     const callerCount = this.#running.get(actor) ?? 0;
     const all = [...this.#running.values()].reduce((sum, count) => sum + count, 0);
-    if (callerCount >= limits.commandsPerCallerMax || all >= limits.commandsMax) throw tooMany();
+    if (callerCount >= webLimits.commandsPerCallerMax || all >= webLimits.commandsMax)
+      throw tooMany();
     this.#running.set(actor, callerCount + 1);
     run.begun?.();
     const timeout = new AbortController();
-    const cancel = this.#clock.after(limits.commandMs, () => timeout.abort());
+    const cancel = this.#clock.after(webLimits.commandMs, () => timeout.abort());
     let printed = 0;
     try {
       const exitCode = await this.#commandLine.run({
@@ -68,11 +69,11 @@ export class CommandOperations {
         stopping: run.stopping,
         print: async (stream, text) => {
           printed += text.length;
-          if (printed > limits.commandOutputLengthMax) throw tooLong();
+          if (printed > webLimits.commandOutputLengthMax) throw tooLong();
           await run.print(stream, text);
         },
       });
-      if (printed > limits.commandOutputLengthMax) throw tooLong();
+      if (printed > webLimits.commandOutputLengthMax) throw tooLong();
       return exitCode;
     } finally {
       cancel();
@@ -85,14 +86,14 @@ export class CommandOperations {
 
 function tooMany(): MusterError {
   return new MusterError('RESOURCE_EXHAUSTED', 'too many commands are running', {
-    details: `the limit is ${limits.commandsPerCallerMax} per caller and ${limits.commandsMax} in total`,
+    details: `the limit is ${webLimits.commandsPerCallerMax} per caller and ${webLimits.commandsMax} in total`,
     suggestion: 'stop a running command with Ctrl-C',
   });
 }
 
 function tooLong(): MusterError {
   return new MusterError('RESOURCE_EXHAUSTED', 'the command output is too large', {
-    details: `the limit is ${limits.commandOutputLengthMax} characters`,
+    details: `the limit is ${webLimits.commandOutputLengthMax} characters`,
     suggestion: 'reduce the output with a filter, a limit or --tail',
   });
 }

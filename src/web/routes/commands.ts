@@ -1,7 +1,7 @@
 /**
  * The `/command` route, which runs CLI commands for the console's terminal and other HTTP clients.
  */
-import { limits } from '../../lib/limits.ts';
+
 import { Type } from '../../lib/schema.ts';
 import { authenticatedCaller } from '../../platform/http/api/caller.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
@@ -10,18 +10,20 @@ import { inProcessConnector } from '../../platform/http/authenticate.ts';
 import { success } from '../../platform/http/envelope.ts';
 import { jsonResponses, routeMetadata } from '../../platform/http/route-schema.ts';
 import { clientClosedSignal, disableIdleTimeout, SseStream } from '../../platform/http/streams.ts';
+import { taskLimits } from '../../tasks/limits.ts';
 import type { CommandOperations } from '../controller/commands.ts';
+import { webLimits } from '../limits.ts';
 
 const CommandBody = Type.Object(
   {
-    argv: Type.Array(Type.String({ maxLength: limits.commandArgumentLengthMax }), {
-      maxItems: limits.commandArgumentsMax,
+    argv: Type.Array(Type.String({ maxLength: webLimits.commandArgumentLengthMax }), {
+      maxItems: webLimits.commandArgumentsMax,
       description: 'Arguments for `muster`, such as ["nodes", "list"]',
     }),
     columns: Type.Optional(
       Type.Integer({
         minimum: 20,
-        maximum: limits.terminalLengthMax,
+        maximum: taskLimits.terminalLengthMax,
         description: 'Terminal width. If omitted, the output is neither coloured nor wrapped',
       }),
     ),

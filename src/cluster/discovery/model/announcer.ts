@@ -1,8 +1,8 @@
 /** Builds and signs outgoing beacon messages. */
 import { toHex } from '../../../lib/bytes.ts';
-import { limits } from '../../../lib/limits.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { Address } from '../../gossip/model/swim/address.ts';
+import { clusterLimits } from '../../limits.ts';
 import type { JsonObject } from './canonical-json.ts';
 import { type BeaconSigner, encodeBeacon } from './codec.ts';
 import { noDescriptor, type PackedDescriptor, packDescriptor } from './descriptor.ts';
@@ -123,7 +123,7 @@ export class Announcer {
     let candidate: BeaconMessage | undefined = message;
     while (candidate !== undefined) {
       const bytes = encodeBeacon(candidate, seal);
-      if (bytes.length <= limits.beaconBytesMax) {
+      if (bytes.length <= clusterLimits.beaconBytesMax) {
         this.#outbox.push({ to, bytes });
         return;
       }

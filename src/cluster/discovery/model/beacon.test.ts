@@ -1,7 +1,8 @@
 /** Tests the beacon protocol on a simulated LAN: presence, replay protection and rate limits. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { limits } from '../../../lib/limits.ts';
+import { platformLimits } from '../../../platform/limits.ts';
+import { clusterLimits } from '../../limits.ts';
 import {
   clusterKey,
   homeCluster,
@@ -359,13 +360,13 @@ describe('Beacon', () => {
   });
 
   test('the GPU list is truncated so that a heartbeat fits in one MTU', () => {
-    const gpus = Array.from({ length: limits.beaconGpusMax }, (_, id) => ({
+    const gpus = Array.from({ length: clusterLimits.beaconGpusMax }, (_, id) => ({
       id,
       model: 'NVIDIA GeForce RTX 4090',
       limit: '4.0 x 16',
     }));
     const bytes = heartbeatOf(new TestNode({ name: 'rig', gpus }, 0));
-    assert.ok(bytes.length <= limits.beaconBytesMax);
+    assert.ok(bytes.length <= clusterLimits.beaconBytesMax);
     const message = parseJson(Buffer.from(bytes).toString(), 9);
     const shown = (message as { gpus: readonly unknown[] }).gpus.length;
     assert.ok(shown >= 6 && shown < gpus.length, `${shown} GPUs are listed`);
@@ -375,12 +376,12 @@ describe('Beacon', () => {
     const self = testBeaconOptions({ name: 'n' }).self;
     const facts = {
       ...self.facts(),
-      name: 'n'.repeat(limits.nodeNameLengthMax),
-      cluster_name: 'c'.repeat(limits.nodeNameLengthMax),
+      name: 'n'.repeat(platformLimits.nodeNameLengthMax),
+      cluster_name: 'c'.repeat(platformLimits.nodeNameLengthMax),
       roles: ['controller', 'worker', 'gateway', 'memory'],
       ver: '100.100.100-alpha.100',
       addr: Array.from(
-        { length: limits.beaconAddressesMax },
+        { length: clusterLimits.beaconAddressesMax },
         (_, i) => `fe80:1111:2222:3333:4444:5555:6666:777${i}`,
       ),
       gpus: [{ id: 0, model: 'm'.repeat(128), limit: '16.0 x 16' }],
@@ -389,7 +390,7 @@ describe('Beacon', () => {
     const beacon = new Beacon(options, 0);
     beacon.tick(at(0));
     const [sent] = beacon.drain();
-    assert.ok(sent && sent.bytes.length <= limits.beaconBytesMax);
+    assert.ok(sent && sent.bytes.length <= clusterLimits.beaconBytesMax);
     assert.equal(beacon.unfit, 0);
   });
 
@@ -408,7 +409,7 @@ describe('Beacon', () => {
     const { received, throttled, malformed, first } = listener.beacon.counters;
     assert.deepEqual([received, first], [10_001, 1]);
     assert.equal(throttled + malformed, 10_000);
-    assert.ok(malformed <= 4 * limits.beaconsPerSourceMax);
+    assert.ok(malformed <= 4 * clusterLimits.beaconsPerSourceMax);
   });
 
   test('unknown peers are bounded in total and per address', () => {
@@ -430,9 +431,9 @@ describe('Beacon', () => {
       );
     }
     const seen = listener.beacon.unknownPeers(29_990);
-    assert.equal(seen.length, limits.beaconStrangersMax);
+    assert.equal(seen.length, clusterLimits.beaconStrangersMax);
     const fromOne = seen.filter(({ host }) => host === '10.2.2.2').length;
-    assert.ok(fromOne > 0 && fromOne <= limits.beaconStrangersPerAddressMax);
+    assert.ok(fromOne > 0 && fromOne <= clusterLimits.beaconStrangersPerAddressMax);
     assert.ok(listener.beacon.counters.crowded > 0);
   });
 
@@ -454,7 +455,7 @@ describe('Beacon', () => {
       assert.equal(listener.beacon.counters.throttled, throttled);
     };
     receiveFromMember(0);
-    for (let i = 0; i < limits.beaconStrangersMax; i++)
+    for (let i = 0; i < clusterLimits.beaconStrangersMax; i++)
       sendUnsigned(i, `2001:db8:1:${i}::1`, `s${i}`);
     sendUnsigned(1000, '192.0.2.1', 'honest');
     assert.ok(listener.beacon.unknownPeers(1000).some(({ name }) => name === 'honest'));

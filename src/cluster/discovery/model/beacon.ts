@@ -10,9 +10,9 @@
  * - A silent node sends nothing.
  */
 import { toHex } from '../../../lib/bytes.ts';
-import { limits } from '../../../lib/limits.ts';
 import { SourceRates, TokenBucket } from '../../../lib/rate-limit.ts';
 import type { Address } from '../../gossip/model/swim/address.ts';
+import { clusterLimits } from '../../limits.ts';
 import { Announcer, type BeaconSelf, type Outgoing } from './announcer.ts';
 import { openBeacon, type SenderStatus } from './codec.ts';
 import {
@@ -110,7 +110,7 @@ export class Beacon {
    * harmless.
    */
   setPeers(peers: readonly Address[]): void {
-    this.#peers = peers.slice(0, limits.beaconPeersMax);
+    this.#peers = peers.slice(0, clusterLimits.beaconPeersMax);
   }
 
   /**
@@ -334,17 +334,17 @@ const unknownPeerBurstS = 2;
 
 /** Rate-limits and deduplicates incoming datagrams, to bound the work that a sender can cause. */
 class IngressLimiter {
-  readonly #sources = ratesOf(limits.beaconSourcesMax);
+  readonly #sources = ratesOf(clusterLimits.beaconSourcesMax);
   /** Members have separate limits, so that a flood from many addresses cannot starve them. */
-  readonly #members = ratesOf(limits.nodesMax);
+  readonly #members = ratesOf(clusterLimits.nodesMax);
   readonly #unknownPeers: TokenBucket;
   readonly #checks: TokenBucket;
   /** Digests of the most recent signed beacons. */
   readonly #recent = new Set<string>();
 
   constructor(now: number) {
-    this.#unknownPeers = bucket(limits.beaconsFromStrangersMax, now);
-    this.#checks = bucket(limits.beaconStrangerChecksMax, now);
+    this.#unknownPeers = bucket(clusterLimits.beaconsFromStrangersMax, now);
+    this.#checks = bucket(clusterLimits.beaconStrangerChecksMax, now);
   }
 
   /** @param isMember Returns whether a live member has this address. */
@@ -367,7 +367,7 @@ class IngressLimiter {
   remember(digest: string): void {
     this.#recent.add(digest);
     const [oldest = ''] = this.#recent;
-    if (this.#recent.size > limits.beaconRecentMax) this.#recent.delete(oldest);
+    if (this.#recent.size > clusterLimits.beaconRecentMax) this.#recent.delete(oldest);
   }
 }
 
@@ -405,7 +405,7 @@ class PendingRequests {
       other.address.port === address.port;
     if ([...this.#pending.values()].some(isSame)) return undefined;
     const [oldest] = this.#pending.keys();
-    if (this.#pending.size >= limits.beaconQuestionsMax && oldest !== undefined) {
+    if (this.#pending.size >= clusterLimits.beaconQuestionsMax && oldest !== undefined) {
       this.#pending.delete(oldest);
     }
     const nonce = toHex(this.#randomBytes(nonceBytes));
@@ -492,6 +492,6 @@ class Schedule {
 }
 
 function ratesOf(sourcesMax: number): SourceRates {
-  const perSecond = limits.beaconsPerSourceMax;
+  const perSecond = clusterLimits.beaconsPerSourceMax;
   return new SourceRates(perSecond, sourceBurstS * perSecond, sourcesMax);
 }

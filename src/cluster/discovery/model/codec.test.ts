@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
-import { limits } from '../../../lib/limits.ts';
+import { platformLimits } from '../../../platform/limits.ts';
+import { clusterLimits } from '../../limits.ts';
 import { clusterKey, homeCluster, testCrypto, testKey, testSigner } from '../testing/beacons.ts';
 import { beaconTimestamp } from './announcer.ts';
 import { canonicalJson, isObject, type Json, parseJson } from './canonical-json.ts';
@@ -166,7 +167,7 @@ describe('beacon codec', () => {
       ports: { https: 65_536, link: 1, gossip: 1 },
       card: 'zz',
       addr: ['nowhere'],
-      name: 'n'.repeat(limits.nodeNameLengthMax + 1),
+      name: 'n'.repeat(platformLimits.nodeNameLengthMax + 1),
       type: 'heartbeats',
     };
     for (const [key, value] of Object.entries(invalid)) {
@@ -229,7 +230,7 @@ describe('beacon codec', () => {
 
   test('an oversized descriptor is not sent', () => {
     const packed = packDescriptor(testCrypto.sha256, {
-      text: 'x'.repeat(limits.beaconCardBytesMax),
+      text: 'x'.repeat(clusterLimits.beaconCardBytesMax),
     });
     assert.deepEqual(packed, { digest: '', parts: [] });
   });

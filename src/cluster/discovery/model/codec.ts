@@ -1,8 +1,9 @@
 /** Encodes, signs, decodes and verifies beacon datagrams. */
 import { concatBytes, equalBytes, fromHex, toHex } from '../../../lib/bytes.ts';
-import { limits } from '../../../lib/limits.ts';
+import { platformLimits } from '../../../platform/limits.ts';
 import { ipToBytes } from '../../gossip/model/swim/address.ts';
 import { nodeIdOfKey } from '../../identity/model/node-id.ts';
+import { clusterLimits } from '../../limits.ts';
 import {
   canonicalJson,
   hexField,
@@ -124,7 +125,7 @@ const modelLengthMax = 128;
 const pcieLengthMax = 32;
 /** Characters per descriptor part. A part fits in a beacon even if every character is escaped. */
 export const descriptorPartLengthMax = 384;
-const descriptorPartsMax = Math.ceil(limits.beaconCardBytesMax / descriptorPartLengthMax);
+const descriptorPartsMax = Math.ceil(clusterLimits.beaconCardBytesMax / descriptorPartLengthMax);
 
 /** A hex string that encodes `bytes` bytes, or the empty string. */
 function optionalHex(value: Json | undefined, bytes: number): string | undefined {
@@ -165,16 +166,16 @@ function recordOf(body: JsonObject): BeaconRecord | undefined {
     timestamp: textField(body['timestamp'], 32),
     epoch: numberField(body['epoch'], 0, seqMax),
     every_ms: integerField(body['every_ms'], announcedMsMin, announcedMsMax),
-    gpus: listField(body['gpus'], limits.beaconGpusMax, gpuOf),
+    gpus: listField(body['gpus'], clusterLimits.beaconGpusMax, gpuOf),
     net_kbps: numberField(body['net_kbps'], 0, kbpsMax),
     link_speed: numberField(body['link_speed'], 0, kbpsMax),
     link_speed_max: numberField(body['link_speed_max'], 0, kbpsMax),
     ntp_drift: body['ntp_drift'] === null ? null : numberField(body['ntp_drift'], -1e12, 1e12),
-    name: textField(body['name'], limits.nodeNameLengthMax),
-    cluster_name: textField(body['cluster_name'], limits.nodeNameLengthMax),
+    name: textField(body['name'], platformLimits.nodeNameLengthMax),
+    cluster_name: textField(body['cluster_name'], platformLimits.nodeNameLengthMax),
     roles: listField(body['roles'], 8, (role) => textField(role, roleLengthMax)),
     ver: textField(body['ver'], versionLengthMax),
-    addr: listField(body['addr'], limits.beaconAddressesMax, addressOf),
+    addr: listField(body['addr'], clusterLimits.beaconAddressesMax, addressOf),
     ports: portsOf(body['ports']),
     card: optionalHex(body['card'], descriptorDigestBytes),
   });
@@ -259,7 +260,7 @@ export type SenderStatus = 'member' | 'unproven' | 'foreign' | 'joining';
 
 /** Why a datagram was dropped. */
 export type BeaconDropReason =
-  /** Longer than `limits.beaconReceivedBytesMax`. */
+  /** Longer than `clusterLimits.beaconReceivedBytesMax`. */
   | 'oversized'
   /** Not JSON, or a field is invalid. */
   | 'malformed'
@@ -294,7 +295,7 @@ const decoder = new TextDecoder('utf-8', { fatal: true });
  * non-members.
  */
 export function openBeacon(bytes: Uint8Array, options: OpenOptions): OpenedBeacon {
-  if (bytes.length > limits.beaconReceivedBytesMax) return dropped('oversized');
+  if (bytes.length > clusterLimits.beaconReceivedBytesMax) return dropped('oversized');
   const message = parseJson(decodeText(bytes), depthMax);
   if (!isObject(message)) return dropped('malformed');
   if (message['v'] !== beaconVersion) return openUnsigned(message);

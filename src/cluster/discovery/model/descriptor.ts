@@ -3,8 +3,9 @@
  * by unicast. This file builds, splits, reassembles and validates descriptors.
  */
 import { toHex } from '../../../lib/bytes.ts';
-import { limits } from '../../../lib/limits.ts';
+import { platformLimits } from '../../../platform/limits.ts';
 import type { Gpu, MachineProfile, SystemMetrics } from '../../inventory/model/schemas.ts';
+import { clusterLimits } from '../../limits.ts';
 import {
   canonicalJson,
   integerField,
@@ -34,14 +35,14 @@ export interface PackedDescriptor {
 
 export const noDescriptor: PackedDescriptor = { digest: '', parts: [] };
 
-/** Splits a descriptor into parts. Returns `noDescriptor` if it exceeds `limits.beaconCardBytesMax`. */
+/** Splits a descriptor into parts. Returns `noDescriptor` if it exceeds `clusterLimits.beaconCardBytesMax`. */
 export function packDescriptor(sha256: Sha256, card: JsonObject): PackedDescriptor {
   // Escape non-ASCII characters, so that a part's length in characters equals its size in bytes.
   const text = canonicalJson(card).replace(
     /[^ -~]/g,
     (char) => `\\u${char.charCodeAt(0).toString(16).padStart(4, '0')}`,
   );
-  if (text.length > limits.beaconCardBytesMax) return noDescriptor;
+  if (text.length > clusterLimits.beaconCardBytesMax) return noDescriptor;
   const digest = digestOf(sha256, text);
   const count = Math.ceil(text.length / descriptorPartLengthMax);
   const parts = Array.from({ length: count }, (_, part) => ({
@@ -104,7 +105,7 @@ export function readDescriptor(card: Readonly<Record<string, unknown>> | null): 
   const { machine, gpus } = (card ?? {}) as JsonObject;
   return {
     machine: isObject(machine) ? machineOf(machine) : null,
-    gpus: listField(gpus, limits.devicesPerNodeMax, gpuOf) ?? [],
+    gpus: listField(gpus, platformLimits.devicesPerNodeMax, gpuOf) ?? [],
   };
 }
 
@@ -112,7 +113,7 @@ function machineOf({ cpu, memory_bytes, interfaces }: JsonObject): DescriptorInf
   return {
     cpu: { threads: (isObject(cpu) && integerField(cpu['threads'], 0, countMax)) || 0 },
     memory_bytes: integerField(memory_bytes, 0, countMax) ?? 0,
-    interfaces: listField(interfaces, limits.devicesPerNodeMax, interfaceOf) ?? [],
+    interfaces: listField(interfaces, platformLimits.devicesPerNodeMax, interfaceOf) ?? [],
   };
 }
 

@@ -1,6 +1,7 @@
 /** The table of cluster members seen through beacons, with replay protection. */
-import { limits } from '../../../lib/limits.ts';
+
 import type { Address } from '../../gossip/model/swim/address.ts';
+import { clusterLimits } from '../../limits.ts';
 import type { JsonObject } from './canonical-json.ts';
 import { DescriptorAssembly } from './descriptor.ts';
 import type { BeaconRecord, BeaconSender, DescriptorPart } from './messages.ts';
@@ -159,7 +160,7 @@ export class Neighbours {
     this.#watermarks.delete(id);
     this.#watermarks.set(id, { boot: from.boot, seq: record.seq });
     const [oldest] = this.#watermarks.keys();
-    if (this.#watermarks.size > 2 * limits.nodesMax && oldest !== undefined)
+    if (this.#watermarks.size > 2 * clusterLimits.nodesMax && oldest !== undefined)
       this.#watermarks.delete(oldest);
   }
 
@@ -169,11 +170,11 @@ export class Neighbours {
   }
 
   #ensureCapacity(now: number): boolean {
-    if (this.#nodes.size < limits.nodesMax) return true;
+    if (this.#nodes.size < clusterLimits.nodesMax) return true;
     for (const node of this.#nodes.values()) {
       if (presenceOf(node, now) === 'removed') this.forget(node.id);
     }
-    return this.#nodes.size < limits.nodesMax;
+    return this.#nodes.size < clusterLimits.nodesMax;
   }
 }
 

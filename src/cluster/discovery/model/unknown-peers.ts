@@ -2,8 +2,8 @@
  * Tracks nodes on the LAN that are not cluster members, and lists the clusters that they belong to.
  */
 import { addressGroup, FairShare } from '../../../lib/fair-share.ts';
-import { limits } from '../../../lib/limits.ts';
 import { addressText } from '../../gossip/model/swim/address.ts';
+import { clusterLimits } from '../../limits.ts';
 import type { SenderStatus } from './codec.ts';
 import type { BeaconPorts, BeaconRecord, BeaconSender } from './messages.ts';
 import { presenceAfter } from './timing.ts';
@@ -39,7 +39,7 @@ export interface UnknownPeer {
 /** The table of unknown peers, bounded both in total and per address. */
 export class UnknownPeers {
   readonly #peers = new Map<string, UnknownPeer>();
-  readonly #slots = new FairShare<string>(limits.beaconStrangersMax);
+  readonly #slots = new FairShare<string>(clusterLimits.beaconStrangersMax);
 
   /** Records a signed peer. Returns false if a limit is reached. */
   note(now: number, kind: UnknownPeerKind, from: BeaconSender, record: BeaconRecord, host: string) {
@@ -107,7 +107,7 @@ export class UnknownPeers {
       if (isExpired(other, now)) this.#delete(known);
       else if (other.host === host) atHost += 1;
     }
-    if (atHost >= limits.beaconStrangersPerAddressMax) return false;
+    if (atHost >= clusterLimits.beaconStrangersPerAddressMax) return false;
     const excess = this.#slots.take(addressGroup(host), key);
     for (const other of excess) this.#peers.delete(other);
     return !excess.includes(key);

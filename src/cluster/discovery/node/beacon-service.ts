@@ -1,9 +1,10 @@
 /** Connects a `Beacon` to the LAN sockets and the clock, and builds its API view. */
-import { limits } from '../../../lib/limits.ts';
+
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import type { Lan, LanInterface } from '../../../lib/ports/network.ts';
 import { type Address, addressText } from '../../gossip/model/swim/address.ts';
+import { clusterLimits } from '../../limits.ts';
 import type {
   DiscoveredNodeView,
   NetworkInterfaceView,
@@ -166,7 +167,7 @@ export function advertisedAddresses(interfaces: readonly LanInterface[]): readon
     .filter(({ skipped }) => skipped === null)
     .flatMap(({ addresses }) => addresses)
     .toSorted((a, b) => rank(a) - rank(b))
-    .slice(0, limits.beaconAddressesMax);
+    .slice(0, clusterLimits.beaconAddressesMax);
 }
 
 /** A duplicate identity is no longer reported after this long without a beacon from it. */

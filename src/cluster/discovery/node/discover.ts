@@ -1,8 +1,8 @@
 /** Short-lived beacon sessions that find clusters and members without a running daemon. */
 import { generateKeyPairSync, sign } from 'node:crypto';
 import { version } from '../../../lib/executable.ts';
-import { limits } from '../../../lib/limits.ts';
 import { beaconsAreOn, gossipKeys } from '../../../platform/config/model/config.ts';
+import { platformLimits } from '../../../platform/limits.ts';
 import type { NodeDeps } from '../../../platform/node/context.ts';
 import type { JoinAnswer } from '../../enrolment/model/join-messages.ts';
 import { nodeIdOfKey } from '../../identity/model/node-id.ts';
@@ -67,7 +67,7 @@ export async function discover(
   const publicKey = Buffer.from(x, 'base64url');
   const signed = (data: Uint8Array) => sign(null, data, key.privateKey);
   const signer = { crypto: beaconCrypto, sign: signed, proofKeys: [] };
-  const name = (config.name.text ?? place.hostName).slice(0, limits.nodeNameLengthMax);
+  const name = (config.name.text ?? place.hostName).slice(0, platformLimits.nodeNameLengthMax);
   const viewOf = ({ network: { interfaces }, clusters }: ScanResult): DiscoveryView => ({
     enabled: true,
     clusters,

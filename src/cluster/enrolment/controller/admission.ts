@@ -5,10 +5,10 @@
 import { createHash, createPublicKey, type KeyObject, verify } from 'node:crypto';
 import type { Creator } from '../../../accounts/model/roles.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { LanProbe } from '../../../lib/ports/network.ts';
 import type { RandomSource } from '../../../lib/ports/random.ts';
+import { platformLimits } from '../../../platform/limits.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import { type AuditedCommit, commitWith } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
@@ -22,6 +22,7 @@ import {
 import type { ClusterRecord, NodeRecord } from '../../identity/model/node-record.ts';
 import type { LocalRole, NodeRole } from '../../identity/model/node-roles.ts';
 import type { Authority } from '../../identity/ports.ts';
+import { clusterLimits } from '../../limits.ts';
 import { lanNames } from '../../pki/model/certificates.ts';
 import { joinStatement, renewalStatement } from '../model/approval.ts';
 import type {
@@ -149,7 +150,7 @@ export class Admission {
     const { nodeId } = application;
     if (this.#registry.revocations.hasNode(nodeId)) throw removedNode(nodeId);
     const known = this.#registry.get(nodeId);
-    if (!known && this.#registry.active().length >= limits.nodesMax) throw clusterFull();
+    if (!known && this.#registry.active().length >= clusterLimits.nodesMax) throw clusterFull();
     const now = this.#deps.clock.wallNow();
     const others = this.#registry.active().filter((node) => node.id !== nodeId);
     const name = known?.name ?? this.freeName(application.name, nodeId);
@@ -254,7 +255,7 @@ function removedNode(nodeId: string): MusterError {
 
 function clusterFull(): MusterError {
   return new MusterError('RESOURCE_EXHAUSTED', 'the cluster is full', {
-    details: `the limit is ${limits.nodesMax} nodes`,
+    details: `the limit is ${clusterLimits.nodesMax} nodes`,
     suggestion: 'remove unused nodes: muster nodes remove NAME',
   });
 }
@@ -318,7 +319,7 @@ export function unclaimedAddresses(
   const accepted = claimed.map(canonicalAddress).filter((address) => address !== undefined);
   return [...new Set(accepted)]
     .filter((address) => !taken.has(address))
-    .slice(0, limits.nodeAddressesMax);
+    .slice(0, platformLimits.nodeAddressesMax);
 }
 
 /**

@@ -3,11 +3,11 @@ import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import test from 'node:test';
 import { MusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import { Mutex } from '../../../lib/mutex.ts';
 import { createMemoryStore } from '../../../platform/store/testing/memory-store.ts';
 import { canonicalAddress } from '../../gossip/model/swim/address.ts';
 import { validityOf } from '../../identity/node/membership.ts';
+import { clusterLimits } from '../../limits.ts';
 import { readPeerCertificate, renewalDue } from '../../pki/model/certificates.ts';
 import { renewalStatement } from '../model/approval.ts';
 import { decodeJoinCode } from '../model/join-code.ts';
@@ -265,7 +265,7 @@ test('a full cluster rejects new nodes but lets members rejoin', async () => {
   const [member] = controller.enrolment.listNodes();
   const applicant = testApplicant('last');
   await join(controller, applicant);
-  const writes = Array.from({ length: limits.nodesMax - 2 }, (_, i) => ({
+  const writes = Array.from({ length: clusterLimits.nodesMax - 2 }, (_, i) => ({
     kind: 'document.put' as const,
     collection: 'nodes',
     id: `n${i}`,
@@ -339,7 +339,7 @@ test('a node that floods renewals cannot block its own removal', async () => {
   const { nodeId } = applicant.identity;
   await join(controller, applicant);
   const request = await renewalRequest(applicant);
-  const renewals = Array.from({ length: limits.enrolmentQueueMax }, () =>
+  const renewals = Array.from({ length: clusterLimits.enrolmentQueueMax }, () =>
     controller.enrolment.renew(nodeId, request, []),
   );
   const settled = Promise.allSettled(renewals);

@@ -1,7 +1,6 @@
 /** The controller's entry point for enrolling, renewing, renaming and removing nodes. */
 import { fromHex, toHex } from '../../../lib/bytes.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import { Mutex } from '../../../lib/mutex.ts';
 import { type AuditedCommit, commitWith } from '../../../platform/store/controller/collection.ts';
 import type { Write } from '../../../platform/store/ports.ts';
@@ -11,6 +10,7 @@ import {
   defaultRoles,
   type NodeRecord,
 } from '../../identity/model/node-record.ts';
+import { clusterLimits } from '../../limits.ts';
 import {
   type PeerCertificate,
   type PeerIdentity,
@@ -56,11 +56,11 @@ export class Enrolment {
   readonly #admission: Admission;
   readonly #codes: JoinCodes;
   readonly #requests: JoinRequests;
-  readonly #exclusive = new Mutex(limits.enrolmentQueueMax);
+  readonly #exclusive = new Mutex(clusterLimits.enrolmentQueueMax);
   /**
    * Serialises signature checks for unauthenticated clients, so that they cannot block other work.
    */
-  readonly #unauthenticated = new Mutex(limits.joinRequestsMax);
+  readonly #unauthenticated = new Mutex(clusterLimits.joinRequestsMax);
   /** Ids of the nodes whose certificate renewal is in progress. */
   readonly #renewing = new Set<string>();
 
@@ -112,7 +112,7 @@ export class Enrolment {
     });
   }
 
-  /** Rejects with INVALID_ARGUMENT, or with RESOURCE_EXHAUSTED above `limits.joinCodesMax`. */
+  /** Rejects with INVALID_ARGUMENT, or with RESOURCE_EXHAUSTED above `clusterLimits.joinCodesMax`. */
   createJoinCode(options: JoinCodeOptions, audit: AuditedCommit): Promise<CreatedJoinCode> {
     return this.#exclusive.run(() => this.#codes.create(options, audit));
   }
@@ -364,7 +364,9 @@ export class Enrolment {
 
   #renamed(node: NodeRecord, name: string): Partial<NodeRecord> {
     const knownNames = [node.name, ...(node.formerNames ?? [])];
-    const previous = knownNames.filter((each) => each !== name).slice(0, limits.formerNodeNamesMax);
+    const previous = knownNames
+      .filter((each) => each !== name)
+      .slice(0, clusterLimits.formerNodeNamesMax);
     const isNew = !knownNames.includes(name);
     return { name, formerNames: previous, ...(isNew && { namedAt: this.#deps.clock.wallNow() }) };
   }

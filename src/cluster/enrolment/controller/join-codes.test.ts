@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import test from 'node:test';
 import { MusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import { createMemoryStore } from '../../../platform/store/testing/memory-store.ts';
+import { clusterLimits } from '../../limits.ts';
 import { decodeJoinCode, type JoinCode } from '../model/join-code.ts';
 import { joinByCode } from '../node.ts';
 import {
@@ -84,7 +84,7 @@ test('five wrong secrets invalidate a join code, even across restarts', async ()
   const code = await newCode(controller);
   const wrong = { ...code, secret: new Uint8Array(12) };
   const applicant = testApplicant('guesser');
-  for (let tried = 1; tried <= limits.joinCodeTriesMax; tried++) {
+  for (let tried = 1; tried <= clusterLimits.joinCodeTriesMax; tried++) {
     const enrolment = await controller.restart();
     const server = testServer({ ...controller, enrolment });
     await assert.rejects(joinByCode(applicant, wrong, server), rejectedWith(/is incorrect/));
@@ -99,7 +99,7 @@ test('a join code still works after four wrong secrets', async () => {
   const controller = await testController();
   const code = await newCode(controller);
   const wrong = { ...code, secret: new Uint8Array(12) };
-  for (let tried = 1; tried < limits.joinCodeTriesMax; tried++) {
+  for (let tried = 1; tried < clusterLimits.joinCodeTriesMax; tried++) {
     await assert.rejects(joinByCode(testApplicant('x'), wrong, testServer(controller)));
   }
   await joinByCode(testApplicant('x'), code, testServer(controller));
@@ -114,7 +114,7 @@ test('concurrent guesses are all counted', async () => {
   );
   const messages = (await Promise.all(guesses)).map(String);
   const compared = messages.filter((message) => message.includes('is incorrect'));
-  assert.equal(compared.length, limits.joinCodeTriesMax);
+  assert.equal(compared.length, clusterLimits.joinCodeTriesMax);
 });
 
 test('a used join code works again only for the node that used it', async () => {
@@ -188,7 +188,7 @@ test('a join fails when the disk is full, and the code stays valid', async () =>
 
 test('the number of active join codes is limited, and expired codes do not count', async () => {
   const controller = await testController();
-  for (let made = 0; made < limits.joinCodesMax; made++) await newCode(controller);
+  for (let made = 0; made < clusterLimits.joinCodesMax; made++) await newCode(controller);
   await assert.rejects(newCode(controller), { code: 'RESOURCE_EXHAUSTED' });
   controller.clock.advance(10 * 60 * 1000);
   await newCode(controller);
@@ -238,7 +238,7 @@ test('a flood of invalid join attempts does not block the creation of join codes
   const server = testServer(controller);
   const mine = await newCode(controller);
   const other = await newCode(await testController());
-  const invalidJoins = Array.from({ length: limits.enrolmentQueueMax + 50 }, () =>
+  const invalidJoins = Array.from({ length: clusterLimits.enrolmentQueueMax + 50 }, () =>
     joinByCode(testApplicant('stranger'), { ...other, caFingerprint: mine.caFingerprint }, server),
   );
   const rejections = invalidJoins.map((invalidJoin) =>

@@ -2,12 +2,12 @@
 import type { Creator } from '../../../accounts/model/roles.ts';
 import { fromHex, toHex } from '../../../lib/bytes.ts';
 import { type ErrorCode, MusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import { type AuditedCommit, commitWith } from '../../../platform/store/controller/collection.ts';
 import type { Write } from '../../../platform/store/ports.ts';
 import type { AuditRecord } from '../../../tasks/model/records.ts';
 import { nodeIdOfKey } from '../../identity/model/node-id.ts';
 import { defaultLocalRole, defaultRoles } from '../../identity/model/node-record.ts';
+import { clusterLimits } from '../../limits.ts';
 import {
   caFingerprintBytes,
   codeAddressesMax,
@@ -61,7 +61,7 @@ export class JoinCodes {
     if (options.roles?.includes('controller')) throw secondController();
     const now = this.#deps.clock.wallNow();
     const { usable, expired } = await this.#partition(now);
-    if (usable.length >= limits.joinCodesMax) {
+    if (usable.length >= clusterLimits.joinCodesMax) {
       throw new MusterError('RESOURCE_EXHAUSTED', 'too many active join codes', {
         details: `${usable.length} join codes are neither used nor expired`,
         suggestion: 'revoke some (muster nodes invites), or wait until they expire',
@@ -189,7 +189,7 @@ export class JoinCodes {
         (record) =>
           record.usedBy === null &&
           now < record.expiresAt &&
-          record.wrongTries < limits.joinCodeTriesMax &&
+          record.wrongTries < clusterLimits.joinCodeTriesMax &&
           this.#isCreatorAuthorised(record),
       ),
       expired: records.filter((record) => now >= record.expiresAt).map((record) => record.id),
@@ -212,7 +212,7 @@ function checkOptions(addresses: readonly string[], ttlMs: number): void {
       details: `expected 1 to ${codeAddressesMax} addresses in the form host:port`,
     });
   }
-  if (!(ttlMs > 0 && ttlMs <= limits.joinCodeMsMax)) {
+  if (!(ttlMs > 0 && ttlMs <= clusterLimits.joinCodeMsMax)) {
     throw new MusterError(
       'INVALID_ARGUMENT',
       'the lifetime of a join code must be positive and at most one day',

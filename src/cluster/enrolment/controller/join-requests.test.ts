@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import test from 'node:test';
 import { toHex } from '../../../lib/bytes.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import type { JoinClient } from '../../../tasks/ports/controller-client.ts';
+import { clusterLimits } from '../../limits.ts';
 import { commitmentTo } from '../model/approval.ts';
 import { type JoinAnswer, type JoinByApproval, joinSilenceMs } from '../model/join-messages.ts';
 import { type Applicant, joinByApproval } from '../node.ts';
@@ -261,7 +261,7 @@ test('a request is hidden and cannot be approved while its node is not polling',
 
 test('a client with many addresses cannot block other machines from joining', async () => {
   const controller = await testController();
-  const slots = limits.joinRequestsMax;
+  const slots = clusterLimits.joinRequestsMax;
   for (let i = 0; i < slots; i++) await openDirectly(controller, `2001:db8:1:${i}::1`);
   await assert.rejects(openDirectly(controller, '2001:db8:1:ffff::1'), {
     code: 'RESOURCE_EXHAUSTED',
@@ -280,11 +280,12 @@ test('a client with many addresses cannot block other machines from joining', as
 
 test('requests are limited per IPv4 address or IPv6 subnet until they expire', async () => {
   const controller = await testController();
-  for (let i = 0; i < limits.joinRequestsPerAddressMax; i++)
+  for (let i = 0; i < clusterLimits.joinRequestsPerAddressMax; i++)
     await openDirectly(controller, `2001:db8:1:1::${i}`);
   await assert.rejects(openDirectly(controller, '2001:db8:1:1::a'), { code: 'RESOURCE_EXHAUSTED' });
   controller.clock.advance(10 * 60 * 1000);
-  for (let i = 0; i < limits.joinRequestsPerAddressMax; i++) await openDirectly(controller, 'one');
+  for (let i = 0; i < clusterLimits.joinRequestsPerAddressMax; i++)
+    await openDirectly(controller, 'one');
   await assert.rejects(openDirectly(controller, 'one'), { code: 'RESOURCE_EXHAUSTED' });
   await openDirectly(controller, 'other');
 });
@@ -293,7 +294,7 @@ test('repeated requests count towards the limit, which prevents brute-forcing th
   const controller = await testController();
   const application = await applicationOf(testApplicant('pi'), controller);
   const open = () => controller.enrolment.openRequest(application, 'one');
-  for (let i = 0; i < limits.joinRequestsPerAddressMax; i++) await open();
+  for (let i = 0; i < clusterLimits.joinRequestsPerAddressMax; i++) await open();
   await assert.rejects(open, { code: 'RESOURCE_EXHAUSTED' });
 });
 

@@ -7,7 +7,7 @@
 import { equalBytes, fromHex, toHex } from '../../../lib/bytes.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { addressGroup, FairShare, networkOf } from '../../../lib/fair-share.ts';
-import { limits } from '../../../lib/limits.ts';
+import { clusterLimits } from '../../limits.ts';
 import { approvalDigits, commitmentTo, nonceBytes } from '../model/approval.ts';
 import {
   type JoinAnswer,
@@ -54,7 +54,7 @@ interface JoinRequest {
 export class JoinRequests {
   readonly #deps: EnrolmentDeps;
   readonly #requests = new Map<string, JoinRequest>();
-  readonly #slots = new FairShare<JoinRequest>(limits.joinRequestsMax);
+  readonly #slots = new FairShare<JoinRequest>(clusterLimits.joinRequestsMax);
 
   constructor(deps: EnrolmentDeps) {
     this.#deps = deps;
@@ -104,9 +104,9 @@ export class JoinRequests {
     const fromGroup = guesses.filter((other) => other === group).length;
     const network = networkOf(group);
     const fromNetwork = guesses.filter((other) => networkOf(other) === network).length;
-    if (fromGroup >= limits.joinRequestsPerAddressMax) throw tooMany('from this address');
-    if (fromNetwork >= limits.joinRequestsPerNetworkMax) throw tooMany('from this network');
-    if (guesses.length >= limits.joinRequestsOpenedMax) throw tooMany('from many networks');
+    if (fromGroup >= clusterLimits.joinRequestsPerAddressMax) throw tooMany('from this address');
+    if (fromNetwork >= clusterLimits.joinRequestsPerNetworkMax) throw tooMany('from this network');
+    if (guesses.length >= clusterLimits.joinRequestsOpenedMax) throw tooMany('from many networks');
   }
 
   /** Accepts the node's nonce, after which both sides can compute the digits. */

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import { fromHex } from '../../../lib/bytes.ts';
-import { limits } from '../../../lib/limits.ts';
+import { clusterLimits } from '../../limits.ts';
 import { type JoinCodeRecord, joinCodeVerdict } from './join-code.ts';
 
 const rightHash = fromHex('ab'.repeat(32)) ?? assert.fail();
@@ -24,9 +24,9 @@ test('a join code is valid until its exact expiry time', () => {
 });
 
 test('a join code is void after too many wrong attempts, even with the correct secret', () => {
-  const last = { ...record, wrongTries: limits.joinCodeTriesMax - 1 };
+  const last = { ...record, wrongTries: clusterLimits.joinCodeTriesMax - 1 };
   assert.equal(joinCodeVerdict(last, rightHash, 'n', 0), 'good');
-  const tried = { ...record, wrongTries: limits.joinCodeTriesMax };
+  const tried = { ...record, wrongTries: clusterLimits.joinCodeTriesMax };
   assert.equal(joinCodeVerdict(tried, rightHash, 'n', 0), 'void');
 });
 

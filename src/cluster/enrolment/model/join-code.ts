@@ -12,8 +12,8 @@ import {
   uint32Bytes,
 } from '../../../lib/bytes.ts';
 import { type Parsed, parseFailure } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import type { LocalRole, NodeRole } from '../../identity/model/node-roles.ts';
+import { clusterLimits } from '../../limits.ts';
 
 /**
  * A decoded join code. Its text form is `muster1-` followed by groups of base32 that encode (in bytes):
@@ -167,7 +167,7 @@ export function joinCodeVerdict(
 ): JoinCodeVerdict {
   if (!record) return 'unknown';
   if (wallNow >= record.expiresAt) return 'expired';
-  if (record.wrongTries >= limits.joinCodeTriesMax) return 'void';
+  if (record.wrongTries >= clusterLimits.joinCodeTriesMax) return 'void';
   if (!equalBytes(fromHex(record.secretHash) ?? new Uint8Array(), secretHash)) return 'wrong';
   return record.usedBy === null || record.usedBy === nodeId ? 'good' : 'used';
 }

@@ -1,6 +1,7 @@
-import { limits } from '../../../lib/limits.ts';
 import { type Static, Type } from '../../../lib/schema.ts';
+import { platformLimits } from '../../../platform/limits.ts';
 import { gossipKeyPattern } from '../../gossip/model/wire/key-ring.ts';
+import { clusterLimits } from '../../limits.ts';
 import { codeIdBytes, codeSecretBytes } from './join-code.ts';
 
 /**
@@ -32,7 +33,7 @@ const application = {
   }),
   certificate_request: pem('PKCS#10 request, signed with the TLS key of the node'),
   addresses: Type.Array(Type.String({ maxLength: 45 }), {
-    maxItems: limits.nodeAddressesMax,
+    maxItems: platformLimits.nodeAddressesMax,
     description: 'IP addresses of the node',
   }),
   signature: Type.String({
@@ -144,13 +145,15 @@ type EarlierCa = Static<typeof EarlierCa>;
  */
 export const ClusterFacts = Type.Object({
   ca_pem: Type.Optional(pem('certificate of the current CA')),
-  former_cas: Type.Optional(Type.Array(EarlierCa, { maxItems: limits.formerCasMax })),
+  former_cas: Type.Optional(Type.Array(EarlierCa, { maxItems: clusterLimits.formerCasMax })),
   controllers: Type.Array(ControllerAddress, { maxItems: 64 }),
   gossip_key: GossipKey,
   /** Keys that are accepted but not used for sending, during a key rotation. */
   other_gossip_keys: Type.Optional(Type.Array(GossipKey, { maxItems: gossipKeysMax - 1 })),
   /** Ids of removed nodes. Their certificates must be rejected even if they have not expired. */
-  removed_nodes: Type.Optional(Type.Array(text(64), { maxItems: limits.removedNodesToldMax })),
+  removed_nodes: Type.Optional(
+    Type.Array(text(64), { maxItems: clusterLimits.removedNodesToldMax }),
+  ),
 });
 export type ClusterFacts = Static<typeof ClusterFacts>;
 
@@ -167,7 +170,7 @@ export const JoinAnswer = Type.Object({
   cluster: ClusterName,
   node: Type.Object({
     id: text(64),
-    name: text(limits.nodeNameLengthMax),
+    name: text(platformLimits.nodeNameLengthMax),
     roles: Type.Array(Role),
   }),
 });

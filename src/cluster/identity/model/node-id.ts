@@ -1,6 +1,6 @@
 /** Derivation and validation of node ids and node names. */
 import { type Sha256, toHex } from '../../../lib/bytes.ts';
-import { limits } from '../../../lib/limits.ts';
+import { platformLimits } from '../../../platform/limits.ts';
 
 /** A node id is the first 32 hex characters of the SHA-256 of the node's raw Ed25519 public key. */
 const nodeIdLength = 32;
@@ -48,7 +48,7 @@ export function cleanNodeName(text: string): string {
     .replace(/\p{M}/gu, '')
     .replace(/\..*$/s, '')
     .replace(/[^a-z0-9]+/g, '-')
-    .slice(0, limits.nodeNameLengthMax - suffixLengthMax)
+    .slice(0, platformLimits.nodeNameLengthMax - suffixLengthMax)
     .replace(/^-+|-+$/g, '');
   return label === '' || label === 'localhost' || isNodeId(label) ? fallbackName : label;
 }

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
-import { limits } from '../../../lib/limits.ts';
+import { clusterLimits } from '../../limits.ts';
 import {
   downsampleStepMs,
   MetricRing,
@@ -67,7 +67,7 @@ test('retains 15 minutes in full, and a day as five-minute means and maxima', ()
   assert.equal(recent.at.length, recentMs / 5000);
   assert.ok(recent.at.every((atMs) => atMs >= nowMs - recentMs));
   const means = history.means(dayMs, ['cpu_usage']);
-  assert.equal(means.at.length, limits.thinnedPointsMax);
+  assert.equal(means.at.length, clusterLimits.thinnedPointsMax);
   assert.deepEqual([...new Set(means.series.cpu_usage)], [29.5]);
   assert.deepEqual([...new Set(history.maxima(nowMs).series.cpu_usage)], [59]);
 });

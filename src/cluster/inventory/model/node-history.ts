@@ -1,12 +1,13 @@
 /** In-memory time series of a node's metrics, at full resolution and downsampled. */
-import { limits } from '../../../lib/limits.ts';
+
 import type { DataOf } from '../../../platform/link/model/messages.ts';
+import { clusterLimits } from '../../limits.ts';
 
 /** Retention period at full resolution. */
 export const recentMs = 15 * 60_000;
 /** Bucket width of the downsampled history. */
 export const downsampleStepMs = 5 * 60_000;
-const downsampledRetentionMs = limits.thinnedPointsMax * downsampleStepMs;
+const downsampledRetentionMs = clusterLimits.thinnedPointsMax * downsampleStepMs;
 
 /** Selected series of a node, with their timestamps. A null value was not measured. */
 export interface HistoryPart {
@@ -17,9 +18,9 @@ export interface HistoryPart {
 
 /** A node's metrics: every sample for 15 minutes, and 5-minute means and maxima for one day. */
 export class NodeHistory {
-  readonly #recent = new MetricRing(metricNames.length, limits.recentPointsMax);
-  readonly #means = new MetricRing(metricNames.length, limits.thinnedPointsMax);
-  readonly #maxima = new MetricRing(metricNames.length, limits.thinnedPointsMax);
+  readonly #recent = new MetricRing(metricNames.length, clusterLimits.recentPointsMax);
+  readonly #means = new MetricRing(metricNames.length, clusterLimits.thinnedPointsMax);
+  readonly #maxima = new MetricRing(metricNames.length, clusterLimits.thinnedPointsMax);
   #bucket: Bucket | null = null;
 
   /**

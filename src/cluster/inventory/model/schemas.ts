@@ -1,5 +1,7 @@
-import { limits } from '../../../lib/limits.ts';
 import { type Static, Type } from '../../../lib/schema.ts';
+import { platformLimits } from '../../../platform/limits.ts';
+import { taskLimits } from '../../../tasks/limits.ts';
+import { clusterLimits } from '../../limits.ts';
 
 /**
  * Schemas of the hardware profile and metrics in the `register`, `heartbeat` and `metrics`
@@ -40,9 +42,9 @@ export const MachineProfile = Type.Object({
       /** `nvme`, `ssd`, `hdd`, `sd` (a memory card), `virtual`. */
       kind: text(16),
     }),
-    { maxItems: limits.devicesPerNodeMax },
+    { maxItems: platformLimits.devicesPerNodeMax },
   ),
-  interfaces: Type.Array(NetworkInterface, { maxItems: limits.devicesPerNodeMax }),
+  interfaces: Type.Array(NetworkInterface, { maxItems: platformLimits.devicesPerNodeMax }),
   /** Container or hypervisor type, such as `kvm`, `docker` or `wsl`. Absent on bare metal. */
   virtualization: Type.Optional(text(32)),
   /** Machine model, such as `Raspberry Pi 4 Model B Rev 1.4`. */
@@ -104,11 +106,11 @@ export const Gpu = Type.Object({
       limited_by: Type.Optional(text(32)),
     }),
   ),
-  processes: Type.Optional(Type.Array(GpuProcess, { maxItems: limits.processesPerGpuMax })),
+  processes: Type.Optional(Type.Array(GpuProcess, { maxItems: clusterLimits.processesPerGpuMax })),
 });
 export type Gpu = Static<typeof Gpu>;
 
-export const Gpus = Type.Array(Gpu, { maxItems: limits.devicesPerNodeMax });
+export const Gpus = Type.Array(Gpu, { maxItems: platformLimits.devicesPerNodeMax });
 
 /** Resource usage of Muster itself on the node. */
 export const OwnFootprint = Type.Object({
@@ -172,5 +174,5 @@ export type AttemptLoad = Static<typeof AttemptLoad>;
 export const Measurement = {
   system_metrics: SystemMetrics,
   gpus: Type.Optional(Gpus),
-  attempts: Type.Optional(Type.Array(AttemptLoad, { maxItems: limits.attemptsPerNodeMax })),
+  attempts: Type.Optional(Type.Array(AttemptLoad, { maxItems: taskLimits.attemptsPerNodeMax })),
 };

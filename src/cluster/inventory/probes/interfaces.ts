@@ -2,8 +2,8 @@
 import { execFile } from 'node:child_process';
 import { networkInterfaces } from 'node:os';
 import { promisify } from 'node:util';
-import { limits } from '../../../lib/limits.ts';
 import type { KernelFiles } from '../../../lib/linux/kernel-files.ts';
+import { platformLimits } from '../../../platform/limits.ts';
 import {
   interfaceKind,
   parseDefaultInterface,
@@ -24,7 +24,7 @@ export async function readInterfaces(files: KernelFiles): Promise<NetworkInterfa
   const rank = (name: string) => (name === preferred ? 0 : physical.has(name) ? 1 : 2);
   const chosen = names
     .toSorted((a, b) => rank(a) - rank(b))
-    .slice(0, limits.devicesPerNodeMax)
+    .slice(0, platformLimits.devicesPerNodeMax)
     .toSorted();
   const found = await Promise.all(
     chosen.map((name) => readInterface(files, name, name === preferred)),
@@ -96,7 +96,7 @@ function addressesOf(name: string): string[] {
 function addressedInterfaces(): NetworkInterface[] {
   return Object.entries(networkInterfaces())
     .filter(([, addresses]) => addresses?.some(({ internal }) => !internal))
-    .slice(0, limits.devicesPerNodeMax)
+    .slice(0, platformLimits.devicesPerNodeMax)
     .map(([name]) => ({
       name: name.slice(0, 64),
       kind: 'unknown',

@@ -6,9 +6,10 @@ import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { promisify } from 'node:util';
 import { MusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import type { KernelFiles } from '../../../lib/linux/kernel-files.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
+import { platformLimits } from '../../../platform/limits.ts';
+import { clusterLimits } from '../../limits.ts';
 import type { PcieSummary } from '../model/pcie-link.ts';
 import { parseKfdAddress } from '../model/procfs.ts';
 import type { Gpu, GpuProcess } from '../model/schemas.ts';
@@ -103,7 +104,7 @@ export class MachineGpus implements GpuProbe {
     this.#latest = (
       all.some(({ vendor }) => vendor === 'nvidia') ? all : [...all, ...this.#unseen(id)]
     )
-      .slice(0, limits.devicesPerNodeMax)
+      .slice(0, platformLimits.devicesPerNodeMax)
       .map((gpu) => this.#withMachineMemory(gpu));
     return this.#latest;
   }
@@ -172,7 +173,7 @@ export class MachineGpus implements GpuProbe {
     const largest = onGpu
       .map(({ process }) => process)
       .toSorted((a, b) => (b.memory_bytes ?? 0) - (a.memory_bytes ?? 0))
-      .slice(0, limits.processesPerGpuMax);
+      .slice(0, clusterLimits.processesPerGpuMax);
     const processes = await Promise.all(
       largest.map(async (process): Promise<GpuProcess> => {
         const name = nameOf(await this.#deps.files.read(`proc/${process.pid}/comm`)) ?? '?';
@@ -274,7 +275,7 @@ class KfdProcesses {
     if (id === undefined) return [];
     const pids = (await this.#files.list(`${directory}/proc`)).filter((name) => /^\d+$/.test(name));
     const found = await Promise.all(pids.map((pid) => this.#process(pid, id)));
-    return found.flat().slice(0, limits.processesPerGpuMax);
+    return found.flat().slice(0, clusterLimits.processesPerGpuMax);
   }
 
   async #process(pid: string, id: string): Promise<GpuProcess[]> {

@@ -7,8 +7,8 @@ import { access } from 'node:fs/promises';
 import { cpus, release, totalmem } from 'node:os';
 import { join } from 'node:path';
 import { succeeds } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import type { KernelFiles } from '../../../lib/linux/kernel-files.ts';
+import { platformLimits } from '../../../platform/limits.ts';
 import { boardOf, virtualizationOf } from '../model/platform-detection.ts';
 import { parseCpuInfo, parseOsRelease } from '../model/procfs.ts';
 import type { MachineProfile } from '../model/schemas.ts';
@@ -83,7 +83,7 @@ async function readDisks(files: KernelFiles): Promise<Disk[]> {
       .filter((_, index) => paths[index] === undefined || paths.indexOf(paths[index]) === index)
       .map((name) => readDisk(files, name)),
   );
-  return disks.filter((disk) => disk !== undefined).slice(0, limits.devicesPerNodeMax);
+  return disks.filter((disk) => disk !== undefined).slice(0, platformLimits.devicesPerNodeMax);
 }
 
 /**

@@ -1,9 +1,10 @@
 /** Supervises the long-running `nvidia-smi` processes and keeps their latest output. */
 import { type ChildProcess, spawn } from 'node:child_process';
-import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { printable } from '../../../lib/printable.ts';
+import { platformLimits } from '../../../platform/limits.ts';
 import { LineSplitter } from '../../../platform/link/model/line-codec.ts';
+import { clusterLimits } from '../../limits.ts';
 import {
   type GpuQueryField,
   gpuQueryArguments,
@@ -25,7 +26,7 @@ const restartMsMax = 60_000;
 const missedIntervals = 3;
 const missedMsMin = 3000;
 /** Maximum number of tracked processes across all GPUs. */
-const processesMax = 4 * limits.processesPerGpuMax;
+const processesMax = 4 * clusterLimits.processesPerGpuMax;
 
 interface Seen<Value> {
   readonly thing: Value;
@@ -170,7 +171,7 @@ export class NvidiaSmi {
   #cards(): readonly string[] {
     const seen = [...this.#gpus.values()].map(({ thing }) => thing);
     const others = this.#plugged.filter((bus) => !seen.some((gpu) => gpu.bus === bus));
-    return [...this.#gpus.keys(), ...others].slice(0, limits.devicesPerNodeMax);
+    return [...this.#gpus.keys(), ...others].slice(0, platformLimits.devicesPerNodeMax);
   }
 
   #startQueries(card: string): void {
@@ -207,7 +208,7 @@ export class NvidiaSmi {
   #gpuLine(card: string, line: string, errorLines: string[]): void {
     const gpu = parseGpuLine(line, this.#fields);
     if (gpu?.uuid === undefined) return this.#otherLine(card, line, errorLines);
-    if (!this.#gpus.has(gpu.uuid) && this.#gpus.size >= limits.devicesPerNodeMax) return;
+    if (!this.#gpus.has(gpu.uuid) && this.#gpus.size >= platformLimits.devicesPerNodeMax) return;
     this.#gpus.set(gpu.uuid, { thing: gpu, atMs: this.#clock.now() });
     this.#errors.delete(card);
     errorLines.length = 0;

@@ -8,8 +8,8 @@ import {
 } from '../../../cli/command.ts';
 import { parseDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import { parseSize } from '../../../lib/size.ts';
+import { taskLimits } from '../../../tasks/limits.ts';
 import { closeActions } from '../model/rules.ts';
 
 const onOff = ['on', 'off'];
@@ -42,7 +42,7 @@ export function define(program: MusterCommand, run: Run): void {
   ])
     .duration('--for <duration>', 'resume lending after this time', {
       minMs: 60_000,
-      maxMs: limits.timeoutMsMax,
+      maxMs: taskLimits.timeoutMsMax,
     })
     .option(...nodeFlag)
     .action(run(async () => (await actions()).lendOff));

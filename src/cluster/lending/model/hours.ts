@@ -1,7 +1,7 @@
 /** Parses and evaluates weekly lending hours, such as `mon-fri 19:00-07:00, sat-sun`. */
 import { MusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
+import { clusterLimits } from '../../limits.ts';
 
 const dayMinutes = 24 * 60;
 const weekMinutes = 7 * dayMinutes;
@@ -32,8 +32,11 @@ export class Hours {
    * range whose end is before its start ends on the next day. Throws INVALID_ARGUMENT.
    */
   static parse(text: string): Hours {
-    if (text.length > limits.lendingHoursLengthMax) {
-      throw invalid(text, `the value is longer than ${limits.lendingHoursLengthMax} characters`);
+    if (text.length > clusterLimits.lendingHoursLengthMax) {
+      throw invalid(
+        text,
+        `the value is longer than ${clusterLimits.lendingHoursLengthMax} characters`,
+      );
     }
     return new Hours(text.split(',').flatMap((part) => spansOf(part.trim().toLowerCase(), text)));
   }

@@ -1,11 +1,12 @@
 /** Schemas of the lending rules and state, and validation of rule changes. */
 import { formatDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import { type Static, type TSchema, Type } from '../../../lib/schema.ts';
 import { formatSize } from '../../../lib/size.ts';
 import { WallMs } from '../../../lib/wall-time.ts';
+import { taskLimits } from '../../../tasks/limits.ts';
 import type { Resources } from '../../../tasks/model/placement/resources.ts';
+import { clusterLimits } from '../../limits.ts';
 import { Hours } from './hours.ts';
 
 /** What happens to running tasks when lending stops. */
@@ -25,7 +26,7 @@ const fields = {
   hours: orNull(
     Type.String({
       minLength: 1,
-      maxLength: limits.lendingHoursLengthMax,
+      maxLength: clusterLimits.lendingHoursLengthMax,
       description:
         'weekly hours in local time, such as `mon-fri 19:00-07:00, sat-sun`; null: always',
     }),
@@ -64,9 +65,9 @@ const fields = {
   }),
   directories: Type.Unsafe<readonly string[]>(
     Type.Array(
-      Type.String({ minLength: 1, maxLength: limits.pathLengthMax, pattern: '^/[^\\u0000]*$' }),
+      Type.String({ minLength: 1, maxLength: taskLimits.pathLengthMax, pattern: '^/[^\\u0000]*$' }),
       {
-        maxItems: limits.sharedDirectoriesMax,
+        maxItems: clusterLimits.sharedDirectoriesMax,
         description: 'directories that tasks may read; only the owner can change this',
       },
     ),
@@ -97,7 +98,7 @@ export const LendingChange = Type.Object(
     off_for_ms: Type.Optional(
       Type.Integer({
         minimum: 60_000,
-        maximum: limits.timeoutMsMax,
+        maximum: taskLimits.timeoutMsMax,
         description: 'with `is_on: false`, resume lending after this duration',
       }),
     ),

@@ -7,8 +7,8 @@ import { renderJsonLine } from '../../../cli/render/json.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import { printable } from '../../../lib/printable.ts';
+import { platformLimits } from '../../../platform/limits.ts';
 import type { ActiveJoinCodeView, JoinCodeView, JoinRequestView } from '../../enrolment/api.ts';
 import { defaultLocalRole } from '../../identity/model/node-record.ts';
 import type { LocalRole, NodeRole } from '../../identity/model/node-roles.ts';
@@ -99,7 +99,7 @@ async function findRequest(client: MusterClient, selected?: string): Promise<Joi
   }
   throw new MusterError('NOT_FOUND', 'join request not found', {
     details: selected
-      ? `no pending request from '${selected.slice(0, limits.nodeNameLengthMax)}'`
+      ? `no pending request from '${selected.slice(0, platformLimits.nodeNameLengthMax)}'`
       : 'there are no pending requests',
     suggestion: 'run muster join ADDRESS on the new machine, then muster nodes requests here',
   });

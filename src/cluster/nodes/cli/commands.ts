@@ -2,8 +2,8 @@
 import { Option } from 'commander';
 import { localRoles } from '../../../accounts/model/roles.ts';
 import { choiceOption, group, leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
-import { limits } from '../../../lib/limits.ts';
 import { defineMetrics } from '../../inventory/cli/commands.ts';
+import { clusterLimits } from '../../limits.ts';
 import { nodeStates } from '../model/liveness.ts';
 
 /** Removed nodes are never listed. */
@@ -86,7 +86,7 @@ function defineJoining(nodes: MusterCommand, run: Run): void {
   ])
     .duration('--ttl <duration>', 'how long the code is valid (default: 10m)', {
       minMs: 1000,
-      maxMs: limits.joinCodeMsMax,
+      maxMs: clusterLimits.joinCodeMsMax,
     })
     .choices('--role <role>', 'roles of the new node (default: worker and memory)', newRoleNames)
     .addOption(localRoleOption())

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
-import { limits } from '../../../lib/limits.ts';
+import { clusterLimits } from '../../limits.ts';
 import {
   type CaState,
   caEndMs,
@@ -136,7 +136,7 @@ test('only the signing CA is trusted when settled, and the list of previous CAs 
           !isSettled,
         );
         assert.equal(after.caUntil === null, isSettled);
-        assert.ok(after.formerCas.length <= limits.formerCasMax);
+        assert.ok(after.formerCas.length <= clusterLimits.formerCasMax);
       });
     }),
   );

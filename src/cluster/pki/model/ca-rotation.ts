@@ -8,8 +8,9 @@
  * Invariants: exactly one CA signs; `caUntil` is null exactly when settled; no cross-certificate
  * from a compromised CA, or from any CA before it, is retained.
  */
-import { limits } from '../../../lib/limits.ts';
+
 import type { ClusterFacts } from '../../enrolment/model/join-messages.ts';
+import { clusterLimits } from '../../limits.ts';
 import type { NodeState } from '../../nodes/model/liveness.ts';
 
 /** The phase of a CA rotation. */
@@ -122,7 +123,7 @@ export function replaceCa(state: CaState, next: CaReplacement, wallNow: number):
     caSince: wallNow,
     caUntil: wallNow + (isStolen ? caHandoverMs : next.overlapMs),
     keysVoidBefore: isStolen ? wallNow : state.keysVoidBefore,
-    formerCas: [replaced, ...others].slice(0, limits.formerCasMax),
+    formerCas: [replaced, ...others].slice(0, clusterLimits.formerCasMax),
   };
 }
 

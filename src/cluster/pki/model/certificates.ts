@@ -2,9 +2,9 @@
  * Certificate policy: node identity in certificates, revocation, lifetimes and permitted DNS names.
  */
 import { MusterError, type Parsed, parseFailure } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import { printable } from '../../../lib/printable.ts';
 import { nodeIdOfUri } from '../../identity/model/node-id.ts';
+import { clusterLimits } from '../../limits.ts';
 
 /**
  * A certificate as returned by `TLSSocket.getPeerCertificate()` or
@@ -114,7 +114,7 @@ export class RevocationList {
   removedNodeIds(): string[] {
     return this.all()
       .toSorted((a, b) => b.revokedAt - a.revokedAt)
-      .slice(0, limits.removedNodesToldMax)
+      .slice(0, clusterLimits.removedNodesToldMax)
       .map(({ nodeId }) => nodeId);
   }
 }

@@ -6,7 +6,6 @@ import { randomBytes } from 'node:crypto';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { InputOf, OutputOf, Route } from '../../../api.ts';
 import { errorMeanings, MusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { optional, type Static, type TSchema, Type } from '../../../lib/schema.ts';
 import type { ControllerEndpoints } from '../../../platform/controller/module.ts';
@@ -22,6 +21,7 @@ import { type ErrorSender, errorHandler } from '../../../platform/http/error-han
 import { requestAbortSignal } from '../../../platform/http/streams.ts';
 import type { ServiceView } from '../../../services/api.ts';
 import type { LogOperations } from '../../../tasks/controller/logs/logs.ts';
+import { taskLimits } from '../../../tasks/limits.ts';
 import { TaskSpec } from '../../../tasks/model/spec.ts';
 
 /**
@@ -46,10 +46,10 @@ export const SpawnRequest = Type.Object(
       dry_run: Type.Boolean(),
       env: Type.Array(
         Type.String({
-          maxLength: limits.argumentBytesMax,
+          maxLength: taskLimits.argumentBytesMax,
           pattern: '^[A-Za-z_][A-Za-z0-9_]*=[^\\u0000]*$',
         }),
-        { maxItems: limits.environmentVariablesMax, description: 'NAME=VALUE' },
+        { maxItems: taskLimits.environmentVariablesMax, description: 'NAME=VALUE' },
       ),
     }),
   },
@@ -138,7 +138,7 @@ class Workloads {
         streams: ['stdout', 'stderr'],
         attempt: null,
         follow: false,
-        tailBytes: Math.floor(limits.tailBytesMax / 2 / started.length),
+        tailBytes: Math.floor(taskLimits.tailBytesMax / 2 / started.length),
         resume: null,
       } as const;
       const task = await logs.find(one.id, this.#caller);

@@ -7,7 +7,7 @@ import {
   type MusterCommand,
   type Run,
 } from '../../../cli/command.ts';
-import { limits } from '../../../lib/limits.ts';
+import { observabilityLimits } from '../../limits.ts';
 import { alertRuleNames } from '../model/rules.ts';
 
 /** Defines `alerts`. */
@@ -36,7 +36,7 @@ function defineReading(alerts: MusterCommand, run: Run): void {
     .option('--firing', 'show only firing alerts')
     .number('-n, --limit <n>', 'number of resolved alerts to show (default: 20)', {
       min: 0,
-      max: limits.alertsKeptMax,
+      max: observabilityLimits.alertsKeptMax,
     })
     .remoteAction(run(async () => (await actions()).listAlerts));
 

@@ -4,7 +4,6 @@ import { type TestContext, test } from 'node:test';
 import { until } from '../../../../tests/support/until.ts';
 import { audit, ManualClock } from '../../../cluster/enrolment/testing/cluster.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import { createSystemRandom } from '../../../lib/system/random.ts';
 import type { Store } from '../../../platform/store/ports.ts';
 import { createMemoryStore } from '../../../platform/store/testing/memory-store.ts';
@@ -12,6 +11,7 @@ import { newTask } from '../../../platform/store/testing/records.ts';
 import { noResources } from '../../../tasks/model/placement/candidate.ts';
 import type { NodeStatus } from '../../../tasks/model/scheduler/fleet-node.ts';
 import type { ClusterEvent } from '../../events/model/event-log.ts';
+import { observabilityLimits } from '../../limits.ts';
 import type { AlertMessage } from '../model/alert.ts';
 import type { AlertChannel } from '../ports.ts';
 import { Alerts } from './alerts.ts';
@@ -240,7 +240,7 @@ test('delivery is retried with exponential backoff until retries are exhausted',
   await advance(it, alerts, 1000);
   await advance(it, alerts, 5 * minuteMs);
   const triedAt = [it.clock.now()];
-  while (it.listener.tries < limits.alertTriesMax) {
+  while (it.listener.tries < observabilityLimits.alertTriesMax) {
     await advance(it, alerts, 5000);
     if (it.listener.tries > triedAt.length) triedAt.push(it.clock.now());
   }
@@ -248,7 +248,7 @@ test('delivery is retried with exponential backoff until retries are exhausted',
   assert.deepEqual(pauses.slice(0, 5), [5, 10, 20, 40, 80]);
   assert.equal(Math.max(...pauses), 15 * 60);
   await advance(it, alerts, 60 * minuteMs);
-  assert.equal(it.listener.tries, limits.alertTriesMax);
+  assert.equal(it.listener.tries, observabilityLimits.alertTriesMax);
   assert.equal(alerts.channels[0]?.counts.given_up, 1);
 });
 
@@ -320,14 +320,14 @@ test('failed tasks are counted, and rule changes survive a restart', async (t) =
 test('simultaneous alerts are batched into few messages', async (t) => {
   const it = await world(t);
   const alerts = await it.start();
-  const count = limits.alertsPerMessageMax + 10;
+  const count = observabilityLimits.alertsPerMessageMax + 10;
   const names = Array.from({ length: count }, (_, at) => `n${at}`);
   it.nodes = names.map((name) => ({ ...machine(name), state: 'offline', gpus: [] }));
   await advance(it, alerts, 1000);
   await advance(it, alerts, 5 * minuteMs);
   assert.deepEqual(
     it.listener.told.map((message) => message.alerts.length),
-    [limits.alertsPerMessageMax, 10],
+    [observabilityLimits.alertsPerMessageMax, 10],
   );
   assert.equal(it.listener.told[0]?.title, '[home] 50 alerts, 0 resolved');
 });

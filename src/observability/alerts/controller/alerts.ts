@@ -6,7 +6,6 @@ import type { Call } from '../../../accounts/controller/audit.ts';
 import { findNode } from '../../../cluster/nodes/controller.ts';
 import { toHex } from '../../../lib/bytes.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import type { RandomSource } from '../../../lib/ports/random.ts';
@@ -19,6 +18,7 @@ import type { Queue } from '../../../tasks/controller/queue.ts';
 import type { NodeStatus } from '../../../tasks/model/scheduler/fleet-node.ts';
 import { defaultTiming, type Moment } from '../../../tasks/model/timing.ts';
 import type { ClusterEvent } from '../../events/model/event-log.ts';
+import { observabilityLimits } from '../../limits.ts';
 import type { AlertRuleView, alerts as endpoints, SilenceView } from '../api.ts';
 import {
   type AlertMessage,
@@ -511,9 +511,9 @@ class Silences {
   ): Promise<Silence> {
     const { store, clock, random } = this.#deps;
     const current = this.list();
-    if (current.length >= limits.alertSilencesMax) {
+    if (current.length >= observabilityLimits.alertSilencesMax) {
       throw new MusterError('RESOURCE_EXHAUSTED', 'too many silences', {
-        details: `the limit is ${limits.alertSilencesMax}`,
+        details: `the limit is ${observabilityLimits.alertSilencesMax}`,
         suggestion: 'end unused silences; list them with: muster alerts silences',
       });
     }

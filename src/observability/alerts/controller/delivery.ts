@@ -1,10 +1,10 @@
 /** Delivers notifications to one channel, with batching, rate limiting and retries. */
 import { toMusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import { printable } from '../../../lib/printable.ts';
 import { TokenBucket } from '../../../lib/rate-limit.ts';
+import { observabilityLimits } from '../../limits.ts';
 import type { AlertChannelView } from '../api.ts';
 import type { AlertMessage } from '../model/alert.ts';
 import type { AlertChannel } from '../ports.ts';
@@ -135,7 +135,7 @@ export class ChannelSender<Item> {
   async #run(): Promise<void> {
     const { clock, undelivered: owed, recordDelivery: told, messageOf } = this.#deps;
     while (!this.#abortController.signal.aborted) {
-      const alerts = owed().slice(0, limits.alertsPerMessageMax);
+      const alerts = owed().slice(0, observabilityLimits.alertsPerMessageMax);
       if (alerts.length === 0) return;
       try {
         await this.sendNow(messageOf(alerts));
@@ -170,7 +170,7 @@ export class ChannelSender<Item> {
     if (this.#abortController.signal.aborted) return;
     const { channel, log, recordDelivery: told } = this.#deps;
     this.#failures += 1;
-    if (this.#failures >= limits.alertTriesMax) {
+    if (this.#failures >= observabilityLimits.alertTriesMax) {
       this.#failures = 0;
       this.#record.counts.given_up += alerts.length;
       log.error('alert delivery failed; retries exhausted', { channel: channel.name });

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
-import { limits } from '../../../lib/limits.ts';
+import { observabilityLimits } from '../../limits.ts';
 import { type AlertRecord, isSilenced, needsDelivery, withDeliveryStatus } from './alert.ts';
 import { type AlertEvaluationInput, AlertTracker } from './alert-state.ts';
 import type { Reading } from './readings.ts';
@@ -183,14 +183,17 @@ test('for any readings, each alert fires before it resolves and the alert count 
     }),
   );
   const tracker = new AlertTracker();
-  const many = Array.from({ length: limits.alertsActiveMax + 5 }, (_, at) => ({
+  const many = Array.from({ length: observabilityLimits.alertsActiveMax + 5 }, (_, at) => ({
     ...disk(99),
     subject: `n${at}`,
   }));
   tracker.evaluate(moment(0), input(many));
-  assert.equal(tracker.pending.length, limits.alertsActiveMax);
+  assert.equal(tracker.pending.length, observabilityLimits.alertsActiveMax);
   tracker.evaluate(moment(10), input(many));
   tracker.evaluate(moment(11), input(many, { disk_full: { enabled: false } }));
-  assert.equal(tracker.pruneResolved().length, limits.alertsActiveMax - limits.alertsKeptMax);
-  assert.equal(tracker.resolved.length, limits.alertsKeptMax);
+  assert.equal(
+    tracker.pruneResolved().length,
+    observabilityLimits.alertsActiveMax - observabilityLimits.alertsKeptMax,
+  );
+  assert.equal(tracker.resolved.length, observabilityLimits.alertsKeptMax);
 });

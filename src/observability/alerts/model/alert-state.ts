@@ -6,11 +6,12 @@
  * `alertTransitions` in `alert.ts` lists all transitions.
  *
  * Invariants: there is at most one pending or firing alert per rule and subject; an alert fires at
- * most once and resolves at most once; at most `limits.alertsActiveMax` alerts are pending or
+ * most once and resolves at most once; at most `observabilityLimits.alertsActiveMax` alerts are pending or
  * firing.
  */
-import { limits } from '../../../lib/limits.ts';
+
 import type { Moment } from '../../../tasks/model/timing.ts';
+import { observabilityLimits } from '../../limits.ts';
 import type { Acknowledgement, AlertRecord, PendingAlert } from './alert.ts';
 import type { Reading } from './readings.ts';
 import { type AlertRule, type AlertRuleName, alertRules } from './rules.ts';
@@ -123,7 +124,7 @@ export class AlertTracker {
 
   /** Removes and returns the oldest resolved alerts above the retention limit. */
   pruneResolved(): readonly AlertRecord[] {
-    const count = Math.max(0, this.#resolved.length - limits.alertsKeptMax);
+    const count = Math.max(0, this.#resolved.length - observabilityLimits.alertsKeptMax);
     return this.#resolved.splice(0, count);
   }
 
@@ -218,7 +219,7 @@ export class AlertTracker {
   }
 
   get #isFull(): boolean {
-    return this.#pending.size + this.#firing.size >= limits.alertsActiveMax;
+    return this.#pending.size + this.#firing.size >= observabilityLimits.alertsActiveMax;
   }
 }
 

@@ -1,5 +1,5 @@
 /** The built-in alert rules and the overrides that users can apply to them. */
-import { limits } from '../../../lib/limits.ts';
+import { taskLimits } from '../../../tasks/limits.ts';
 
 /** The names of all alert rules. */
 export const alertRuleNames = [
@@ -105,7 +105,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     about: 'tasks that failed or timed out in the last 15 minutes',
     unit: 'tasks',
     threshold: 10,
-    thresholdMax: limits.activeTasksMax,
+    thresholdMax: taskLimits.activeTasksMax,
     margin: 0,
     holdMs: 0,
     calmMs: 0,

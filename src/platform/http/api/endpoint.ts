@@ -1,6 +1,7 @@
 /** Types and helpers for declaring REST endpoints and their named schemas. */
-import { limits } from '../../../lib/limits.ts';
+
 import { type Static, type TSchema, Type, target, type Wire } from '../../../lib/schema.ts';
+import { taskLimits } from '../../../tasks/limits.ts';
 
 type Fields = Readonly<Record<string, TSchema>>;
 // oxlint-disable-next-line typescript/no-generated-empty-object-type -- some endpoints have no input
@@ -90,7 +91,7 @@ export function defineEndpoints<All extends Readonly<Record<string, EndpointDecl
 const pageFields = {
   page: Type.Optional(Type.Integer({ minimum: 1, maximum: 1_000_000, default: 1 })),
   page_size: Type.Optional(
-    Type.Integer({ minimum: 1, maximum: limits.pageSizeMax, default: limits.pageSizeMax }),
+    Type.Integer({ minimum: 1, maximum: taskLimits.pageSizeMax, default: taskLimits.pageSizeMax }),
   ),
 };
 
@@ -132,7 +133,7 @@ export type Operations<All extends ApiEndpoints, Call> = {
 
 /** Converts a page number and size to an offset and limit. */
 export function sliceOf(query: { readonly page?: number; readonly page_size?: number }) {
-  const { page = 1, page_size: limit = limits.pageSizeMax } = query;
+  const { page = 1, page_size: limit = taskLimits.pageSizeMax } = query;
   return { offset: (page - 1) * limit, limit };
 }
 

@@ -1,8 +1,8 @@
 /** Tests of the per-caller quota on event streams. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { limits } from '../../../lib/limits.ts';
 import { EventOperations, Events } from '../../../observability/events/controller.ts';
+import { observabilityLimits } from '../../../observability/limits.ts';
 
 const caller = (actor: string) =>
   ({
@@ -20,13 +20,15 @@ test('one caller cannot use up all event stream slots', async () => {
       { begun: () => {}, emit: () => Promise.resolve() },
       stopping.signal,
     );
-  const greedy = Array.from({ length: limits.eventFollowersMax }, () => follow('key:greedy'));
+  const greedy = Array.from({ length: observabilityLimits.eventFollowersMax }, () =>
+    follow('key:greedy'),
+  );
   const results = Promise.allSettled(greedy);
   const other = follow('key:other');
   stopping.abort();
   await other;
   const rejected = (await results).filter(({ status }) => status === 'rejected');
-  assert.equal(rejected.length, limits.eventFollowersMax / 2);
+  assert.equal(rejected.length, observabilityLimits.eventFollowersMax / 2);
   const again = new AbortController();
   again.abort();
   await events.follow(

@@ -1,7 +1,7 @@
 /** Tests of `LiveFeed`: snapshots, updates, resumption and slow followers. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { limits } from '../../../lib/limits.ts';
+import { taskLimits } from '../../../tasks/limits.ts';
 import type { Frame } from '../model/live-table.ts';
 import { LiveTable } from '../model/live-table.ts';
 import { feedTable, LiveFeed } from './live-feed.ts';
@@ -180,7 +180,7 @@ test('the number of followers is limited', async () => {
   const { feed } = testFeed();
   const stopping = new AbortController();
   const follower = { begun: () => {}, emit: async () => {} };
-  const all = Array.from({ length: limits.liveFollowersMax }, () =>
+  const all = Array.from({ length: taskLimits.liveFollowersMax }, () =>
     feed.follow(undefined, follower, stopping.signal),
   );
   await assert.rejects(feed.follow(undefined, follower, stopping.signal), {

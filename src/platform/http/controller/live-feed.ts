@@ -1,8 +1,8 @@
 /** Publishes live lists to many followers, as a snapshot followed by incremental updates. */
 import { MusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
+import { taskLimits } from '../../../tasks/limits.ts';
 import type {
   Frame,
   FrameFollower,
@@ -93,7 +93,7 @@ export class LiveFeed {
     { begun, emit }: FrameFollower,
     signal: AbortSignal,
   ): Promise<void> {
-    if (this.#wakers.size >= limits.liveFollowersMax) throw tooManyFollowers();
+    if (this.#wakers.size >= taskLimits.liveFollowersMax) throw tooManyFollowers();
     let change = Promise.withResolvers<void>();
     const wake = () => change.resolve();
     this.#wakers.add(wake);
@@ -212,7 +212,7 @@ export class LiveFeed {
 
 function tooManyFollowers(): MusterError {
   return new MusterError('RESOURCE_EXHAUSTED', 'too many clients are streaming this list', {
-    details: `the limit is ${limits.liveFollowersMax} clients`,
+    details: `the limit is ${taskLimits.liveFollowersMax} clients`,
     suggestion: 'try again later, or poll the list under /api/v1',
   });
 }

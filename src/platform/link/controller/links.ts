@@ -4,8 +4,8 @@
  */
 import { randomUUID } from 'node:crypto';
 import { MusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
+import { platformLimits } from '../../limits.ts';
 import {
   type DroppedEntries,
   type LinkRequestType,
@@ -130,7 +130,7 @@ export class Links {
     const session = this.#sessions.get(nodeId);
     if (session !== undefined) return session.send(draft);
     this.#queued.push({ nodeId, draft });
-    if (this.#queued.length > limits.messagesForAwayNodesMax) this.#queued.shift();
+    if (this.#queued.length > platformLimits.messagesForAwayNodesMax) this.#queued.shift();
   }
 
   /** Sends a message to every connected node, without retries. */

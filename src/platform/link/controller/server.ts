@@ -2,11 +2,13 @@
  * The controller's end of the control links: registration, validation and dispatch of messages from
  * nodes.
  */
-import { limits } from '../../../lib/limits.ts';
+
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import type { LineConnection, LineHandlers, LineListener } from '../../../lib/ports/network.ts';
 import type { Queue } from '../../../tasks/controller/queue.ts';
+import { taskLimits } from '../../../tasks/limits.ts';
+import { platformLimits } from '../../limits.ts';
 import { handle, isLinkRequest, type LinkHandlers } from '../api.ts';
 import { type Decoded, decodeLine, type LinkEnvelope } from '../model/line-codec.ts';
 import {
@@ -135,7 +137,7 @@ export class LinkServer {
         }
       },
       overflow: () => {
-        reject('line_too_long', `a line is longer than ${limits.linkLineBytesMax} bytes`);
+        reject('line_too_long', `a line is longer than ${taskLimits.linkLineBytesMax} bytes`);
         connection.close();
       },
       closed: (problem) => {
@@ -163,7 +165,7 @@ export class LinkServer {
     };
     return (message) => {
       const isRequest = isLinkRequest(message.message_type);
-      if (isRequest && openCount >= limits.linkQuestionsMax) {
+      if (isRequest && openCount >= platformLimits.linkQuestionsMax) {
         reject(message);
         return true;
       }
@@ -211,7 +213,7 @@ export class LinkServer {
    * again.
    */
   #send(connection: LineConnection, outgoing: OutgoingMessage): void {
-    if (connection.backlogBytes > limits.linkBacklogBytesMax) {
+    if (connection.backlogBytes > platformLimits.linkBacklogBytesMax) {
       this.counters.slow_peer += 1;
       return connection.close();
     }

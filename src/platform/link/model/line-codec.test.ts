@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
-import { limits } from '../../../lib/limits.ts';
+import { taskLimits } from '../../../tasks/limits.ts';
 import { decodeLine, encodeLine, LineSplitter } from './line-codec.ts';
 import { type LinkMessage, linkMessages } from './messages.ts';
 
@@ -192,7 +192,7 @@ test('the caller can reuse a buffer after pushing it', () => {
 });
 
 test('a line at the size limit is accepted and a longer one is rejected, for any chunking', () => {
-  for (const maxBytes of [10, limits.linkLineBytesMax]) {
+  for (const maxBytes of [10, taskLimits.linkLineBytesMax]) {
     const fits = encode(`${'a'.repeat(maxBytes)}\n`);
     const tooLong = encode(`${'a'.repeat(maxBytes + 1)}\n`);
     const split = (bytes: Uint8Array, ...cuts: readonly number[]) => {
@@ -235,8 +235,9 @@ test('the size limit counts bytes, not characters', () => {
 test('a line that arrives byte by byte is not copied for every byte', () => {
   const splitter = new LineSplitter();
   const byte = encode('a');
-  for (let i = 0; i < limits.linkLineBytesMax; i++) assert.equal(splitter.push(byte)?.length, 0);
-  assert.equal(splitter.push(encode('\n'))?.[0]?.length, limits.linkLineBytesMax);
+  for (let i = 0; i < taskLimits.linkLineBytesMax; i++)
+    assert.equal(splitter.push(byte)?.length, 0);
+  assert.equal(splitter.push(encode('\n'))?.[0]?.length, taskLimits.linkLineBytesMax);
 });
 
 test('a short line after a long line is read correctly', () => {

@@ -1,9 +1,9 @@
 /** The control link's wire format: one JSON message per line. */
 import { isTooDeep } from '../../../lib/json-depth.ts';
-import { limits } from '../../../lib/limits.ts';
 import { findViolation } from '../../../lib/validate.ts';
 import { describeViolation } from '../../../lib/validation-message.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
+import { taskLimits } from '../../../tasks/limits.ts';
 import {
   type LinkMessage,
   linkMessages,
@@ -82,7 +82,7 @@ export class LineSplitter {
   // Never strip a byte order mark, so that a line's content does not depend on chunk boundaries.
   readonly #decoder = new TextDecoder('utf-8', { ignoreBOM: true });
 
-  constructor(maxBytes: number = limits.linkLineBytesMax) {
+  constructor(maxBytes: number = taskLimits.linkLineBytesMax) {
     this.#maxBytes = maxBytes;
   }
 

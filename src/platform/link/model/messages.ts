@@ -3,11 +3,12 @@ import { Gpus, MachineProfile, Measurement } from '../../../cluster/inventory/mo
 import { LendingChange, LendingState } from '../../../cluster/lending/model/rules.ts';
 import { CustomCertificates } from '../../../gateway/model/custom-certificates.ts';
 import { ServiceRoutes } from '../../../gateway/model/routes.ts';
-import { limits } from '../../../lib/limits.ts';
 import { type Static, type TSchema, Type } from '../../../lib/schema.ts';
 import { logLevels } from '../../../observability/logs/model/log-line.ts';
+import { taskLimits } from '../../../tasks/limits.ts';
 import { AttemptOutcome, Readiness } from '../../../tasks/model/outcome.ts';
 import { VolumeName } from '../../../tasks/model/spec.ts';
+import { platformLimits } from '../../limits.ts';
 
 /**
  * Messages of the control link, sent as one JSON object per line. These schemas define the types,
@@ -74,7 +75,7 @@ export const Register = message('register', {
    */
   boot: Type.Optional(text(64)),
   /** The configured node name. If absent, the cluster chooses the name. */
-  name: Type.Optional(text(limits.nodeNameLengthMax)),
+  name: Type.Optional(text(platformLimits.nodeNameLengthMax)),
   device_info: DeviceInfo,
   hardware_specs: HardwareSpecs,
   /** The full hardware and OS profile. */
@@ -95,9 +96,9 @@ export const Register = message('register', {
       state: Type.Enum(['starting', 'running', 'ended']),
       readiness: Type.Optional(Readiness),
       /** UUIDs of the GPUs that the attempt holds. */
-      gpus: Type.Optional(Type.Array(text(96), { maxItems: limits.devicesPerNodeMax })),
+      gpus: Type.Optional(Type.Array(text(96), { maxItems: platformLimits.devicesPerNodeMax })),
     }),
-    { maxItems: limits.attemptsPerNodeMax * 8 },
+    { maxItems: taskLimits.attemptsPerNodeMax * 8 },
   ),
   /** The node's heartbeat interval. Lease and liveness timeouts scale with it. */
   heartbeat_ms: Type.Integer({ minimum: 100, maximum: 600_000 }),
@@ -131,7 +132,7 @@ export const TaskAssign = message('task_assign', {
     environment: Type.Record(Type.String(), Type.String()),
     lease_ms: Type.Integer({ minimum: 1 }),
     /** UUIDs of the GPUs reserved for the attempt. */
-    gpus: Type.Optional(Type.Array(text(96), { maxItems: limits.devicesPerNodeMax })),
+    gpus: Type.Optional(Type.Array(text(96), { maxItems: platformLimits.devicesPerNodeMax })),
     /** The owning account, which selects the caches. Unique even if an account name is reused. */
     account: Type.Optional(text(512)),
   }),
@@ -217,7 +218,7 @@ export const LogRequest = message('log_request', {
  */
 const RetainedFileSelector = {
   ...AttemptRef,
-  path: text(limits.pathLengthMax),
+  path: text(taskLimits.pathLengthMax),
   /**
    * If true, `path` is a pattern and the matches are sent as one archive. Otherwise it names one
    * file.
@@ -242,7 +243,7 @@ export const NodeLogRequest = message('node_log_request', {
   stream_id: Id,
   level: Type.Enum([...logLevels]),
   since_ms: Type.Optional(Count),
-  lines: Type.Integer({ minimum: 0, maximum: limits.logLinesShownMax }),
+  lines: Type.Integer({ minimum: 0, maximum: taskLimits.logLinesShownMax }),
   follow: Type.Boolean(),
 });
 
@@ -255,11 +256,11 @@ export const TerminalRequest = message('terminal_request', {
   task_id: Type.Optional(Id),
   attempt: Type.Optional(Epoch),
   /** Executable and arguments. An empty list starts a shell. */
-  command: Type.Array(text(limits.terminalCommandLengthMax), {
-    maxItems: limits.terminalArgumentsMax,
+  command: Type.Array(text(taskLimits.terminalCommandLengthMax), {
+    maxItems: taskLimits.terminalArgumentsMax,
   }),
-  columns: Type.Integer({ minimum: 1, maximum: limits.terminalLengthMax }),
-  rows: Type.Integer({ minimum: 1, maximum: limits.terminalLengthMax }),
+  columns: Type.Integer({ minimum: 1, maximum: taskLimits.terminalLengthMax }),
+  rows: Type.Integer({ minimum: 1, maximum: taskLimits.terminalLengthMax }),
   /** The caller and its source address, for the node's log. */
   actor: text(256),
   source: text(256),
@@ -272,7 +273,7 @@ export const TerminalRequest = message('terminal_request', {
 export const ConnectionRequest = message('connection_request', {
   ...AttemptRef,
   connection_id: Id,
-  port: text(limits.portNameLengthMax),
+  port: text(taskLimits.portNameLengthMax),
 });
 
 /** Requests a new node certificate, which the `ack` contains. */
@@ -285,14 +286,14 @@ export const Renew = message('renew', {
   /**
    * Current addresses of the node's API server. Those that can be verified go into the certificate.
    */
-  addresses: Type.Optional(Type.Array(text(64), { maxItems: limits.nodeAddressesMax })),
+  addresses: Type.Optional(Type.Array(text(64), { maxItems: platformLimits.nodeAddressesMax })),
   https_port: Type.Optional(Type.Integer({ minimum: 1, maximum: 65_535 })),
 });
 
 /** Requests a TLS certificate for a service, which the `ack` contains. */
 export const CertifyService = message('certify_service', {
   /** The name of an existing service. */
-  name: text(limits.serviceNameLengthMax),
+  name: text(platformLimits.serviceNameLengthMax),
   csr_pem: text(16_384),
 });
 
@@ -306,11 +307,13 @@ export const VolumeDeleted = message('volume_deleted', { name: VolumeName });
 export const CacheDeleted = message('cache_deleted', { account: text(512), name: VolumeName });
 
 /** Requests the digest of the node's image with this name. */
-export const ImageInfoRequest = message('image_info_request', { name: text(limits.pathLengthMax) });
+export const ImageInfoRequest = message('image_info_request', {
+  name: text(taskLimits.pathLengthMax),
+});
 
 /** Requests an upload of an image over HTTPS to `/internal/streams/{stream_id}`. */
 export const ImageRequest = message('image_request', {
-  name: text(limits.pathLengthMax),
+  name: text(taskLimits.pathLengthMax),
   stream_id: Id,
 });
 
@@ -394,16 +397,16 @@ export const CustomCertificatesMessage = message(
 /** Requests the access log and request counters of a node's gateway. */
 export const AccessLogRequest = message('access_log_request', {
   /** The number of most recent requests to return. */
-  lines: Type.Integer({ minimum: 0, maximum: limits.accessLinesMax }),
+  lines: Type.Integer({ minimum: 0, maximum: platformLimits.accessLinesMax }),
   /** Limits the log to one service. */
-  service: Type.Optional(text(limits.serviceNameLengthMax)),
+  service: Type.Optional(text(platformLimits.serviceNameLengthMax)),
 });
 
 /** Cluster-wide settings that every member needs. Sent when a link opens and on every change. */
 export const ClusterInfoMessage = message('cluster_info', {
   ...ClusterFacts.properties,
   /** The name of the receiving node. Absent means unchanged. */
-  node_name: Type.Optional(text(limits.nodeNameLengthMax)),
+  node_name: Type.Optional(text(platformLimits.nodeNameLengthMax)),
 });
 
 export const Ack = message('ack', {

@@ -9,10 +9,10 @@ import type { TlsCredentials } from '../../../cluster/identity/ports.ts';
 import { type PeerIdentity, readPeerCertificate } from '../../../cluster/pki/model/certificates.ts';
 import { toMusterError } from '../../../lib/errors.ts';
 import { addressGroup, FairShare } from '../../../lib/fair-share.ts';
-import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { LineConnection, LineHandlers, LineListener } from '../../../lib/ports/network.ts';
 import { SourceRates } from '../../../lib/rate-limit.ts';
+import { platformLimits } from '../../limits.ts';
 import { plainAddress, TlsConnection } from './connection.ts';
 
 /** The default handshake timeout. */
@@ -39,14 +39,17 @@ export class TlsListener implements LineListener {
   /** All connections, whatever the state of their handshake. */
   readonly #sockets = new Set<TLSSocket>();
   /** Connections that have not authenticated yet, by address. */
-  readonly #unauthenticated = new FairShare<TLSSocket>(limits.linkHandshakesMax);
+  readonly #unauthenticated = new FairShare<TLSSocket>(platformLimits.linkHandshakesMax);
   /** Authenticated connections, by node. */
-  readonly #members = new FairShare<TLSSocket>(limits.linksMax, limits.linksPerNodeMax);
+  readonly #members = new FairShare<TLSSocket>(
+    platformLimits.linksMax,
+    platformLimits.linksPerNodeMax,
+  );
   /** Rate-limits the time spent on processing each node's messages. */
   readonly #readTime = new SourceRates(
-    limits.linkReadingMsPerSecond,
-    limits.linkReadingBurstMs,
-    limits.linksMax,
+    platformLimits.linkReadingMsPerSecond,
+    platformLimits.linkReadingBurstMs,
+    platformLimits.linksMax,
   );
   #server: Server | null = null;
   #port = 0;

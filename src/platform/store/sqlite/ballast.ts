@@ -5,7 +5,7 @@ import { randomFillSync } from 'node:crypto';
 import { closeSync, openSync, rmSync, statfsSync, statSync, writeSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { MusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
+import { platformLimits } from '../../limits.ts';
 import type { Call, Committer } from './commit.ts';
 import { fromSqliteError } from './database.ts';
 
@@ -27,7 +27,7 @@ export class Ballast {
   #exists = false;
 
   /** @param database The database, or another path, next to which the file is created. */
-  constructor(database: string, bytesMax: number = limits.storeReserveBytes) {
+  constructor(database: string, bytesMax: number = platformLimits.storeReserveBytes) {
     this.#path = ballastPath(database);
     this.#bytesMax = bytesMax;
   }

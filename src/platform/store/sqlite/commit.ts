@@ -1,7 +1,7 @@
 /** Applies groups of commits to the SQLite database. */
 import type { DatabaseSync } from 'node:sqlite';
 import { MusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
+import { platformLimits } from '../../limits.ts';
 import {
   attemptColumns,
   auditColumns,
@@ -88,7 +88,7 @@ function createWriter(database: DatabaseSync): (write: EncodedWrite) => void {
       case 'attempt.put':
         // The task id is the last parameter, because it is only used to look up the task's row.
         if (statements.putAttempt.run(...cells.slice(1), id).changes === 0) throw taskMissing(id);
-        if (Number(cells[1]) > limits.attemptsKeptMax)
+        if (Number(cells[1]) > platformLimits.attemptsKeptMax)
           statements.pruneAttempts.run(id, cells[1] ?? 0);
         return;
       case 'document.put':
@@ -124,7 +124,7 @@ function prepareStatements(database: DatabaseSync) {
     ),
     pruneAttempts: database.prepare(
       `delete from attempts where task_seq = (select seq from tasks where id = ?1)
-       and attempt <= ?2 - ${limits.attemptsKeptMax}`,
+       and attempt <= ?2 - ${platformLimits.attemptsKeptMax}`,
     ),
     putDocument: database.prepare('insert or replace into documents values (?, ?, ?)'),
     deleteDocument: database.prepare('delete from documents where collection = ? and id = ?'),

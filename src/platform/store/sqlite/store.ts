@@ -1,8 +1,8 @@
 /** The SQLite implementation of the store: a client of the database thread, with group commit. */
 import { fromErrorData, MusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import type { AttemptRecord, AuditRecord, TaskRecord } from '../../../tasks/model/records.ts';
 import type { TaskState } from '../../../tasks/model/states.ts';
+import { platformLimits } from '../../limits.ts';
 import type { ElementsQuery, Page, Paged, Retention, Store, TaskFilter, Write } from '../ports.ts';
 import {
   decodeAttempt,
@@ -199,10 +199,10 @@ class GroupCommit {
 
   /** Resolves once the call is on stable storage. */
   add(call: Call): Promise<void> {
-    if (this.#waitingWrites + call.length > limits.waitingWritesMax) {
+    if (this.#waitingWrites + call.length > platformLimits.waitingWritesMax) {
       return Promise.reject(
         new MusterError('RESOURCE_EXHAUSTED', 'too many writes are waiting for the disk', {
-          details: `${this.#waitingWrites} writes are queued; the limit is ${limits.waitingWritesMax}`,
+          details: `${this.#waitingWrites} writes are queued; the limit is ${platformLimits.waitingWritesMax}`,
           suggestion: 'try again shortly, and check whether the disk of the controller is too slow',
         }),
       );

@@ -1,9 +1,9 @@
 /** An in-memory store for tests and simulations, with injectable latency, faults and crashes. */
 import { MusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { AttemptRecord, AuditRecord, TaskRecord } from '../../../tasks/model/records.ts';
 import type { TaskState } from '../../../tasks/model/states.ts';
+import { platformLimits } from '../../limits.ts';
 import type {
   ElementsQuery,
   Page,
@@ -391,12 +391,12 @@ function applyWrite(tables: Tables, [kind, ...cells]: EncodedWrite): () => void 
   }
 }
 
-/** Drops the oldest attempts above `limits.attemptsKeptMax`. */
+/** Drops the oldest attempts above `platformLimits.attemptsKeptMax`. */
 function putAttempt(attempts: Map<number, Row>, attempt: number, row: Row): () => void {
   const before = [...attempts];
   attempts.set(attempt, row);
   for (const number of attempts.keys()) {
-    if (number <= attempt - limits.attemptsKeptMax) attempts.delete(number);
+    if (number <= attempt - platformLimits.attemptsKeptMax) attempts.delete(number);
   }
   return () => {
     attempts.clear();

@@ -1,13 +1,14 @@
 /** The identity of a Compose project, which is recorded on its services and volumes. */
-import { limits } from '../../../lib/limits.ts';
+
 import { type Static, Type } from '../../../lib/schema.ts';
+import { taskLimits } from '../../../tasks/limits.ts';
 
 export const ComposeProject = Type.Object(
   {
     name: Type.String({ pattern: '^[a-z0-9][a-z0-9_-]*$', maxLength: 255 }),
     directory: Type.Optional(
       Type.String({
-        maxLength: limits.pathLengthMax,
+        maxLength: taskLimits.pathLengthMax,
         description: 'directory of the Compose file, if the name was derived from it',
       }),
     ),

@@ -2,10 +2,10 @@
 import { Readable } from 'node:stream';
 import { crc32, deflateRawSync, inflateRawSync } from 'node:zlib';
 import { MusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import { printable } from '../../../lib/printable.ts';
 import { PortableNames, type ZipFile, zipEnd, zipEntry, zipHeader } from '../../../lib/zip.ts';
 import type { Store } from '../../../platform/store/ports.ts';
+import { taskLimits } from '../../limits.ts';
 import type { OutputTail } from '../../model/outcome.ts';
 import type { TaskRecord } from '../../model/records.ts';
 import { isTerminal } from '../../model/states.ts';
@@ -143,7 +143,8 @@ class Archive {
     entry: Pick<ZipFile, 'name' | 'mode' | 'changedAt'>,
     open: Open,
   ): Promise<string | undefined> {
-    if (this.#count >= limits.archiveFilesMax) return 'there are too many files for one archive';
+    if (this.#count >= taskLimits.archiveFilesMax)
+      return 'there are too many files for one archive';
     return (await this.#add(entry, open)) ? undefined : 'no longer stored';
   }
 

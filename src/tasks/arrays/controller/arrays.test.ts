@@ -5,7 +5,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { until } from '../../../../tests/support/until.ts';
-import { limits } from '../../../lib/limits.ts';
 import { createSystemClock } from '../../../lib/system/clock.ts';
 import { createSystemRandom } from '../../../lib/system/random.ts';
 import type { DataOf, OutgoingMessage } from '../../../platform/link/model/messages.ts';
@@ -16,6 +15,7 @@ import {
 } from '../../../platform/store/testing/memory-store.ts';
 import { Services } from '../../../services/controller/services.ts';
 import { Queue } from '../../controller/queue.ts';
+import { taskLimits } from '../../limits.ts';
 import { newTask, type TaskRecord } from '../../model/records.ts';
 import { QueueSlotBudget, queueCapacityFor } from '../../model/scheduler/active-tasks.ts';
 import { Dispatcher } from '../../model/scheduler/dispatcher.ts';
@@ -315,7 +315,7 @@ test('schedules, arrays and services respect the queue limit of their owner', as
   const version = { image: null, generation: 1, lastGeneration: 1, replicas: 5, ...state };
   await services.save({ ...common, ...version, id: 'a'.repeat(16), name: 'web' }, commitWith());
   const tasks = new Dispatcher();
-  let taken = 2 * limits.ownActiveTasksMax;
+  let taken = 2 * taskLimits.ownActiveTasksMax;
   const turn = (minute: number) => {
     const at = { wallMs: minute * 60_000, nowMs: minute * 60_000 };
     const places = new QueueSlotBudget(
@@ -353,7 +353,7 @@ test('schedules, arrays and services respect the queue limit of their owner', as
 test('eviction removes arrays only from the owner with the largest share', async () => {
   const store = await newStore();
   const { groups, queue } = await openGroups(store, new FakeNode());
-  const listBytes = limits.groupListsBytesMax / 3;
+  const listBytes = taskLimits.groupListsBytesMax / 3;
   const add = async (owner: string, bytes: number) => {
     const group = await groups.add(
       { ...baseArray, count: 1, owner, listBytes: bytes },

@@ -1,7 +1,6 @@
 /** The job array reconciler: stores arrays, creates their tasks and counts the results. */
 import { MusterError } from '../../../lib/errors.ts';
 import { isGroupId } from '../../../lib/ids.ts';
-import { limits } from '../../../lib/limits.ts';
 import {
   type AuditedCommit,
   Collection,
@@ -10,6 +9,7 @@ import {
 import type { Store } from '../../../platform/store/ports.ts';
 import type { TaskNotifications } from '../../controller/notifications.ts';
 import type { ReconcileChanges, ReconcileResult, Reconciler } from '../../controller/reconciler.ts';
+import { taskLimits } from '../../limits.ts';
 import type { QueueSlotBudget } from '../../model/scheduler/active-tasks.ts';
 import type { Dispatcher } from '../../model/scheduler/dispatcher.ts';
 import type { Batch } from '../../model/scheduler/outbox.ts';
@@ -114,7 +114,8 @@ export class Groups implements Reconciler {
   }
 
   #evict({ listBytes, owner }: Omit<GroupRecord, 'id'>): readonly Step[] {
-    const { groupsMax, groupListsBytesMax: bytesMax } = limits;
+    const groupsMax = taskLimits.groupsMax;
+    const bytesMax = taskLimits.groupListsBytesMax;
     const unfinished = new Set(this.unfinished());
     const own = [...unfinished].filter((group) => group.owner === owner).length;
     let count = this.#groups.size;
@@ -278,7 +279,8 @@ export class Groups implements Reconciler {
  * none. Evicting from that owner stops one user from displacing the arrays of others.
  */
 function largestShare(all: Iterable<readonly GroupRecord[]>): readonly GroupRecord[] {
-  const { groupsMax, groupListsBytesMax } = limits;
+  const groupsMax = taskLimits.groupsMax;
+  const groupListsBytesMax = taskLimits.groupListsBytesMax;
   const shareOf = (groups: readonly GroupRecord[]) =>
     groups.reduce((sum, each) => sum + 1 / groupsMax + each.listBytes / groupListsBytesMax, 0);
   let most: readonly GroupRecord[] = [];

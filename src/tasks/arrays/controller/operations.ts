@@ -4,7 +4,6 @@
  */
 import type { Call } from '../../../accounts/controller/audit.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
 import { PortableNames } from '../../../lib/zip.ts';
@@ -17,6 +16,7 @@ import { waitMsMax } from '../../api/tasks.ts';
 import type { Queue } from '../../controller/queue.ts';
 import type { DispatcherView } from '../../controller/reconciler.ts';
 import type { TaskOperations } from '../../controller/tasks.ts';
+import { taskLimits } from '../../limits.ts';
 import type { TaskRecord } from '../../model/records.ts';
 import type { TaskSpec } from '../../model/spec.ts';
 import type { Blobs } from '../../ports/blobs.ts';
@@ -60,7 +60,7 @@ type Submission = Input<(typeof endpoints)['submit']>;
 /** Implements the job array API. */
 export class GroupOperations {
   readonly #deps: GroupOperationsDeps;
-  readonly #archiveQuota = new CallerQuota(limits.archiveReadersMax);
+  readonly #archiveQuota = new CallerQuota(taskLimits.archiveReadersMax);
 
   constructor(deps: GroupOperationsDeps) {
     this.#deps = deps;
@@ -189,10 +189,10 @@ export class GroupOperations {
       const count = Math.floor((last - first) / step) + 1;
       if (count < 1)
         throw invalid('the array is empty', `the first index is ${first} and the last is ${last}`);
-      if (count > limits.groupElementsMax) {
+      if (count > taskLimits.groupElementsMax) {
         throw invalid(
           'the array has too many elements',
-          `the array has ${count} elements; the limit is ${limits.groupElementsMax}`,
+          `the array has ${count} elements; the limit is ${taskLimits.groupElementsMax}`,
         );
       }
       return { count, first, step, items: null, listBytes: 0 };
@@ -226,20 +226,20 @@ export class GroupOperations {
     // Check the size before substituting: many placeholders times a long item could exhaust memory.
     const templates = [...spec.command, ...(spec.outputs ?? [])];
     const filled = templates.map((each) => filledLengthMax(each, lengths[longest] ?? 0));
-    if (filled.reduce((sum, length) => sum + length, 0) > limits.specBytesMax) {
+    if (filled.reduce((sum, length) => sum + length, 0) > taskLimits.specBytesMax) {
       throw invalid(
         'the tasks are too large',
-        `after substitution, the command and outputs exceed ${limits.specBytesMax} bytes`,
+        `after substitution, the command and outputs exceed ${taskLimits.specBytesMax} bytes`,
       );
     }
     const sizes = new Map<string, number | undefined>();
     await this.#checkElement(group, longest, sizes);
     if (!hasPerElementFiles) return;
     const { inputs = [], outputs = [] } = spec;
-    if (lengths.length * (inputs.length + outputs.length) > limits.groupFilesMax) {
+    if (lengths.length * (inputs.length + outputs.length) > taskLimits.groupFilesMax) {
       throw invalid(
         'the job array has too many files in total',
-        `${lengths.length} elements with ${inputs.length + outputs.length} files each; the limit is ${limits.groupFilesMax}`,
+        `${lengths.length} elements with ${inputs.length + outputs.length} files each; the limit is ${taskLimits.groupFilesMax}`,
       );
     }
     // Only the files still need checking per element. Yield regularly to keep the event loop

@@ -1,6 +1,5 @@
 /** Entry points for reading task logs on the controller, with limits on concurrent readers. */
 import { MusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import {
   type AuthenticatedCaller,
@@ -11,6 +10,7 @@ import type { CallerQuota } from '../../../platform/http/controller/caller-quota
 import type { Links } from '../../../platform/link/controller/links.ts';
 import type { StateEventView } from '../../api/logs.ts';
 import type { TaskView } from '../../api/tasks.ts';
+import { taskLimits } from '../../limits.ts';
 import type { TaskRecord } from '../../model/records.ts';
 import type { Queue } from '../queue.ts';
 import type { TaskOperations } from '../tasks.ts';
@@ -70,7 +70,7 @@ export class Logs {
   }
 
   #acquireReader(): void {
-    if (this.#readers >= limits.logFollowersMax) throw tooManyReaders();
+    if (this.#readers >= taskLimits.logFollowersMax) throw tooManyReaders();
     this.#readers += 1;
   }
 
@@ -82,7 +82,7 @@ export class Logs {
 
 function tooManyReaders(): MusterError {
   return new MusterError('RESOURCE_EXHAUSTED', 'too many concurrent log readers', {
-    details: `the limit is ${limits.logFollowersMax}`,
+    details: `the limit is ${taskLimits.logFollowersMax}`,
     suggestion: 'try again in a few seconds',
   });
 }

@@ -2,7 +2,7 @@
  * Converts a task spec to a `Demand`: the resource request and constraints that placement checks.
  */
 
-import { limits } from '../../../lib/limits.ts';
+import { taskLimits } from '../../limits.ts';
 import { isolationLevels, priorities, type TaskSpec } from '../spec.ts';
 import type { GpuDemand, Resources } from './resources.ts';
 import { type NodeSelector, parseNodeSelector } from './selector.ts';
@@ -19,7 +19,7 @@ export interface Demand {
   readonly resources: Resources;
   /** Null if the task needs no GPU. */
   readonly gpus: GpuDemand | null;
-  /** Required free disk space. Never less than `limits.diskFreeBytesMin`. */
+  /** Required free disk space. Never less than `taskLimits.diskFreeBytesMin`. */
   readonly diskBytes: number;
   readonly driver: string;
   /** The spec fields that the node must support. */
@@ -93,7 +93,7 @@ export function demandOf(spec: TaskSpec, group: string | null = null, account = 
       memoryBytes: spec.resources?.memory_bytes ?? defaultMemoryBytes,
     },
     gpus: gpuDemandOf(spec.resources ?? {}, where),
-    diskBytes: Math.max(limits.diskFreeBytesMin, spec.resources?.disk_bytes ?? 0),
+    diskBytes: Math.max(taskLimits.diskFreeBytesMin, spec.resources?.disk_bytes ?? 0),
     driver: spec.driver ?? 'exec',
     features: featuresOf(spec),
     volumes: namesOf(spec.volumes),

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
-import { limits } from '../../../lib/limits.ts';
+import { taskLimits } from '../../limits.ts';
 import type { TaskSpec } from '../spec.ts';
 import { addResources, type Candidate, noResources, subtractResources } from './candidate.ts';
 import { demandKey, demandOf } from './demand.ts';
@@ -86,7 +86,10 @@ test('a task waits for the node that has its volume, and the explanation gives t
 test('a task requests one CPU and 64 MiB by default', () => {
   const { resources, driver, diskBytes, isolationLevels } = demand();
   assert.deepEqual(resources, { milliCpus: 1000, memoryBytes: 64 * 2 ** 20 });
-  assert.deepEqual([driver, diskBytes, isolationLevels], ['exec', limits.diskFreeBytesMin, null]);
+  assert.deepEqual(
+    [driver, diskBytes, isolationLevels],
+    ['exec', taskLimits.diskFreeBytesMin, null],
+  );
 });
 
 test('fractional CPUs are rounded up to thousandths, never down to zero', () => {
@@ -134,10 +137,10 @@ test('each rule rejects the nodes that violate it', () => {
     [{ memoryFreeBytes: 2 * gib }, { resources: { memory_bytes: 3 * gib } }, 'memory'],
     [{}, { resources: { disk_bytes: 101 * gib } }, 'disk'],
     [{}, { resources: { disk_bytes: 100 * gib } }, 'fits'],
-    [{ diskFreeBytes: limits.diskFreeBytesMin - 1 }, {}, 'disk'],
-    [{ diskFreeBytes: limits.diskFreeBytesMin }, {}, 'fits'],
-    [{ attemptCount: limits.attemptsPerNodeMax }, {}, 'attempts'],
-    [{ attemptCount: limits.attemptsPerNodeMax - 1 }, {}, 'fits'],
+    [{ diskFreeBytes: taskLimits.diskFreeBytesMin - 1 }, {}, 'disk'],
+    [{ diskFreeBytes: taskLimits.diskFreeBytesMin }, {}, 'fits'],
+    [{ attemptCount: taskLimits.attemptsPerNodeMax }, {}, 'attempts'],
+    [{ attemptCount: taskLimits.attemptsPerNodeMax - 1 }, {}, 'fits'],
   ];
   for (const [of, spec, expected] of cases) {
     assert.equal(verdict(of, spec), expected, JSON.stringify([of, spec]));

@@ -1,5 +1,5 @@
 /** The placement rules: the filters that a node must pass to run a task. */
-import { limits } from '../../../lib/limits.ts';
+import { taskLimits } from '../../limits.ts';
 import { isolationLevels } from '../spec.ts';
 import type { Candidate } from './candidate.ts';
 import type { Demand } from './demand.ts';
@@ -218,9 +218,9 @@ export const rules: readonly Rule[] = [
   {
     name: 'attempts',
     lasting: false,
-    passes: (node) => node.attemptCount < limits.attemptsPerNodeMax,
+    passes: (node) => node.attemptCount < taskLimits.attemptsPerNodeMax,
     describe: (node) =>
-      `the node runs ${node.attemptCount} of at most ${limits.attemptsPerNodeMax} attempts`,
+      `the node runs ${node.attemptCount} of at most ${taskLimits.attemptsPerNodeMax} attempts`,
   },
 ];
 

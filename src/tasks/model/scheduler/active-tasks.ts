@@ -10,7 +10,7 @@
 
 import { MusterError } from '../../../lib/errors.ts';
 import { Heap } from '../../../lib/heap.ts';
-import { limits } from '../../../lib/limits.ts';
+import { taskLimits } from '../../limits.ts';
 import { type AttemptOutcome, describeExit, type Readiness, withoutTails } from '../outcome.ts';
 import type { TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
@@ -34,9 +34,9 @@ export interface QueueCapacity {
  * Returns the queue capacity at which unfinished tasks use at most a quarter of the given memory.
  */
 export function queueCapacityFor(memoryBytes: number): QueueCapacity {
-  const share = Math.min(1, memoryBytes / 4 / slotLength / limits.activeTasksMax);
+  const share = Math.min(1, memoryBytes / 4 / slotLength / taskLimits.activeTasksMax);
   const of = (places: number) => Math.floor(share * places);
-  return { all: of(limits.activeTasksMax), own: of(limits.ownActiveTasksMax) };
+  return { all: of(taskLimits.activeTasksMax), own: of(taskLimits.ownActiveTasksMax) };
 }
 
 /** Minimum interval between progress reports. Nodes poll for progress slightly less often. */

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
-import { limits } from '../../../lib/limits.ts';
+import { taskLimits } from '../../limits.ts';
 import { newRecord } from '../../testing/cluster.ts';
 import type { TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
@@ -70,7 +70,7 @@ test('losses do not count as retries', () => {
 });
 
 test('too many losses fail the task with a reason', () => {
-  const record = { ...newRecord('t'), losses: limits.lostAttemptsMax };
+  const record = { ...newRecord('t'), losses: taskLimits.lostAttemptsMax };
   const next = afterAttempt(record, 'rejected', 'no driver', defaultTiming);
   assert.equal(next.state, 'failed');
   assert.equal(next.reason, 'given up after 21 lost or rejected attempts: no driver');
@@ -98,9 +98,9 @@ test('every outcome is a legal transition with bounded retries, losses and backo
   const step = fc.record({
     end: ends,
     retries: small,
-    losses: fc.nat({ max: limits.lostAttemptsMax }),
+    losses: fc.nat({ max: taskLimits.lostAttemptsMax }),
     maxRetries: small,
-    delayMs: fc.nat({ max: limits.timeoutMsMax }),
+    delayMs: fc.nat({ max: taskLimits.timeoutMsMax }),
     isCancelled: fc.boolean(),
     isRunning: fc.boolean(),
   });
@@ -112,7 +112,7 @@ test('every outcome is a legal transition with bounded retries, losses and backo
       const next = afterAttempt(record, end, 'why', defaultTiming);
       assert.ok(canTransition(isRunning ? 'running' : 'assigned', next.state));
       assert.ok(next.retries <= Math.max(retries, maxRetries));
-      assert.ok(next.losses <= limits.lostAttemptsMax);
+      assert.ok(next.losses <= taskLimits.lostAttemptsMax);
       assert.ok(next.delayMs >= 0 && next.delayMs <= defaultTiming.retryDelayMaxMs);
       if (next.state !== 'pending') assert.equal(next.delayMs, 0);
     }),

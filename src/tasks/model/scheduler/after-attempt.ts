@@ -3,7 +3,7 @@
  * lost.
  */
 import { gossipLossMs } from '../../../cluster/nodes/model/liveness.ts';
-import { limits } from '../../../lib/limits.ts';
+import { taskLimits } from '../../limits.ts';
 import type { TaskRecord } from '../records.ts';
 import type { AttemptState } from '../states.ts';
 import type { Timing } from '../timing.ts';
@@ -40,12 +40,12 @@ export function afterAttempt(
   if (spec.lifetime === 'service' || end === 'completed')
     return restartService(record, end, reason);
   if (end === 'lost' || end === 'rejected') {
-    if (crashedNodes.length >= limits.felledNodesMax) {
+    if (crashedNodes.length >= taskLimits.felledNodesMax) {
       const names = [...new Set(crashedNodes)].join(', ');
       const givenUp = `given up: ${names} stopped responding right after the task started there`;
       return { ...unchanged, state: 'failed', reason: givenUp };
     }
-    if (losses >= limits.lostAttemptsMax) {
+    if (losses >= taskLimits.lostAttemptsMax) {
       const givenUp = `given up after ${losses + 1} lost or rejected attempts: ${reason}`;
       return { ...unchanged, state: 'failed', reason: givenUp };
     }

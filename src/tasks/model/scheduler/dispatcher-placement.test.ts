@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { unrestrictedLending } from '../../../cluster/lending/model/rules.ts';
 import { makeTaskId } from '../../../lib/ids.ts';
-import { limits } from '../../../lib/limits.ts';
+import { taskLimits } from '../../limits.ts';
 import { newRecord, registration, TestCluster, testGpu } from '../../testing/cluster.ts';
 import { VolumeLocations } from '../placement/volume-locations.ts';
 import type { TaskGroup } from '../records.ts';
@@ -124,7 +124,7 @@ test('a node with a full disk gets no tasks until space is freed', () => {
   assert.equal(cluster.state(id), 'queued');
   const { summary } = cluster.dispatcher.explain(cluster.at.wallMs, { command: ['x'] });
   assert.match(summary, /^name-a: needs \d+ MiB of disk, 0 MiB were free$/);
-  cluster.heartbeat('a', 'online', limits.diskFreeBytesMin);
+  cluster.heartbeat('a', 'online', taskLimits.diskFreeBytesMin);
   assert.equal(cluster.state(id), 'assigned');
 });
 

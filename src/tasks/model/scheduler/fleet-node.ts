@@ -14,8 +14,8 @@ import {
   type NodeState,
   nextChangeMs,
 } from '../../../cluster/nodes/model/liveness.ts';
-import { limits } from '../../../lib/limits.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
+import { taskLimits } from '../../limits.ts';
 import { addResources, noResources, subtractResources } from '../placement/candidate.ts';
 import type { Demand } from '../placement/demand.ts';
 import type { GpuHolder } from '../placement/gpu-reservations.ts';
@@ -453,7 +453,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
       this.caches.add(name);
     }
     for (const name of this.caches) {
-      if (this.caches.size <= limits.cachesKnownMax) return;
+      if (this.caches.size <= taskLimits.cachesKnownMax) return;
       this.caches.delete(name);
     }
   }

@@ -4,8 +4,8 @@ import { createServer, type Socket } from 'node:net';
 import type { Cli } from '../../../cli/cli.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
 import { signalExitCode } from '../../cli/notices.ts';
+import { taskLimits } from '../../limits.ts';
 
 const host = '127.0.0.1';
 
@@ -42,7 +42,7 @@ export async function forward(
     { allowHalfOpen: true },
     (connection) => void forwardConnection(connection),
   );
-  server.maxConnections = limits.connectionsMax / 2;
+  server.maxConnections = taskLimits.connectionsMax / 2;
   server.listen(localPort, host);
   await once(server, 'listening').catch((error: unknown) => {
     throw new MusterError('UNAVAILABLE', `cannot listen on local port ${localPort}`, {

@@ -1,6 +1,6 @@
 /** The control messages of the terminal protocol. */
 import { type ErrorCode, errorMeanings, MusterError } from '../../../lib/errors.ts';
-import { limits } from '../../../lib/limits.ts';
+import { taskLimits } from '../../limits.ts';
 
 /**
  * A control message, sent as JSON in a text frame. Binary frames carry the terminal's input and
@@ -41,7 +41,9 @@ export function errorOfControl(control: ErrorControl): MusterError {
 
 /** Whether the value is a valid number of columns or rows. */
 export function isTerminalLength(value: unknown): value is number {
-  return Number.isInteger(value) && Number(value) >= 1 && Number(value) <= limits.terminalLengthMax;
+  return (
+    Number.isInteger(value) && Number(value) >= 1 && Number(value) <= taskLimits.terminalLengthMax
+  );
 }
 
 /** Parses an untrusted text frame. Returns null if it is not a valid control message. */

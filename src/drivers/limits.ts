@@ -1,0 +1,37 @@
+/** Resource limits of the drivers feature. */
+
+/** Each entry's doc comment becomes its description in docs/reference/limits.md. */
+export const driverLimits = {
+  /**
+   * Default limit on an attempt's processes and threads. Applies in a sandbox and on nodes that run
+   * as root.
+   */
+  processesDefault: 2048,
+  /** Files and directories in one container image. An image with more is rejected. */
+  imageFilesMax: 2_000_000,
+  /** Total size of the files in one container image. A larger image is rejected. */
+  imageBytesMax: 64 * 2 ** 30,
+  /** Size of an image manifest, index or configuration. */
+  imageDocumentBytesMax: 4 << 20,
+  /**
+   * Images in a node's container engine for which the node stores the documents that prove their
+   * digests to other nodes. The oldest are deleted first.
+   */
+  imageDocumentsKeptMax: 1000,
+  /**
+   * Files that a task can always create. Above this number, a task is terminated if it has created
+   * more files than the disk has free inodes.
+   */
+  diskFilesMin: 10_000,
+  /** Days after which a node deletes an unused cache. */
+  cacheDaysMax: 30,
+  /**
+   * Fraction of a node's disk that caches must leave free. Below it, the least recently used caches
+   * are deleted.
+   */
+  cachesFreeShareMin: 0.1,
+  /**
+   * Disk space that a running task with a cache must leave free. Below it, the task is terminated.
+   */
+  cachesFreeBytesMin: 256 << 20,
+} as const;

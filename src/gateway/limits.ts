@@ -1,0 +1,36 @@
+/** Resource limits of the gateway feature. */
+
+/** Each entry's doc comment becomes its description in docs/reference/limits.md. */
+export const gatewayLimits = {
+  /**
+   * Services in the cluster. A single owner may use at most half of this limit.
+   * Further services are rejected with HTTP 429.
+   */
+  servicesMax: 500,
+  /** Published TCP ports, which every gateway forwards to services. */
+  publishedPortsMax: 500,
+  /**
+   * Client connections per gateway. At the limit, the oldest connection from the address with the
+   * most connections is closed.
+   */
+  gatewayConnectionsMax: 4000,
+  /**
+   * Size of the headers of a request to a service, or of its response. The gateway returns HTTP 431
+   * for a larger request and HTTP 502 for a larger response.
+   */
+  gatewayHeadBytesMax: 32 << 10,
+  /** Timeout for receiving request headers at a gateway, which then returns HTTP 408. */
+  gatewayHeadMsMax: 30_000,
+  /** Idle timeout of a keep-alive connection to a gateway. */
+  gatewayIdleMsMax: 120_000,
+  /** Custom TLS certificates uploaded for services. Further uploads are rejected with HTTP 429. */
+  ownCertificatesMax: 16,
+  /** Size of a custom certificate chain, and separately of its private key. */
+  ownCertificateBytesMax: 16 << 10,
+  /** Host names in one custom certificate. A certificate with more is rejected with HTTP 400. */
+  ownCertificateHostsMax: 256,
+  /** Characters of the path in an access log entry. A longer path is truncated. */
+  accessPathLengthMax: 256,
+  /** Characters of the HTTP method in an access log entry. A longer method is truncated. */
+  accessMethodLengthMax: 32,
+} as const;

@@ -1,0 +1,58 @@
+/** Resource limits of the observability feature. */
+
+/** Each entry's doc comment becomes its description in docs/reference/limits.md. */
+export const observabilityLimits = {
+  /** Node events that a controller retains. The oldest are dropped first. */
+  nodeEventsMax: 5000,
+  /** Task events that a controller retains. The oldest are dropped first. */
+  taskEventsMax: 10_000,
+  /**
+   * Clients subscribed to the event stream. One caller may use half. Further requests are rejected
+   * with HTTP 429.
+   */
+  eventFollowersMax: 1000,
+  /** Alert events that a controller retains. The oldest are dropped first. */
+  alertEventsMax: 1000,
+  /** Cluster-wide events that a controller retains. The oldest are dropped first. */
+  clusterEventsMax: 100,
+  /** Firing and pending alerts. At the limit, no new alerts are raised. */
+  alertsActiveMax: 1000,
+  /** Resolved alerts retained in the history. The oldest are deleted first. */
+  alertsKeptMax: 500,
+  /** Active alert silences. Further silences are rejected with HTTP 429. */
+  alertSilencesMax: 100,
+  /** Longest duration of an alert silence (one year). */
+  alertSilenceMsMax: 365 * 24 * 3600 * 1000,
+  /** Length of a note on an alert or a silence. */
+  alertNoteLengthMax: 256,
+  /** Alerts per notification. Further alerts are sent in the next notification. */
+  alertsPerMessageMax: 50,
+  /**
+   * Delivery attempts per alert notification, spread over several hours. The notification is then
+   * dropped.
+   */
+  alertTriesMax: 30,
+  /**
+   * Total size of the daemon log lines fetched from another node. A larger response fails with an
+   * error.
+   */
+  logBytesShownMax: 32 << 20,
+  /** Daemon log lines buffered for a slow reader. The oldest are dropped first. */
+  logLinesWaitingMax: 1000,
+  /** Size of one line of another node's log. A longer line is dropped. */
+  logLineBytesMax: 64 << 10,
+  /** Size of a node's log file. At the limit, the file is rotated to `muster.log.1`, and so on. */
+  logFileBytesMax: 8 << 20,
+  /**
+   * Log data buffered while the log file cannot be written. It is flushed when writes succeed
+   * again. At the limit, further lines are dropped.
+   */
+  logUnwrittenBytesMax: 256 << 10,
+  /**
+   * Burst of log lines with the same message. After the burst, one line is written every six
+   * seconds, with a count of the suppressed lines.
+   */
+  logRepeatsMax: 200,
+  /** Rotated log files retained. The oldest are deleted first. */
+  oldLogFilesMax: 3,
+} as const;

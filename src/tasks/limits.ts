@@ -1,0 +1,268 @@
+/** Resource limits of the tasks feature. */
+
+/** Each entry's doc comment becomes its description in docs/reference/limits.md. */
+export const taskLimits = {
+  /**
+   * Size of one message on the control link. A larger message is rejected with an error and the
+   * connection is closed.
+   */
+  linkLineBytesMax: 1 << 20,
+  /**
+   * Unfinished tasks in the cluster. A task larger than 4 KiB counts as several. At the limit,
+   * submissions are rejected with HTTP 429, and schedules and job arrays start one task at a time.
+   * Services have a separate allowance of the same size. On a controller with less than 4 GB of
+   * memory the limit is lower, so that tasks use at most a quarter of its memory.
+   */
+  activeTasksMax: 250_000,
+  /** Unfinished tasks per owner. The rest of `activeTasksMax` is left for other owners. */
+  ownActiveTasksMax: 225_000,
+  /**
+   * Size of a task specification as JSON, which must fit in one control link message. A larger
+   * specification is rejected with HTTP 413.
+   */
+  specBytesMax: 512 << 10,
+  /** Tasks in one batch submission. */
+  batchTasksMax: 1000,
+  /**
+   * Stored job arrays. At the limit, the oldest finished array of the owner with the most finished
+   * arrays is deleted. If none has finished, the request is rejected with HTTP 429.
+   */
+  groupsMax: 1000,
+  /**
+   * Total size of the element lists of stored job arrays. Enforced in the same way as `groupsMax`.
+   */
+  groupListsBytesMax: 64 << 20,
+  /** Elements in one job array. */
+  groupElementsMax: 1_000_000,
+  /**
+   * Total number of per-element files in one job array. A request with more is rejected with HTTP
+   * 400.
+   */
+  groupFilesMax: 1_000_000,
+  /**
+   * Files in one archive of a job array's results. Further files are omitted, and the archive lists
+   * them.
+   */
+  archiveFilesMax: 1_000_000,
+  /**
+   * Concurrent downloads of job array archives from one controller. One caller may use half.
+   * Further requests are rejected with HTTP 429.
+   */
+  archiveReadersMax: 8,
+  /**
+   * Schedules in the cluster. A single owner may use at most half of this limit.
+   * Further schedules are rejected with HTTP 429.
+   */
+  schedulesMax: 1000,
+  /** Size of a JSON request body. */
+  requestBytesMax: 8 << 20,
+  /** Size of one input, output or stdin file. */
+  blobBytesMax: 64 * 2 ** 30,
+  /**
+   * Minimum time for which a task file is retained after its last use, even under disk pressure.
+   * Its task may be about to be submitted, or its owner about to download it.
+   */
+  filesSettleMs: 30 * 60_000,
+  /**
+   * Uploaded files that a controller tracks, both for per-account usage and as inputs of tasks not
+   * yet submitted. At the limit, the least recently used file is no longer tracked.
+   */
+  uploadsCountedMax: 100_000,
+  /** Files that one task can name as inputs or collect as outputs. */
+  filesPerTaskMax: 1000,
+  /**
+   * Output files listed individually in a task's result. If there are more, they are sent as one
+   * archive.
+   */
+  outputsListedMax: 2500,
+  /**
+   * Size of a task's output file list as JSON, which must fit in one control link message. If the
+   * list is larger, the files are sent as one archive.
+   */
+  outputListBytesMax: 448 << 10,
+  /**
+   * Output files per task. If there are more, none is stored and the task fails with that reason.
+   */
+  outputFilesMax: 100_000,
+  /**
+   * Work budget for finding a task's output files: 100 steps per file examined and 1 per character
+   * compared. If the budget runs out, no output is stored and the task fails with that reason.
+   */
+  outputSearchStepsMax: 100_000_000,
+  /**
+   * Size of the listing of a directory that is searched with an output pattern (about 600,000
+   * files).
+   */
+  outputDirectoryBytesMax: 32 << 20,
+  /**
+   * Size of the stdout or stderr that a node stores for one attempt. An attempt that writes more is
+   * terminated with that reason.
+   */
+  outputBytesMax: 16 * 2 ** 30,
+  /** Output limit for a task that does not set one. */
+  outputBytesDefault: 2 ** 30,
+  /**
+   * Size of the tail of stdout, and of stderr, that is included in a task's result and stored with
+   * it.
+   */
+  outputTailBytesMax: 8 << 10,
+  /** Size of one command argument or environment variable value. */
+  argumentBytesMax: 128 << 10,
+  /** Environment variables per task. */
+  environmentVariablesMax: 1000,
+  /** Length of a path inside the work directory. */
+  pathLengthMax: 1024,
+  /** Length of an idempotency key. */
+  idempotencyKeyLengthMax: 255,
+  /** Length of a task name. */
+  taskNameLengthMax: 128,
+  /** Length of a node selector (`--on`). A longer selector is rejected with HTTP 400. */
+  whereLengthMax: 512,
+  /** Longest timeout, retry backoff or replace-after delay (30 days). */
+  timeoutMsMax: 30 * 24 * 3600 * 1000,
+  /** Longest grace period between SIGTERM and SIGKILL that a task can request (one hour). */
+  graceMsMax: 3600 * 1000,
+  /** Retries per task. */
+  retriesMax: 100,
+  /** Lost or rejected attempts per task. At the limit, the task fails with that reason. */
+  lostAttemptsMax: 20,
+  /**
+   * Node failures that occur immediately after a given task starts on the node. At the limit, the
+   * task fails so that it cannot bring down more nodes.
+   */
+  felledNodesMax: 2,
+  /** Listening ports per task. */
+  portsPerTaskMax: 8,
+  /** Length of a port name. */
+  portNameLengthMax: 32,
+  /** Connections to task ports that one controller proxies. One caller may use half. */
+  connectionsMax: 1024,
+  /** Concurrent attempts on one node, regardless of its capacity. */
+  attemptsPerNodeMax: 1024,
+  /**
+   * Free disk space that a node needs to be assigned tasks, because each attempt creates files of
+   * its own.
+   */
+  diskFreeBytesMin: 8 << 20,
+  /** Concurrent node-to-node image transfers through one controller. Further transfers wait. */
+  imagesSentMax: 8,
+  /** Finished attempts whose output a node retains. Short output is stored on the controller. */
+  endedAttemptsMax: 10_000,
+  /**
+   * Total size of the output of finished attempts on one node, capped at 10% of its disk. The
+   * oldest output is deleted first, and the newest is retained regardless of size. All of it is
+   * deleted when the disk is nearly full.
+   */
+  endedOutputBytesMax: 4 * 2 ** 30,
+  /**
+   * Work directories of finished attempts that a node retains because requested output files were
+   * not stored. The oldest are deleted first. All are deleted when the disk is nearly full.
+   */
+  keptWorkMax: 100,
+  /** Retention period for the work directories described under `keptWorkMax`. */
+  keptWorkMs: 24 * 3600 * 1000,
+  /**
+   * Time after startup or a clock change during which no file is deleted because of its age, since
+   * the clock may be wrong.
+   */
+  clockSettlesMs: 30 * 60 * 1000,
+  /**
+   * Concurrent downloads from one node's retained work directories. Further requests are rejected
+   * with HTTP 429.
+   */
+  keptReadersMax: 8,
+  /** Services that one task can reach by name. */
+  linksPerTaskMax: 32,
+  /** Length of a secret name. */
+  secretNameLengthMax: 64,
+  /**
+   * Volumes in the cluster. A single owner may use at most half of this limit. A task that would
+   * create another volume is rejected with HTTP 429.
+   */
+  volumesMax: 1000,
+  /** Caches per task. */
+  cachesPerTaskMax: 16,
+  /** Caches per node that the scheduler tracks. The oldest entries are dropped first. */
+  cachesKnownMax: 1000,
+  /** Volumes per task. */
+  volumesPerTaskMax: 16,
+  /** Secrets per task. */
+  secretsPerTaskMax: 16,
+  /**
+   * Clients that read logs concurrently. One caller may use half. Further requests are rejected
+   * with HTTP 429.
+   */
+  logFollowersMax: 1000,
+  /** Longest lifetime of an API key that has an expiry date (ten years). */
+  keyLifeMsMax: 10 * 365 * 24 * 3600 * 1000,
+  /** Largest tail of an output stream that a client can request. */
+  tailBytesMax: 1 << 20,
+  /**
+   * How long the upload of output files waits when the controller's disk is full. After this time,
+   * the upload is abandoned.
+   */
+  fullDiskTimeoutMs: 3_600_000,
+  /**
+   * Streamed stdin data that the task's node has not yet read. At the limit, the sender is paused.
+   */
+  stdinAheadBytesMax: 64 << 20,
+  /**
+   * How long a process that reads streamed stdin waits for the sender. After this time, the task is
+   * cancelled.
+   */
+  stdinSenderMs: 300_000,
+  /** Items per page in a paginated list. */
+  pageSizeMax: 100,
+  /**
+   * Total size of the finished tasks in the history, capped at 25% of the disk. At the limit, the
+   * oldest task of the owner who uses the most space is deleted.
+   */
+  historyBytesMax: 4 * 2 ** 30,
+  /** Finished tasks retained in the history. The oldest are deleted first. */
+  finishedTasksMax: 100_000,
+  /** Audit log entries retained. The oldest are deleted first. */
+  auditLinesMax: 100_000,
+  /**
+   * Finished tasks, and audit log entries, that each owner keeps regardless of other owners'
+   * activity.
+   */
+  ownHistoryMin: 1000,
+  /**
+   * Clients subscribed to one live list (the device list or one filtered task list). One caller may
+   * use half. Further requests are rejected with HTTP 429.
+   */
+  liveFollowersMax: 2000,
+  /** Live task lists with distinct filters. Further requests are rejected with HTTP 429. */
+  liveTaskListsMax: 32,
+  /**
+   * Bytes read from the end of a task's progress file. This is also the longest possible progress
+   * line.
+   */
+  progressBytesMax: 256,
+  /** Task completion notifications awaiting delivery. Further notifications are dropped. */
+  noticesMax: 1000,
+  /** Daemon log lines returned by one request. */
+  logLinesShownMax: 10_000,
+  /**
+   * Open terminals per node (shells in attempts or on the node itself). Each uses 55 MB of memory.
+   * One caller may use half. Further requests are rejected.
+   */
+  terminalsPerNodeMax: 16,
+  /**
+   * Terminals that one controller proxies. One caller may use half. Further requests are rejected
+   * with HTTP 429.
+   */
+  terminalsMax: 256,
+  /** Terminal width in columns, or height in rows. */
+  terminalLengthMax: 1000,
+  /** Recent output of a task's terminal that is replayed to a client that reattaches. */
+  terminalRecentBytes: 64 << 10,
+  /** Idle timeout. A terminal with no input or output for this long is closed. */
+  terminalIdleMs: 3_600_000,
+  /** Longest lifetime of a terminal, regardless of activity. */
+  terminalLifeMs: 24 * 3600 * 1000,
+  /** Arguments in a terminal command. */
+  terminalArgumentsMax: 64,
+  /** Total length of the arguments in a terminal command. */
+  terminalCommandLengthMax: 4096,
+} as const;

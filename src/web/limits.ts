@@ -1,0 +1,23 @@
+/** Resource limits of the web feature. */
+
+/** Each entry's doc comment becomes its description in docs/reference/limits.md. */
+export const webLimits = {
+  /**
+   * Concurrent `/api/v1/command` commands per controller. Further requests are rejected with HTTP
+   * 429.
+   */
+  commandsMax: 32,
+  /** Concurrent `/api/v1/command` commands per caller. */
+  commandsPerCallerMax: 8,
+  /** Time after which an `/api/v1/command` command is interrupted. */
+  commandMs: 3_600_000,
+  /** Arguments in an `/api/v1/command` command. */
+  commandArgumentsMax: 256,
+  /** Length of one argument of an `/api/v1/command` command. */
+  commandArgumentLengthMax: 4096,
+  /**
+   * Characters of output from an `/api/v1/command` command. A command that prints more is
+   * terminated.
+   */
+  commandOutputLengthMax: 32 << 20,
+} as const;
