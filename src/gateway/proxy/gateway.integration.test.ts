@@ -769,7 +769,13 @@ test('other listen errors are reported and retried', async (t) => {
   const { gateway: create } = await testGateways(t, clock);
   const { replicas } = (await create()).gateway;
   const nothing = () => {};
-  const deps = { clock, replicas, arrived: nothing, failed: nothing, handOverToGateway: nothing };
+  const deps = {
+    clock,
+    replicas,
+    trackConnection: nothing,
+    failed: nothing,
+    handOverToGateway: nothing,
+  };
   const ports = new PublishedPorts({ ...deps, isPortTaken, isOwnHost: () => false });
   t.after(() => ports.close());
   // No host has this address (RFC 5737).
