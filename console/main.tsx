@@ -1,13 +1,14 @@
+/** Entry point of the web console: installs the global listeners and renders the shell. */
 import { render } from 'preact';
 import { closeMenus } from './api/keyboard.ts';
 import { followLinks } from './api/location.ts';
 import { showTheme } from './api/theme.ts';
 import { Shell } from './views/shell.tsx';
 
-const place = document.querySelector('#app');
-if (place !== null) {
+const root = document.querySelector('#app');
+if (root !== null) {
   showTheme();
   followLinks();
   closeMenus();
-  render(<Shell />, place);
+  render(<Shell />, root);
 }

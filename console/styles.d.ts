@@ -1,2 +1,2 @@
-/** Style sheets are imported for what they do; the build puts them into files. */
+/** Declares style sheets as side-effect imports. Vite bundles them into CSS files. */
 declare module '*.css';

@@ -1,12 +1,13 @@
+/** A hook that tracks the progress and the error of a user-triggered action. */
 import { useSignal } from '@preact/signals';
 import { type ApiError, toApiError } from './api.ts';
 
-/** What somebody does here by a click: once at a time, with what went wrong. */
+/** An asynchronous action, such as a button click. At most one run is in flight. */
 export interface Act {
   readonly isBusy: boolean;
-  /** Of the last time; null: it worked, or there was none. */
+  /** Error of the last run; null if it succeeded or there has been no run. */
   readonly error: ApiError | null;
-  /** Does nothing while the last one is under way. */
+  /** Runs `work`, unless the previous run is still in flight. */
   run(work: () => Promise<unknown>): Promise<void>;
 }
 
@@ -22,8 +23,8 @@ export function useAct(): Act {
       try {
         await work();
         error.value = null;
-      } catch (problem) {
-        error.value = toApiError(problem);
+      } catch (thrown) {
+        error.value = toApiError(thrown);
       } finally {
         isBusy.value = false;
       }

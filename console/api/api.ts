@@ -1,14 +1,18 @@
+/**
+ * The console's REST client. It also tracks whether the cluster is reachable and the user is signed
+ * in.
+ */
 import { signal } from '@preact/signals';
 import type { ErrorEnvelope, OutputOf, Route, SuccessEnvelope } from '../../src/client/client.ts';
 import { type Arguments, buildApiRequest } from '../../src/client/request-builder.ts';
 import type { FormFault } from '../pure/task-form.ts';
 
-/** Why a call failed: the four parts of every error of Muster. */
+/** A failed request, with the code, message, details and suggestion of the API's error envelope. */
 export class ApiError extends Error {
   readonly code: string;
   readonly details: string | null;
   readonly suggestion: string | null;
-  /** The path of the field that it is about, such as `resources`, `cpus`; empty: none. */
+  /** Path of the invalid field, such as `['resources', 'cpus']`; empty for other errors. */
   readonly field: readonly string[];
 
   constructor(error: Pick<ErrorEnvelope, 'error_code' | 'message' | 'details' | 'suggestion'>) {
@@ -21,50 +25,52 @@ export class ApiError extends Error {
   }
 }
 
-/** What a form has made of what was typed; its fault is thrown as the API would say it. */
-export function checked<Made extends { readonly ok: true }>(made: Made | FormFault): Made {
-  if (made.ok) return made;
+/** Returns a successfully parsed form, or throws its validation error in the API's format. */
+export function checked<Parsed extends { readonly ok: true }>(result: Parsed | FormFault): Parsed {
+  if (result.ok) return result;
   throw new ApiError({
     error_code: 'INVALID_ARGUMENT',
-    message: `the field ${made.field} is not valid`,
-    details: made.problem,
+    message: `the field ${result.field} is not valid`,
+    details: result.problem,
     suggestion: null,
   });
 }
 
-/** Since when nothing has come from the cluster (ms since 1970); null while all is well. */
+/** When the connection to the cluster was lost, in Unix milliseconds; null while connected. */
 export const lostSince = signal<number | null>(null);
-/** Nobody is signed in, or the session is over. */
+/** True if the user has not signed in or the session has expired. */
 export const isSignedOut = signal(false);
 
 interface CallOptions {
   readonly body?: unknown;
-  /** Sent as it is, in place of a body. */
+  /** Raw request body, sent instead of a JSON `body`. */
   readonly file?: Blob;
   readonly signal?: AbortSignal;
-  /** There is a password in the body: that it is wrong is answered like a session that is over. */
+  /**
+   * The body holds a password, so UNAUTHENTICATED means a wrong password, not an expired session.
+   */
   readonly hasPassword?: boolean;
-  /** However often a submission is sent with the same one, its task is made once. */
+  /** Submissions with the same key create only one task. */
   readonly idempotencyKey?: string;
 }
 
-/** Asks this node for a verb of the API. Throws ApiError, and AbortError when `signal` says so. */
-export async function request<Where extends Route>(
-  at: Where,
-  input: Arguments<Where>[0] | undefined,
+/** Calls a typed API endpoint on this node. Throws ApiError, or AbortError if `signal` aborts. */
+export async function request<R extends Route>(
+  route: R,
+  input: Arguments<R>[0] | undefined,
   options: Omit<CallOptions, 'body' | 'file' | 'idempotencyKey'> = {},
-): Promise<OutputOf<Where>> {
-  const { method, path, query = {}, json } = buildApiRequest(at, input);
+): Promise<OutputOf<R>> {
+  const { method, path, query = {}, json } = buildApiRequest(route, input);
   const search = Object.keys(query).length === 0 ? '' : `?${new URLSearchParams(query)}`;
   const body = json === undefined ? {} : { body: json };
-  const answer = await envelope<unknown>(method, path + search, { ...options, ...body });
-  const { data, pagination } = answer;
-  const given = pagination === undefined ? data : { items: data, total: pagination.total_items };
-  // The server's answers follow the schema of the verb.
-  return given as OutputOf<Where>;
+  const payload = await envelope<unknown>(method, path + search, { ...options, ...body });
+  const { data, pagination } = payload;
+  const output = pagination === undefined ? data : { items: data, total: pagination.total_items };
+  // The response follows the endpoint's output schema.
+  return output as OutputOf<R>;
 }
 
-/** Calls what is no verb: see `ask`. */
+/** Calls a path under `/api/v1` that has no typed endpoint. Throws the same errors as `request`. */
 export async function call<Data>(
   method: 'GET' | 'POST' | 'PUT' | 'DELETE',
   path: string,
@@ -78,7 +84,7 @@ async function envelope<Data>(
   path: string,
   { body, file, signal: abort, hasPassword = false, idempotencyKey }: CallOptions,
 ): Promise<SuccessEnvelope<Data>> {
-  const response = await reach(path, {
+  const response = await fetchOrThrow(path, {
     method,
     headers: {
       accept: 'application/json',
@@ -90,66 +96,69 @@ async function envelope<Data>(
     ...(file !== undefined && { body: file }),
     ...(abort !== undefined && { signal: abort }),
   });
-  const answer: unknown = await response.json().catch(() => null);
-  // The server's answers follow its schema; an answer without the envelope is not the server's.
-  const parsed = answer as SuccessEnvelope<Data> | ErrorEnvelope | null;
+  const payload: unknown = await response.json().catch(() => null);
+  // Every JSON response of the API server is an envelope.
+  const parsed = payload as SuccessEnvelope<Data> | ErrorEnvelope | null;
   if (parsed === null) {
-    throw lost(`the answer has status ${response.status} and is no JSON`, method);
+    throw onConnectionLost(`the response is not JSON (HTTP status ${response.status})`, method);
   }
-  if (parsed.status === 'error') throw failed(parsed, hasPassword);
+  if (parsed.status === 'error') throw onErrorResponse(parsed, hasPassword);
   lostSince.value = null;
   isSignedOut.value = false;
   return parsed;
 }
 
-/** Why a stream is refused, of which a browser says only that it is; null: it would not be now. */
+/**
+ * Fetches `path` to find out why a stream was rejected, which EventSource does not expose. Returns
+ * null if the request now succeeds.
+ */
 export async function whyRefused(path: string): Promise<ApiError | null> {
   try {
-    const response = await reach(path, {});
+    const response = await fetchOrThrow(path, {});
     if (response.ok) return null;
-    // The server's refusals follow its schema.
-    return failed((await response.json()) as ErrorEnvelope);
-  } catch (problem) {
-    return toApiError(problem);
+    // Error responses follow the error envelope schema.
+    return onErrorResponse((await response.json()) as ErrorEnvelope);
+  } catch (thrown) {
+    return toApiError(thrown);
   }
 }
 
-async function reach(url: string, init: RequestInit): Promise<Response> {
+async function fetchOrThrow(url: string, init: RequestInit): Promise<Response> {
   try {
     return await fetch(url, init);
   } catch (error) {
     if (init.signal?.aborted) throw error;
-    throw lost('this node does not answer', init.method);
+    throw onConnectionLost('this node is not responding', init.method);
   }
 }
 
-function failed(error: ErrorEnvelope, hasPassword = false): ApiError {
+function onErrorResponse(error: ErrorEnvelope, hasPassword = false): ApiError {
   if (error.error_code === 'UNAUTHENTICATED' && !hasPassword) isSignedOut.value = true;
-  // The node answers, but no controller does.
+  // UNAVAILABLE means that the node is up but cannot reach the controller.
   if (error.error_code === 'UNAVAILABLE') lostSince.value ??= Date.now();
   else lostSince.value = null;
   return new ApiError(error);
 }
 
-function lost(details: string, method = 'GET'): ApiError {
+function onConnectionLost(details: string, method = 'GET'): ApiError {
   lostSince.value ??= Date.now();
   return new ApiError({
     error_code: 'UNAVAILABLE',
-    message: 'the connection is lost',
+    message: 'connection lost',
     details,
     suggestion:
       method === 'GET'
-        ? 'the console tries again by itself'
-        : 'it may have been done all the same: look, or do it again, once the connection is back',
+        ? 'the console will retry automatically'
+        : 'the request may have succeeded; check once the connection is restored, and retry if needed',
   });
 }
 
-/** Any failure as one that can be shown. */
+/** Converts any thrown value to an ApiError for display. */
 export function toApiError(error: unknown): ApiError {
   if (error instanceof ApiError) return error;
   return new ApiError({
     error_code: 'INTERNAL',
-    message: 'the console could not do this',
+    message: 'unexpected error in the console',
     details: error instanceof Error ? error.message : String(error),
     suggestion: null,
   });

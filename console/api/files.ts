@@ -1,30 +1,31 @@
+/** File downloads and uploads. */
 import type { TaskSpec } from '../../src/client/client.ts';
 import { ApiError, call } from './api.ts';
 
-/** Hands a text to the person as a file. */
+/** Makes the browser save `text` as a file. */
 export function download(name: string, type: string, text: string): void {
-  const address = URL.createObjectURL(new Blob([text], { type }));
+  const url = URL.createObjectURL(new Blob([text], { type }));
   const link = document.createElement('a');
-  link.href = address;
+  link.href = url;
   link.download = name;
   link.click();
-  // The download has taken hold of it by then.
-  window.setTimeout(() => URL.revokeObjectURL(address), 10_000);
+  // The download has started by then.
+  window.setTimeout(() => URL.revokeObjectURL(url), 10_000);
 }
 
 export type InputFile = NonNullable<TaskSpec['inputs']>[number];
 
-/** A browser hashes a file only whole, in memory. */
+/** Upload size limit. Web Crypto cannot hash a stream, so the whole file must fit in memory. */
 const bytesMax = 2 ** 30;
 
-/** Sends a file to the cluster, where tasks find it by its content. */
+/** Uploads a file to the cluster's blob store, where tasks reference it by its SHA-256 digest. */
 export async function upload(file: File): Promise<InputFile> {
   if (file.size > bytesMax) {
     throw new ApiError({
       error_code: 'INVALID_ARGUMENT',
-      message: `${file.name} is too large for a browser`,
-      details: 'it takes files of up to 1 GiB',
-      suggestion: `send it by the command line: muster run --input '${file.name}' …`,
+      message: `${file.name} is too large to upload from a browser`,
+      details: 'the limit is 1 GiB per file',
+      suggestion: `use the CLI instead: muster run --input '${file.name}' …`,
     });
   }
   const digest = await crypto.subtle.digest('SHA-256', await file.arrayBuffer());

@@ -1,82 +1,90 @@
+/** Subscribes to server-sent event streams, such as task logs, and reconnects after failures. */
 import type { LogEventView, StateEventView } from '../../src/client/client.ts';
 import { type ApiError, toApiError, whyRefused } from './api.ts';
 
 const retryMs = 2000;
-/** What does not pass by itself: asking again would only fill the logs. */
+/** Permanent errors, which are not retried. */
 const finalCodes: readonly string[] = ['NOT_FOUND', 'PERMISSION_DENIED', 'UNAUTHENTICATED'];
 
 interface StreamFollower {
-  /** The address, each time that the stream is opened. */
+  /** Returns the stream's URL. Called each time the stream is opened. */
   address(abort: AbortSignal): string | Promise<string>;
-  /** An ordinary call that is refused for the same reasons as the stream, and says them. */
+  /**
+   * Path of a plain request that fails for the same reasons as the stream, but with a readable
+   * error.
+   */
   readonly probe: string;
   listen(source: EventSource): void;
-  /** It is taken up again by itself; null: the node does not say why it broke off. */
+  /**
+   * Called when the stream is interrupted and will be retried. `error` is null if the cause is
+   * unknown.
+   */
   lost(error: ApiError | null): void;
-  /** It is not. */
+  /** Called on a permanent error. The stream is not retried. */
   failed(error: ApiError): void;
 }
 
 /**
- * Follows a stream of events for as long as it can be had. A browser takes up a broken connection by
- * itself, and gives up when it is refused, as by a node that reaches no controller for now. Returns how
- * to stop.
+ * Follows an event stream until it fails permanently. EventSource reconnects after network errors
+ * but gives up after an HTTP error, such as when the node cannot reach the controller, so this
+ * function retries those. Returns a function that unsubscribes.
  */
 export function followStream(follower: StreamFollower): () => void {
   let source: EventSource | undefined;
   let timer: number | undefined;
-  const life = new AbortController();
-  const refused = (error: ApiError | null) => {
-    if (life.signal.aborted) return;
+  const abortController = new AbortController();
+  const onRejected = (error: ApiError | null) => {
+    if (abortController.signal.aborted) return;
     if (error !== null && finalCodes.includes(error.code)) return follower.failed(error);
     follower.lost(error);
     timer = window.setTimeout(() => void open(), retryMs);
   };
   const open = async () => {
     try {
-      const address = await follower.address(life.signal);
-      if (life.signal.aborted) return;
+      const address = await follower.address(abortController.signal);
+      if (abortController.signal.aborted) return;
       const opened = new EventSource(address);
       source = opened;
       opened.addEventListener('error', () => {
-        if (opened.readyState === EventSource.CLOSED) void whyRefused(follower.probe).then(refused);
+        if (opened.readyState === EventSource.CLOSED)
+          void whyRefused(follower.probe).then(onRejected);
         else follower.lost(null);
       });
       follower.listen(opened);
-    } catch (problem) {
-      refused(toApiError(problem));
+    } catch (thrown) {
+      onRejected(toApiError(thrown));
     }
   };
   void open();
   return () => {
-    life.abort();
+    abortController.abort();
     source?.close();
     window.clearTimeout(timer);
   };
 }
 
 interface LogFollower {
-  /** What comes now begins anew. */
+  /** The log restarts from the beginning, so earlier output must be discarded. */
   begun(): void;
   output(event: LogEventView, text: string): void;
   state(event: StateEventView): void;
-  /** The task has ended, and all it printed has come. */
+  /** The task has ended and all of its output has been received. */
   ended(): void;
-  /** The connection is lost, and is made again. */
+  /** The connection was lost and is being re-established. */
   lost(): void;
-  /** It is there, or back. */
+  /** The connection was established or restored. */
   connected(): void;
-  /** The log cannot be read. */
+  /** The log cannot be read; there will be no retry. */
   failed(): void;
 }
 
-/** Of a long log only so much of its end is read; all of it can be downloaded. */
+/** Only this many bytes at the end of a log are streamed. The full log can be downloaded. */
 const tailBytes = 1 << 20;
 
 /**
- * Follows the output of a task, or of one attempt of it. The browser makes a lost connection again and
- * says how far it had come, so nothing comes twice; after a refusal the log begins anew. Returns how to
- * stop.
+ * Follows the output of a task, or of one of its attempts. After a network error the browser
+ * resumes from the last event ID, so no output is repeated. After an HTTP error the log restarts
+ * from the beginning. Returns a function that unsubscribes.
  */
 export function followLog(
   taskId: string,
@@ -102,12 +110,12 @@ function listen(source: EventSource, follower: LogFollower): void {
   source.addEventListener('open', () => follower.begun(), { once: true });
   source.addEventListener('open', () => follower.connected());
   source.addEventListener('log', ({ data }) => {
-    // The server's events follow its schema.
+    // Event payloads follow the API schema.
     const event = JSON.parse(String(data)) as LogEventView;
     follower.output(event, event.text ?? decoded(event.base64 ?? ''));
   });
   source.addEventListener('state', ({ data }) => {
-    // The same.
+    // Event payloads follow the API schema.
     follower.state(JSON.parse(String(data)) as StateEventView);
   });
   source.addEventListener('end', () => {
@@ -116,7 +124,7 @@ function listen(source: EventSource, follower: LogFollower): void {
   });
 }
 
-/** Text from base64, with marks for what is no UTF-8. */
+/** Decodes base64 as UTF-8. Invalid bytes become replacement characters. */
 export function decoded(base64: string): string {
   const bytes = Uint8Array.from(atob(base64), (character) => character.charCodeAt(0));
   return new TextDecoder().decode(bytes);

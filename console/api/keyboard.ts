@@ -1,26 +1,27 @@
+/** Global keyboard shortcuts, and the closing of menus and the detail panel. */
 import { signal } from '@preact/signals';
 import { navigate, search, segments } from './location.ts';
 
-/** What the keys do, for the help and for who presses them. */
+/** The shortcuts listed in the help dialog. */
 export const shortcuts: readonly (readonly [keys: string, meaning: string])[] = [
-  ['/', 'filter the list'],
-  ['j  k', 'next, previous row'],
-  ['enter', 'open the row'],
-  ['x', 'select the row'],
-  ['esc', 'close the detail'],
-  ['g f', 'go to Fleet'],
-  ['g n', 'go to Nodes'],
-  ['g t', 'go to Tasks'],
-  ['g m', 'go to Members'],
-  ['g e', 'go to Events'],
-  ['g a', 'go to Alerts'],
-  ['g s', 'go to Settings'],
-  ['`', 'the terminal, over any page'],
-  ['c', 'submit a task'],
-  ['?', 'this help'],
+  ['/', 'Filter the list'],
+  ['j  k', 'Next or previous row'],
+  ['enter', 'Open row'],
+  ['x', 'Select row'],
+  ['esc', 'Close details'],
+  ['g f', 'Go to Fleet'],
+  ['g n', 'Go to Nodes'],
+  ['g t', 'Go to Tasks'],
+  ['g m', 'Go to Members'],
+  ['g e', 'Go to Events'],
+  ['g a', 'Go to Alerts'],
+  ['g s', 'Go to Settings'],
+  ['`', 'Toggle terminal'],
+  ['c', 'Submit a task'],
+  ['?', 'Show keyboard shortcuts'],
 ];
 
-const places: Readonly<Record<string, string>> = {
+const pathsByKey: Readonly<Record<string, string>> = {
   f: '/fleet',
   n: '/nodes',
   t: '/tasks',
@@ -30,20 +31,20 @@ const places: Readonly<Record<string, string>> = {
   s: '/settings',
 };
 
-/** Obeys the keys that are the same on every page. Returns how to stop. */
+/** Installs the global keyboard shortcuts. Returns a function that removes them. */
 export function listenToKeys(showHelp: () => void): () => void {
   let isAfterG = false;
   const onKey = (event: KeyboardEvent) => {
     if (event.metaKey || event.ctrlKey || event.altKey || isTyping(event.target)) return;
-    // A dialog has its own keys.
+    // Shortcuts are disabled while a dialog is open.
     if (document.querySelector('dialog[open]') !== null) return;
-    const place = isAfterG ? places[event.key] : undefined;
+    const path = isAfterG ? pathsByKey[event.key] : undefined;
     isAfterG = event.key === 'g';
-    if (place !== undefined) navigate(place);
+    if (path !== undefined) navigate(path);
     else if (event.key === '/') focusOn('#filter');
     else if (event.key === 'j') moveRow(1);
     else if (event.key === 'k') moveRow(-1);
-    else if (event.key === 'x') pickRow();
+    else if (event.key === 'x') toggleRowSelection();
     else if (event.key === '`') isDrawerOpen.value = !isDrawerOpen.value;
     else if (event.key === 'c') navigate('/tasks/new');
     else if (event.key === '?') showHelp();
@@ -55,7 +56,9 @@ export function listenToKeys(showHelp: () => void): () => void {
   return () => document.removeEventListener('keydown', onKey);
 }
 
-/** Closes the detail and keeps the list with its filter; the keys go on from the row that was open. */
+/**
+ * Closes the detail panel, keeps the list's filter, and moves the focus to the row that was open.
+ */
 export function closePanel(): void {
   const [view, id] = segments.value;
   if (id === undefined || document.querySelector('.panel') === null) return;
@@ -66,13 +69,13 @@ export function closePanel(): void {
 
 function moveRow(step: number): void {
   const rows = [...document.querySelectorAll<HTMLElement>('[data-row]')];
-  const at = rows.findIndex((row) => row === document.activeElement);
-  const next = at < 0 ? 0 : Math.min(rows.length - 1, Math.max(0, at + step));
+  const index = rows.findIndex((row) => row === document.activeElement);
+  const next = index < 0 ? 0 : Math.min(rows.length - 1, Math.max(0, index + step));
   rows[next]?.focus();
 }
 
-/** Selects the row, or no longer. */
-function pickRow(): void {
+/** Toggles the selection of the focused row. */
+function toggleRowSelection(): void {
   const row = document.activeElement?.closest('tr');
   row?.querySelector<HTMLInputElement>('.pick')?.click();
 }
@@ -89,19 +92,19 @@ function isTyping(target: EventTarget | null): boolean {
   );
 }
 
-/** Is the terminal open over the lower part of the page? */
+/** Whether the terminal drawer is open at the bottom of the page. */
 export const isDrawerOpen = signal(false);
 
-/** Closes open menus when something else is clicked or chosen, and with Escape. Called once, at the start. */
+/** Makes menus close on an outside click, on a link click and on Escape. Call once at startup. */
 export function closeMenus(): void {
   const close = ({ target }: Event) => {
     const inside = target instanceof Element ? target.closest('.menu') : null;
-    const isChosen = target instanceof Element && target.closest('a') !== null;
+    const isLink = target instanceof Element && target.closest('a') !== null;
     for (const menu of document.querySelectorAll<HTMLDetailsElement>('.menu[open]')) {
-      if (menu !== inside || isChosen) menu.open = false;
+      if (menu !== inside || isLink) menu.open = false;
     }
   };
-  // Before what was clicked can leave the page.
+  // Use the capture phase, because a click handler may remove the target from the DOM.
   document.addEventListener('click', close, { capture: true });
   document.addEventListener('keydown', closeWithEscape, { capture: true });
 }
@@ -109,7 +112,7 @@ export function closeMenus(): void {
 function closeWithEscape(event: KeyboardEvent): void {
   const menu = document.querySelector<HTMLDetailsElement>('.menu[open]');
   if (event.key !== 'Escape' || menu === null) return;
-  // Otherwise it closes what is behind the menu, too.
+  // Otherwise Escape would also close the panel behind the menu.
   event.stopPropagation();
   menu.open = false;
   menu.querySelector('summary')?.focus();

@@ -1,3 +1,7 @@
+/**
+ * Live cluster data for the views. Nodes, GPUs and tasks are mirrored from server-sent event
+ * streams (a snapshot followed by updates). The cluster status and the trends are polled.
+ */
 import { type Signal, signal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import type {
@@ -16,29 +20,37 @@ import { TableMirror } from '../../src/client/table-mirror.ts';
 import { type ApiError, isSignedOut, lostSince, request, whyRefused } from './api.ts';
 import { useLive } from './live.ts';
 
-/** Lists that the server keeps sending: their rows by the name of the list. */
+/** The current rows of a stream's tables, by table name. */
 interface LiveTables {
   readonly rows: Readonly<Record<string, readonly object[]>>;
-  /** Name of the node that shows only what it knows itself; null: a controller tells. */
+  /**
+   * Name of the node if it is serving only its local view; null if the data comes from the
+   * controller.
+   */
   readonly knownBy: string | null;
 }
 
 interface FollowedTables {
-  /** As of the last frame of the screen; null before the first snapshot. */
+  /** Updated at most once per animation frame; null before the first snapshot. */
   readonly tables: Signal<LiveTables | null>;
-  /** Why they cannot be followed; null: nothing is wrong. */
+  /** Why the stream was rejected; null if it is healthy. */
   readonly error: Signal<ApiError | null>;
 }
 
-/** The server breaks every silence after 15 s; a connection that is silent for longer is none any more. */
-const silenceMsMax = 40_000;
+/**
+ * The server sends a heartbeat after 15 s of inactivity. A stream silent for this long is reopened.
+ */
+const idleTimeoutMs = 40_000;
 const retryMs = 2000;
-/** Ages on the page grow also while nothing changes. */
+/** Re-render at this interval even without updates, so that relative times stay current. */
 const redrawMs = 5000;
 
 const streams = new Map<string, LiveStream>();
 
-/** Follows `/stream/…` for as long as somebody on the page does: all share one connection. */
+/**
+ * Subscribes to a `/stream/…` path while the component is mounted. Subscribers share one
+ * connection.
+ */
 function useTables(path: string): FollowedTables {
   const stream = streams.get(path) ?? new LiveStream(path);
   streams.set(path, stream);
@@ -54,7 +66,7 @@ class LiveStream implements FollowedTables {
   #mirrors = new Map<string, TableMirror<object>>();
   #knownBy: string | null = null;
   #lastId = '';
-  #users = 0;
+  #subscribers = 0;
   #frame = 0;
   #timer: number | undefined;
   #redraw: number | undefined;
@@ -63,53 +75,57 @@ class LiveStream implements FollowedTables {
     this.#path = path;
   }
 
-  /** Somebody on the page wants it. Returns how to let it go. */
+  /** Adds a subscriber. Returns a function that removes it. */
   use(): () => void {
-    this.#users += 1;
-    if (this.#users === 1) {
-      // It may have been let go since this part of the page was drawn.
+    this.#subscribers += 1;
+    if (this.#subscribers === 1) {
+      // The last subscriber may have removed this stream from the map since the component rendered.
       streams.set(this.#path, this);
-      document.addEventListener('visibilitychange', this.#look);
+      document.addEventListener('visibilitychange', this.#reconnect);
       this.#redraw = window.setInterval(() => this.#draw(), redrawMs);
-      this.#look();
+      this.#reconnect();
     }
     return () => {
-      this.#users -= 1;
-      if (this.#users > 0) return;
-      document.removeEventListener('visibilitychange', this.#look);
+      this.#subscribers -= 1;
+      if (this.#subscribers > 0) return;
+      document.removeEventListener('visibilitychange', this.#reconnect);
       window.clearInterval(this.#redraw);
       this.#close();
       streams.delete(this.#path);
     };
   }
 
-  /** A page that nobody sees needs nothing, and takes up where it was when it is seen again. */
-  readonly #look = (): void => {
+  /**
+   * Reopens the stream, resuming from the last event ID. The stream stays closed while the tab is
+   * hidden.
+   */
+  readonly #reconnect = (): void => {
     this.#close();
     if (!document.hidden && !isSignedOut.value) this.#open();
   };
 
   #open(): void {
-    const mark = this.#path.includes('?') ? '&' : '?';
-    const since = this.#lastId === '' ? '' : `${mark}since=${encodeURIComponent(this.#lastId)}`;
+    const separator = this.#path.includes('?') ? '&' : '?';
+    const since =
+      this.#lastId === '' ? '' : `${separator}since=${encodeURIComponent(this.#lastId)}`;
     const source = new EventSource(this.#path + since);
     this.#source = source;
-    const take = (event: string, apply: (data: string) => void) =>
+    const on = (event: string, apply: (data: string) => void) =>
       source.addEventListener(event, ({ data, lastEventId }) => {
-        this.#alive();
+        this.#resetIdleTimer();
         this.#lastId = lastEventId;
-        // Text of one event of the server.
+        // The data of a server-sent event is always a string.
         apply(data as string);
       });
-    take('snapshot', (data) => this.#begin(data));
-    take('device_update', (data) => this.#update(data));
-    take('task_update', (data) => this.#update(data));
-    take('heartbeat', () => {});
+    on('snapshot', (data) => this.#onSnapshot(data));
+    on('device_update', (data) => this.#onUpdate(data));
+    on('task_update', (data) => this.#onUpdate(data));
+    on('heartbeat', () => {});
     source.addEventListener('error', () => {
-      if (source.readyState === EventSource.CLOSED) void this.#ask();
+      if (source.readyState === EventSource.CLOSED) void this.#onRejected();
       else lostSince.value ??= Date.now();
     });
-    this.#alive();
+    this.#resetIdleTimer();
   }
 
   #close(): void {
@@ -118,32 +134,32 @@ class LiveStream implements FollowedTables {
     window.clearTimeout(this.#timer);
   }
 
-  #alive(): void {
+  #resetIdleTimer(): void {
     window.clearTimeout(this.#timer);
-    this.#timer = window.setTimeout(this.#look, silenceMsMax);
+    this.#timer = window.setTimeout(this.#reconnect, idleTimeoutMs);
   }
 
-  #begin(data: string): void {
-    // The server's events follow its schema.
+  #onSnapshot(data: string): void {
+    // Event payloads follow the API schema.
     const { known_by: knownBy = null, tables } = JSON.parse(data) as LiveListEvent<TableSnapshot>;
     this.#knownBy = knownBy;
     this.#mirrors = new Map(
       Object.entries(tables).map(([name, table]) => [name, new TableMirror(table)]),
     );
-    // What a node shows by itself is no connection to the cluster.
+    // A node serves its local view only when it cannot reach the controller.
     lostSince.value = knownBy === null ? null : (lostSince.value ?? Date.now());
     this.error.value = null;
     this.#drawLater();
   }
 
-  #update(data: string): void {
-    // The same.
+  #onUpdate(data: string): void {
+    // Event payloads follow the API schema.
     const { tables } = JSON.parse(data) as LiveListEvent<TableUpdate>;
     for (const [name, update] of Object.entries(tables)) this.#mirrors.get(name)?.apply(update);
     this.#drawLater();
   }
 
-  /** Whatever comes until then is drawn at once, with the next frame of the screen. */
+  /** Coalesces updates into one render on the next animation frame. */
   #drawLater(): void {
     if (this.#frame !== 0) return;
     this.#frame = requestAnimationFrame(() => {
@@ -158,54 +174,57 @@ class LiveStream implements FollowedTables {
     this.tables.value = { rows: Object.fromEntries(rows), knownBy: this.#knownBy };
   }
 
-  /** The stream was refused, and only an ordinary call says why. */
-  async #ask(): Promise<void> {
+  /** Handles a rejected stream: fetches the reason with a plain request and schedules a retry. */
+  async #onRejected(): Promise<void> {
     this.#close();
-    const mark = this.#path.includes('?') ? '&' : '?';
-    this.error.value = await whyRefused(`${this.#path}${mark}limit=0`);
-    if (this.#users === 0 || isSignedOut.value || document.hidden) return;
-    this.#timer = window.setTimeout(this.#look, retryMs);
+    const separator = this.#path.includes('?') ? '&' : '?';
+    this.error.value = await whyRefused(`${this.#path}${separator}limit=0`);
+    if (this.#subscribers === 0 || isSignedOut.value || document.hidden) return;
+    this.#timer = window.setTimeout(this.#reconnect, retryMs);
   }
 }
 
-/** Every machine of the cluster and every GPU, as they are now. */
+/** The current state of every node and GPU in the cluster. */
 export interface LiveFleet {
   readonly nodes: readonly NodeView[];
   readonly gpus: readonly LiveGpuView[];
-  /** Name of the node that shows only what it knows itself; null: a controller tells. */
+  /**
+   * Name of the node if it is serving only its local view; null if the data comes from the
+   * controller.
+   */
   readonly knownBy: string | null;
 }
 
-/** What a controller does not say that is older than this page, during an upgrade. */
-const unsaid = {
+/** Defaults for fields that an older controller omits during an upgrade. */
+const fieldDefaults = {
   node: { os: null, disk_usage: null, temperature: null },
   gpu: { used_by: [] },
 } as const;
 
-/** The fleet, live; null before it has come. */
+/** Subscribes to the fleet. `fleet` is null until the first snapshot arrives. */
 export function useFleet(): { readonly fleet: LiveFleet | null; readonly error: ApiError | null } {
   const { tables, error } = useTables('/stream/devices');
   if (tables.value === null) return { fleet: null, error: error.value };
   const { rows, knownBy } = tables.value;
-  // The rows of these tables are of these types, as the server says.
+  // The stream's schema defines the row type of each table.
   const nodes = (rows['nodes'] ?? []) as readonly NodeView[];
-  // So are these.
+  // As above.
   const gpus = (rows['gpus'] ?? []) as readonly LiveGpuView[];
   const fleet = {
-    nodes: nodes.map((node) => ({ ...unsaid.node, ...node })),
-    gpus: gpus.map((gpu) => ({ ...unsaid.gpu, ...gpu })),
+    nodes: nodes.map((node) => ({ ...fieldDefaults.node, ...node })),
+    gpus: gpus.map((gpu) => ({ ...fieldDefaults.gpu, ...gpu })),
     knownBy,
   };
   return { fleet, error: error.value };
 }
 
-/** A page of the list of tasks as it is now. */
+/** The current contents of one page of the task list. */
 interface LiveTaskPage {
   readonly items: readonly LiveTaskView[];
   readonly pagination: PaginationView;
 }
 
-/** That page, live; null before it has come. */
+/** Subscribes to one page of the task list. `data` is null until the first snapshot arrives. */
 export function useTaskPage(
   filter: Readonly<Record<string, string>>,
   { page, pageSize }: { readonly page: number; readonly pageSize: number },
@@ -218,9 +237,9 @@ export function useTaskPage(
   const { tables, error } = useTables(`/stream/tasks?${query}`);
   if (tables.value === null) return { data: null, error: error.value };
   const { rows } = tables.value;
-  // The rows of these tables are of these types, as the server says.
+  // The stream's schema defines the row type of each table.
   const tasks = (rows['tasks'] ?? []) as readonly LiveTaskView[];
-  // So are these.
+  // As above.
   const [totals] = (rows['totals'] ?? []) as readonly LiveTaskTotals[];
   const total = totals?.total_items ?? tasks.length;
   const pages = Math.ceil(total / pageSize);
@@ -240,33 +259,33 @@ export function useTaskPage(
   };
 }
 
-/** How the cluster is, as read last; null before the first time. */
+/** The latest cluster status; null until the first response. */
 export const status = signal<StatusView | null>(null);
 
-/** Keeps `status` up to date: called once, by what is above every page. */
+/** Polls `status`. Only the shell calls this hook. */
 export function useStatus(): void {
   useLive('status', async (abort) => {
     status.value = await request('GET /status', {}, { signal: abort });
   });
 }
 
-/** A trend has a point for each 30 seconds. */
-const everyMs = 15_000;
-/** A controller that has just started knows nothing yet. */
-const firstEveryMs = 3000;
+/** Poll interval for trends, which have one point per 30 seconds. */
+const trendsPollMs = 15_000;
+/** Poll interval while there are no trends yet, such as just after the controller starts. */
+const initialTrendsPollMs = 3000;
 
-/** The last 15 minutes of each node, by its id, as read last. */
+/** The latest 15-minute usage trend of each node, by node ID. */
 export const trends = signal<ReadonlyMap<string, TrendView>>(new Map());
 
-/** Keeps `trends` up to date while a page shows them. */
+/** Polls `trends` while the component is mounted. */
 export function useTrends(): void {
-  const isKnown = [...trends.value.values()].some(({ cpu_usage: cpu }) => cpu.length > 0);
+  const hasData = [...trends.value.values()].some(({ cpu_usage: cpu }) => cpu.length > 0);
   useLive(
     'trends',
     async (abort) => {
       const views = await request('GET /trends', {}, { signal: abort });
       trends.value = new Map(views.map((view) => [view.node_id, view]));
     },
-    isKnown ? everyMs : firstEveryMs,
+    hasData ? trendsPollMs : initialTrendsPollMs,
   );
 }

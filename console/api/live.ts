@@ -1,36 +1,43 @@
+/** Hooks that poll the API while the page is visible. */
 import { type Signal, useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import type { OutputOf, Route } from '../../src/client/client.ts';
 import type { Arguments } from '../../src/client/request-builder.ts';
 import { type ApiError, isSignedOut, request, toApiError } from './api.ts';
 
-/** Something that is read again and again while somebody looks. */
+/** The state of a polled resource. */
 export interface Live<Data> {
-  /** The last that came, also while the connection is lost; null before the first, and when it is gone. */
+  /**
+   * The latest response, retained while disconnected. Null before the first response and after
+   * NOT_FOUND.
+   */
   readonly data: Signal<Data | null>;
-  /** Why the last reading failed; null: it did not. */
+  /** Error of the last poll; null if it succeeded. */
   readonly error: Signal<ApiError | null>;
-  /** Reads now, e.g. after a change. */
+  /** Polls immediately, for example after a mutation. */
   refresh(): void;
 }
 
-const everyMs = 2000;
-/** Reading never takes more than a quarter of the time, however large a list is. */
+const defaultIntervalMs = 2000;
+/**
+ * Wait at least this multiple of a poll's duration, so that polling takes at most a quarter of the
+ * time.
+ */
 const pauseFactor = 3;
 
 /**
- * Reads with `load` when `key` is new and then every two seconds while the page is visible.
- * A new key forgets what the old one brought.
+ * Calls `load` immediately and then every `intervalMs` (default: 2 s) while the page is visible.
+ * Changing `key` discards the previous data.
  */
 export function useLive<Data>(
   key: string,
   load: (abort: AbortSignal) => Promise<Data>,
-  intervalMs: number = everyMs,
+  intervalMs: number = defaultIntervalMs,
 ): Live<Data> {
   const data = useSignal<Data | null>(null);
   const error = useSignal<ApiError | null>(null);
-  const wish = useSignal(0);
-  const round = wish.value;
+  const refreshCount = useSignal(0);
+  const round = refreshCount.value;
 
   useEffect(() => {
     data.value = null;
@@ -38,21 +45,21 @@ export function useLive<Data>(
   }, [key]);
 
   useEffect(() => {
-    const life = new AbortController();
+    const abortController = new AbortController();
     let timer: number | undefined;
-    const read = async () => {
+    const poll = async () => {
       const startedMs = performance.now();
       try {
-        const answer = await load(life.signal);
-        if (life.signal.aborted) return;
-        data.value = answer;
+        const response = await load(abortController.signal);
+        if (abortController.signal.aborted) return;
+        data.value = response;
         error.value = null;
-      } catch (problem) {
-        if (life.signal.aborted) return;
-        error.value = toApiError(problem);
-        // What is gone has no state any more, and nothing that could be done with it.
+      } catch (thrown) {
+        if (abortController.signal.aborted) return;
+        error.value = toApiError(thrown);
+        // Drop the data of a deleted resource, so that the page offers no actions on it.
         if (error.value.code === 'NOT_FOUND') data.value = null;
-        // Asking again would only fill the logs.
+        // These errors are permanent, so stop polling.
         if (['NOT_FOUND', 'PERMISSION_DENIED'].includes(error.value.code)) return;
       }
       const tookMs = performance.now() - startedMs;
@@ -60,16 +67,16 @@ export function useLive<Data>(
     };
     const schedule = (delayMs: number) => {
       if (document.hidden || isSignedOut.value) return;
-      timer = window.setTimeout(() => void read(), delayMs);
+      timer = window.setTimeout(() => void poll(), delayMs);
     };
     const onVisible = () => {
       window.clearTimeout(timer);
       schedule(0);
     };
     document.addEventListener('visibilitychange', onVisible);
-    void read();
+    void poll();
     return () => {
-      life.abort();
+      abortController.abort();
       window.clearTimeout(timer);
       document.removeEventListener('visibilitychange', onVisible);
     };
@@ -79,17 +86,17 @@ export function useLive<Data>(
     data,
     error,
     refresh: () => {
-      wish.value += 1;
+      refreshCount.value += 1;
     },
   };
 }
 
-/** The same for what one verb of the API gives. */
-export function useEndpoint<Where extends Route>(
-  at: Where,
-  input?: Arguments<Where>[0],
+/** Polls one API endpoint. See `useLive`. */
+export function useEndpoint<R extends Route>(
+  route: R,
+  input?: Arguments<R>[0],
   intervalMs?: number,
-): Live<OutputOf<Where>> {
-  const key = `${at} ${JSON.stringify(input)}`;
-  return useLive(key, (signal) => request(at, input, { signal }), intervalMs);
+): Live<OutputOf<R>> {
+  const key = `${route} ${JSON.stringify(input)}`;
+  return useLive(key, (signal) => request(route, input, { signal }), intervalMs);
 }

@@ -1,28 +1,29 @@
+/** Client-side routing: the current URL as signals, and navigation without page loads. */
 import { computed, signal } from '@preact/signals';
 
-/** The address of what is shown: `/tasks/ID?q=state:running`. */
+/** The current URL, such as `/tasks/ID?q=state:running`. */
 const url = signal(new URL(window.location.href));
 
-/** Segments of the path: `['tasks', 'ID']`; the root is the fleet. */
+/** Path segments, such as `['tasks', 'ID']`. The root path maps to `['fleet']`. */
 export const segments = computed(() => {
   const parts = url.value.pathname.split('/').filter(Boolean).map(decoded);
   return parts.length === 0 ? ['fleet'] : parts;
 });
 export const query = computed(() => url.value.searchParams);
 
-/** Goes to another address of the console. */
+/** Navigates to another URL within the console. */
 export function navigate(to: string, { replace = false } = {}): void {
   if (replace) history.replaceState(null, '', to);
   else history.pushState(null, '', to);
   url.value = new URL(window.location.href);
 }
 
-/** Changes parts of the query and keeps the rest; null and the empty text remove one. */
+/** Updates the given query parameters and keeps the others. Null or an empty string removes one. */
 export function setQuery(changes: Readonly<Record<string, string | null>>): void {
   navigate(`${url.value.pathname}${search(changes)}`, { replace: true });
 }
 
-/** The query with changes, with its `?`. */
+/** Returns the current query string with `changes` applied, including the leading `?`. */
 export function search(changes: Readonly<Record<string, string | null>> = {}): string {
   const next = new URLSearchParams(query.value);
   for (const [name, value] of Object.entries(changes)) {
@@ -32,7 +33,7 @@ export function search(changes: Readonly<Record<string, string | null>> = {}): s
   return next.size === 0 ? '' : `?${next}`;
 }
 
-/** Opens links of the console without loading the page again. Called once, at the start. */
+/** Handles internal links and the back button without a page load. Call once at startup. */
 export function followLinks(): void {
   window.addEventListener('popstate', () => {
     url.value = new URL(window.location.href);
@@ -48,10 +49,10 @@ export function followLinks(): void {
   });
 }
 
-function decoded(part: string): string {
+function decoded(segment: string): string {
   try {
-    return decodeURIComponent(part);
+    return decodeURIComponent(segment);
   } catch {
-    return part;
+    return segment;
   }
 }

@@ -1,3 +1,4 @@
+/** Desktop notifications for tasks submitted with `--notify browser`. */
 import { signal } from '@preact/signals';
 import type { EventView } from '../../src/client/client.ts';
 import { request } from './api.ts';
@@ -5,22 +6,25 @@ import { followStream } from './follow-stream.ts';
 import { readSaved, save } from './saved.ts';
 
 const setting = 'notices';
-/** Browsers tell only on pages that nobody could have changed on the way. */
+/** Whether the Notification API is available. It requires a secure context. */
 export const canTell = 'Notification' in window && window.isSecureContext;
 
-/** Is this browser to say when a task is done that was submitted with `--notify browser`? */
+/** Whether the user has enabled notifications in this browser. */
 export const isTelling = signal(
   canTell && Notification.permission === 'granted' && readSaved(setting) === 'on',
 );
 
-/** Asks the first time. */
+/** Toggles notifications. The browser prompts for permission the first time. */
 export async function switchNotices(): Promise<void> {
-  const isWanted = !isTelling.value && (await Notification.requestPermission()) === 'granted';
-  save(setting, isWanted ? 'on' : '');
-  isTelling.value = isWanted;
+  const isEnabled = !isTelling.value && (await Notification.requestPermission()) === 'granted';
+  save(setting, isEnabled ? 'on' : '');
+  isTelling.value = isEnabled;
 }
 
-/** Tells of what comes from now on. Returns how to stop. */
+/**
+ * Shows a notification for each future `cluster.notice` event. Returns a function that
+ * unsubscribes.
+ */
 export function tellNotices(): () => void {
   let since: string | undefined;
   return followStream({
@@ -31,21 +35,21 @@ export function tellNotices(): () => void {
     probe: '/stream/events?limit=0',
     listen: (source) =>
       source.addEventListener('event', ({ data }) => {
-        // The server's events follow its schema.
+        // Event payloads follow the API schema.
         const { id, type, cause } = JSON.parse(String(data)) as EventView;
         since = id;
         if (type === 'cluster.notice') show(cause ?? '', id);
       }),
-    // The page itself says that the connection is lost.
+    // The shell already shows a banner when the connection is lost.
     lost: () => {},
     failed: () => {},
   });
 }
 
-/** @param id so that of several pages of one browser only one tells */
+/** @param id Event ID, used as the tag so that several open tabs show only one notification. */
 function show(text: string, id: string): void {
-  const notice = new Notification('Muster', { body: text, icon: '/icon.png', tag: id });
-  notice.addEventListener('click', () => {
+  const notification = new Notification('Muster', { body: text, icon: '/icon.png', tag: id });
+  notification.addEventListener('click', () => {
     window.focus();
     window.location.assign('/tasks');
   });

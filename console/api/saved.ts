@@ -1,4 +1,4 @@
-/** What a person chose, kept in this browser. A browser that keeps nothing is fine, too. */
+/** User preferences in localStorage. The console also works if storage is unavailable. */
 
 export function readSaved(name: string): string | null {
   try {
@@ -8,12 +8,12 @@ export function readSaved(name: string): string | null {
   }
 }
 
-/** The empty text removes it. */
+/** Stores a preference. An empty string removes it. */
 export function save(name: string, value: string): void {
   try {
     if (value === '') localStorage.removeItem(`muster.${name}`);
     else localStorage.setItem(`muster.${name}`, value);
   } catch {
-    // Storage is full or switched off: the choice holds as long as the page.
+    // Storage is full or disabled, so the preference lasts only until the page is closed.
   }
 }

@@ -1,21 +1,25 @@
+/** Switching between the light and the dark theme. */
 import { signal } from '@preact/signals';
 import { readSaved, save } from './saved.ts';
 
 const setting = 'theme';
 const light = window.matchMedia('(prefers-color-scheme: light)');
 
-/** Is the page light? As the system is, unless somebody chose in this browser. */
+/** Whether the light theme is active. It follows the OS unless the user has picked a theme. */
 export const isLight = signal(light.matches);
 
-/** Looks as somebody chose, from the start. */
+/** Applies the saved theme, or the OS theme if none is saved. */
 export function showTheme(): void {
-  const chosen = readSaved(setting);
-  isLight.value = chosen === null ? light.matches : chosen === 'light';
-  if (chosen === null) delete document.documentElement.dataset['theme'];
-  else document.documentElement.dataset['theme'] = chosen;
+  const savedTheme = readSaved(setting);
+  isLight.value = savedTheme === null ? light.matches : savedTheme === 'light';
+  if (savedTheme === null) delete document.documentElement.dataset['theme'];
+  else document.documentElement.dataset['theme'] = savedTheme;
 }
 
-/** From light to dark, or back. What the system says anyway is not kept: it may change with the hour. */
+/**
+ * Toggles the theme. A choice that matches the OS is not saved, because the OS theme may change
+ * with the time of day.
+ */
 export function switchTheme(): void {
   const isNowLight = !isLight.value;
   save(setting, isNowLight === light.matches ? '' : isNowLight ? 'light' : 'dark');

@@ -1,13 +1,14 @@
+/** Time-series charts and sparklines. */
 import { useEffect, useRef } from 'preact/hooks';
 import { isLight } from '../api/theme.ts';
 import { sparklinePath } from '../pure/sparkline.ts';
 import type { ChartLine } from './plot.ts';
 
 const chartHeight = 110;
-/** Names of the tokens of the style sheet, in the order of the lines. */
+/** CSS custom properties for the series colours, in series order. */
 const colors = ['--accent', '--success'] as const;
 
-/** Lines over time. The library comes with the first chart, not with the page. */
+/** A time-series line chart. The chart library is loaded lazily. */
 export function Chart({
   title,
   atMs,
@@ -18,27 +19,27 @@ export function Chart({
   readonly title: string;
   readonly atMs: readonly number[];
   readonly lines: readonly ChartLine[];
-  /** Top of the scale; absent: what there is. */
+  /** Maximum of the y-axis; by default it is fitted to the data. */
   readonly max?: number;
   readonly format: (value: number) => string;
 }) {
-  const place = useRef<HTMLDivElement>(null);
+  const container = useRef<HTMLDivElement>(null);
   const update = useRef<((atMs: readonly number[], lines: readonly ChartLine[]) => void) | null>(
     null,
   );
   useEffect(() => {
     let destroy = () => {};
-    let isGone = false;
+    let isUnmounted = false;
     void import('./plot.ts').then(({ plot }) => {
-      if (isGone || place.current === null) return;
-      const names = lines.map(({ label }, at) => ({ label, token: colors[at] ?? '--muted' }));
-      const drawn = plot(place.current, { names, max, format, height: chartHeight });
-      update.current = drawn.update;
-      destroy = drawn.destroy;
-      drawn.update(atMs, lines);
+      if (isUnmounted || container.current === null) return;
+      const names = lines.map(({ label }, index) => ({ label, token: colors[index] ?? '--muted' }));
+      const chart = plot(container.current, { names, max, format, height: chartHeight });
+      update.current = chart.update;
+      destroy = chart.destroy;
+      chart.update(atMs, lines);
     });
     return () => {
-      isGone = true;
+      isUnmounted = true;
       destroy();
     };
   }, [isLight.value]);
@@ -52,7 +53,11 @@ export function Chart({
       <figcaption>
         {title} <span class="muted">{now.join(' · ')}</span>
       </figcaption>
-      <div ref={place} role="img" aria-label={`${title}, last 15 minutes; now ${now.join(', ')}`} />
+      <div
+        ref={container}
+        role="img"
+        aria-label={`${title}, last 15 minutes; now ${now.join(', ')}`}
+      />
     </figure>
   );
 }
@@ -60,7 +65,7 @@ export function Chart({
 const width = 80;
 const height = 16;
 
-/** The last 15 minutes of a share of a whole, percent, as a small line. */
+/** A sparkline of a percentage over the last 15 minutes. */
 export function Sparkline({
   label,
   values,
@@ -70,7 +75,7 @@ export function Sparkline({
 }) {
   const measured = values.filter((value) => value !== null);
   if (measured.length === 0) return <>–</>;
-  const most = Math.max(...measured);
+  const peak = Math.max(...measured);
   return (
     <svg
       class="sparkline"
@@ -78,7 +83,7 @@ export function Sparkline({
       width={width}
       height={height + 2}
       role="img"
-      aria-label={`${label}, last 15 minutes: now ${measured.at(-1)} %, at most ${most} %`}
+      aria-label={`${label}, last 15 minutes: now ${measured.at(-1)} %, peak ${peak} %`}
     >
       <path class="ground" d={`M0 ${height}H${width}`} />
       <path d={sparklinePath(values, { width, height, max: 100 })} />

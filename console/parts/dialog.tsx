@@ -1,9 +1,10 @@
+/** Modal dialogs, confirmation prompts, and the buttons that open them. */
 import { useSignal } from '@preact/signals';
 import type { ComponentChildren, JSX } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import { Form, TextField } from './form.tsx';
 
-/** A modal dialog: the browser keeps the focus in it and closes it with Escape. */
+/** A modal dialog. The browser traps the focus in it and closes it on Escape. */
 export function Dialog({
   title,
   done,
@@ -11,18 +12,18 @@ export function Dialog({
   children,
 }: {
   readonly title: string;
-  /** What the button says that only closes it; absent: its content has buttons. */
+  /** Label of the close button. Omit it if the content has its own buttons. */
   readonly done?: string;
   readonly onClose: () => void;
   readonly children: ComponentChildren;
 }) {
   const element = useRef<HTMLDialogElement>(null);
   useEffect(() => {
-    const before = document.activeElement;
+    const previousFocus = document.activeElement;
     element.current?.showModal();
-    // By then it is no longer in the page: the browser gives the focus back only when it closes it itself.
+    // Restore the focus manually: the browser does not when an open dialog is removed from the DOM.
     return () => {
-      if (before instanceof HTMLElement) before.focus();
+      if (previousFocus instanceof HTMLElement) previousFocus.focus();
     };
   }, []);
   return (
@@ -38,28 +39,31 @@ export function Dialog({
   );
 }
 
-interface Question {
+interface ConfirmProps {
   readonly title: string;
-  /** What the button says: a verb. */
+  /** Label of the confirm button; a verb. */
   readonly action: string;
-  /** What the other button says. */
+  /** Label of the cancel button. */
   readonly cancel?: string;
-  /** Must be typed; absent: a click is enough. */
+  /** If set, the user must type this name to confirm. */
   readonly name?: string;
   readonly children: ComponentChildren;
   readonly onConfirm: () => Promise<unknown>;
 }
 
-/** Says what will happen, asks for the name where it cannot be undone, and shows what went wrong. */
+/**
+ * A confirmation dialog. It shows the error if the action fails. Set `name` for irreversible
+ * actions.
+ */
 export function Confirm({
   title,
   action,
-  cancel = 'Keep as it is',
+  cancel = 'Cancel',
   name,
   children,
   onConfirm,
   onClose,
-}: Question & { readonly onClose: () => void }) {
+}: ConfirmProps & { readonly onClose: () => void }) {
   const typed = useSignal('');
   return (
     <Dialog title={title} onClose={onClose}>
@@ -87,23 +91,23 @@ export function Confirm({
   );
 }
 
-interface Opening {
+interface DialogButtonProps {
   readonly label: ComponentChildren;
   readonly class?: string;
-  /** Also when nothing was done in it. */
+  /** Called whenever the dialog closes, even if it was cancelled. */
   readonly onClosed?: () => void;
 }
 
 /**
- * A button that opens a dialog. That speaks of what was there at the click: "Cancel it" must not become
- * "Delete it" under the mouse when the task ends.
+ * A button that opens a dialog. The dialog's content is captured at the click, so that "Cancel
+ * task" cannot turn into "Delete task" under the pointer when the task ends.
  */
 export function Opener({
   label,
-  class: kind = '',
+  class: className = '',
   onClosed,
   children,
-}: Opening & { readonly children: (close: () => void) => JSX.Element }) {
+}: DialogButtonProps & { readonly children: (close: () => void) => JSX.Element }) {
   const opened = useSignal<{ readonly draw: typeof children } | null>(null);
   const close = () => {
     opened.value = null;
@@ -111,7 +115,7 @@ export function Opener({
   };
   return (
     <>
-      <button type="button" class={kind} onClick={() => (opened.value = { draw: children })}>
+      <button type="button" class={className} onClick={() => (opened.value = { draw: children })}>
         {label}
       </button>
       {opened.value?.draw(close)}
@@ -119,16 +123,21 @@ export function Opener({
   );
 }
 
-/** A button for what is to be confirmed first. */
-export function Asking({ label, class: kind = '', onClosed, ...question }: Opening & Question) {
+/** A button that asks for confirmation before it acts. */
+export function Asking({
+  label,
+  class: className = '',
+  onClosed,
+  ...confirmProps
+}: DialogButtonProps & ConfirmProps) {
   return (
-    <Opener {...{ label, class: kind, ...(onClosed && { onClosed }) }}>
-      {(onClose) => <Confirm {...question} onClose={onClose} />}
+    <Opener {...{ label, class: className, ...(onClosed && { onClosed }) }}>
+      {(onClose) => <Confirm {...confirmProps} onClose={onClose} />}
     </Opener>
   );
 }
 
-/** Removes what has this name, after it was typed. */
+/** A remove button that requires the user to type the resource's name. */
 export function Remove({
   name,
   remove,
@@ -143,7 +152,7 @@ export function Remove({
       label="Remove…"
       class="dangerous"
       title={`Remove ${name}?`}
-      action="Remove it"
+      action="Remove"
       name={name}
       onConfirm={remove}
     >

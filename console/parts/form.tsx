@@ -1,3 +1,4 @@
+/** The form component and its input fields. */
 import { type Signal, useSignal } from '@preact/signals';
 import { type ComponentChildren, createContext, type JSX } from 'preact';
 import { useContext, useEffect, useId, useRef } from 'preact/hooks';
@@ -6,16 +7,16 @@ import { toApiError } from '../api/api.ts';
 import { visible } from '../pure/format.ts';
 import { Problem } from './notice.tsx';
 
-/** What is wrong with the field of this name. */
-interface Wrong {
+/** A validation error for the named field. */
+interface FieldError {
   readonly name: string;
   readonly text: string;
 }
-const WrongField = createContext<Wrong | null>(null);
+const FieldErrorContext = createContext<FieldError | null>(null);
 
 /**
- * Every form of the console. It is sent once however often somebody clicks. What is wrong stands beside the
- * field that it is about, which gets the focus, or else above the buttons; what was typed stays.
+ * A form that prevents double submission and keeps its input after an error. A field error is shown
+ * next to the field, which receives the focus. Other errors are shown above the buttons.
  */
 export function Form({
   action,
@@ -26,29 +27,32 @@ export function Form({
   onSend,
   onCancel,
 }: {
-  /** What the button says: a verb. */
+  /** Label of the submit button; a verb. */
   readonly action: string;
-  /** What the other button says. */
+  /** Label of the cancel button. */
   readonly cancel: string;
   readonly isDangerous?: boolean;
-  /** It cannot be sent yet. */
+  /** Disables submission. */
   readonly isLocked?: boolean;
   readonly children: ComponentChildren;
-  /** Sends it, and takes the form away: who sees it gone knows that it worked. */
+  /**
+   * Submits the form. It must close the form on success, because that is the only confirmation
+   * shown.
+   */
   readonly onSend: () => Promise<unknown>;
   readonly onCancel: () => void;
 }) {
-  const { place, wrong, isBusy, error, send } = useSending(onSend);
+  const { place: formRef, wrong: fieldError, isBusy, error, send } = useSubmit(onSend);
   return (
     <form
-      ref={place}
+      ref={formRef}
       noValidate
       onSubmit={(event) => {
         event.preventDefault();
         if (!isLocked) void send();
       }}
       onInput={() => {
-        wrong.value = null;
+        fieldError.value = null;
       }}
       onKeyDown={(event) => {
         if (event.key !== 'Enter' || !(event.ctrlKey || event.metaKey)) return;
@@ -56,7 +60,7 @@ export function Form({
         event.currentTarget.requestSubmit();
       }}
     >
-      <WrongField.Provider value={wrong.value}>{children}</WrongField.Provider>
+      <FieldErrorContext.Provider value={fieldError.value}>{children}</FieldErrorContext.Provider>
       <Problem error={error} />
       <div class="buttons">
         <button type="button" onClick={onCancel}>
@@ -74,72 +78,78 @@ export function Form({
   );
 }
 
-/** Sends a form that is filled in as its fields want it, and finds the place of what is wrong. */
-function useSending(onSend: () => Promise<unknown>) {
-  const place = useRef<HTMLFormElement>(null);
-  const wrong = useSignal<Wrong | null>(null);
+/** Validates and submits a form, and maps errors to its fields. */
+function useSubmit(onSend: () => Promise<unknown>) {
+  const formRef = useRef<HTMLFormElement>(null);
+  const fieldError = useSignal<FieldError | null>(null);
   const { isBusy, error, run } = useAct();
-  useEffect(() => controlsOf(place.current)[0]?.focus({ preventScroll: true }), []);
+  useEffect(() => controlsOf(formRef.current)[0]?.focus({ preventScroll: true }), []);
   const show = (control: Control, text: string) => {
-    wrong.value = { name: control.name, text };
-    const hidden = control.closest('details');
-    if (hidden !== null) hidden.open = true;
+    fieldError.value = { name: control.name, text };
+    const section = control.closest('details');
+    if (section !== null) section.open = true;
     control.focus();
   };
   const send = () =>
     run(async () => {
-      const controls = controlsOf(place.current);
-      const unfit = controls.find(({ validity }) => !validity.valid);
-      if (unfit !== undefined) return show(unfit, unfit.validationMessage);
+      const controls = controlsOf(formRef.current);
+      const invalid = controls.find(({ validity }) => !validity.valid);
+      if (invalid !== undefined) return show(invalid, invalid.validationMessage);
       try {
         await onSend();
-      } catch (problem) {
-        const found = toApiError(problem);
-        const about = controls.find(({ name }) => found.field.includes(name));
-        if (about === undefined) throw found;
-        const parts = [found.details ?? found.message, found.suggestion];
-        show(about, parts.filter((part) => part !== null).join('; '));
+      } catch (thrown) {
+        const apiError = toApiError(thrown);
+        const target = controls.find(({ name }) => apiError.field.includes(name));
+        if (target === undefined) throw apiError;
+        const messages = [apiError.details ?? apiError.message, apiError.suggestion];
+        show(target, messages.filter((part) => part !== null).join('; '));
       }
     });
-  return { place, wrong, isBusy, error, send };
+  return { place: formRef, wrong: fieldError, isBusy, error, send };
 }
 
 type Control = HTMLInputElement | HTMLSelectElement | HTMLTextAreaElement;
 
-/** What can be filled in, in order. */
+/** Returns the form's controls in document order. */
 function controlsOf(form: HTMLFormElement | null): readonly Control[] {
   return [...(form?.querySelectorAll<Control>('input, select, textarea') ?? [])];
 }
 
-/** A control with its label, a hint, and what is wrong with it. */
+/** A control with its label, hint and validation error. */
 export function Field({
   label,
   name,
   hint,
-  class: kind = '',
+  class: className = '',
   children,
 }: {
   readonly label: ComponentChildren;
-  /** As the API calls the field, whose complaints name it; default: no complaint does. */
+  /**
+   * The API's name for the field, used to match validation errors. If omitted, no API error
+   * matches.
+   */
   readonly name?: string | undefined;
   readonly hint?: string | undefined;
   readonly class?: string;
-  /** Draws the control with these attributes. */
+  /** Renders the control with the given attributes. */
   readonly children: (control: {
     readonly name: string;
     readonly 'aria-invalid': boolean;
   }) => JSX.Element;
 }) {
-  const own = useId();
-  const wrong = useContext(WrongField);
-  const control = { name: name ?? own, 'aria-invalid': wrong?.name === (name ?? own) };
+  const fallbackName = useId();
+  const fieldError = useContext(FieldErrorContext);
+  const control = {
+    name: name ?? fallbackName,
+    'aria-invalid': fieldError?.name === (name ?? fallbackName),
+  };
   return (
-    <label class={`field ${kind}`}>
+    <label class={`field ${className}`}>
       <span>{label}</span>
       {children(control)}
       {control['aria-invalid'] ? (
         <small class="danger" role="alert">
-          ✗ {visible(wrong?.text ?? '')}
+          ✗ {visible(fieldError?.text ?? '')}
         </small>
       ) : null}
       {hint === undefined ? null : <small class="muted">{hint}</small>}
@@ -147,33 +157,33 @@ export function Field({
   );
 }
 
-/** Where what is typed is kept: a signal, or a part of something larger. */
+/** A writable field value: a signal, or one property of a signal (see `partOf`). */
 export interface Typed<Text extends string = string> {
   value: Text;
 }
 
-/** One of the texts that are kept together. */
-export function partOf<Key extends string, Whole extends Readonly<Record<Key, string>>>(
-  whole: Signal<Whole>,
+/** Binds a field to one property of an object-valued signal. */
+export function partOf<Key extends string, State extends Readonly<Record<Key, string>>>(
+  state: Signal<State>,
   key: Key,
 ): Typed {
   return {
     get value() {
-      return whole.value[key];
+      return state.value[key];
     },
     set value(text) {
-      whole.value = { ...whole.value, [key]: text };
+      state.value = { ...state.value, [key]: text };
     },
   };
 }
 
-/** Text in a form. */
+/** A text input or text area. */
 export function TextField({
   label,
   value,
   hint,
   name,
-  class: kind = '',
+  class: className = '',
   rows,
   list,
   ...input
@@ -181,15 +191,15 @@ export function TextField({
   readonly label: ComponentChildren;
   readonly value: Typed;
   readonly hint?: string;
-  /** As the API calls the field. */
+  /** The API's name for the field. */
   readonly name?: string;
   readonly class?: string;
-  /** Lines of it; absent: one, however long. */
+  /** If set, renders a text area with this many rows. */
   readonly rows?: number;
   readonly placeholder?: string;
   readonly list?: string | undefined;
   readonly type?: 'password';
-  /** Default: it must be filled in. */
+  /** Defaults to true. */
   readonly required?: boolean;
   readonly inputMode?: 'decimal';
   readonly autocomplete?: string;
@@ -197,7 +207,7 @@ export function TextField({
   readonly maxLength?: number;
   readonly pattern?: string;
 }) {
-  const usual = {
+  const baseProps = {
     required: true,
     spellcheck: false,
     autocomplete: 'off',
@@ -209,18 +219,18 @@ export function TextField({
     },
   };
   return (
-    <Field label={label} name={name} hint={hint} class={kind}>
+    <Field label={label} name={name} hint={hint} class={className}>
       {(control) => {
-        const typing = { ...usual, ...control };
-        if (rows !== undefined) return <textarea {...typing} rows={rows} />;
-        if (list !== undefined) return <input {...typing} type="text" list={list} />;
-        return <input {...typing} />;
+        const inputProps = { ...baseProps, ...control };
+        if (rows !== undefined) return <textarea {...inputProps} rows={rows} />;
+        if (list !== undefined) return <input {...inputProps} type="text" list={list} />;
+        return <input {...inputProps} />;
       }}
     </Field>
   );
 }
 
-/** One of a few. */
+/** A drop-down list. */
 export function Choice<Value extends string>({
   label,
   value,
@@ -237,8 +247,8 @@ export function Choice<Value extends string>({
           {...control}
           value={value.value}
           onChange={(event) => {
-            const chosen = options.find(([option]) => option === event.currentTarget.value);
-            if (chosen !== undefined) value.value = chosen[0];
+            const selected = options.find(([option]) => option === event.currentTarget.value);
+            if (selected !== undefined) value.value = selected[0];
           }}
         >
           {options.map(([option, text]) => (
@@ -252,7 +262,7 @@ export function Choice<Value extends string>({
   );
 }
 
-/** Yes or no. */
+/** A checkbox with a label. */
 export function Check({
   label,
   isOn,

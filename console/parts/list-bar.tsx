@@ -1,3 +1,4 @@
+/** The toolbar above a list, and its quick filters. */
 import { useSignal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import { download } from '../api/files.ts';
@@ -9,7 +10,7 @@ import { parseViews, type SavedView, withView } from '../pure/saved-views.ts';
 import type { Column } from './table.tsx';
 import type { ViewState } from './view-state.ts';
 
-/** Above a list: filter, columns, export, and what else the page can do. */
+/** A list's toolbar: filter, page-specific actions, saved views, column picker and CSV export. */
 export function ListBar<Row>({
   name,
   view,
@@ -19,14 +20,14 @@ export function ListBar<Row>({
   problem,
   children,
 }: {
-  /** Of the list: its address, and the file that is exported. */
+  /** Name of the list, used in its URL and in the name of the exported file. */
   readonly name: string;
   readonly view: ViewState;
   readonly columns: readonly Column<Row>[];
-  /** As shown. */
+  /** The filtered and sorted rows. */
   readonly rows: readonly Row[];
   readonly example: string;
-  /** What is wrong with the filter; null: nothing. */
+  /** Syntax error in the filter; null if it is valid. */
   readonly problem: string | null;
   readonly children?: ComponentChildren;
 }) {
@@ -59,7 +60,7 @@ export function ListBar<Row>({
         type="button"
         class="wide"
         onClick={() => exportCsv(name, view, columns, rows)}
-        title="Save the list as it is shown"
+        title="Export the current view as CSV"
       >
         CSV
       </button>
@@ -105,18 +106,18 @@ function exportCsv<Row>(
   download(`muster-${name}.csv`, 'text/csv', toCsv(header, cells));
 }
 
-/** Ways to look at a list, which a person has named; kept in this browser, each with an address. */
+/** Menu of saved views. A view is a named query string, stored in this browser. */
 function ViewsMenu({ list, view }: { readonly list: string; readonly view: ViewState }) {
-  const kept = `${list}.views`;
-  const views = useSignal(parseViews(readSaved(kept)));
+  const storageKey = `${list}.views`;
+  const views = useSignal(parseViews(readSaved(storageKey)));
   const name = useSignal('');
-  const keep = (next: readonly SavedView[]) => {
+  const store = (next: readonly SavedView[]) => {
     views.value = next;
-    save(kept, next.length === 0 ? '' : JSON.stringify(next));
+    save(storageKey, next.length === 0 ? '' : JSON.stringify(next));
   };
   const add = (event: Event) => {
     event.preventDefault();
-    keep(withView(views.value, { name: name.value, query: view.query() }));
+    store(withView(views.value, { name: name.value, query: view.query() }));
     name.value = '';
   };
   return (
@@ -124,7 +125,7 @@ function ViewsMenu({ list, view }: { readonly list: string; readonly view: ViewS
       <summary>Views</summary>
       <div class="menu-body">
         {views.value.length === 0 ? (
-          <p class="muted">Name what you see now, to come back to it.</p>
+          <p class="muted">Save the current filter, sort order and columns as a view.</p>
         ) : (
           <ul class="plain saved">
             {views.value.map((saved) => (
@@ -133,8 +134,8 @@ function ViewsMenu({ list, view }: { readonly list: string; readonly view: ViewS
                 <button
                   type="button"
                   class="close"
-                  aria-label={`Forget the view ${visible(saved.name)}`}
-                  onClick={() => keep(views.value.filter((other) => other.name !== saved.name))}
+                  aria-label={`Delete view ${visible(saved.name)}`}
+                  onClick={() => store(views.value.filter((other) => other.name !== saved.name))}
                 >
                   ✕
                 </button>
@@ -144,7 +145,7 @@ function ViewsMenu({ list, view }: { readonly list: string; readonly view: ViewS
         )}
         <form class="inline" onSubmit={add}>
           <input
-            aria-label="Name of the view"
+            aria-label="View name"
             placeholder="name"
             maxLength={40}
             required
@@ -163,18 +164,18 @@ function ViewsMenu({ list, view }: { readonly list: string; readonly view: ViewS
 export interface QuickFilter {
   readonly label: string;
   readonly filter: string;
-  /** How many it finds; null: not known yet. */
+  /** Number of matching rows; null while loading. */
   readonly found: number | null;
 }
 
-/** Filters that many want, each a click, with how many they find. */
+/** Links to common filters, each with its number of matches. */
 export function QuickFilters({
   list,
   label,
   filters,
   chosen,
 }: {
-  /** Its address. */
+  /** Name of the list in its URL. */
   readonly list: string;
   readonly label: string;
   readonly filters: readonly QuickFilter[];

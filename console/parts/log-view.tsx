@@ -1,15 +1,18 @@
+/** A log viewer with ANSI colours, search and auto-scroll. */
 import { type Signal, useSignal } from '@preact/signals';
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useLayoutEffect, useRef } from 'preact/hooks';
 import type { Style } from '../pure/ansi.ts';
 import { countHits, type LogLine, markHits } from '../pure/log-lines.ts';
 
-/** Lines that are drawn, or skipped by the browser while out of sight, together. */
+/**
+ * Lines per block. Blocks are cached, and the browser skips layout for those that are off screen.
+ */
 const blockLines = 100;
-/** Nearer to the end than this counts as being there. */
+/** Within this distance of the bottom, the view counts as scrolled to the end. */
 const endPx = 24;
 
-/** Lines of a log: follows the end until a person scrolls away from it. */
+/** Shows log lines and follows new output until the user scrolls up. */
 export function LogView({
   lines,
   dropped,
@@ -18,19 +21,19 @@ export function LogView({
   children,
 }: {
   readonly lines: readonly LogLine[];
-  /** Lines before the first that are not kept. */
+  /** Number of earlier lines that were discarded. */
   readonly dropped: number;
   readonly search: string;
   readonly isWrapped: boolean;
-  /** What else can be done, above the lines. */
+  /** Extra toolbar controls. */
   readonly children: ComponentChildren;
 }) {
-  const place = useRef<HTMLDivElement>(null);
+  const container = useRef<HTMLDivElement>(null);
   const isFollowing = useSignal(true);
   const hit = useSignal(0);
-  const drawn = useRef(new Map<number, Drawn>());
+  const cache = useRef(new Map<number, CachedBlock>());
 
-  const toEnd = () => place.current?.scrollTo({ top: place.current.scrollHeight });
+  const toEnd = () => container.current?.scrollTo({ top: container.current.scrollHeight });
   useLayoutEffect(() => {
     if (isFollowing.value) toEnd();
   }, [lines, isWrapped]);
@@ -43,7 +46,7 @@ export function LogView({
     if (hits === 0) return;
     hit.value = ((hit.value - 1 + step + hits) % hits) + 1;
     isFollowing.value = false;
-    place.current?.querySelectorAll('mark')[hit.value - 1]?.scrollIntoView({ block: 'center' });
+    container.current?.querySelectorAll('mark')[hit.value - 1]?.scrollIntoView({ block: 'center' });
   };
   return (
     <>
@@ -51,23 +54,23 @@ export function LogView({
         {children}
         {search === '' ? null : <Hits hits={hits} at={hit.value} onStep={goToHit} />}
         {dropped === 0 ? null : (
-          <span class="warning">▲ earlier lines are only in the download</span>
+          <span class="warning">▲ Download the log to see earlier lines</span>
         )}
         <Follow isOn={isFollowing} toEnd={toEnd} />
       </div>
       <div
         class={isWrapped ? 'lines wrapped' : 'lines'}
-        ref={place}
+        ref={container}
         role="log"
         aria-label="Output"
-        // So that it scrolls by keyboard.
+        // Makes the log scrollable with the keyboard.
         tabIndex={0}
         onScroll={({ currentTarget: { scrollHeight, scrollTop, clientHeight } }) => {
           isFollowing.value = scrollHeight - scrollTop - clientHeight < endPx;
         }}
       >
-        {lines.length === 0 ? <p class="muted">Nothing was printed yet.</p> : null}
-        {blocks(lines, search, drawn.current)}
+        {lines.length === 0 ? <p class="muted">No output yet.</p> : null}
+        {blocks(lines, search, cache.current)}
       </div>
     </>
   );
@@ -100,46 +103,46 @@ function Hits({
 }) {
   return (
     <>
-      <span role="status">{hits === 0 ? 'no hits' : `${at} of ${hits} hits`}</span>
+      <span role="status">{hits === 0 ? 'No matches' : `${at} of ${hits} matches`}</span>
       <button type="button" disabled={hits === 0} onClick={() => onStep(-1)}>
-        ↑ <span class="unseen">previous hit</span>
+        ↑ <span class="unseen">Previous match</span>
       </button>
       <button type="button" disabled={hits === 0} onClick={() => onStep(1)}>
-        ↓ <span class="unseen">next hit</span>
+        ↓ <span class="unseen">Next match</span>
       </button>
     </>
   );
 }
 
-interface Drawn {
+interface CachedBlock {
   readonly lines: readonly LogLine[];
   readonly search: string;
   readonly block: VNode;
 }
 
-/** Blocks that have not changed are handed out as they were, so that they are not drawn again. */
+/** Splits lines into blocks. Unchanged blocks reuse their cached VNode, so Preact skips them. */
 function blocks(
   lines: readonly LogLine[],
   search: string,
-  drawn: Map<number, Drawn>,
+  cache: Map<number, CachedBlock>,
 ): readonly VNode[] {
   const firstNumber = lines[0]?.number ?? 0;
   const shown: VNode[] = [];
   for (let at = 0; at < lines.length; ) {
     const start = firstNumber + at - ((firstNumber + at) % blockLines);
     const end = Math.min(lines.length, start + blockLines - firstNumber);
-    const own = lines.slice(at, end);
-    const known = drawn.get(start);
-    const isKnown =
-      known?.search === search &&
-      known.lines.length === own.length &&
-      known.lines.every((line, index) => line === own[index]);
-    const block = isKnown ? known.block : <Block key={start} lines={own} search={search} />;
-    drawn.set(start, { lines: own, search, block });
+    const slice = lines.slice(at, end);
+    const cached = cache.get(start);
+    const isCached =
+      cached?.search === search &&
+      cached.lines.length === slice.length &&
+      cached.lines.every((line, index) => line === slice[index]);
+    const block = isCached ? cached.block : <Block key={start} lines={slice} search={search} />;
+    cache.set(start, { lines: slice, search, block });
     shown.push(block);
     at = end;
   }
-  for (const start of drawn.keys()) if (start + blockLines <= firstNumber) drawn.delete(start);
+  for (const start of cache.keys()) if (start + blockLines <= firstNumber) cache.delete(start);
   return shown;
 }
 
@@ -149,11 +152,11 @@ function Block({ lines, search }: { readonly lines: readonly LogLine[]; readonly
       {lines.map((line) => (
         <div key={line.number} class={`line ${line.stream}`}>
           {markHits(line, search).map(({ text, style, isHit }, at) => {
-            const { classes, colors } = looks(style);
-            const piece = isHit ? <mark>{text}</mark> : text;
+            const { classes, colors } = toCss(style);
+            const content = isHit ? <mark>{text}</mark> : text;
             return (
               <span key={at} class={classes} style={colors}>
-                {piece}
+                {content}
               </span>
             );
           })}
@@ -164,7 +167,7 @@ function Block({ lines, search }: { readonly lines: readonly LogLine[]; readonly
   );
 }
 
-function looks({ color, background, ...style }: Style): {
+function toCss({ color, background, ...style }: Style): {
   readonly classes: string;
   readonly colors: Readonly<Record<string, string>>;
 } {

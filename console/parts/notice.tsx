@@ -1,15 +1,16 @@
+/** Error, empty and loading states. */
 import type { ComponentChildren } from 'preact';
 import type { ApiError } from '../api/api.ts';
 import { visible } from '../pure/format.ts';
 
-/** The parts of an error; null: there is none. */
+/** Shows an error with its details and suggestion. Renders nothing for null. */
 export function Problem({ error }: { readonly error: ApiError | null }) {
   if (error === null) return null;
   const isForbidden = error.code === 'PERMISSION_DENIED';
   return (
     <div class="notice danger-edge" role="alert">
       <b>
-        {isForbidden ? 'You may not do this: ' : ''}
+        {isForbidden ? 'Permission denied: ' : ''}
         {visible(error.message)}
       </b>
       {error.details === null ? null : <div class="muted">{visible(error.details)}</div>}
@@ -18,7 +19,7 @@ export function Problem({ error }: { readonly error: ApiError | null }) {
   );
 }
 
-/** What is shown where a list has nothing in it. */
+/** The empty state of a list. */
 export function Empty({
   title,
   children,
@@ -42,7 +43,7 @@ export function Loading() {
   );
 }
 
-/** Stands where something is to come, or says why it does not. */
+/** Placeholder for data that has not arrived: a loading indicator, or the error. */
 export function Meanwhile({ error }: { readonly error: ApiError | null }) {
   return error === null ? <Loading /> : <Problem error={error} />;
 }

@@ -1,8 +1,9 @@
+/** The detail panel and its property list. */
 import type { ComponentChildren } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import { closePanel } from '../api/keyboard.ts';
 
-/** A detail beside its list. */
+/** A detail panel next to a list. */
 export function Panel({
   title,
   subtitle,
@@ -14,7 +15,7 @@ export function Panel({
 }) {
   const heading = useRef<HTMLHeadingElement>(null);
   useEffect(() => {
-    // A form in it has taken the focus already.
+    // Do not take the focus from a form inside the panel.
     const isInside = heading.current?.closest('.panel')?.contains(document.activeElement);
     if (isInside !== true) heading.current?.focus({ preventScroll: true });
   }, []);
@@ -25,7 +26,7 @@ export function Panel({
           {title}
         </h2>
         {subtitle}
-        <button type="button" class="close" aria-label="Close the detail" onClick={closePanel}>
+        <button type="button" class="close" aria-label="Close details" onClick={closePanel}>
           ✕
         </button>
       </header>
@@ -34,7 +35,7 @@ export function Panel({
   );
 }
 
-/** Names and values, one below the other. */
+/** A list of label and value pairs. */
 export function Facts({
   facts,
 }: {

@@ -1,7 +1,8 @@
+/** A simple table for short lists, without sorting or virtual scrolling. */
 import type { ComponentChildren, JSX } from 'preact';
 import { count } from '../pure/format.ts';
 
-/** The page shows no more; the command line and the API list all. */
+/** Maximum number of rows shown. The CLI and the API return the full list. */
 const rowsMax = 500;
 
 export interface PlainColumn<Row> {
@@ -9,7 +10,9 @@ export interface PlainColumn<Row> {
   readonly cell: (row: Row) => ComponentChildren;
 }
 
-/** A short list, with what can be done to each row at its end. On a phone the rows are cards. */
+/**
+ * A short list with optional actions at the end of each row. On a phone, rows are shown as cards.
+ */
 export function PlainTable<Row>({
   label,
   columns,
@@ -23,7 +26,7 @@ export function PlainTable<Row>({
   readonly rows: readonly Row[];
   readonly keyOf: (row: Row) => string;
   readonly actions?: (row: Row) => ComponentChildren;
-  /** Shown in its place where there is no row. */
+  /** Shown instead of the table when there are no rows. */
   readonly empty?: JSX.Element | null;
 }) {
   if (rows.length === 0) return empty;
@@ -58,7 +61,9 @@ export function PlainTable<Row>({
         </tbody>
       </table>
       {rows.length > rowsMax ? (
-        <p class="muted">{count(rows.length - rowsMax)} more: the command line lists all.</p>
+        <p class="muted">
+          {count(rows.length - rowsMax)} more not shown. Use the CLI to see the full list.
+        </p>
       ) : null}
     </div>
   );

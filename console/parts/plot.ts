@@ -1,12 +1,16 @@
+/**
+ * A wrapper around uPlot. It is a separate module so that the library is loaded only when a chart
+ * is shown.
+ */
 import UPlot from 'uplot';
 import 'uplot/dist/uPlot.min.css';
 
-/** What a node keeps in full: 15 minutes. */
+/** Nodes retain metrics at full resolution for 15 minutes. */
 const windowSeconds = 15 * 60;
 
 export interface ChartLine {
   readonly label: string;
-  /** Null: not measured at that point. */
+  /** Null marks a missing sample. */
   readonly values: readonly (number | null)[];
 }
 
@@ -17,18 +21,18 @@ export interface PlotOptions {
   readonly height: number;
 }
 
-/** Draws into an element and follows its width. */
+/** Draws a chart in an element and resizes it with the element. */
 export function plot(
-  place: HTMLElement,
+  container: HTMLElement,
   { names, max, format, height }: PlotOptions,
 ): {
   update(atMs: readonly number[], lines: readonly ChartLine[]): void;
   destroy(): void;
 } {
-  // A canvas knows no tokens: the style of an element says which colour one is now.
+  // A canvas cannot use CSS custom properties, so resolve each colour through the computed style.
   const color = (token: string) => {
-    place.style.color = `var(${token})`;
-    return getComputedStyle(place).color;
+    container.style.color = `var(${token})`;
+    return getComputedStyle(container).color;
   };
   const axis = {
     stroke: color('--muted'),
@@ -37,17 +41,18 @@ export function plot(
   };
   const chart = new UPlot(
     {
-      width: Math.max(120, place.clientWidth),
+      width: Math.max(120, container.clientWidth),
       height,
       legend: { show: false },
       cursor: { y: false },
       scales: {
-        // All of it, so that charts compare and a young one has no axis of seconds.
+        // Always span the full window, so that charts are comparable even when there is little
+        // data.
         x: { range: (_chart, _first, last) => [last - windowSeconds, last] },
         y: { range: (_chart, _low, high) => [0, max ?? Math.max(1, high * 1.1)] },
       },
       axes: [
-        { ...axis, values: (_chart, ticks) => ticks.map(clock) },
+        { ...axis, values: (_chart, ticks) => ticks.map(formatTime) },
         { ...axis, size: 80, values: (_chart, ticks) => ticks.map(format) },
       ],
       series: [
@@ -56,24 +61,24 @@ export function plot(
       ],
     },
     [[], ...names.map(() => [])],
-    place,
+    container,
   );
-  const sizes = new ResizeObserver(() => {
-    chart.setSize({ width: Math.max(120, place.clientWidth), height });
+  const resizeObserver = new ResizeObserver(() => {
+    chart.setSize({ width: Math.max(120, container.clientWidth), height });
   });
-  sizes.observe(place);
+  resizeObserver.observe(container);
   return {
     update: (atMs, lines) => {
       chart.setData([atMs.map((at) => at / 1000), ...lines.map(({ values }) => [...values])]);
     },
     destroy: () => {
-      sizes.disconnect();
+      resizeObserver.disconnect();
       chart.destroy();
     },
   };
 }
 
-function clock(seconds: number): string {
+function formatTime(seconds: number): string {
   return new Date(seconds * 1000).toLocaleTimeString([], {
     hour: '2-digit',
     minute: '2-digit',

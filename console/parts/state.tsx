@@ -1,10 +1,11 @@
+/** Status badges for nodes, tasks, services and other resources. */
 import type { NodeView } from '../../src/client/client.ts';
 import { visible } from '../pure/format.ts';
 
 export type Level = 'ok' | 'warning' | 'danger' | 'off';
 
-/** Colour never stands alone: each state has a sign of its own. */
-const signs: Readonly<Record<string, readonly [level: Level, sign: string]>> = {
+/** Each state has a symbol as well as a colour, so that colour is never the only cue. */
+const badges: Readonly<Record<string, readonly [level: Level, sign: string]>> = {
   online: ['ok', '●'],
   joining: ['warning', '◌'],
   suspect: ['warning', '▲'],
@@ -38,18 +39,18 @@ const signs: Readonly<Record<string, readonly [level: Level, sign: string]>> = {
   disabled: ['off', '○'],
 };
 
-/** The state of a node, and whether it takes tasks. */
+/** A node's state, with a note if it is draining or not lending. */
 export function NodeState({ node }: { readonly node: NodeView }) {
-  const isWithheld = node.state === 'online' && node.lending?.is_open === false;
-  const notes = [node.draining && 'draining', isWithheld && 'not lent'].filter(Boolean);
+  const isNotLending = node.state === 'online' && node.lending?.is_open === false;
+  const notes = [node.draining && 'draining', isNotLending && 'not lending'].filter(Boolean);
   return <State state={node.state} {...(notes.length > 0 && { note: notes.join(', ') })} />;
 }
 
 export function State({ state, note }: { readonly state: string; readonly note?: string }) {
-  const [level, sign] = signs[state] ?? ['off', '○'];
+  const [level, symbol] = badges[state] ?? ['off', '○'];
   return (
     <span class={`state ${level}`}>
-      <span aria-hidden="true">{sign}</span> {visible(state)}
+      <span aria-hidden="true">{symbol}</span> {visible(state)}
       {note === undefined ? null : <span class="muted"> {note}</span>}
     </span>
   );

@@ -1,3 +1,4 @@
+/** The main data table, with sorting, row selection and virtual scrolling. */
 import { type Signal, signal, useSignal } from '@preact/signals';
 import type { ComponentChildren, RefObject } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
@@ -7,38 +8,38 @@ import type { Level } from './state.tsx';
 import type { ViewState } from './view-state.ts';
 
 const rowHeight = 28;
-/** As cards, which have no fixed height; a filter finds the rest. */
+/** Row limit on phones, where cards vary in height and cannot be virtualised. */
 const cardsMax = 200;
 
 interface TableProps<Row> {
   readonly label: string;
   readonly columns: readonly Column<Row>[];
-  /** Sorted and filtered. */
+  /** The rows, already filtered and sorted. */
   readonly rows: readonly Row[];
   readonly view: ViewState;
   readonly keyOf: (row: Row) => string;
-  /** Where the row leads. */
+  /** URL that a click on the row opens. */
   readonly hrefOf: (row: Row) => string;
-  /** Rows of one group stand together. */
+  /** Adjacent rows with the same key are shown as one group. */
   readonly groupOf?: (row: Row) => string;
-  /** For the edge of the row. */
+  /** CSS class of the row, which colours its left edge. */
   readonly classOf?: (row: Row) => string;
-  /** Key of the row whose detail is open. */
+  /** Key of the row whose detail panel is open. */
   readonly selected?: string | undefined;
-  /** The rows come in the order of the server: headers do not sort. */
+  /** The server determines the order, so clicking a header does not sort. */
   readonly isOrdered?: boolean;
-  /** Keys of the rows that are selected; absent: nothing can be done with several. */
+  /** Keys of the checked rows. Omit it if the table has no bulk actions. */
   readonly picked?: Signal<ReadonlySet<string>>;
 }
 
-/** A dense table; on a phone the same rows as cards. Only what can be seen is in the page. */
+/** A dense table that renders only the visible rows. On a phone, rows are shown as cards. */
 export function Table<Row>(props: TableProps<Row>) {
   const { columns, rows, view, label, groupOf } = props;
   const container = useRef<HTMLDivElement>(null);
-  const seen = useWindow(container);
+  const range = useVisibleRange(container);
   const shown = columns.filter(({ key }) => view.columns.includes(key));
-  const from = isNarrow.value ? 0 : Math.min(seen.from, rows.length);
-  const to = Math.min(rows.length, isNarrow.value ? cardsMax : seen.to);
+  const from = isNarrow.value ? 0 : Math.min(range.from, rows.length);
+  const to = Math.min(rows.length, isNarrow.value ? cardsMax : range.to);
   return (
     <div
       class="table"
@@ -48,40 +49,42 @@ export function Table<Row>(props: TableProps<Row>) {
       <table aria-label={label} aria-rowcount={rows.length + 1}>
         <thead>
           <tr>
-            {shown.map((column, at) => (
+            {shown.map((column, position) => (
               <Header key={column.key} column={column} view={view} isFixed={props.isOrdered}>
-                {at > 0 || props.picked === undefined ? null : (
-                  <PickAll keys={rows.map(props.keyOf)} picked={props.picked} />
+                {position > 0 || props.picked === undefined ? null : (
+                  <SelectAllCheckbox keys={rows.map(props.keyOf)} picked={props.picked} />
                 )}
               </Header>
             ))}
           </tr>
         </thead>
         <tbody>
-          <Gap rows={from} />
-          {rows.slice(from, to).map((row, at) => {
-            const before = rows[from + at - 1];
+          <Spacer rows={from} />
+          {rows.slice(from, to).map((row, position) => {
+            const previous = rows[from + position - 1];
             const isFirst =
-              groupOf === undefined || before === undefined || groupOf(before) !== groupOf(row);
+              groupOf === undefined || previous === undefined || groupOf(previous) !== groupOf(row);
             return (
               <Row
                 key={props.keyOf(row)}
                 {...{ row, isFirst, shown, props }}
-                index={from + at + 2}
+                index={from + position + 2}
               />
             );
           })}
-          <Gap rows={isNarrow.value ? 0 : rows.length - to} />
+          <Spacer rows={isNarrow.value ? 0 : rows.length - to} />
         </tbody>
       </table>
       {isNarrow.value && rows.length > cardsMax ? (
-        <p class="muted">{rows.length - cardsMax} more: filter to see them.</p>
+        <p class="muted">
+          {rows.length - cardsMax} more not shown. Use the filter to narrow the list.
+        </p>
       ) : null}
     </div>
   );
 }
 
-function PickAll({
+function SelectAllCheckbox({
   keys,
   picked,
 }: {
@@ -102,7 +105,7 @@ function PickAll({
   );
 }
 
-function Pick({
+function RowCheckbox({
   of,
   label,
   picked,
@@ -126,8 +129,8 @@ function Pick({
   );
 }
 
-/** Room for rows that are not in the page. */
-function Gap({ rows }: { readonly rows: number }) {
+/** A spacer that takes the height of rows that are not rendered. */
+function Spacer({ rows }: { readonly rows: number }) {
   if (rows <= 0) return null;
   return (
     <tr class="gap" aria-hidden="true">
@@ -197,15 +200,19 @@ function Row<Row>({
         navigate(hrefOf(row));
       }}
     >
-      {shown.map((column, at) => (
+      {shown.map((column, position) => (
         <Cell
           key={column.key}
           {...{ row, column }}
           isRepeated={column.isOfGroup === true && !isFirst}
-          href={at === 0 ? hrefOf(row) : undefined}
+          href={position === 0 ? hrefOf(row) : undefined}
         >
-          {at > 0 || picked === undefined ? null : (
-            <Pick of={keyOf(row)} label={visible(String(column.value(row)))} picked={picked} />
+          {position > 0 || picked === undefined ? null : (
+            <RowCheckbox
+              of={keyOf(row)}
+              label={visible(String(column.value(row)))}
+              picked={picked}
+            />
           )}
         </Cell>
       ))}
@@ -224,7 +231,7 @@ function Cell<Row>({
   readonly column: Column<Row>;
   readonly isRepeated: boolean;
   readonly href: string | undefined;
-  /** Before the value. */
+  /** Rendered before the value. */
   readonly children?: ComponentChildren;
 }) {
   const value = column.value(row);
@@ -257,18 +264,18 @@ function Cell<Row>({
 
 const narrow = window.matchMedia('(max-width: 700px)');
 
-/** Is this a phone, or a window as narrow? */
+/** Whether the viewport is phone-sized. */
 export const isNarrow = signal(narrow.matches);
 
 narrow.addEventListener('change', () => {
   isNarrow.value = narrow.matches;
 });
 
-/** Rows above and below what is seen, so that scrolling shows no gap. */
-const spare = 12;
+/** Extra rows rendered above and below the viewport, so that scrolling shows no gaps. */
+const overscan = 12;
 
-/** Which rows of a table can be seen, all of one height. */
-function useWindow(container: RefObject<HTMLElement | null>): {
+/** Returns the range of rows to render. All rows must have the same height. */
+function useVisibleRange(container: RefObject<HTMLElement | null>): {
   readonly from: number;
   readonly to: number;
 } {
@@ -277,19 +284,19 @@ function useWindow(container: RefObject<HTMLElement | null>): {
   useEffect(() => {
     const element = container.current;
     if (element === null) return undefined;
-    const look = () => {
-      // In steps, so that most scrolling draws nothing new.
-      const first = Math.floor(element.scrollTop / rowHeight / spare) * spare;
-      from.value = Math.max(0, first - spare);
-      to.value = first + Math.ceil(element.clientHeight / rowHeight) + 2 * spare;
+    const updateRange = () => {
+      // Round to a multiple of `overscan`, so that most scroll events cause no render.
+      const first = Math.floor(element.scrollTop / rowHeight / overscan) * overscan;
+      from.value = Math.max(0, first - overscan);
+      to.value = first + Math.ceil(element.clientHeight / rowHeight) + 2 * overscan;
     };
-    look();
-    const sizes = new ResizeObserver(look);
-    sizes.observe(element);
-    element.addEventListener('scroll', look, { passive: true });
+    updateRange();
+    const resizeObserver = new ResizeObserver(updateRange);
+    resizeObserver.observe(element);
+    element.addEventListener('scroll', updateRange, { passive: true });
     return () => {
-      sizes.disconnect();
-      element.removeEventListener('scroll', look);
+      resizeObserver.disconnect();
+      element.removeEventListener('scroll', updateRange);
     };
   }, []);
   return { from: from.value, to: to.value };
@@ -297,22 +304,22 @@ function useWindow(container: RefObject<HTMLElement | null>): {
 
 /** One column of a table. */
 export interface Column<Row> {
-  /** Its name in the filter, in the address, in the header of a CSV file. */
+  /** Identifies the column in filters, in the URL and in the CSV header. */
   readonly key: string;
-  /** What stands in its header, with the unit. */
+  /** Header text, including the unit. */
   readonly title: string;
-  /** One sentence with the threshold, shown at the header. */
+  /** Header tooltip: one sentence, including any warning threshold. */
   readonly tip: string;
   readonly isNumber?: boolean;
-  /** Shown only when a person chooses it. */
+  /** Hidden by default. */
   readonly isExtra?: boolean;
-  /** The same for all rows of a group, and shown once. */
+  /** The value is the same for all rows of a group and is shown only in the first. */
   readonly isOfGroup?: boolean;
-  /** For sorting, filters, CSV; null: not known. */
+  /** The value used for sorting, filtering and CSV export; null if unknown. */
   value(row: Row): string | number | null;
-  /** What is shown; default: the value. */
+  /** Renders the cell. Defaults to the value. */
   cell?(row: Row): ComponentChildren;
-  /** Share of a whole, percent: a bar behind the number. */
+  /** A percentage, drawn as a bar behind the value. */
   share?(row: Row): number | null;
   level?(row: Row): Level | undefined;
 }

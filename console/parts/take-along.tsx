@@ -1,7 +1,8 @@
+/** Components for sharing a piece of text: a copy button and a QR code. */
 import { useSignal } from '@preact/signals';
 import { generate } from 'lean-qr';
 
-/** A text to be taken elsewhere, with a button that copies it. */
+/** Shows text with a button that copies it to the clipboard. */
 export function CopyText({ text }: { readonly text: string }) {
   const isCopied = useSignal(false);
   const copy = async () => {
@@ -21,17 +22,19 @@ export function CopyText({ text }: { readonly text: string }) {
   );
 }
 
-/** Modules of empty ground around it, as readers need it (ISO/IEC 18004). */
-const quiet = 4;
+/** Width of the quiet zone in modules, as required by ISO/IEC 18004. */
+const quietZone = 4;
 
-/** A text for the camera of a phone; dark on light in either theme, because some readers need that. */
+/**
+ * A QR code. It is dark on light in both themes, because some scanners cannot read inverted codes.
+ */
 export function QrCode({ text, label }: { readonly text: string; readonly label: string }) {
   const code = generate(text);
-  const side = code.size + 2 * quiet;
+  const side = code.size + 2 * quietZone;
   let path = '';
   for (let y = 0; y < code.size; y += 1) {
     for (let x = 0; x < code.size; x += 1) {
-      if (code.get(x, y)) path += `M${x + quiet} ${y + quiet}h1v1h-1z`;
+      if (code.get(x, y)) path += `M${x + quietZone} ${y + quietZone}h1v1h-1z`;
     }
   }
   return (

@@ -1,17 +1,21 @@
+/** The filter, sort order and visible columns of a table. */
 import { type Fields, parseFilter } from '../../src/lib/filter.ts';
 import { query, setQuery } from '../api/location.ts';
 import { readSaved, save } from '../api/saved.ts';
 import { sortRows } from '../pure/rows.ts';
 
-/** How a table is shown: in the address, and as a default in this browser. */
+/**
+ * A table's view settings. They are stored in the URL; sort order and columns are also saved in
+ * localStorage as defaults.
+ */
 export interface ViewState {
   readonly filter: string;
-  /** Key of a column. */
+  /** Key of the sort column. */
   readonly sort: string | null;
   readonly isDescending: boolean;
-  /** Keys of the columns that are shown. */
+  /** Keys of the visible columns. */
   readonly columns: readonly string[];
-  /** All of it as the query of an address, without `?`. */
+  /** Serialises the settings as a query string, without the leading `?`. */
   query(): string;
   setFilter(text: string): void;
   sortBy(key: string): void;
@@ -26,16 +30,17 @@ interface ViewColumn<Row> {
 }
 
 export function viewState<Row>(name: string, all: readonly ViewColumn<Row>[]): ViewState {
-  const chosen = (part: string) => query.value.get(part) ?? readSaved(`${name}.${part}`);
-  const choose = (part: string, value: string) => {
-    save(`${name}.${part}`, value);
-    setQuery({ [part]: value });
+  const getSetting = (setting: string) =>
+    query.value.get(setting) ?? readSaved(`${name}.${setting}`);
+  const setSetting = (setting: string, value: string) => {
+    save(`${name}.${setting}`, value);
+    setQuery({ [setting]: value });
   };
-  const usual = all.filter(({ isExtra }) => isExtra !== true).map(({ key }) => key);
+  const defaultColumns = all.filter(({ isExtra }) => isExtra !== true).map(({ key }) => key);
   const known = new Set(all.map(({ key }) => key));
-  const wanted = (chosen('columns') ?? '').split(',').filter((key) => known.has(key));
-  const columns = wanted.length === 0 ? usual : wanted;
-  const sort = chosen('sort') ?? '';
+  const requested = (getSetting('columns') ?? '').split(',').filter((key) => known.has(key));
+  const columns = requested.length === 0 ? defaultColumns : requested;
+  const sort = getSetting('sort') ?? '';
   const sortKey = sort.replace(/^-/, '');
   const filter = query.value.get('q') ?? '';
   return {
@@ -49,41 +54,41 @@ export function viewState<Row>(name: string, all: readonly ViewColumn<Row>[]): V
     sort: known.has(sortKey) ? sortKey : null,
     isDescending: sort.startsWith('-'),
     columns,
-    // What it finds begins on its first page.
+    // Changing the filter returns to the first page.
     setFilter: (text) => setQuery({ q: text, page: null }),
-    sortBy: (key) => choose('sort', sort === key ? `-${key}` : key),
+    sortBy: (key) => setSetting('sort', sort === key ? `-${key}` : key),
     toggleColumn: (key) => {
       const next = columns.includes(key)
         ? columns.filter((other) => other !== key)
         : all
             .map((column) => column.key)
             .filter((other) => other === key || columns.includes(other));
-      if (next.length > 0) choose('columns', next.join(','));
+      if (next.length > 0) setSetting('columns', next.join(','));
     },
   };
 }
 
-/** The rows that the filter lets through, in the order that was chosen. */
+/** Applies the view's filter and sort order to the rows. */
 export function shownRows<Row>(
   rows: readonly Row[],
   columns: readonly Pick<ViewColumn<Row>, 'key' | 'value'>[],
   view: ViewState,
   options: {
-    /** What this filter can find, with the columns; default: these alone. */
+    /** Extends the filterable fields, which by default are the columns. */
     readonly fieldsWith?: (columns: Fields<Row>, filter: string) => Fields<Row>;
     readonly groupOf?: (row: Row) => string;
-    /** Key of the column that sorts when no other does. */
+    /** Key of the default sort column. */
     readonly usualSort: string;
   },
 ): { readonly rows: readonly Row[]; readonly problem: string | null } {
   const fields = Object.fromEntries(columns.map((column) => [column.key, column.value]));
   const filter = parseFilter(view.filter, options.fieldsWith?.(fields, view.filter) ?? fields);
-  const found = filter.ok ? rows.filter(filter.matches) : rows;
+  const matching = filter.ok ? rows.filter(filter.matches) : rows;
   const sort = view.sort ?? options.usualSort;
   const column = columns.find(({ key }) => key === sort);
   const sorted =
     column === undefined
-      ? found
-      : sortRows(found, (row) => column.value(row), view.isDescending, options.groupOf);
+      ? matching
+      : sortRows(matching, (row) => column.value(row), view.isDescending, options.groupOf);
   return { rows: sorted, problem: filter.ok ? null : filter.problem };
 }

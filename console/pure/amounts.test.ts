@@ -1,8 +1,9 @@
+/** Tests for parsing sizes and durations in forms. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { durationOf, sizeOf } from './amounts.ts';
 
-test('sizes and durations are read as on the command line', () => {
+test('sizes and durations use the same syntax as the CLI', () => {
   assert.deepEqual(['8g', '512 MiB', '500MB', '1024', 'x', ''].map(sizeOf), [
     8 * 2 ** 30,
     512 * 2 ** 20,

@@ -1,7 +1,9 @@
-/** Colours of terminal output. Everything else that a terminal would obey is taken out. */
+/**
+ * Parses ANSI colours and text styles in terminal output and strips all other control sequences.
+ */
 
 export interface Style {
-  /** 0–15: the palette of the terminal; `#rrggbb`: any colour. */
+  /** An index into the ANSI palette (0–15), or a `#rrggbb` colour. */
   readonly color?: number | string;
   readonly background?: number | string;
   readonly isBold?: boolean;
@@ -17,21 +19,26 @@ export interface Segment {
 
 export const plain: Style = {};
 
-// Escape sequences: CSI, OSC and other strings up to their end, then all with one or two characters.
+// Matches CSI sequences, OSC and other string sequences up to their terminator, and short escapes.
 const sequence =
-  // oxlint-disable-next-line eslint/no-control-regex -- these are what it looks for
+  // oxlint-disable-next-line eslint/no-control-regex -- the pattern must match control characters
   /\u001b(?:\[([0-9;:?<=>!]*)[ -/]*([@-~])|[\]PX^_][^\u0007\u001b]*(?:\u0007|\u001b\\)?|[ -/]*[0-~])?/g;
-// oxlint-disable-next-line eslint/no-control-regex -- these are what it looks for
+// oxlint-disable-next-line eslint/no-control-regex -- the pattern must match control characters
 const controls = /[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u200e\u200f\u202a-\u202e\u2066-\u2069]/g;
 
-/** Progress bars draw over their line: what was drawn last stays, with the returns behind it. */
+/**
+ * Returns the text after the last carriage return that has text after it, as a terminal would show
+ * a progress bar. Trailing carriage returns are kept.
+ */
 export function lastDrawn(line: string): string {
   let end = line.length;
   while (line[end - 1] === '\r') end -= 1;
   return line.slice(line.lastIndexOf('\r', end - 1) + 1);
 }
 
-/** One line, and the style that the next one begins with. */
+/**
+ * Splits a line into styled segments. Also returns the style that carries over to the next line.
+ */
 export function parseLine(
   raw: string,
   start: Style,
@@ -40,37 +47,37 @@ export function parseLine(
   const segments: Segment[] = [];
   let style = start;
   let from = 0;
-  const add = (piece: string) => {
-    const clean = piece.replace(controls, '');
+  const add = (chunk: string) => {
+    const clean = chunk.replace(controls, '');
     if (clean !== '') segments.push({ text: clean, style });
   };
   for (const match of text.matchAll(sequence)) {
     add(text.slice(from, match.index));
     from = match.index + match[0].length;
-    if (match[2] === 'm') style = restyled(style, match[1] ?? '');
+    if (match[2] === 'm') style = applySgr(style, match[1] ?? '');
   }
   add(text.slice(from));
   return { segments, style };
 }
 
-/** Select Graphic Rendition (ECMA-48, 8.3.117), with 256 colours and true colour. */
-function restyled(style: Style, parameters: string): Style {
+/** Applies an SGR sequence (ECMA-48, 8.3.117), including 256-colour and true-colour codes. */
+function applySgr(style: Style, parameters: string): Style {
   const codes = parameters.split(/[;:]/).map(Number);
   let next: Style = style;
-  for (let at = 0; at < codes.length; at += 1) {
-    const code = codes[at] ?? 0;
+  for (let index = 0; index < codes.length; index += 1) {
+    const code = codes[index] ?? 0;
     if (code === 38 || code === 48) {
-      const { color, used } = extendedColor(codes.slice(at + 1));
-      at += used;
+      const { color, used } = extendedColor(codes.slice(index + 1));
+      index += used;
       if (color !== undefined) {
         next = code === 38 ? { ...next, color } : { ...next, background: color };
       }
-    } else next = simple(next, code);
+    } else next = applyCode(next, code);
   }
   return next;
 }
 
-function simple(style: Style, code: number): Style {
+function applyCode(style: Style, code: number): Style {
   if (code === 0) return plain;
   if (code === 1) return { ...style, isBold: true };
   if (code === 2) return { ...style, isDim: true };
@@ -102,13 +109,13 @@ function extendedColor(codes: readonly number[]): {
     return { color: hex(grey, grey, grey), used: 2 };
   }
   const cube = [0, 95, 135, 175, 215, 255];
-  const at = first - 16;
-  const parts = [Math.floor(at / 36), Math.floor(at / 6) % 6, at % 6];
-  const [red = 0, green = 0, blue = 0] = parts.map((part) => cube[part] ?? 0);
+  const index = first - 16;
+  const channels = [Math.floor(index / 36), Math.floor(index / 6) % 6, index % 6];
+  const [red = 0, green = 0, blue = 0] = channels.map((channel) => cube[channel] ?? 0);
   return { color: hex(red, green, blue), used: 2 };
 }
 
-function hex(...parts: readonly number[]): string {
-  const byte = (part: number) => Math.min(255, Math.max(0, Math.round(part) || 0));
-  return `#${parts.map((part) => byte(part).toString(16).padStart(2, '0')).join('')}`;
+function hex(...channels: readonly number[]): string {
+  const byte = (channel: number) => Math.min(255, Math.max(0, Math.round(channel) || 0));
+  return `#${channels.map((channel) => byte(channel).toString(16).padStart(2, '0')).join('')}`;
 }

@@ -1,8 +1,9 @@
+/** Tests for deriving browser names from User-Agent strings. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { browserName } from './trust-steps.ts';
 
-test('browsers are named as people call them', () => {
+test('recognises common browsers and operating systems', () => {
   const names: readonly (readonly [string, string])[] = [
     ['Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0', 'Firefox on Linux'],
     [
@@ -21,8 +22,8 @@ test('browsers are named as people call them', () => {
   for (const [agent, name] of names) assert.equal(browserName(agent), name);
 });
 
-test('what is no browser keeps its own words, cut short', () => {
+test('an unrecognised user agent is shown as is, truncated', () => {
   assert.equal(browserName('curl/8.0'), 'curl/8.0');
   assert.equal(browserName('x'.repeat(10_000)).length, 40);
-  assert.equal(browserName(null), 'a browser');
+  assert.equal(browserName(null), 'Unknown browser');
 });

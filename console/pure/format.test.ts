@@ -1,3 +1,4 @@
+/** Tests for display formatting and text sanitising. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
@@ -14,12 +15,12 @@ import {
   writtenOut,
 } from './format.ts';
 
-test('links have the labels of CoreLink', () => {
+test('link speeds use the same labels as CoreLink', () => {
   const labels = [100, 1000, 2500, 10_000, 0, null].map((mbps) => linkSpeed(mbps));
   assert.deepEqual(labels, ['100M', '1G', '2.5G', '10G', '?', '?']);
 });
 
-test('sizes, durations and counts are short', () => {
+test('formats sizes, durations and counts compactly', () => {
   assert.deepEqual([0, 1536, 8 * 2 ** 30, null].map(size), ['0 B', '1.5 KiB', '8 GiB', '–']);
   assert.deepEqual([3, 4200, 61_000, 3_661_000, 90_061_000].map(duration), [
     '3 ms',
@@ -32,7 +33,7 @@ test('sizes, durations and counts are short', () => {
   assert.deepEqual([plural(1, 'node'), plural(1902, 'task')], ['1 node', '1,902 tasks']);
 });
 
-test('a time ago is never in the future', () => {
+test('formats past times and clamps future times to now', () => {
   const now = Date.parse('2026-01-01T00:01:00Z');
   assert.equal(ago('2026-01-01T00:00:18Z', now), '42s ago');
   assert.equal(ago('2026-01-01T00:00:55Z', now), '5s ago');
@@ -40,7 +41,7 @@ test('a time ago is never in the future', () => {
   assert.equal(ago(null, now), 'never');
 });
 
-test('a moment has its date, unless it is of today', () => {
+test('a timestamp includes the date unless it is today', () => {
   const now = new Date(2026, 0, 2, 12).getTime();
   const at = (day: number) => moment(new Date(2026, 0, day, 9, 30).toISOString(), now);
   assert.match(at(1), /2026/);
@@ -48,18 +49,18 @@ test('a moment has its date, unless it is of today', () => {
   assert.match(at(2), /30/);
 });
 
-test('long text keeps its lines and writes out what would turn or hide others', () => {
+test('escapes invisible characters and keeps newlines and tabs', () => {
   assert.equal(writtenOut('a\n\tb\u202egpj\u0007'), 'a\n\tb\\u202egpj\\u0007');
 });
 
-test('times to come are told by what is left', () => {
+test('formats future times as the time remaining', () => {
   const now = Date.parse('2026-01-01T00:00:00Z');
   assert.equal(until('2026-01-01T00:09:58Z', now), 'in 9m 58s');
   assert.equal(until('2026-01-01T00:00:04.200Z', now), 'in 5s');
-  assert.equal(until('2026-01-01T00:00:00Z', now), 'over');
+  assert.equal(until('2026-01-01T00:00:00Z', now), 'expired');
 });
 
-test('no text from outside hides anything or fills the page', () => {
+test('sanitised text is bounded and has no invisible characters', () => {
   fc.assert(
     fc.property(fc.string({ unit: 'binary', maxLength: 2000 }), (text) => {
       const shown = visible(text);

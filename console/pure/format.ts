@@ -1,20 +1,25 @@
-/** Text for people, from numbers and from strings that other machines sent. */
+/** Formats numbers and times for display, and sanitises untrusted strings. */
 
 const dash = '–';
 const textLengthMax = 200;
 const sizeUnits = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'] as const;
 
-/** Control characters, and marks that turn the direction of the text around them. */
-// oxlint-disable-next-line eslint/no-control-regex -- these are what it looks for
+/** Control characters, zero-width characters and bidirectional text controls. */
+// oxlint-disable-next-line eslint/no-control-regex -- the pattern must match control characters
 const invisible = /[\u0000-\u001f\u007f-\u009f\u200b-\u200f\u2028-\u202e\u2060-\u2069\ufeff]/g;
 
-/** A string from outside on one line: nothing invisible in it, no longer than fits a page. */
+/**
+ * Sanitises untrusted text for display on one line: truncates it and replaces invisible characters.
+ */
 export function visible(text: string): string {
-  const cut = text.length > textLengthMax ? `${text.slice(0, textLengthMax)}…` : text;
-  return cut.replace(invisible, '\ufffd');
+  const truncated = text.length > textLengthMax ? `${text.slice(0, textLengthMax)}…` : text;
+  return truncated.replace(invisible, '\ufffd');
 }
 
-/** Text of several lines, whole; what is invisible in it is written out: `\u202e`. */
+/**
+ * Escapes invisible characters, for example as `\u202e`. Keeps newlines and tabs, and does not
+ * truncate.
+ */
 export function writtenOut(text: string): string {
   return text.replace(invisible, (character) =>
     character === '\n' || character === '\t'
@@ -23,12 +28,15 @@ export function writtenOut(text: string): string {
   );
 }
 
-/** Whom an owner stands for: `anna` of `user:anna`; `key:ci` stays, since that is a program. */
+/**
+ * Returns an owner's display name: `user:anna` becomes `anna`. API keys keep their prefix
+ * (`key:ci`).
+ */
 export function person(owner: string): string {
   return owner.replace(/^(user|session):/, '');
 }
 
-/** `7.8 GiB` */
+/** Formats bytes, for example as `7.8 GiB`. */
 export function size(bytes: number | null | undefined): string {
   if (bytes === null || bytes === undefined) return dash;
   let value = bytes;
@@ -40,7 +48,7 @@ export function size(bytes: number | null | undefined): string {
   return `${rounded(value)} ${sizeUnits[unit]}`;
 }
 
-/** Bytes as GiB, without the unit: for columns whose header has it. */
+/** Formats bytes as GiB without the unit, for columns that have it in their header. */
 export function gibibytes(bytes: number | null | undefined): string {
   return bytes === null || bytes === undefined ? dash : (bytes / 2 ** 30).toFixed(1);
 }
@@ -53,7 +61,7 @@ export function celsius(value: number | null | undefined): string {
   return value === null || value === undefined ? dash : `${Math.round(value)} °C`;
 }
 
-/** The two largest units: `1d 2h`, `3m 20s`, `4.2 s`, `300 ms`. */
+/** Formats a duration with at most two units: `1d 2h`, `3m 20s`, `4.2 s`, `300 ms`. */
 export function duration(ms: number | null | undefined): string {
   if (ms === null || ms === undefined) return dash;
   if (ms < 1000) return `${Math.max(0, Math.round(ms))} ms`;
@@ -70,56 +78,58 @@ export function duration(ms: number | null | undefined): string {
   return shown.map(([amount, unit]) => `${amount}${unit}`).join(' ');
 }
 
-/** `12s ago` for an ISO 8601 time; clocks may differ a little, so never in the future. */
+/**
+ * Formats a past ISO 8601 time, for example as `12s ago`. Future times (clock skew) become `now`.
+ */
 export function ago(time: string | null | undefined, nowMs: number): string {
   if (time === null || time === undefined) return 'never';
   const seconds = Math.max(0, Math.floor((nowMs - Date.parse(time)) / 1000));
   return seconds === 0 ? 'now' : `${duration(seconds * 1000).replace('.0 s', 's')} ago`;
 }
 
-/** `in 9m 58s` for an ISO 8601 time; `over` when it has passed. */
+/** Formats a future ISO 8601 time, for example as `in 9m 58s`. Past times become `expired`. */
 export function until(time: string, nowMs: number): string {
   const leftMs = Date.parse(time) - nowMs;
   return leftMs <= 0
-    ? 'over'
+    ? 'expired'
     : `in ${duration(Math.ceil(leftMs / 1000) * 1000).replace('.0 s', 's')}`;
 }
 
-/** The speed of a network link as CoreLink writes it: `100M`, `1G`, `2.5G`, `?` when not known. */
+/** Formats a link speed like CoreLink: `100M`, `1G`, `2.5G`, or `?` if unknown. */
 export function linkSpeed(mbps: number | null | undefined): string {
   if (mbps === null || mbps === undefined || mbps === 0) return '?';
   return mbps < 1000 ? `${mbps}M` : `${rounded(mbps / 1000)}G`;
 }
 
-/** Bytes per second as kilobits per second, the unit of the column. */
+/** Converts bytes per second to kilobits per second, without the unit. */
 export function kilobits(bytesPerSecond: number | null | undefined): string {
   if (bytesPerSecond === null || bytesPerSecond === undefined) return dash;
   return ((bytesPerSecond * 8) / 1000).toFixed(2);
 }
 
-/** `1,902` */
+/** Formats a count with thousands separators, for example as `1,902`. */
 export function count(value: number): string {
   return value.toLocaleString('en-US');
 }
 
-/** `1 node`, `2 nodes` */
-export function plural(value: number, resource: string): string {
-  return `${count(value)} ${resource}${value === 1 ? '' : 's'}`;
+/** Formats a count with its noun: `1 node`, `2 nodes`. */
+export function plural(value: number, noun: string): string {
+  return `${count(value)} ${noun}${value === 1 ? '' : 's'}`;
 }
 
-/** `rack=2 ssd=yes` */
+/** Formats labels, for example as `rack=2 ssd=yes`. */
 export function labelsText(labels: Readonly<Record<string, string>>): string {
   return Object.entries(labels)
     .map((label) => label.join('='))
     .join(' ');
 }
 
-/** One decimal below 100, none when it is zero or above. */
+/** Rounds to one decimal below 100 and to an integer otherwise. Omits a trailing `.0`. */
 function rounded(value: number): string {
   return value >= 100 ? value.toFixed(0) : value.toFixed(1).replace(/\.0$/, '');
 }
 
-/** When something happened: the time of the day, with the date unless that is today's. */
+/** Formats a timestamp in the local time zone. The date is omitted if it is today. */
 export function moment(iso: string, nowMs: number): string {
   const at = new Date(iso);
   const isToday = at.toDateString() === new Date(nowMs).toDateString();

@@ -1,3 +1,4 @@
+/** Tests for the lending rules form. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { unrestrictedLending } from '../../src/cluster/lending/model/rules.ts';
@@ -11,16 +12,16 @@ const rules = {
   memory_bytes: 3 * 2 ** 29,
 };
 
-test('the form shows the rules as a person would type them', () => {
+test('the form shows the rules in CLI syntax', () => {
   const { hours, idle, memory, cpus } = lendingFormOf(rules);
   assert.deepEqual([hours, idle, memory, cpus], ['19:00-07:00', '10m', '1536m', '']);
 });
 
-test('a form that was not touched changes nothing', () => {
+test('an unedited form produces no changes', () => {
   assert.deepEqual(lendingChangeOf(lendingFormOf(rules), rules), { ok: true, change: {} });
 });
 
-test('only what is different is sent, and what was emptied is no rule any more', () => {
+test('only changed fields are sent, and an empty field clears its rule', () => {
   const form = {
     ...lendingFormOf(rules),
     hours: ' ',
@@ -41,20 +42,20 @@ test('only what is different is sent, and what was emptied is no rule any more',
   });
 });
 
-test('what is no amount is said before anything is sent', () => {
-  const made = lendingChangeOf({ ...lendingFormOf(rules), battery: 'half' }, rules);
-  assert.deepEqual(made, {
+test('an invalid number is reported before submission', () => {
+  const result = lendingChangeOf({ ...lendingFormOf(rules), battery: 'half' }, rules);
+  assert.deepEqual(result, {
     ok: false,
     field: 'battery_min',
-    problem: '"half" is not understood',
+    problem: 'invalid value "half"',
   });
 });
 
-test('the rules are told in a few words', () => {
+test('summarises the rules as short phrases', () => {
   assert.deepEqual(lendingWords({ ...unrestrictedLending, off_until: null }), []);
   assert.deepEqual(lendingWords(rules), [
     '19:00-07:00',
-    'when nobody used it for 10m',
+    'after 10m idle',
     '1.5 GiB of memory',
     'otherwise running tasks finish',
   ]);

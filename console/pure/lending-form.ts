@@ -1,3 +1,4 @@
+/** Converts between a node's lending rules and the form that edits them. */
 import type { LendingChange, LendingView } from '../../src/client/client.ts';
 import { durationOf, numberOf, sizeOf, sizeUnits, timeUnits, withUnit } from './amounts.ts';
 import { duration, plural, size } from './format.ts';
@@ -5,7 +6,7 @@ import type { FormFault } from './task-form.ts';
 
 type Rules = LendingView['rules'];
 
-/** The rules of an owner, as typed; what is empty is no rule. */
+/** The form's raw values. An empty field disables its rule. */
 export interface LendingForm {
   readonly hours: string;
   readonly idle: string;
@@ -33,14 +34,16 @@ export function lendingFormOf(rules: Rules): LendingForm {
 
 export type ChangeOf = { readonly ok: true; readonly change: LendingChange } | FormFault;
 
-/** What the form says that the rules do not; whether it makes sense, the machine says. */
+/**
+ * Returns the fields that differ from `rules`, or a syntax error. The node validates the values.
+ */
 export function lendingChangeOf(form: LendingForm, rules: Rules): ChangeOf {
   const change: Record<string, unknown> = {};
-  for (const [field, rule, parse] of amounts) {
+  for (const [field, rule, parse] of numericFields) {
     const text = form[field].trim();
     const value = text === '' ? null : parse(text);
     if (text !== '' && value === null) {
-      return { ok: false, field: rule, problem: `${JSON.stringify(text)} is not understood` };
+      return { ok: false, field: rule, problem: `invalid value ${JSON.stringify(text)}` };
     }
     if (value !== rules[rule]) change[rule] = value;
   }
@@ -51,7 +54,7 @@ export function lendingChangeOf(form: LendingForm, rules: Rules): ChangeOf {
   return { ok: true, change };
 }
 
-const amounts = [
+const numericFields = [
   ['idle', 'idle_ms', durationOf],
   ['battery', 'battery_min', numberOf],
   ['temperature', 'temperature_max', numberOf],
@@ -59,23 +62,23 @@ const amounts = [
   ['memory', 'memory_bytes', sizeOf],
 ] as const;
 
-const closedWords: Readonly<Record<Rules['when_closed'], string>> = {
+const whenClosedLabels: Readonly<Record<Rules['when_closed'], string>> = {
   finish: 'running tasks finish',
   pause: 'running tasks are paused',
-  return: 'running tasks go elsewhere',
+  return: 'running tasks are rescheduled',
 };
 
-/** The rules in a few words; empty: it is lent at any time, as a whole. */
+/** Summarises the rules as short phrases. Empty if the whole node is always available. */
 export function lendingWords(rules: Rules): readonly string[] {
-  const wishes = [
+  const conditions = [
     rules.hours,
-    rules.idle_ms !== null && `when nobody used it for ${duration(rules.idle_ms)}`,
-    rules.mains_only && 'on mains',
-    rules.battery_min !== null && `with ${rules.battery_min} % of battery`,
+    rules.idle_ms !== null && `after ${duration(rules.idle_ms)} idle`,
+    rules.mains_only && 'on mains power',
+    rules.battery_min !== null && `battery at least ${rules.battery_min} %`,
     rules.temperature_max !== null && `up to ${rules.temperature_max} °C`,
     rules.cpus !== null && plural(rules.cpus, 'CPU'),
     rules.memory_bytes !== null && `${size(rules.memory_bytes)} of memory`,
-  ].filter((wish) => typeof wish === 'string');
-  const mayClose = wishes.length > 0 || !rules.is_on;
-  return mayClose ? [...wishes, `otherwise ${closedWords[rules.when_closed]}`] : [];
+  ].filter((condition) => typeof condition === 'string');
+  const mayClose = conditions.length > 0 || !rules.is_on;
+  return mayClose ? [...conditions, `otherwise ${whenClosedLabels[rules.when_closed]}`] : [];
 }

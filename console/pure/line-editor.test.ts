@@ -1,3 +1,4 @@
+/** Tests for the terminal's line editor. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { afterSubmit, type Line, newLine, pressKey } from './line-editor.ts';
@@ -8,7 +9,7 @@ function typed(line: Line, ...inputs: readonly string[]): Line {
 
 const empty = newLine(['nodes list', 'tasks list', 'nodes show nas']);
 
-test('text is typed, moved through, and taken away', () => {
+test('inserts text, moves the cursor and deletes text', () => {
   const line = typed(empty, 'taks', '\x1b[D', '\x1b[D', '\x7f', 'a', '\x05', ' list');
   assert.equal(line.text, 'taks list');
   assert.equal(typed(empty, 'one two', '\x17').text, 'one ');
@@ -17,7 +18,7 @@ test('text is typed, moved through, and taken away', () => {
   assert.equal(typed(empty, 'ab', '\x1b[H', '\x1b[3~').text, 'b');
 });
 
-test('a character is one, however many units of text it has', () => {
+test('a grapheme of several code units is edited as one character', () => {
   const line = typed(empty, 'a👍🏽é');
   assert.equal(typed(line, '\x7f').text, 'a👍🏽');
   assert.equal(typed(line, '\x7f', '\x7f').text, 'a');
@@ -25,39 +26,39 @@ test('a character is one, however many units of text it has', () => {
   assert.equal(typed(line, '\x01', '\x06', '\x06', 'b').text, 'a👍🏽bé');
 });
 
-test('the history is walked through and what was begun is kept', () => {
+test('browsing the history preserves the draft', () => {
   assert.equal(typed(empty, '\x1b[A').text, 'nodes show nas');
   assert.equal(typed(empty, '\x1b[A', '\x1b[A', '\x1b[A', '\x1b[A').text, 'nodes list');
   assert.equal(typed(empty, 'dra', '\x1b[A', '\x1b[B').text, 'dra');
 });
 
-test('Ctrl-R searches backwards, again and again', () => {
+test('repeated Ctrl-R finds earlier matches', () => {
   assert.equal(typed(empty, '\x12', 'n', 'o').text, 'nodes show nas');
   assert.equal(typed(empty, '\x12', 'nodes', '\x12').text, 'nodes list');
   assert.equal(pressKey(typed(empty, '\x12', 'tasks'), '\r').kind, 'submit');
   assert.equal(typed(empty, '\x12', 'nodes', '\x07').text, '');
 });
 
-test('keys say what to do', () => {
+test('control keys map to actions', () => {
   assert.deepEqual(
     ['\r', '\t', '\x03', '\x0c', '\x04'].map((key) => pressKey(empty, key).kind),
     ['submit', 'complete', 'cancel', 'clear', 'end'],
   );
 });
 
-test('answers of the terminal to what a program printed are not typed', () => {
-  for (const answer of ['\x1b[?1;2c', '\x1b[24;80R', '\x1b]11;rgb:0/0/0\x07', '\x1bP1$r0m\x1b\\']) {
-    assert.equal(typed(empty, answer).text, '', JSON.stringify(answer));
+test('ignores the replies of the terminal to queries', () => {
+  for (const reply of ['\x1b[?1;2c', '\x1b[24;80R', '\x1b]11;rgb:0/0/0\x07', '\x1bP1$r0m\x1b\\']) {
+    assert.equal(typed(empty, reply).text, '', JSON.stringify(reply));
   }
 });
 
-test('what is pasted stands on one line, without what cannot be seen, and is not run', () => {
+test('pasted text is cut to one line, stripped of invisible characters and not run', () => {
   const outcome = pressKey(empty, '\x1b[200~echo \u202eevil\x07\nrm -rf /\n\x1b[201~');
   assert.equal(outcome.kind, 'edit');
   assert.equal(outcome.line.text, 'echo evil');
 });
 
-test('the history is bounded, without repetitions and empty lines', () => {
+test('the history is bounded and skips repeated and blank lines', () => {
   const line = afterSubmit(afterSubmit(newLine([]), 'x'), 'x');
   assert.deepEqual(afterSubmit(line, '  ').history, ['x']);
   const long = newLine(Array.from({ length: 600 }, (_, index) => String(index)));

@@ -1,26 +1,28 @@
-/** One line that a person types, with its history: what every key does to it. */
+/** A readline-style line editor with history, implemented as pure functions from key to state. */
+
+/** The editor's state. */
 export interface Line {
   readonly text: string;
   readonly cursor: number;
-  /** Lines typed before, the oldest first. */
+  /** Previous lines, oldest first. */
   readonly history: readonly string[];
-  /** Place in the history that is shown; its length: the line itself. */
+  /** Index of the history entry being shown; `history.length` means the new line. */
   readonly at: number;
-  /** What was typed before the history was looked through. */
+  /** The new line, saved while the user browses the history. */
   readonly draft: string;
-  /** What is searched for backwards (Ctrl-R); null: nothing is. */
+  /** The reverse search (Ctrl-R) query; null when not searching. */
   readonly search: string | null;
 }
 
-/** What the terminal does after a key. */
+/** The new state after a key press, and the action that the terminal should take. */
 export type Outcome =
   | { readonly kind: 'edit'; readonly line: Line }
   | { readonly kind: 'submit'; readonly line: Line; readonly text: string }
   | { readonly kind: 'cancel' | 'complete' | 'clear' | 'end'; readonly line: Line };
 
-/** How a terminal marks what is pasted, for programs that ask for it. */
-const pasteBegins = '\x1b[200~';
-const pasteEnds = '\x1b[201~';
+/** Bracketed paste markers. */
+const pasteStart = '\x1b[200~';
+const pasteEnd = '\x1b[201~';
 const historyMax = 500;
 const lengthMax = 4096;
 
@@ -28,14 +30,16 @@ export function newLine(history: readonly string[]): Line {
   return { text: '', cursor: 0, history, at: history.length, draft: '', search: null };
 }
 
-/** The line when the history has one more; the same line twice is kept once. */
+/**
+ * Adds `text` to the history, unless it is blank or repeats the last entry, and starts a new line.
+ */
 export function afterSubmit({ history }: Line, text: string): Line {
-  const kept = text.trim() === '' || history.at(-1) === text ? history : [...history, text];
-  return newLine(kept.slice(-historyMax));
+  const entries = text.trim() === '' || history.at(-1) === text ? history : [...history, text];
+  return newLine(entries.slice(-historyMax));
 }
 
-/** The last line of the history that has the text in it, before `end`; -1: none. */
-function found(history: readonly string[], text: string, end: number): number {
+/** Returns the index of the last entry before `end` that contains `text`, or -1. */
+function findInHistory(history: readonly string[], text: string, end: number): number {
   return history.slice(0, Math.max(0, end)).findLastIndex((line) => line.includes(text));
 }
 
@@ -43,37 +47,40 @@ function withText(line: Line, text: string, cursor: number): Outcome {
   return { kind: 'edit', line: { ...line, text: text.slice(0, lengthMax), cursor, search: null } };
 }
 
-function moved(line: Line, cursor: number): Outcome {
-  const inside = Math.max(0, Math.min(line.text.length, cursor));
-  return { kind: 'edit', line: { ...line, cursor: inside, search: null } };
+function moveCursor(line: Line, cursor: number): Outcome {
+  const clamped = Math.max(0, Math.min(line.text.length, cursor));
+  return { kind: 'edit', line: { ...line, cursor: clamped, search: null } };
 }
 
-function shown(line: Line, at: number): Outcome {
-  const inside = Math.max(0, Math.min(line.history.length, at));
+function showHistoryEntry(line: Line, at: number): Outcome {
+  const clamped = Math.max(0, Math.min(line.history.length, at));
   const draft = line.at === line.history.length ? line.text : line.draft;
-  const text = inside === line.history.length ? draft : (line.history[inside] ?? '');
+  const text = clamped === line.history.length ? draft : (line.history[clamped] ?? '');
   return {
     kind: 'edit',
-    line: { ...line, text, cursor: text.length, at: inside, draft, search: null },
+    line: { ...line, text, cursor: text.length, at: clamped, draft, search: null },
   };
 }
 
-const characters = new Intl.Segmenter();
+const graphemes = new Intl.Segmenter();
 
-/** Where the character before the cursor begins: some are several units of text. */
-function before({ text, cursor }: Line): number {
-  return [...characters.segment(text.slice(0, cursor))].at(-1)?.index ?? 0;
+/**
+ * Returns the start of the grapheme before the cursor. A grapheme may span several UTF-16 code
+ * units.
+ */
+function previousBoundary({ text, cursor }: Line): number {
+  return [...graphemes.segment(text.slice(0, cursor))].at(-1)?.index ?? 0;
 }
 
-/** Where the character at the cursor ends. */
-function behind({ text, cursor }: Line): number {
-  const [first] = characters.segment(text.slice(cursor));
+/** Returns the end of the grapheme at the cursor. */
+function nextBoundary({ text, cursor }: Line): number {
+  const [first] = graphemes.segment(text.slice(cursor));
   return cursor + (first?.segment.length ?? 0);
 }
 
 const wordBefore = ({ text, cursor }: Line) => text.slice(0, cursor).search(/\S+\s*$/);
 
-/** Keys by what a terminal sends for them. */
+/** Key bindings, by the input sequence that the terminal sends. */
 const keys: Readonly<Record<string, (line: Line) => Outcome>> = {
   '\r': (line) => ({ kind: 'submit', line, text: line.text }),
   '\t': (line) => ({ kind: 'complete', line }),
@@ -83,58 +90,58 @@ const keys: Readonly<Record<string, (line: Line) => Outcome>> = {
   '\x7f': keyBackspace,
   '\b': keyBackspace,
   '\x1b[3~': keyDelete,
-  '\x1b[D': (line) => moved(line, before(line)),
-  '\x02': (line) => moved(line, before(line)),
-  '\x1b[C': (line) => moved(line, behind(line)),
-  '\x06': (line) => moved(line, behind(line)),
-  '\x1b[H': (line) => moved(line, 0),
-  '\x01': (line) => moved(line, 0),
-  '\x1b[F': (line) => moved(line, line.text.length),
-  '\x05': (line) => moved(line, line.text.length),
-  '\x1b[A': (line) => shown(line, line.at - 1),
-  '\x10': (line) => shown(line, line.at - 1),
-  '\x1b[B': (line) => shown(line, line.at + 1),
-  '\x0e': (line) => shown(line, line.at + 1),
+  '\x1b[D': (line) => moveCursor(line, previousBoundary(line)),
+  '\x02': (line) => moveCursor(line, previousBoundary(line)),
+  '\x1b[C': (line) => moveCursor(line, nextBoundary(line)),
+  '\x06': (line) => moveCursor(line, nextBoundary(line)),
+  '\x1b[H': (line) => moveCursor(line, 0),
+  '\x01': (line) => moveCursor(line, 0),
+  '\x1b[F': (line) => moveCursor(line, line.text.length),
+  '\x05': (line) => moveCursor(line, line.text.length),
+  '\x1b[A': (line) => showHistoryEntry(line, line.at - 1),
+  '\x10': (line) => showHistoryEntry(line, line.at - 1),
+  '\x1b[B': (line) => showHistoryEntry(line, line.at + 1),
+  '\x0e': (line) => showHistoryEntry(line, line.at + 1),
   '\x15': (line) => withText(line, line.text.slice(line.cursor), 0),
   '\x0b': (line) => withText(line, line.text.slice(0, line.cursor), line.cursor),
   '\x17': (line) => {
     const start = Math.max(0, wordBefore(line));
     return withText(line, line.text.slice(0, start) + line.text.slice(line.cursor), start);
   },
-  '\x1b[1;5D': (line) => moved(line, Math.max(0, wordBefore(line))),
+  '\x1b[1;5D': (line) => moveCursor(line, Math.max(0, wordBefore(line))),
   '\x1b[1;5C': (line) => {
     const [ahead = ''] = /^\s*\S*/.exec(line.text.slice(line.cursor)) ?? [];
-    return moved(line, line.cursor + ahead.length);
+    return moveCursor(line, line.cursor + ahead.length);
   },
-  '\x12': (line) => searched({ ...line, search: '' }, line.history.length),
+  '\x12': (line) => searchHistory({ ...line, search: '' }, line.history.length),
   '\x1b': (line) => ({ kind: 'edit', line: { ...line, search: null } }),
 };
 
 function keyBackspace(line: Line): Outcome {
-  const start = before(line);
+  const start = previousBoundary(line);
   return withText(line, line.text.slice(0, start) + line.text.slice(line.cursor), start);
 }
 
 function keyDelete(line: Line): Outcome {
   const { text, cursor } = line;
-  return withText(line, text.slice(0, cursor) + text.slice(behind(line)), cursor);
+  return withText(line, text.slice(0, cursor) + text.slice(nextBoundary(line)), cursor);
 }
 
-/** The nearest line before `end` that has what is searched for. */
-function searched(line: Line, end: number): Outcome {
+/** Moves to the most recent history entry before `end` that matches the search query. */
+function searchHistory(line: Line, end: number): Outcome {
   const { history, search } = line;
-  const at = search === null || search === '' ? -1 : found(history, search, end);
+  const at = search === null || search === '' ? -1 : findInHistory(history, search, end);
   if (at < 0) return { kind: 'edit', line };
   const text = history[at] ?? '';
   return { kind: 'edit', line: { ...line, text, at, cursor: text.indexOf(search ?? '') } };
 }
 
-/** Text that is typed or pasted, as far as it can stand on one line. */
+/** Inserts typed or pasted text at the cursor, without control and format characters. */
 export function insertText(line: Line, pasted: string): Line {
-  // Up to the first line break: nothing that is pasted is run before it was seen.
+  // Stop at the first line break, so that pasted text never runs before the user has seen it.
   const [first = ''] = pasted
-    .replaceAll(pasteBegins, '')
-    .replaceAll(pasteEnds, '')
+    .replaceAll(pasteStart, '')
+    .replaceAll(pasteEnd, '')
     .split(/[\r\n]/, 1);
   const plain = first.replace(/\p{Cc}|\p{Cf}/gu, '');
   const { text, cursor } = line;
@@ -147,21 +154,21 @@ export function insertText(line: Line, pasted: string): Line {
 }
 
 /**
- * What one piece of input does. An answer of the terminal to what a program printed is none of the keys,
- * and does nothing.
+ * Applies one chunk of input. Unknown escape sequences, such as the terminal's replies to a
+ * program's queries, are ignored.
  */
 export function pressKey(line: Line, input: string): Outcome {
   if (line.search !== null) {
     const { search } = line;
-    if (input === '\x12') return searched(line, line.at);
+    if (input === '\x12') return searchHistory(line, line.at);
     if (input === '\x7f')
-      return searched({ ...line, search: search.slice(0, -1) }, line.history.length);
+      return searchHistory({ ...line, search: search.slice(0, -1) }, line.history.length);
     if (input === '\x07') return { kind: 'edit', line: newLine(line.history) };
     if (/^\P{Cc}+$/u.test(input))
-      return searched({ ...line, search: search + input }, line.history.length);
+      return searchHistory({ ...line, search: search + input }, line.history.length);
   }
   const key = Object.hasOwn(keys, input) ? keys[input] : undefined;
   if (key !== undefined) return key({ ...line, search: input === '\x12' ? line.search : null });
-  if (input.startsWith('\x1b') && !input.startsWith(pasteBegins)) return { kind: 'edit', line };
+  if (input.startsWith('\x1b') && !input.startsWith(pasteStart)) return { kind: 'edit', line };
   return { kind: 'edit', line: insertText(line, input) };
 }

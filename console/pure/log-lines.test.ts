@@ -1,9 +1,10 @@
+/** Tests for the log line buffer, log search and task transcripts. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { StateEventView } from '../../src/client/client.ts';
 import { countHits, LogLines, linesMax, markHits, Transcript } from './log-lines.ts';
 
-test('pieces become lines, each stream for itself, and what has no end yet is shown', () => {
+test('assembles chunks into lines per stream and shows unterminated lines', () => {
   const log = new LogLines();
   log.push('stdout', 'on');
   log.push('stderr', 'oops\n');
@@ -23,7 +24,7 @@ test('pieces become lines, each stream for itself, and what has no end yet is sh
   );
 });
 
-test('it keeps the newest lines, counts the others, and breaks endless lines', () => {
+test('retains the newest lines, counts dropped lines and splits overlong lines', () => {
   const log = new LogLines();
   log.push('stdout', '\n'.repeat(2 * linesMax));
   assert.ok(log.lines.length <= linesMax + linesMax / 10);
@@ -33,7 +34,7 @@ test('it keeps the newest lines, counts the others, and breaks endless lines', (
   assert.ok(log.withOpen().every(({ text }) => text.length <= 8192));
 });
 
-test('a progress bar without an end is one line, however long it draws', () => {
+test('a progress bar stays on one line however often it is redrawn', () => {
   const log = new LogLines();
   for (let percent = 0; percent <= 100; percent += 1) {
     log.push('stderr', `${'#'.repeat(percent)}${' '.repeat(100 - percent)} ${percent} %\r`);
@@ -46,7 +47,7 @@ test('a progress bar without an end is one line, however long it draws', () => {
   assert.equal(log.withOpen().length, 2);
 });
 
-test('hits are counted and marked across colours', () => {
+test('counts and marks matches that span colour changes', () => {
   const log = new LogLines();
   log.push('stdout', 'nee\u001b[31mdle Needle\u001b[0m\n');
   assert.equal(countHits(log.lines, 'needle'), 2);
@@ -71,7 +72,7 @@ const stateOf = (state: StateEventView['state'], reason: string | null = null) =
   reason,
 });
 
-test('how a task ended stands below what it printed, also when it had ended before', () => {
+test('the final state follows the output even if it arrives first', () => {
   const log = new Transcript();
   log.state(stateOf('failed', 'exit code 1'));
   log.output({ stream: 'stdout', attempt: 1, offset: 0 }, 'one\ntwo');
@@ -82,7 +83,7 @@ test('how a task ended stands below what it printed, also when it had ended befo
   );
 });
 
-test('it says what is missing before the first line, and where another attempt begins', () => {
+test('notes skipped output and the start of each new attempt', () => {
   const log = new Transcript();
   log.state(stateOf('running'));
   log.output({ stream: 'stdout', attempt: 1, offset: 2048 }, 'late\n');
@@ -91,7 +92,7 @@ test('it says what is missing before the first line, and where another attempt b
     log.lines.lines.map(({ text }) => text),
     [
       'running on atlas',
-      'stdout: 2 KiB before this are in the download',
+      'stdout: 2 KiB skipped; download the log to see it',
       'late',
       'attempt 2',
       'again',

@@ -1,26 +1,27 @@
+/** Assembles streamed task output into a bounded, searchable list of styled lines. */
 import type { LogEventView, StateEventView } from '../../src/client/client.ts';
 import { lastDrawn, parseLine, plain, type Segment, type Style } from './ansi.ts';
 import { size, visible } from './format.ts';
 import { endStates } from './task-query.ts';
 
 export interface LogLine {
-  /** Counts on while old lines are dropped. */
+  /** Line number, which stays the same when older lines are dropped. */
   readonly number: number;
   readonly stream: 'stdout' | 'stderr' | 'note';
   readonly segments: readonly Segment[];
-  /** Its text without colours. */
+  /** The text without styles. */
   readonly text: string;
 }
 
-/** What a page keeps; all of it can be downloaded. */
+/** Number of lines retained in the browser. The full log can be downloaded. */
 export const linesMax = 20_000;
-/** A line that is longer goes on in the next one. */
+/** An unterminated line is split at this length. */
 const lineLengthMax = 8192;
 
-/** The lines of a log that grows; the newest `linesMax` of them. Bytes of a line may come in pieces. */
+/** A buffer of roughly the last `linesMax` lines of a log. A line may arrive in several chunks. */
 export class LogLines {
   readonly lines: LogLine[] = [];
-  /** How many were dropped from the front. */
+  /** Number of old lines that have been dropped. */
   dropped = 0;
   #open: Record<'stdout' | 'stderr', { text: string; style: Style }> = {
     stdout: { text: '', style: plain },
@@ -29,16 +30,16 @@ export class LogLines {
 
   push(stream: 'stdout' | 'stderr', text: string): void {
     const open = this.#open[stream];
-    const pieces = (open.text + text).split('\n');
-    open.text = lastDrawn(pieces.pop() ?? '');
-    for (const piece of pieces) this.#add(stream, piece);
+    const chunks = (open.text + text).split('\n');
+    open.text = lastDrawn(chunks.pop() ?? '');
+    for (const chunk of chunks) this.#add(stream, chunk);
     while (open.text.length > lineLengthMax) {
       this.#add(stream, open.text.slice(0, lineLengthMax));
       open.text = open.text.slice(lineLengthMax);
     }
   }
 
-  /** Shows what has no line end yet; the next attempt, and the end, begin a line of their own. */
+  /** Completes any unterminated lines, so that later output starts on a new line. */
   flush(): void {
     for (const stream of ['stdout', 'stderr'] as const) {
       const open = this.#open[stream];
@@ -47,7 +48,7 @@ export class LogLines {
     }
   }
 
-  /** A copy of the lines, with those that are not complete yet. */
+  /** Returns a copy of the lines, including unterminated ones. */
   withOpen(): readonly LogLine[] {
     const open = (['stdout', 'stderr'] as const)
       .filter((stream) => this.#open[stream].text !== '')
@@ -58,10 +59,10 @@ export class LogLines {
     return [...this.lines, ...open];
   }
 
-  /** A line that the console says. */
+  /** Appends a status line that is not part of the task's output. */
   note(text: string): void {
     this.flush();
-    this.#keep({
+    this.#append({
       number: this.dropped + this.lines.length,
       stream: 'note',
       segments: [{ text, style: plain }],
@@ -73,12 +74,12 @@ export class LogLines {
     const open = this.#open[stream];
     const { line, style } = lineOf(this.dropped + this.lines.length, stream, raw, open.style);
     open.style = style;
-    this.#keep(line);
+    this.#append(line);
   }
 
-  #keep(line: LogLine): void {
+  #append(line: LogLine): void {
     this.lines.push(line);
-    // In blocks, since dropping from the front moves all that is behind.
+    // Drop lines in batches, because removing from the front shifts the whole array.
     if (this.lines.length < linesMax + linesMax / 10) return;
     this.dropped += this.lines.splice(0, this.lines.length - linesMax).length;
   }
@@ -99,7 +100,7 @@ interface MarkedSegment extends Segment {
   readonly isHit: boolean;
 }
 
-/** The segments of a line, cut where a hit of the search begins and ends. */
+/** Splits a line's segments at the boundaries of search matches. */
 export function markHits(line: LogLine, search: string): readonly MarkedSegment[] {
   const word = search.toLowerCase();
   if (word === '') return line.segments.map((segment) => ({ ...segment, isHit: false }));
@@ -110,20 +111,20 @@ export function markHits(line: LogLine, search: string): readonly MarkedSegment[
   }
   const marked: MarkedSegment[] = [];
   let offset = 0;
-  for (const { text: piece, style } of line.segments) {
-    for (let from = 0; from < piece.length; ) {
+  for (const { text: chunk, style } of line.segments) {
+    for (let from = 0; from < chunk.length; ) {
       const isHit = isHitAt[offset + from] === 1;
       let to = from + 1;
-      while (to < piece.length && (isHitAt[offset + to] === 1) === isHit) to += 1;
-      marked.push({ text: piece.slice(from, to), style, isHit });
+      while (to < chunk.length && (isHitAt[offset + to] === 1) === isHit) to += 1;
+      marked.push({ text: chunk.slice(from, to), style, isHit });
       from = to;
     }
-    offset += piece.length;
+    offset += chunk.length;
   }
   return marked;
 }
 
-/** How often the text is in the lines; case does not matter. */
+/** Counts the case-insensitive matches of `search`. */
 export function countHits(lines: readonly LogLine[], search: string): number {
   const word = search.toLowerCase();
   if (word === '') return 0;
@@ -135,19 +136,19 @@ export function countHits(lines: readonly LogLine[], search: string): number {
   return hits;
 }
 
-/** The log of a task as a person reads it: what it printed, and between it what became of the task. */
+/** A task's output interleaved with notes about its state changes. */
 export class Transcript {
   readonly lines = new LogLines();
   readonly #seen = new Set<string>();
   #attempt = 0;
-  #ending: string | null = null;
+  #finalState: string | null = null;
 
   output(event: LogEventView, text: string): void {
-    const part = `${event.attempt} ${event.stream}`;
-    if (!this.#seen.has(part) && event.offset > 0) {
-      this.lines.note(`${event.stream}: ${size(event.offset)} before this are in the download`);
+    const key = `${event.attempt} ${event.stream}`;
+    if (!this.#seen.has(key) && event.offset > 0) {
+      this.lines.note(`${event.stream}: ${size(event.offset)} skipped; download the log to see it`);
     }
-    this.#seen.add(part);
+    this.#seen.add(key);
     if (this.#attempt !== 0 && event.attempt !== this.#attempt) {
       this.lines.note(`attempt ${event.attempt}`);
     }
@@ -158,14 +159,14 @@ export class Transcript {
   state({ state, node, reason }: StateEventView): void {
     const where = node === null ? '' : ` on ${visible(node)}`;
     const text = `${state}${where}${reason === null ? '' : `: ${visible(reason)}`}`;
-    // That it has ended is known before all that it printed has come, and stands below it.
-    if (endStates.includes(state)) this.#ending = text;
+    // The final state arrives before the last output, so hold it back until `end`.
+    if (endStates.includes(state)) this.#finalState = text;
     else this.lines.note(text);
   }
 
-  /** All has come. */
+  /** Call when all output has been received. */
   end(): void {
-    if (this.#ending === null) this.lines.flush();
-    else this.lines.note(this.#ending);
+    if (this.#finalState === null) this.lines.flush();
+    else this.lines.note(this.#finalState);
   }
 }

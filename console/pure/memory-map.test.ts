@@ -1,3 +1,4 @@
+/** Tests for aggregating memory regions by owner and label. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { NodeMemoryView } from '../../src/client/client.ts';
@@ -8,16 +9,16 @@ type Region = NodeMemoryView['regions'][number];
 function region(owner: string | null, label: string, bytes: number, seconds = 0): Region {
   const lease = seconds === 0 ? 'until_freed' : 'time';
   const is_persistent = seconds > 0;
-  const usual = {
+  const defaults = {
     handle: null,
     is_backup: false,
     replicas: 2,
     replicas_in_sync: seconds > 0 ? 2 : 1,
   };
-  return { ...usual, owner, label, size_bytes: bytes, lease, seconds, is_persistent };
+  return { ...defaults, owner, label, size_bytes: bytes, lease, seconds, is_persistent };
 }
 
-test('what one owner has under one label is one, and says when the first of it ends', () => {
+test('merges regions with the same owner and label and reports the earliest expiry', () => {
   const regions = [region('anna', 'a', 1), region(null, 'a', 5), region('anna', 'a', 9, 60)];
   assert.deepEqual(holdingsOf({ regions }), [
     {
@@ -43,9 +44,9 @@ test('what one owner has under one label is one, and says when the first of it e
   ]);
 });
 
-test('of a thousand regions the small ones are one for each owner, and none is left out', () => {
-  const regions = Array.from({ length: 1000 }, (_, at) =>
-    region(at % 2 ? 'anna' : 'ben', `${at}`, at),
+test('merges small regions by owner without losing any', () => {
+  const regions = Array.from({ length: 1000 }, (_, index) =>
+    region(index % 2 ? 'anna' : 'ben', `${index}`, index),
   );
   const holdings = holdingsOf({ regions });
   assert.equal(holdings.length, 14);

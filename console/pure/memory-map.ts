@@ -1,26 +1,30 @@
+/** Aggregates memory regions by owner and label for the Memory page. */
 import type { NodeMemoryView } from '../../src/client/client.ts';
 
-/** What one owner has on a machine under one label. */
+/** The total of the regions that share an owner and a label. */
 export interface Holding {
-  /** Null: a program on that machine. */
+  /** Null for a local process on the node. */
   readonly owner: string | null;
-  /** Empty: it has none, or it is the rest of many. */
+  /** Empty for unlabelled regions and for the aggregate of small entries. */
   readonly label: string;
   readonly bytes: number;
   readonly regions: number;
-  /** How many of them survive a reboot. */
+  /** Number of regions that survive a reboot. */
   readonly persistent: number;
-  /** How many are on two machines, and how many of these on one of them only now. */
+  /** Number of replicated regions. `alone` counts those with only one replica in sync. */
   readonly replicated: number;
   readonly alone: number;
-  /** Seconds until the first of it is freed; null: at no certain time. */
+  /** Seconds until the first lease expires; null if no region has a timed lease. */
   readonly endsInSeconds: number | null;
 }
 
-/** More cannot be told apart in one bar. */
+/** More segments than this are unreadable in one bar. */
 const holdingsMax = 12;
 
-/** Who holds what on a machine, the largest first; past a dozen, an owner's rest is one. */
+/**
+ * Returns a node's usage by owner and label, largest first. Entries after the 12th are merged by
+ * owner.
+ */
 export function holdingsOf({ regions }: Pick<NodeMemoryView, 'regions'>): readonly Holding[] {
   const named = merged(regions.map(holdingOf));
   const shown = named.slice(0, holdingsMax);
@@ -28,7 +32,7 @@ export function holdingsOf({ regions }: Pick<NodeMemoryView, 'regions'>): readon
   return rest.length === 0 ? shown : merged([...shown, ...rest]);
 }
 
-/** How much each owner has on all machines, who has most first. */
+/** Returns each owner's usage across all nodes, largest first. */
 export function ownersOf(nodes: readonly NodeMemoryView[]): readonly Holding[] {
   const regions = nodes.flatMap((node) => node.regions);
   return merged(regions.map((region) => ({ ...holdingOf(region), label: '' })));
@@ -46,19 +50,19 @@ function holdingOf(region: NodeMemoryView['regions'][number]): Holding {
 function merged(holdings: readonly Holding[]): readonly Holding[] {
   const groups = Map.groupBy(holdings, ({ owner, label }) => JSON.stringify([owner, label]));
   return [...groups.values()]
-    .map((same) => same.reduce(sumOf))
+    .map((group) => group.reduce(sumOf))
     .toSorted((a, b) => b.bytes - a.bytes);
 }
 
-function sumOf(one: Holding, other: Holding): Holding {
-  const ends = [one.endsInSeconds, other.endsInSeconds].filter((seconds) => seconds !== null);
+function sumOf(left: Holding, right: Holding): Holding {
+  const ends = [left.endsInSeconds, right.endsInSeconds].filter((seconds) => seconds !== null);
   return {
-    ...one,
-    bytes: one.bytes + other.bytes,
-    regions: one.regions + other.regions,
-    persistent: one.persistent + other.persistent,
-    replicated: one.replicated + other.replicated,
-    alone: one.alone + other.alone,
+    ...left,
+    bytes: left.bytes + right.bytes,
+    regions: left.regions + right.regions,
+    persistent: left.persistent + right.persistent,
+    replicated: left.replicated + right.replicated,
+    alone: left.alone + right.alone,
     endsInSeconds: ends.length === 0 ? null : Math.min(...ends),
   };
 }

@@ -1,6 +1,7 @@
+/** Templates that prefill the deploy form for popular services. */
 import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 
-/** The fields of the form for a service, as typed. */
+/** The initial values of the deploy form. */
 export const emptyService = {
   name: '',
   image: '',
@@ -15,24 +16,24 @@ export const emptyService = {
   expose: '',
 };
 
-/** What fills in the form for a service that many people want. */
+/** A template for the deploy form. */
 export interface Recipe {
   readonly title: string;
-  /** What to know before and after. */
+  /** Setup notes, shown in the form. */
   readonly about: string;
-  /** The documentation that it follows; absent: it needs none. */
+  /** URL of the upstream documentation that the template follows, if any. */
   readonly source?: string;
   readonly form: Partial<typeof emptyService>;
-  /** What the form has no field for. */
+  /** Spec fields that the form does not expose. */
   readonly more?: Pick<TaskSpec, 'grace_ms' | 'isolation'>;
 }
 
-/** Plain data: one that is not as its source says is repaired here. */
+/** The built-in templates. Keep each one in line with its `source`. */
 export const recipes: readonly Recipe[] = [
   {
-    title: 'A static site',
+    title: 'Static site',
     about:
-      'Bring its files first: muster run --volume site:/site --input public -- sh -c "cp -r public/. /site"',
+      'Upload the files first: muster run --volume site:/site --input public -- sh -c "cp -r public/. /site"',
     form: {
       name: 'site',
       command: 'exec python3 -m http.server $PORT --bind $HOST --directory /site',
@@ -43,7 +44,7 @@ export const recipes: readonly Recipe[] = [
   {
     title: 'Jellyfin',
     about:
-      'Films and music: where they are, type muster shares create /srv/media; then: muster services update jellyfin --mount /srv/media',
+      'Media server. On the node that has your media, run: muster shares create /srv/media. Then run: muster services update jellyfin --mount /srv/media',
     source: 'https://jellyfin.org/docs/general/installation/container',
     form: {
       name: 'jellyfin',
@@ -57,7 +58,7 @@ export const recipes: readonly Recipe[] = [
   {
     title: 'Ollama',
     about:
-      'Language models. Fetch one: muster attach TASK -- ollama pull llama3.2. With a GPU: muster services update ollama --gpus 1',
+      'Runs language models. To download a model: muster attach TASK -- ollama pull llama3.2. To use a GPU: muster services update ollama --gpus 1',
     source: 'https://docs.ollama.com/docker',
     form: {
       name: 'ollama',
@@ -70,7 +71,7 @@ export const recipes: readonly Recipe[] = [
   {
     title: 'Home Assistant',
     about:
-      'It needs a node with Docker, and finds devices by their address only: a container hears no announcements of the network.',
+      'Requires a node with Docker. Add devices by IP address, because network discovery does not work inside a container.',
     source: 'https://www.home-assistant.io/installation/linux',
     form: {
       name: 'home',
@@ -83,7 +84,7 @@ export const recipes: readonly Recipe[] = [
   },
   {
     title: 'PostgreSQL',
-    about: 'Set the secret POSTGRES_PASSWORD first. Then: muster forward db 5432',
+    about: 'Create the secret POSTGRES_PASSWORD first. To connect, run: muster forward db 5432',
     source: 'https://hub.docker.com/_/postgres',
     form: {
       name: 'db',

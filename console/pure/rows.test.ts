@@ -1,3 +1,4 @@
+/** Tests for row sorting and CSV export. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { sortRows, toCsv } from './rows.ts';
@@ -9,14 +10,14 @@ const rows = [
   { node: 'c', heat: null },
 ];
 
-test('rows without a value come last, either way', () => {
+test('rows without a value sort last in both directions', () => {
   const heats = (isDescending: boolean) =>
     sortRows(rows, ({ heat }) => heat, isDescending).map(({ heat }) => heat);
   assert.deepEqual(heats(false), [40, 50, 90, null]);
   assert.deepEqual(heats(true), [90, 50, 40, null]);
 });
 
-test('rows of one node stay together, the node with the first row first', () => {
+test('rows of a node stay together, and nodes are ordered by their first row', () => {
   const sorted = sortRows(
     rows,
     ({ heat }) => heat,
@@ -29,7 +30,7 @@ test('rows of one node stay together, the node with the first row first', () => 
   );
 });
 
-test('numbers in names count as numbers', () => {
+test('numbers in names are sorted numerically', () => {
   const names = ['pc10', 'PC2', 'pc1'].map((name) => ({ name }));
   assert.deepEqual(
     sortRows(names, ({ name }) => name, false).map(({ name }) => name),
@@ -37,7 +38,7 @@ test('numbers in names count as numbers', () => {
   );
 });
 
-test('fields are quoted where they must be, and what is not known is empty', () => {
+test('CSV fields are quoted when necessary, and null is empty', () => {
   assert.equal(
     toCsv(
       ['a', 'b', 'c'],
@@ -50,7 +51,7 @@ test('fields are quoted where they must be, and what is not known is empty', () 
   );
 });
 
-test('no text becomes a formula in a spreadsheet', () => {
+test('CSV cells are escaped against formula injection', () => {
   for (const text of ['=1+1', '+1', '-1+2', '@SUM(A1)', '\t=1', '  =1', '\r=1', '|x', '%x']) {
     assert.match(toCsv(['a'], [[text]]), /^a\r\n"?'/, JSON.stringify(text));
   }

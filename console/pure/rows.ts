@@ -1,10 +1,12 @@
+/** Sorting and CSV export of table rows. */
+
 type Sortable = string | number | null;
 
 const collator = new Intl.Collator('en', { numeric: true, sensitivity: 'base' });
 
 /**
- * Sorts rows by a value; rows without one come last either way. Rows of one group stay together: groups
- * are in the order of their first row, and rows in a group in the order of the rows.
+ * Sorts rows by a value. Null values come last in both directions. Rows of a group stay together,
+ * and groups are ordered by their first row after sorting.
  */
 export function sortRows<Row>(
   rows: readonly Row[],
@@ -27,7 +29,7 @@ function compare(left: Sortable, right: Sortable, direction: number): number {
   return direction * collator.compare(String(left), String(right));
 }
 
-/** A table as CSV (RFC 4180), safe to be opened by a spreadsheet: no cell of it is a formula. */
+/** Formats a table as CSV (RFC 4180), with cells escaped against formula injection. */
 export function toCsv(
   header: readonly string[],
   rows: readonly (readonly (string | number | null)[])[],
@@ -38,7 +40,7 @@ export function toCsv(
 function field(value: string | number | null): string {
   if (value === null) return '';
   if (typeof value === 'number') return String(value);
-  // A spreadsheet takes what begins like this for a formula.
+  // Spreadsheets interpret cells that start with these characters as formulas.
   const text = /^[\s]*[=+\-@\t\r|%]/.test(value) ? `'${value}` : value;
   return /[",\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
 }

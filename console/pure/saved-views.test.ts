@@ -1,3 +1,4 @@
+/** Tests for saved list views. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
@@ -5,7 +6,7 @@ import { parseViews, withView } from './saved-views.ts';
 
 const hot = { name: 'hot', query: 'q=temp%3E80' };
 
-test('a view is kept, found again, and replaced by one of the same name', () => {
+test('a view is saved, parsed back, and replaced by one with the same name', () => {
   const views = withView([], hot);
   assert.deepEqual(parseViews(JSON.stringify(views)), [hot]);
   const replaced = withView(views, { name: ' hot ', query: 'q=temp%3E90' });
@@ -13,15 +14,16 @@ test('a view is kept, found again, and replaced by one of the same name', () => 
   assert.deepEqual(withView(views, { name: ' ', query: 'q=x' }), views);
 });
 
-test('only so many are kept, and the oldest goes first', () => {
+test('the oldest view is evicted at the limit', () => {
   let views = withView([], hot);
-  for (let at = 0; at < 30; at += 1) views = withView(views, { name: `v${at}`, query: '' });
+  for (let index = 0; index < 30; index += 1)
+    views = withView(views, { name: `v${index}`, query: '' });
   assert.equal(views.length, 20);
   assert.equal(views.at(-1)?.name, 'v29');
   assert.ok(!views.some(({ name }) => name === 'hot'));
 });
 
-test('whatever else stands in the browser is dropped', () => {
+test('invalid stored data is dropped', () => {
   assert.deepEqual(parseViews('{'), []);
   assert.deepEqual(parseViews(JSON.stringify([hot, { name: 1 }, null, 'x'])), [hot]);
   fc.assert(

@@ -1,7 +1,9 @@
-/** A way to look at a list, under a name. */
+/** Validation and updates of the saved views that are stored in the browser. */
+
+/** A named set of list settings. */
 export interface SavedView {
   readonly name: string;
-  /** Query of its address, without `?`: filter, order, columns. */
+  /** Query string with the filter, sort order and columns, without the leading `?`. */
   readonly query: string;
 }
 
@@ -9,18 +11,18 @@ const viewsMax = 20;
 const nameLengthMax = 40;
 const queryLengthMax = 2000;
 
-/** What a browser has kept; anything else there is dropped. */
+/** Parses stored views and drops invalid entries. */
 export function parseViews(text: string | null): readonly SavedView[] {
-  let found: unknown;
+  let parsed: unknown;
   try {
-    found = JSON.parse(text ?? '[]');
+    parsed = JSON.parse(text ?? '[]');
   } catch {
     return [];
   }
-  return Array.isArray(found) ? found.filter(isSavedView).slice(0, viewsMax) : [];
+  return Array.isArray(parsed) ? parsed.filter(isSavedView).slice(0, viewsMax) : [];
 }
 
-/** The views with this one, which replaces one of the same name. Past 20 the oldest goes. */
+/** Adds a view, replacing any with the same name. Beyond 20 views, the oldest is evicted. */
 export function withView(views: readonly SavedView[], view: SavedView): readonly SavedView[] {
   const name = view.name.trim().slice(0, nameLengthMax);
   if (name === '' || view.query.length > queryLengthMax) return views;

@@ -1,3 +1,4 @@
+/** Tests for the port fields of the deploy form. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { portsOf } from './service-ports.ts';

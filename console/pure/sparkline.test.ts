@@ -1,3 +1,4 @@
+/** Tests for sparkline geometry. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
@@ -5,12 +6,12 @@ import { meanOf, sparklinePath } from './sparkline.ts';
 
 const box = { width: 20, height: 10, max: 100 };
 
-test('a line goes from left to right, with gaps where nothing was measured', () => {
+test('the path runs from left to right, with gaps for missing samples', () => {
   assert.equal(sparklinePath([0, 50, null, 100, null], box), 'M0 10h0.5L5 5M15 0h0.5');
   assert.equal(sparklinePath([], box), '');
 });
 
-test('no value leaves the box', () => {
+test('all points stay inside the box', () => {
   const values = fc.array(fc.option(fc.double({ noNaN: true })), { maxLength: 60 });
   fc.assert(
     fc.property(values, (points) => {
@@ -21,7 +22,7 @@ test('no value leaves the box', () => {
   );
 });
 
-test('the mean leaves out what was not measured', () => {
+test('the mean ignores missing samples', () => {
   assert.equal(meanOf([10, null, 20]), 15);
   assert.equal(meanOf([null]), null);
 });

@@ -1,6 +1,8 @@
+/** Geometry for sparklines. */
+
 /**
- * The path of a small line in a box of `width` × `height`; the scale goes from 0 to `max`. Where nothing was
- * measured the line has a gap, and a single point is a short dash.
+ * Returns the SVG path of a sparkline in a `width` × `height` box, scaled from 0 to `max`. Null
+ * values leave a gap, and an isolated point is drawn as a short dash.
  */
 export function sparklinePath(
   values: readonly (number | null)[],
@@ -9,21 +11,21 @@ export function sparklinePath(
   const stepX = width / Math.max(1, values.length - 1);
   let path = '';
   let isDrawing = false;
-  for (const [at, value] of values.entries()) {
+  for (const [index, value] of values.entries()) {
     if (value === null) {
       isDrawing = false;
       continue;
     }
-    const share = Math.min(1, Math.max(0, value / max));
-    const x = round(at * stepX);
-    const y = round(height - share * height);
+    const fraction = Math.min(1, Math.max(0, value / max));
+    const x = round(index * stepX);
+    const y = round(height - fraction * height);
     path += isDrawing ? `L${x} ${y}` : `M${x} ${y}h0.5`;
     isDrawing = true;
   }
   return path;
 }
 
-/** The mean of what was measured; null: nothing was. */
+/** Returns the mean of the non-null values, or null if there are none. */
 export function meanOf(values: readonly (number | null)[]): number | null {
   const measured = values.filter((value) => value !== null);
   if (measured.length === 0) return null;

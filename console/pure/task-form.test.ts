@@ -1,23 +1,24 @@
+/** Tests for converting between the task form and a task spec. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TaskSpec } from '../../src/client/client.ts';
 import { emptyForm, formOf, specOf, timesOf } from './task-form.ts';
 
-test('the form asks for nothing that was not typed', () => {
+test('empty fields are omitted from the spec', () => {
   assert.deepEqual(specOf({ ...emptyForm, command: 'uname -a | cat' }), {
     ok: true,
     spec: { command: ['sh', '-c', 'uname -a | cat'] },
   });
 });
 
-test('an image may have a command of its own', () => {
+test('the command is optional with an image', () => {
   const spec = { command: [], image: 'nginx:1' };
   assert.deepEqual(specOf({ ...emptyForm, image: ' nginx:1' }), { ok: true, spec });
   const { ok } = specOf(emptyForm);
   assert.equal(ok, false);
 });
 
-test('the form becomes the spec of the API', () => {
+test('converts each form field to its spec field', () => {
   const form = {
     ...emptyForm,
     command: 'python3 "my script.py"',
@@ -54,17 +55,17 @@ test('the form becomes the spec of the API', () => {
   });
 });
 
-test('what is wrong in the form is said before anything is sent', () => {
+test('invalid fields are reported before submission', () => {
   const problemOf = (change: Partial<typeof emptyForm>) => {
-    const made = specOf({ ...emptyForm, command: 'x', ...change });
-    return made.ok ? null : `${made.field}: ${made.problem}`;
+    const result = specOf({ ...emptyForm, command: 'x', ...change });
+    return result.ok ? null : `${result.field}: ${result.problem}`;
   };
-  assert.equal(problemOf({ command: '  ' }), 'command: what should be run?');
-  assert.equal(problemOf({ memory: 'lots' }), 'memory_bytes: "lots" is not understood');
+  assert.equal(problemOf({ command: '  ' }), 'command: enter a command or an image');
+  assert.equal(problemOf({ memory: 'lots' }), 'memory_bytes: invalid value "lots"');
   assert.match(problemOf({ isShell: false, command: "echo 'a" }) ?? '', /quote/);
 });
 
-test('a form takes variables, results, and how often it runs', () => {
+test('parses environment variables, output files and the number of tasks', () => {
   const form = {
     ...emptyForm,
     command: './train',
@@ -72,17 +73,17 @@ test('a form takes variables, results, and how often it runs', () => {
     results: `model.bin 'out/my file*'`,
     times: '20',
   };
-  const made = specOf(form);
-  assert.ok(made.ok);
-  assert.deepEqual(made.spec.env, { RATE: '0.1', NOTE: 'a = b' });
-  assert.deepEqual(made.spec.outputs, ['model.bin', 'out/my file*']);
+  const result = specOf(form);
+  assert.ok(result.ok);
+  assert.deepEqual(result.spec.env, { RATE: '0.1', NOTE: 'a = b' });
+  assert.deepEqual(result.spec.outputs, ['model.bin', 'out/my file*']);
   assert.equal(timesOf(form), 20);
   for (const change of [{ variables: '1=2' }, { results: `'` }, { times: '0' }, { times: '1.5' }]) {
     assert.equal(specOf({ ...form, ...change }).ok, false, JSON.stringify(change));
   }
 });
 
-test('the form of a task asks for the same again, also for what it has no field for', () => {
+test('a spec round-trips through the form, including fields that the form does not expose', () => {
   const file = { path: 'a', sha256: 'f'.repeat(64), size_bytes: 1 };
   const spec: TaskSpec = {
     command: ['echo', `it's`, 'two words', ''],
@@ -100,12 +101,12 @@ test('the form of a task asks for the same again, also for what it has no field 
     placement: 'spread',
     network: true,
   };
-  const once = {
+  const perRunFields = {
     stdin: 'stream',
     start_at: '2030-01-01T00:00:00Z',
     after: { other: 'ok' },
   } as const;
-  assert.deepEqual(specOf(formOf({ ...spec, ...once })), { ok: true, spec });
+  assert.deepEqual(specOf(formOf({ ...spec, ...perRunFields })), { ok: true, spec });
   const shell = formOf({ command: ['sh', '-c', 'a | b'] });
   assert.deepEqual([shell.command, shell.isShell], ['a | b', true]);
   assert.equal(formOf(spec).memory, '1536m');

@@ -1,13 +1,14 @@
+/** Converts between the task submission form and a task spec. */
 import type { TaskSpec } from '../../src/client/client.ts';
 import { shellWords, splitWords } from '../../src/lib/command-text.ts';
 import { durationOf, numberOf, sizeOf, sizeUnits, timeUnits, withUnit } from './amounts.ts';
 
-/** The fields of the form, as typed. */
+/** The form's raw values. */
 export interface TaskForm {
   readonly command: string;
-  /** Through `sh -c`: pipes, variables, `&&`. */
+  /** Run the command with `sh -c`, which enables pipes, variables and `&&`. */
   readonly isShell: boolean;
-  /** Of a container, which has a command of its own; empty: none. */
+  /** Container image; empty for none. With an image, the command is optional. */
   readonly image: string;
   readonly name: string;
   readonly cpus: string;
@@ -18,19 +19,19 @@ export interface TaskForm {
   readonly grace: string;
   readonly retries: string;
   readonly priority: string;
-  /** On full machines, or away from its group; empty: as usual. */
+  /** `pack` or `spread`; empty for the default. */
   readonly placement: string;
   readonly node: string;
   readonly hasNetwork: boolean;
-  /** Do browsers say when it is done? */
+  /** Show a browser notification when the task ends. */
   readonly isTold: boolean;
-  /** `NAME=value`, each on a line of its own. */
+  /** Environment variables, one `NAME=value` per line. */
   readonly variables: string;
-  /** Files that are kept: names and patterns, with spaces between. */
+  /** Output files: space-separated names and glob patterns. */
   readonly results: string;
-  /** How often it runs, each time with another `MUSTER_INDEX`. */
+  /** Number of tasks. Each gets a different `MUSTER_INDEX`. */
   readonly times: string;
-  /** What the form has no field for, of a task that is run again with changes. */
+  /** Spec fields that the form does not expose, preserved when a task is edited and rerun. */
   readonly kept: Partial<TaskSpec>;
 }
 
@@ -57,7 +58,7 @@ export const emptyForm: TaskForm = {
   kept: {},
 };
 
-/** What is wrong in a form, with the field as the API calls it. */
+/** A validation error. `field` is the API's name for the field. */
 export interface FormFault {
   readonly ok: false;
   readonly field: string;
@@ -68,41 +69,46 @@ export type SpecOf = { readonly ok: true; readonly spec: TaskSpec } | FormFault;
 
 const variableLine = /^\s*([A-Za-z_]\w*)=(.*)$/;
 
-/** How often it is to run; NaN: that is no whole number. */
+/** Returns the number of tasks, or NaN if the field is not a whole number. */
 export function timesOf({ times }: TaskForm): number {
   const text = times.trim();
   return text === '' ? 1 : /^\d+$/.test(text) ? Number(text) : Number.NaN;
 }
 
-/** What the form asks for, or what is wrong in it; whether it can run, the cluster says. */
+/**
+ * Builds a task spec from the form, or returns a validation error. The controller validates it
+ * further.
+ */
 export function specOf(form: TaskForm): SpecOf {
-  const bad = (field: string, problem: string): SpecOf => ({ ok: false, field, problem });
+  const invalid = (field: string, problem: string): SpecOf => ({ ok: false, field, problem });
   const split = splitWords(form.command);
   const image = form.image.trim();
-  const isOwn = image !== '' && form.command.trim() === '';
-  if (!isOwn && form.command.trim() === '') return bad('command', 'what should be run?');
-  if (!form.isShell && split === null) return bad('command', 'a quote is not closed');
-  const typed = form.isShell || split === null ? ['sh', '-c', form.command] : split;
+  const usesImageCommand = image !== '' && form.command.trim() === '';
+  if (!usesImageCommand && form.command.trim() === '')
+    return invalid('command', 'enter a command or an image');
+  if (!form.isShell && split === null) return invalid('command', 'unterminated quote');
+  const argv = form.isShell || split === null ? ['sh', '-c', form.command] : split;
   const amounts: Record<string, number> = {};
   for (const [field, name, parse] of amountFields) {
     const text = form[field].trim();
     if (text === '') continue;
     const amount = parse(text);
-    if (amount === null) return bad(name, `${JSON.stringify(text)} is not understood`);
+    if (amount === null) return invalid(name, `invalid value ${JSON.stringify(text)}`);
     amounts[field] = amount;
   }
   const { cpus, memory, gpus, gpuMemory, timeout, grace, retries } = amounts;
-  if (!(timesOf(form) >= 1)) return bad('array', 'once, or a whole number of times');
+  if (!(timesOf(form) >= 1)) return invalid('array', 'must be a whole number of at least 1');
   const lines = form.variables.split('\n').filter((line) => line.trim() !== '');
-  const wrong = lines.find((line) => !variableLine.test(line));
-  if (wrong !== undefined) return bad('env', `${JSON.stringify(wrong)} is not NAME=value`);
+  const invalidLine = lines.find((line) => !variableLine.test(line));
+  if (invalidLine !== undefined)
+    return invalid('env', `expected NAME=value, got ${JSON.stringify(invalidLine)}`);
   const env: Record<string, string> = { ...form.kept.env };
   for (const line of lines) {
     const [, variable = '', value = ''] = variableLine.exec(line) ?? [];
     env[variable] = value;
   }
   const outputs = splitWords(form.results);
-  if (outputs === null) return bad('outputs', 'a quote is not closed');
+  if (outputs === null) return invalid('outputs', 'unterminated quote');
   const resources = {
     ...form.kept.resources,
     ...(cpus !== undefined && { cpus }),
@@ -110,7 +116,10 @@ export function specOf(form: TaskForm): SpecOf {
     ...(gpus !== undefined && { gpus }),
     ...(gpuMemory !== undefined && { gpu_memory_bytes: gpuMemory }),
   };
-  const told = [...(form.kept.notify ?? []), ...(form.isTold ? (['browser'] as const) : [])];
+  const notifyChannels = [
+    ...(form.kept.notify ?? []),
+    ...(form.isTold ? (['browser'] as const) : []),
+  ];
   const name = form.name.trim();
   const node = form.node.trim();
   const priority = priorities.find((known) => known === form.priority);
@@ -119,7 +128,7 @@ export function specOf(form: TaskForm): SpecOf {
     ok: true,
     spec: {
       ...form.kept,
-      command: isOwn ? [] : [...typed],
+      command: usesImageCommand ? [] : [...argv],
       ...(image !== '' && { image }),
       ...(name !== '' && { name }),
       ...(Object.keys(resources).length > 0 && { resources }),
@@ -134,12 +143,15 @@ export function specOf(form: TaskForm): SpecOf {
       ...(priority !== undefined && priority !== 'normal' && { priority }),
       ...(placement !== undefined && { placement }),
       ...(form.hasNetwork && { network: true }),
-      ...(told.length > 0 && { notify: told }),
+      ...(notifyChannels.length > 0 && { notify: notifyChannels }),
     },
   };
 }
 
-/** The form that asks for the same. What belongs to one run alone, such as its time, is left out. */
+/**
+ * Fills in the form from a spec. Omits the fields that apply to one run: stdin, start time,
+ * dependencies.
+ */
 export function formOf(spec: TaskSpec): TaskForm {
   const {
     command,
@@ -161,12 +173,18 @@ export function formOf(spec: TaskSpec): TaskForm {
     after: _after,
     ...rest
   } = spec;
-  const { cpus, memory_bytes: memory, gpus, gpu_memory_bytes: gpuMemory, ...others } = resources;
-  const { node = '', ...needs } = requirements;
+  const {
+    cpus,
+    memory_bytes: memory,
+    gpus,
+    gpu_memory_bytes: gpuMemory,
+    ...otherResources
+  } = resources;
+  const { node = '', ...otherRequirements } = requirements;
   const isShell = command.length === 3 && command[0] === 'sh' && command[1] === '-c';
   const channels = notify.filter((channel) => channel !== 'browser');
   const variables = Object.entries(env);
-  const longOnes = variables.filter(([, value]) => value.includes('\n'));
+  const multilineVariables = variables.filter(([, value]) => value.includes('\n'));
   return {
     command: isShell ? (command[2] ?? '') : shellWords(command),
     isShell: isShell || command.length === 0,
@@ -193,9 +211,9 @@ export function formOf(spec: TaskSpec): TaskForm {
     kept: {
       ...rest,
       ...(channels.length > 0 && { notify: channels }),
-      ...(longOnes.length > 0 && { env: Object.fromEntries(longOnes) }),
-      ...(Object.keys(others).length > 0 && { resources: others }),
-      ...(Object.keys(needs).length > 0 && { requirements: needs }),
+      ...(multilineVariables.length > 0 && { env: Object.fromEntries(multilineVariables) }),
+      ...(Object.keys(otherResources).length > 0 && { resources: otherResources }),
+      ...(Object.keys(otherRequirements).length > 0 && { requirements: otherRequirements }),
     },
   };
 }

@@ -1,21 +1,22 @@
+/** Tests for the task list filter. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { taskQuery } from './task-query.ts';
 
 function queryOf(text: string): Readonly<Record<string, string>> {
-  const wanted = taskQuery(text);
-  assert.ok(wanted.ok, `${text}: ${wanted.ok ? '' : wanted.problem}`);
-  const { group, ...query } = wanted.query;
-  return group === 'none' ? query : wanted.query;
+  const parsed = taskQuery(text);
+  assert.ok(parsed.ok, `${text}: ${parsed.ok ? '' : parsed.problem}`);
+  const { group, ...query } = parsed.query;
+  return group === 'none' ? query : parsed.query;
 }
 
 function problemOf(text: string): string {
-  const wanted = taskQuery(text);
-  assert.ok(!wanted.ok, text);
-  return wanted.problem;
+  const parsed = taskQuery(text);
+  assert.ok(!parsed.ok, text);
+  return parsed.problem;
 }
 
-test('tasks are found by name, node and owner, and a word alone is a name', () => {
+test('filters by name, node and owner, and treats a bare word as a name', () => {
   assert.deepEqual(queryOf(''), {});
   assert.deepEqual(queryOf('"night run" node:nas owner=local'), {
     name: 'night run',
@@ -24,12 +25,12 @@ test('tasks are found by name, node and owner, and a word alone is a name', () =
   });
 });
 
-test('the tasks of a group are listed only when it is named', () => {
+test('the tasks of a job array are listed only when the filter names the array', () => {
   assert.deepEqual(taskQuery(''), { ok: true, query: { group: 'none' } });
   assert.deepEqual(queryOf('group:g12 state:bad'), { group: 'g12', state: 'failed,timeout' });
 });
 
-test('states are found by a part of their names, by group, and all but some', () => {
+test('states match by substring, alias and negation', () => {
   assert.deepEqual(queryOf('state:run'), { state: 'running' });
   assert.deepEqual(queryOf('state:bad'), { state: 'failed,timeout' });
   assert.deepEqual(queryOf('state:failed,cancelled'), { state: 'failed,cancelled' });
@@ -38,14 +39,14 @@ test('states are found by a part of their names, by group, and all but some', ()
   });
 });
 
-test('terms are joined by and: what no task can be is said', () => {
+test('all terms must match, and unsupported filters are reported', () => {
   assert.deepEqual(queryOf('state:active state:running'), { state: 'running' });
-  assert.match(problemOf('state:running state:failed'), /no task is in such a state/);
-  assert.match(problemOf('night run'), /one name: quotes/);
-  assert.match(problemOf('-name:train'), /only by what name is/);
-  assert.match(problemOf('vram>8g'), /no field vram/);
+  assert.match(problemOf('state:running state:failed'), /no state matches/);
+  assert.match(problemOf('night run'), /only one name is allowed; quote/);
+  assert.match(problemOf('-name:train'), /name filter supports only exact matches/);
+  assert.match(problemOf('vram>8g'), /unknown field vram/);
 });
 
-test('a field whose value is not typed yet filters nothing', () => {
+test('a field without a value is ignored', () => {
   assert.deepEqual(queryOf('name:train state:'), { name: 'train' });
 });

@@ -1,7 +1,8 @@
+/** Translates the task list's filter text into API query parameters. */
 import type { TaskView } from '../../src/client/client.ts';
 import { parseTerms, type Term } from '../../src/lib/filter.ts';
 
-/** In the order of a task's life. */
+/** All task states, in lifecycle order. */
 export const taskStates = [
   'pending',
   'queued',
@@ -13,13 +14,13 @@ export const taskStates = [
   'timeout',
 ] as const satisfies readonly TaskView['state'][];
 
-/** What a task stays for good. */
+/** The terminal states. */
 export const endStates: readonly string[] = taskStates.slice(taskStates.indexOf('completed'));
 
 const fields = ['state', 'node', 'owner', 'name', 'group'] as const;
 
-/** Shorthands for several states. */
-const groups: Readonly<Record<string, readonly string[]>> = {
+/** Aliases that match several states. */
+const stateAliases: Readonly<Record<string, readonly string[]>> = {
   waiting: ['pending', 'queued'],
   active: ['assigned', 'running'],
   bad: ['failed', 'timeout'],
@@ -30,47 +31,47 @@ export type TaskQuery =
   | { readonly ok: false; readonly problem: string };
 
 /**
- * The filter of the list of tasks: there may be millions, so the API filters, and knows only these
- * fields. A word without a field is the name of a task.
+ * Parses the task filter. There may be millions of tasks, so filtering happens on the server and
+ * supports only a few fields. A term without a field matches the task name.
  */
 export function taskQuery(text: string): TaskQuery {
   const query: Record<string, string> = {};
-  const bad = (problem: string): TaskQuery => ({ ok: false, problem });
-  let wanted: readonly string[] = taskStates;
+  const invalid = (problem: string): TaskQuery => ({ ok: false, problem });
+  let states: readonly string[] = taskStates;
   for (const term of parseTerms(text)) {
     const { field, operator, value, isNegated } = term;
     const name = fields.find((known) => known === (field ?? 'name'));
     if (name === undefined) {
-      return bad(`there is no field ${field}; fields are ${fields.join(', ')}`);
+      return invalid(`unknown field ${field}; valid fields are ${fields.join(', ')}`);
     }
     if (name === 'state') {
-      wanted = wanted.filter((state) => isLike(state, term) !== isNegated);
+      states = states.filter((state) => matchesState(state, term) !== isNegated);
       continue;
     }
     if (isNegated || (operator !== ':' && operator !== '=')) {
-      return bad(`tasks are found only by what ${name} is: ${name}:…`);
+      return invalid(`the ${name} filter supports only exact matches: ${name}:…`);
     }
     if ((query[name] ?? value) !== value) {
-      return bad(`a task has one ${name}: quotes keep its words together`);
+      return invalid(`only one ${name} is allowed; quote values that contain spaces`);
     }
     query[name] = value;
   }
-  if (wanted.length === 0)
-    return bad(`no task is in such a state; states are ${taskStates.join(', ')}`);
+  if (states.length === 0)
+    return invalid(`no state matches; valid states are ${taskStates.join(', ')}`);
   return {
     ok: true,
-    // A group is one row, unless its tasks are asked for.
-    query: { group: 'none', ...query, ...(wanted !== taskStates && { state: wanted.join(',') }) },
+    // Hide the tasks of job arrays unless the filter names one, because each array has its own row.
+    query: { group: 'none', ...query, ...(states !== taskStates && { state: states.join(',') }) },
   };
 }
 
-/** Is it one of the states, or of the groups, that the term names with commas between? */
-function isLike(state: string, { operator, value }: Term): boolean {
+/** Tests a state against a term with comma-separated states or aliases. */
+function matchesState(state: string, { operator, value }: Term): boolean {
   const isNamed = value
     .toLowerCase()
     .split(',')
     .some((word) => {
-      if (Object.hasOwn(groups, word)) return groups[word]?.includes(state);
+      if (Object.hasOwn(stateAliases, word)) return stateAliases[word]?.includes(state);
       return operator === ':' && word !== '' ? state.includes(word) : state === word;
     });
   return isNamed !== (operator === '!=');

@@ -1,4 +1,6 @@
-/** How a terminal looks; the sixteen colours of programs stay those of a dark or a light screen. */
+/** Colour themes for the web terminal. */
+
+/** A terminal theme. It does not change the 16 ANSI colours. */
 export interface TerminalTheme {
   readonly label: string;
   readonly background: string;

@@ -1,64 +1,66 @@
+/** A wrapper around xterm.js that works under the console's content security policy. */
 import { FitAddon } from '@xterm/addon-fit';
 import { Terminal } from '@xterm/xterm';
 import { type ThemeName, terminalThemes } from '../pure/terminal-themes.ts';
 import '@xterm/xterm/css/xterm.css';
 
 const scrollbackLines = 5000;
-/** How long a blinking cursor is seen, and then not. */
+/** Duration of each phase of the cursor blink. */
 const blinkMs = 500;
 
-/** A terminal in the page. */
+/** A terminal emulator in the page. */
 export class Screen {
   readonly #terminal: Terminal;
   readonly #fit = new FitAddon();
-  readonly #resized = new ResizeObserver(() => this.#fit.fit());
+  readonly #resizeObserver = new ResizeObserver(() => this.#fit.fit());
   readonly #stopStyles = writeStylesAsObjects();
-  #blinking: ReturnType<typeof setInterval> | undefined;
+  #blinkTimer: ReturnType<typeof setInterval> | undefined;
 
-  /** @param label what it is, for screen readers */
-  constructor(place: HTMLElement, theme: ThemeName, label: string) {
+  /** @param label Accessible name for screen readers. */
+  constructor(container: HTMLElement, theme: ThemeName, label: string) {
     this.#terminal = new Terminal({
-      fontFamily: getComputedStyle(place).getPropertyValue('--mono'),
+      fontFamily: getComputedStyle(container).getPropertyValue('--mono'),
       fontSize: 13,
       cursorBlink: !matchMedia('(prefers-reduced-motion: reduce)').matches,
       scrollback: scrollbackLines,
       screenReaderMode: true,
       theme: terminalThemes[theme],
-      // Programs choose colours for a dark screen, and some of them cannot be read on a light one.
+      // Programs choose colours for dark backgrounds, and some are unreadable on light ones.
       minimumContrastRatio: 4.5,
-      // A program may print links that lead anywhere under any name: none can be followed.
+      // Disable hyperlinks, because a program can print one whose text hides its real target.
       linkHandler: { activate: () => {} },
     });
     this.#terminal.loadAddon(this.#fit);
-    this.#terminal.open(place);
+    this.#terminal.open(container);
     this.#terminal.textarea?.setAttribute('aria-label', label);
-    this.#fitInto(place);
+    this.#fitInto(container);
     this.#terminal.onCursorMove(() => this.#blink());
     this.#blink();
   }
 
   /**
-   * Shows the cursor, and from now on it blinks. For the animation that xterm has for that, browsers draw the
-   * page sixty times a second: here it stands still, and is put to its other half now and then.
+   * Shows the cursor and restarts its blinking. The CSS animation of xterm.js makes browsers
+   * repaint 60 times per second, so the style sheet pauses it and a timer toggles its phase
+   * instead.
    */
   #blink(): void {
     if (this.#terminal.options.cursorBlink !== true) return;
-    const place = this.#terminal.element;
-    place?.classList.remove('is-cursor-off');
-    clearInterval(this.#blinking);
-    this.#blinking = setInterval(() => place?.classList.toggle('is-cursor-off'), blinkMs);
+    const container = this.#terminal.element;
+    container?.classList.remove('is-cursor-off');
+    clearInterval(this.#blinkTimer);
+    this.#blinkTimer = setInterval(() => container?.classList.toggle('is-cursor-off'), blinkMs);
   }
 
-  /** Goes there from where it was, with all that is on it. */
-  showIn(place: HTMLElement): void {
-    if (this.#terminal.element !== undefined) place.append(this.#terminal.element);
-    this.#resized.disconnect();
-    this.#fitInto(place);
+  /** Moves the terminal, with its contents, into another element. */
+  showIn(container: HTMLElement): void {
+    if (this.#terminal.element !== undefined) container.append(this.#terminal.element);
+    this.#resizeObserver.disconnect();
+    this.#fitInto(container);
   }
 
-  #fitInto(place: HTMLElement): void {
+  #fitInto(container: HTMLElement): void {
     this.#fit.fit();
-    this.#resized.observe(place);
+    this.#resizeObserver.observe(container);
   }
 
   get columns(): number {
@@ -69,25 +71,28 @@ export class Screen {
     return this.#terminal.rows;
   }
 
-  /** Resolves when it is drawn. */
+  /** Writes to the terminal and resolves once the data has been processed. */
   write(data: string | Uint8Array): Promise<void> {
     return new Promise((resolve) => this.#terminal.write(data, resolve));
   }
 
-  onInput(take: (input: string) => void): void {
-    this.#terminal.onData(take);
-    this.#terminal.onBinary(take);
+  onInput(listener: (input: string) => void): void {
+    this.#terminal.onData(listener);
+    this.#terminal.onBinary(listener);
   }
 
-  onResize(take: () => void): void {
-    this.#terminal.onResize(take);
+  onResize(listener: () => void): void {
+    this.#terminal.onResize(listener);
   }
 
-  /** Ctrl-V pastes, and Ctrl-C copies while something is selected; otherwise it is a key. */
+  /**
+   * Makes Ctrl-V paste, and makes Ctrl-C copy if there is a selection. Otherwise Ctrl-C is sent as
+   * input.
+   */
   copyAndPasteWithCtrl(): void {
     this.#terminal.attachCustomKeyEventHandler((event) => {
       const key = event.ctrlKey && !event.altKey ? event.key.toLowerCase() : '';
-      // What is no key for the terminal is one for the browser, which pastes.
+      // Returning false leaves the key to the browser, which pastes.
       if (key === 'v') return false;
       if (event.type !== 'keydown' || key !== 'c' || !this.#terminal.hasSelection()) return true;
       void navigator.clipboard.writeText(this.#terminal.getSelection());
@@ -96,7 +101,10 @@ export class Screen {
     });
   }
 
-  /** What programs have done to it ends: colours, modes, the other screen, a hidden cursor. */
+  /**
+   * Resets state that a program may have left behind: colours, modes, alternate screen, hidden
+   * cursor.
+   */
   async recover(): Promise<void> {
     await this.write('\x1b[?47l\x1b[!p\x1b[0m\x1b[?25h\x1b[?2004l\x1b[?1000;1002;1003;1006l');
   }
@@ -110,28 +118,29 @@ export class Screen {
   }
 
   dispose(): void {
-    clearInterval(this.#blinking);
-    this.#resized.disconnect();
+    clearInterval(this.#blinkTimer);
+    this.#resizeObserver.disconnect();
     this.#terminal.dispose();
     this.#stopStyles();
   }
 }
 
-/** Terminals in the page now. */
-let count = 0;
+/** Number of open terminals. */
+let openScreens = 0;
 
 /**
- * xterm writes style sheets and some colours as text into the page, which our content security policy
- * refuses. From now on elements that are made here take such texts as sheets and styles that are objects,
- * which it allows: they cannot come from the markup of a page. Returns how to stop that.
+ * xterm.js injects style elements and style attributes, which the content security policy blocks.
+ * This function patches `document.createElement` to apply them through the CSSOM instead. The
+ * policy allows that, because injected markup cannot reach the CSSOM. Returns a function that
+ * removes the patch.
  */
 function writeStylesAsObjects(): () => void {
-  count += 1;
+  openScreens += 1;
   Object.defineProperty(document, 'createElement', { value: createElement, configurable: true });
   return () => {
-    count -= 1;
-    // What the prototype has is there again.
-    if (count === 0) Reflect.deleteProperty(document, 'createElement');
+    openScreens -= 1;
+    // Deleting the override exposes the prototype's method again.
+    if (openScreens === 0) Reflect.deleteProperty(document, 'createElement');
   };
 }
 
@@ -146,11 +155,13 @@ function createElement(tag: string): HTMLElement {
 }
 
 function plainElement(tag: string): HTMLElement {
-  // oxlint-disable-next-line typescript/no-deprecated -- one of its signatures is, and not this one
+  // oxlint-disable-next-line typescript/no-deprecated -- only another overload is deprecated
   return Document.prototype.createElement.call(document, tag);
 }
 
-/** Stands for a `style` element: its text is a sheet of the document for as long as it is there. */
+/**
+ * A stand-in for a `style` element. Its text becomes an adopted style sheet until it is removed.
+ */
 function sheetElement(): HTMLElement {
   const sheet = new CSSStyleSheet();
   const element = plainElement('template');
@@ -160,7 +171,7 @@ function sheetElement(): HTMLElement {
     },
   });
   element.remove = () => {
-    document.adoptedStyleSheets = document.adoptedStyleSheets.filter((one) => one !== sheet);
+    document.adoptedStyleSheets = document.adoptedStyleSheets.filter((other) => other !== sheet);
     Element.prototype.remove.call(element);
   };
   document.adoptedStyleSheets = [...document.adoptedStyleSheets, sheet];

@@ -1,3 +1,4 @@
+/** Web terminal sessions: the Muster CLI, and interactive shells in tasks or on nodes. */
 import { signal } from '@preact/signals';
 import { readSse } from '../../src/client/sse.ts';
 import { splitWords } from '../../src/lib/command-text.ts';
@@ -7,20 +8,23 @@ import { afterSubmit, insertText, type Line, newLine, pressKey } from '../pure/l
 import type { ThemeName } from '../pure/terminal-themes.ts';
 import { Screen } from './screen.ts';
 
-/** Each costs its node a process: of more, the shell that was left the longest ago is hung up. */
+/**
+ * Each shell holds a process on its node. Beyond this limit, the least recently viewed shell is
+ * closed.
+ */
 const shellsMax = 4;
-const commandLine = JSON.stringify(null);
+const cliKey = JSON.stringify(null);
 
-/** A screen and what runs on it. Both go on while the person looks at other pages. */
+/** A screen and its session. Both stay alive while the user is on other pages. */
 export class KeptTerminal {
   readonly screen: Screen;
-  /** The shell has ended. */
+  /** Whether the shell has exited. */
   readonly isOver = signal(false);
-  /** The person has no more to type at the command line: whoever shows it may close it. */
+  /** Called when the user exits the CLI with Ctrl-D, so that the view can close. */
   onLeave: () => void = () => {};
   readonly #session: CommandSession | ShellSession;
 
-  /** @param target null: the command line of the cluster */
+  /** @param target The task or node to open a shell in; null for the Muster CLI. */
   constructor(screen: Screen, target: ShellTarget | null) {
     this.screen = screen;
     this.#session =
@@ -37,42 +41,45 @@ export class KeptTerminal {
   }
 }
 
-/** By their targets, in the order in which they were looked at. */
-const kept = new Map<string, KeptTerminal>();
+/** Open terminals by target, least recently viewed first. */
+const terminals = new Map<string, KeptTerminal>();
 
-/** Shows the terminal of a target in `place` as it was left, or a new one where none goes on. */
+/** Shows the target's existing terminal in `container`, or opens a new one if none is running. */
 export function openTerminal(
-  place: HTMLElement,
+  container: HTMLElement,
   target: ShellTarget | null,
   { title, theme }: { readonly title: string; readonly theme: ThemeName },
 ): KeptTerminal {
   const key = JSON.stringify(target);
-  const known = kept.get(key);
-  if (known?.isOver.value === false) {
-    known.screen.showIn(place);
-    kept.delete(key);
-    kept.set(key, known);
-    return known;
+  const existing = terminals.get(key);
+  if (existing?.isOver.value === false) {
+    existing.screen.showIn(container);
+    terminals.delete(key);
+    terminals.set(key, existing);
+    return existing;
   }
-  forget(key);
-  const opened = new KeptTerminal(new Screen(place, theme, title), target);
-  kept.set(key, opened);
-  const shells = [...kept.keys()].filter((one) => one !== commandLine);
-  for (const left of shells.slice(0, -shellsMax)) forget(left);
+  closeTerminal(key);
+  const opened = new KeptTerminal(new Screen(container, theme, title), target);
+  terminals.set(key, opened);
+  const shells = [...terminals.keys()].filter((one) => one !== cliKey);
+  for (const evicted of shells.slice(0, -shellsMax)) closeTerminal(evicted);
   return opened;
 }
 
-function forget(key: string): void {
-  kept.get(key)?.dispose();
-  kept.delete(key);
+function closeTerminal(key: string): void {
+  terminals.get(key)?.dispose();
+  terminals.delete(key);
 }
 
 export type ShellTarget = { readonly task: string } | { readonly node: string };
 
-/** What is pasted travels in pieces that the server takes. */
-const pieceBytes = 64 << 10;
+/**
+ * Input is sent in chunks of this size, so that a large paste stays within the server's message
+ * limit.
+ */
+const chunkBytes = 64 << 10;
 
-interface Last {
+interface ControlMessage {
   readonly type?: unknown;
   readonly exit_code?: unknown;
   readonly message?: unknown;
@@ -80,18 +87,18 @@ interface Last {
   readonly suggestion?: unknown;
 }
 
-function endOf(exitCode: unknown): string {
-  return typeof exitCode === 'number' ? `ended with ${exitCode}` : 'ended by a signal';
+function describeExit(exitCode: unknown): string {
+  return typeof exitCode === 'number' ? `exited with code ${exitCode}` : 'terminated by a signal';
 }
 
-/** A shell somewhere in the cluster, on a screen. */
+/** Connects a screen to a remote shell over a WebSocket. */
 class ShellSession {
   readonly #screen: Screen;
   readonly #socket: WebSocket;
-  #drawn: Promise<void> = Promise.resolve();
-  #last: string | null = null;
-  /** What is typed before the connection is there. */
-  #early: (string | Uint8Array<ArrayBuffer>)[] = [];
+  #writes: Promise<void> = Promise.resolve();
+  #closeReason: string | null = null;
+  /** Input that is buffered until the socket opens. */
+  #pendingInput: (string | Uint8Array<ArrayBuffer>)[] = [];
 
   constructor(screen: Screen, target: ShellTarget, onEnd: () => void) {
     this.#screen = screen;
@@ -100,14 +107,14 @@ class ShellSession {
     this.#socket = new WebSocket(`wss://${window.location.host}/api/v1/attach?${query}`);
     this.#socket.binaryType = 'arraybuffer';
     this.#socket.addEventListener('message', ({ data }: MessageEvent<unknown>) =>
-      this.#heard(data),
+      this.#onMessage(data),
     );
     this.#socket.addEventListener('open', () => {
-      for (const data of this.#early.splice(0)) this.#send(data);
+      for (const data of this.#pendingInput.splice(0)) this.#send(data);
     });
     this.#socket.addEventListener('close', () => {
       this.#show(
-        `\r\n[${this.#last ?? 'refused, or the connection was cut: see Settings for your role'}]\r\n`,
+        `\r\n[${this.#closeReason ?? 'connection refused or lost; check your role in Settings'}]\r\n`,
       );
       onEnd();
     });
@@ -118,61 +125,61 @@ class ShellSession {
     });
   }
 
-  /** Hangs up. */
+  /** Closes the connection, which ends the shell. */
   dispose(): void {
     this.#socket.close();
   }
 
   #type(input: string): void {
     const bytes = new TextEncoder().encode(input);
-    for (let at = 0; at < bytes.length; at += pieceBytes) {
-      this.#send(bytes.slice(at, at + pieceBytes));
+    for (let at = 0; at < bytes.length; at += chunkBytes) {
+      this.#send(bytes.slice(at, at + chunkBytes));
     }
   }
 
   #send(data: string | Uint8Array<ArrayBuffer>): void {
     if (this.#socket.readyState === WebSocket.OPEN) this.#socket.send(data);
-    else if (this.#socket.readyState === WebSocket.CONNECTING) this.#early.push(data);
+    else if (this.#socket.readyState === WebSocket.CONNECTING) this.#pendingInput.push(data);
   }
 
-  #heard(data: unknown): void {
+  #onMessage(data: unknown): void {
     if (data instanceof ArrayBuffer) return this.#show(new Uint8Array(data));
-    // The server speaks JSON; its fields are looked at one by one.
-    const last = JSON.parse(String(data)) as Last;
-    if (last.type === 'exit') this.#last = endOf(last.exit_code);
-    if (last.type !== 'error') return;
-    const parts = [last.message, last.details, last.suggestion];
-    this.#last = parts.filter((part) => typeof part === 'string').join('; ');
+    // Text frames are JSON objects. The type of each field is checked before use.
+    const control = JSON.parse(String(data)) as ControlMessage;
+    if (control.type === 'exit') this.#closeReason = describeExit(control.exit_code);
+    if (control.type !== 'error') return;
+    const messages = [control.message, control.details, control.suggestion];
+    this.#closeReason = messages.filter((part) => typeof part === 'string').join('; ');
   }
 
   #show(data: string | Uint8Array): void {
-    this.#drawn = this.#drawn.then(() => this.#screen.write(data));
+    this.#writes = this.#writes.then(() => this.#screen.write(data));
   }
 }
 
 const prompt = 'muster> ';
 const welcome =
-  'The command line of this cluster: type help, Tab completes, Ctrl-R searches, Ctrl-C interrupts.\r\n';
+  'Muster CLI. Type help to list commands. Tab completes, Ctrl-R searches history, Ctrl-C interrupts.\r\n';
 const historyName = 'terminal.history';
 
-/** The command line of the cluster on a screen. */
+/** An interactive prompt that runs Muster CLI commands through the API. */
 class CommandSession {
   readonly #screen: Screen;
   readonly #onEnd: () => void;
   #line: Line;
-  /** Rows above the cursor's that the line as it was drawn takes. */
+  /** Number of screen rows that the current line occupies above the cursor. */
   #rowsAbove = 0;
   #running: AbortController | null = null;
-  /** One input after the other. */
+  /** Serialises input handling. */
   #queue: Promise<void> = Promise.resolve();
 
-  /** @param onEnd somebody pressed Ctrl-D */
+  /** @param onEnd Called when the user presses Ctrl-D. */
   constructor(screen: Screen, onEnd: () => void) {
     this.#screen = screen;
     this.#onEnd = onEnd;
     this.#line = newLine(savedHistory());
     screen.copyAndPasteWithCtrl();
-    screen.onInput((input) => this.#take(input));
+    screen.onInput((input) => this.#onInput(input));
     screen.onResize(() => {
       if (this.#running === null) this.#enqueue(() => this.#draw());
     });
@@ -186,8 +193,8 @@ class CommandSession {
     this.#running?.abort();
   }
 
-  #take(input: string): void {
-    // While a command runs there is one key.
+  #onInput(input: string): void {
+    // While a command runs, ignore every key except Ctrl-C.
     if (this.#running !== null) {
       if (input === '\x03') this.#running.abort();
       return;
@@ -229,7 +236,7 @@ class CommandSession {
     await this.#screen.write('\r\n');
     this.#rowsAbove = 0;
     const split = splitWords(text);
-    if (split === null) await this.#screen.write('a quote is not closed\r\n');
+    if (split === null) await this.#screen.write('unterminated quote\r\n');
     else if (split[0] === 'clear') await this.#screen.write('\x1b[2J\x1b[3J\x1b[H');
     else if (split.length > 0) await this.#run(split);
     await this.#draw();
@@ -238,7 +245,7 @@ class CommandSession {
   async #run([first = '', ...rest]: readonly string[]): Promise<void> {
     const running = new AbortController();
     this.#running = running;
-    // Who is used to a shell types the name of the program, too.
+    // Accept an optional leading `muster`, which users type out of habit.
     const argv = first === 'muster' ? rest : [first, ...rest];
     const print = (text: string) => this.#screen.write(text.replaceAll(/\r?\n/g, '\r\n'));
     try {
@@ -255,7 +262,7 @@ class CommandSession {
     }
   }
 
-  /** Puts in what all candidates begin with; when that is nothing more, shows them. */
+  /** Inserts the common prefix of the completions, or lists them if that would add nothing. */
   async #complete(line: Line): Promise<void> {
     const split = splitWords(line.text.slice(0, line.cursor));
     if (split === null) return;
@@ -264,7 +271,7 @@ class CommandSession {
     const current = words.at(-1) ?? '';
     const all = await completions(words[0] === 'muster' ? words.slice(1) : words).catch(() => []);
     const candidates = all.filter((word) => word.startsWith(current));
-    const common = commonStart(candidates).slice(current.length);
+    const common = commonPrefix(candidates).slice(current.length);
     if (common !== '' || candidates.length === 1) {
       this.#line = insertText(line, common + (candidates.length === 1 ? ' ' : ''));
     } else if (candidates.length > 1) {
@@ -274,25 +281,25 @@ class CommandSession {
     await this.#draw();
   }
 
-  /** Draws the line over what was drawn of it before, and puts the cursor where it is. */
+  /** Redraws the line in place and positions the cursor. */
   async #draw(): Promise<void> {
     const { text, cursor, search } = this.#line;
     const { columns } = this.#screen;
-    const head = search === null ? prompt : `(search: ${search}) `;
+    const prefix = search === null ? prompt : `(search: ${search}) `;
     const rowOf = (length: number) => Math.floor(length / columns);
-    const end = head.length + text.length;
-    const at = head.length + cursor;
+    const end = prefix.length + text.length;
+    const at = prefix.length + cursor;
     const up = this.#rowsAbove > 0 ? `\x1b[${this.#rowsAbove}A` : '';
-    // At the right edge the cursor waits on the last column: one more character puts it on the next row.
-    const drawn = `\r${up}\x1b[J${head}${text}${end % columns === 0 ? ' \r' : ''}`;
+    // Terminals defer wrapping at the last column, so print one more character to force it.
+    const drawn = `\r${up}\x1b[J${prefix}${text}${end % columns === 0 ? ' \r' : ''}`;
     const back = rowOf(end) - rowOf(at);
-    const place = `${back > 0 ? `\x1b[${back}A` : ''}\r${at % columns > 0 ? `\x1b[${at % columns}C` : ''}`;
+    const container = `${back > 0 ? `\x1b[${back}A` : ''}\r${at % columns > 0 ? `\x1b[${at % columns}C` : ''}`;
     this.#rowsAbove = rowOf(at);
-    await this.#screen.write(drawn + place);
+    await this.#screen.write(drawn + container);
   }
 }
 
-function commonStart(words: readonly string[]): string {
+function commonPrefix(words: readonly string[]): string {
   const [first = ''] = words;
   let length = first.length;
   for (const word of words) {
@@ -310,12 +317,12 @@ function savedHistory(): readonly string[] {
   }
 }
 
-interface Printed {
+interface OutputEvent {
   readonly stream: 'stdout' | 'stderr';
   readonly text: string;
 }
 
-/** Runs a command line of muster. Resolves with its exit code; rejects with ApiError, and when aborted. */
+/** Runs a CLI command and resolves with its exit code. Rejects with ApiError, or when aborted. */
 async function runCommand(
   argv: readonly string[],
   columns: number,
@@ -328,24 +335,24 @@ async function runCommand(
     body: JSON.stringify({ argv, columns }),
     signal: abort,
   });
-  if (!response.ok || response.body === null) throw await refusal(response);
-  // Browsers iterate over streams, which their types do not all know yet.
+  if (!response.ok || response.body === null) throw await responseError(response);
+  // ReadableStream is async-iterable in browsers, but not in all DOM typings.
   const chunks = response.body as unknown as AsyncIterable<Uint8Array>;
   for await (const { event, data } of readSse(chunks)) {
-    // The server's events follow its schema.
-    if (event === 'output') await print((JSON.parse(data) as Printed).text);
-    // The same.
+    // Event payloads follow the API schema.
+    if (event === 'output') await print((JSON.parse(data) as OutputEvent).text);
+    // Event payloads follow the API schema.
     if (event === 'exit') return (JSON.parse(data) as { exit_code: number }).exit_code;
   }
   throw new ApiError({
     error_code: 'UNAVAILABLE',
-    message: 'the connection was cut',
+    message: 'connection lost',
     details: null,
-    suggestion: 'it is not known whether the command has ended',
+    suggestion: 'the command may still be running or may have completed',
   });
 }
 
-/** What may stand in place of the last word. */
+/** Returns the completions for the last word. */
 async function completions(words: readonly string[]): Promise<readonly string[]> {
   const body = { argv: ['__complete', '--', ...words] };
   const { stdout } = await call<{ readonly stdout: string }>('POST', '/command', { body });
@@ -355,15 +362,15 @@ async function completions(words: readonly string[]): Promise<readonly string[]>
     .filter((word) => word !== '' && word !== ':files');
 }
 
-async function refusal(response: Response): Promise<ApiError> {
+async function responseError(response: Response): Promise<ApiError> {
   if (response.status === 401) isSignedOut.value = true;
-  const answer: unknown = await response.json().catch(() => null);
-  // An answer that is no success is an error envelope, or not the server's.
-  const error = answer as ConstructorParameters<typeof ApiError>[0] | null;
+  const payload: unknown = await response.json().catch(() => null);
+  // The API server's error responses are error envelopes.
+  const error = payload as ConstructorParameters<typeof ApiError>[0] | null;
   return new ApiError(
     error ?? {
       error_code: 'UNAVAILABLE',
-      message: `the answer has status ${response.status}`,
+      message: `request failed with HTTP status ${response.status}`,
       details: null,
       suggestion: null,
     },

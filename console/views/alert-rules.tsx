@@ -1,3 +1,4 @@
+/** The list of alert rules and the dialog that edits one. */
 import { useSignal } from '@preact/signals';
 import type { AlertRuleView } from '../../src/client/client.ts';
 import { checked, request } from '../api/api.ts';
@@ -12,27 +13,30 @@ import { duration } from '../pure/format.ts';
 const columns: readonly PlainColumn<AlertRuleView>[] = [
   { title: 'Rule', cell: ({ name }) => <b>{name}</b> },
   {
-    title: 'Bad is',
+    title: 'Condition',
     cell: ({ description, threshold, unit }) =>
       threshold === null ? description : `${description} above ${threshold} ${unit ?? ''}`,
   },
-  { title: 'For', cell: ({ hold_ms: holdMs }) => (holdMs === 0 ? 'at once' : duration(holdMs)) },
+  {
+    title: 'Duration',
+    cell: ({ hold_ms: holdMs }) => (holdMs === 0 ? 'immediate' : duration(holdMs)),
+  },
   { title: 'State', cell: ({ enabled }) => <State state={enabled ? 'enabled' : 'disabled'} /> },
 ];
 
-/** They change when somebody changes them. */
-const everyMs = 10_000;
+/** Poll interval. Rules change only when a user edits them. */
+const pollMs = 10_000;
 
 export function useAlertRules(): Live<readonly AlertRuleView[]> {
-  return useEndpoint('GET /alerts/rules', {}, everyMs);
+  return useEndpoint('GET /alerts/rules', {}, pollMs);
 }
 
-/** What is an alert, and after how long: as it is in force, and how to change it. */
+/** The current alert rules, with actions to edit and reset them. */
 export function AlertRules() {
   const { data, refresh } = useAlertRules();
   return (
     <details class="box">
-      <summary>Rules: what is an alert, after how long</summary>
+      <summary>Alert rules</summary>
       <PlainTable
         label="Rules"
         columns={columns}
@@ -44,15 +48,15 @@ export function AlertRules() {
               <Asking
                 label="Reset…"
                 title={`Reset ${rule.name}?`}
-                action="Reset it"
+                action="Reset"
                 onClosed={refresh}
                 onConfirm={() => request('DELETE /alerts/rules/:name', { name: rule.name })}
               >
-                <p>It becomes what it was at first; what was set here is forgotten.</p>
+                <p>This discards your changes and restores the rule’s default settings.</p>
               </Asking>
             ) : null}
-            <Opener label="Change…" onClosed={refresh}>
-              {(onClose) => <ChangeRule rule={rule} onClose={onClose} />}
+            <Opener label="Edit…" onClosed={refresh}>
+              {(onClose) => <EditRuleDialog rule={rule} onClose={onClose} />}
             </Opener>
           </>
         )}
@@ -61,7 +65,7 @@ export function AlertRules() {
   );
 }
 
-function ChangeRule({
+function EditRuleDialog({
   rule,
   onClose,
 }: {
@@ -70,49 +74,53 @@ function ChangeRule({
 }) {
   const { name, description, threshold, unit, hold_ms: holdMs } = rule;
   const state = useSignal<'on' | 'off'>(rule.enabled ? 'on' : 'off');
-  const above = useSignal(String(threshold ?? ''));
+  const thresholdText = useSignal(String(threshold ?? ''));
   const hold = useSignal(withUnit(holdMs, timeUnits));
   return (
     <Confirm
-      title={`Change ${name}`}
-      action="Change it"
+      title={`Edit ${name}`}
+      action="Save"
       cancel="Cancel"
       onClose={onClose}
       onConfirm={async () => {
-        const wantedMs = durationOf(hold.value);
-        if (wantedMs === null) return void checked(noDuration);
-        const wanted = {
+        const newHoldMs = durationOf(hold.value);
+        if (newHoldMs === null) return void checked(invalidDuration);
+        const input = {
           name,
           enabled: state.value === 'on',
-          ...(threshold !== null && { threshold: Number(above.value) }),
-          hold_ms: wantedMs,
+          ...(threshold !== null && { threshold: Number(thresholdText.value) }),
+          hold_ms: newHoldMs,
         };
-        await request('POST /alerts/rules/:name', wanted);
+        await request('POST /alerts/rules/:name', input);
       }}
     >
-      <p>Watched: {description}.</p>
-      <Choice label="The rule is" value={state} options={onOff} />
+      <p>Condition: {description}.</p>
+      <Choice label="State" value={state} options={onOff} />
       {threshold === null ? null : (
         <TextField
-          label={`Bad is above, ${unit ?? ''}`}
+          label={unit === null ? 'Threshold' : `Threshold (${unit})`}
           name="threshold"
-          value={above}
+          value={thresholdText}
           pattern="[0-9]+(\.[0-9]+)?"
           inputMode="decimal"
         />
       )}
       <TextField
-        label="An alert when it is bad for"
+        label="Duration"
         value={hold}
         name="hold_ms"
-        hint="e.g. 90s, 5m, 2h; 0s: at once"
+        hint="How long the condition must hold before the alert fires, e.g. 90s or 5m. 0s fires immediately."
       />
     </Confirm>
   );
 }
 
 const onOff = [
-  ['on', 'on'],
-  ['off', 'off: nobody hears of it'],
+  ['on', 'Enabled'],
+  ['off', 'Disabled'],
 ] as const;
-const noDuration = { ok: false, field: 'hold_ms', problem: 'write it like 5m or 90s' } as const;
+const invalidDuration = {
+  ok: false,
+  field: 'hold_ms',
+  problem: 'enter a duration, such as 5m or 90s',
+} as const;

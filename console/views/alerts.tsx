@@ -1,3 +1,4 @@
+/** The Alerts page. */
 import { useSignal } from '@preact/signals';
 import type {
   AlertChannelView,
@@ -16,22 +17,22 @@ import { State } from '../parts/state.tsx';
 import { ago, visible } from '../pure/format.ts';
 import { AlertRules, useAlertRules } from './alert-rules.tsx';
 
-const overMax = 50;
-/** They change when somebody changes them. */
-const silencesEveryMs = 10_000;
+const resolvedMax = 50;
+/** Poll interval. Silences change rarely. */
+const silencesPollMs = 10_000;
 
-/** What is wrong now, what may be soon, what was; and who is told of it. */
+/** Firing, pending and resolved alerts, with silences, rules and notification channels. */
 export function Alerts() {
   const alerts = useEndpoint('GET /alerts');
-  const silences = useEndpoint('GET /alerts/silences', {}, silencesEveryMs);
+  const silences = useEndpoint('GET /alerts/silences', {}, silencesPollMs);
   const onChanged = () => {
     alerts.refresh();
     silences.refresh();
   };
   const all = alerts.data.value;
-  const inState = (wanted: AlertView['state']) =>
-    (all ?? []).filter(({ state }) => state === wanted);
-  const over = inState('resolved').slice(0, overMax);
+  const inState = (requested: AlertView['state']) =>
+    (all ?? []).filter(({ state }) => state === requested);
+  const resolved = inState('resolved').slice(0, resolvedMax);
   return (
     <main class="alerts">
       <div class="title">
@@ -40,16 +41,16 @@ export function Alerts() {
       <Problem error={alerts.error.value} />
       {all === null && alerts.error.value === null ? <Loading /> : null}
       {all !== null && inState('firing').length + inState('pending').length === 0 ? (
-        <Empty title="Nothing is wrong">
-          <p class="muted">Every rule below is looked at every five seconds.</p>
+        <Empty title="No active alerts">
+          <p class="muted">Alert rules are evaluated every 5 seconds.</p>
         </Empty>
       ) : null}
-      <AlertList title="Now" alerts={inState('firing')} onChanged={onChanged} />
-      <AlertList title="If it lasts" alerts={inState('pending')} onChanged={onChanged} />
+      <AlertList title="Firing" alerts={inState('firing')} onChanged={onChanged} />
+      <AlertList title="Pending" alerts={inState('pending')} onChanged={onChanged} />
       <Silences silences={silences} />
       <AlertRules />
       <AlertChannels />
-      <AlertList title="Over" alerts={over} onChanged={onChanged} />
+      <AlertList title="Resolved" alerts={resolved} onChanged={onChanged} />
     </main>
   );
 }
@@ -93,10 +94,10 @@ function Alert({ alert }: { readonly alert: AlertView }) {
         {rule}, <time dateTime={since}>{ago(since, nowMs)}</time>
         {resolution === null
           ? ''
-          : `; over ${ago(alert.resolved_at, nowMs)}: ${visible(resolution)}`}
+          : `; resolved ${ago(alert.resolved_at, nowMs)}: ${visible(resolution)}`}
         {alert.acknowledged_by === null
           ? ''
-          : `; ${visible(alert.acknowledged_by)} looks after it${noteText(alert.note)}`}
+          : `; acknowledged by ${visible(alert.acknowledged_by)}${noteText(alert.note)}`}
         {alert.is_silenced ? '; silenced' : ''}
       </div>
     </>
@@ -107,10 +108,10 @@ function noteText(note: string | null): string {
   return note === null ? '' : `: ${visible(note)}`;
 }
 
-/** These change when somebody changes them. */
-const everyMs = 10_000;
+/** Poll interval for the notification channels. */
+const channelsPollMs = 10_000;
 
-/** What nobody is told of for now. */
+/** The active silences. */
 function Silences({ silences }: { readonly silences: Live<readonly SilenceView[]> }) {
   const { error, isBusy, run } = useAct();
   const end = (id: string) =>
@@ -119,23 +120,23 @@ function Silences({ silences }: { readonly silences: Live<readonly SilenceView[]
   return (
     <section aria-label="Silences">
       <div class="title">
-        <h2>Silenced</h2>
-        <Opener label="Silence…" onClosed={silences.refresh}>
+        <h2>Silences</h2>
+        <Opener label="Create silence…" onClosed={silences.refresh}>
           {(onClose) => <SilenceForm onClose={onClose} />}
         </Opener>
       </div>
       <Problem error={error} />
-      {all.length === 0 ? <p class="muted">Nothing: people are told of every alert.</p> : null}
+      {all.length === 0 ? <p class="muted">No active silences.</p> : null}
       <ul class="plain">
         {all.map(({ id, rule, node, until, by, note }) => (
           <li key={id} class="request">
             <span>
-              {rule ?? 'every rule'} on {node === null ? 'all nodes' : visible(node)} until{' '}
+              {rule ?? 'All rules'} on {node === null ? 'all nodes' : visible(node)} until{' '}
               {new Date(until).toLocaleString()}, by {visible(by)}
               {note === null ? '' : `: ${visible(note)}`}
             </span>
             <button type="button" disabled={isBusy} onClick={() => void end(id)}>
-              Tell again
+              Remove silence
             </button>
           </li>
         ))}
@@ -144,18 +145,19 @@ function Silences({ silences }: { readonly silences: Live<readonly SilenceView[]
   );
 }
 
-/** The ways by which people are told, and how they do. */
+/** The notification channels and their delivery status. */
 function AlertChannels() {
-  const channels = useEndpoint('GET /alerts/channels', {}, everyMs);
+  const channels = useEndpoint('GET /alerts/channels', {}, channelsPollMs);
   const all = channels.data.value ?? [];
   const isFailing = all.some(({ state }) => state === 'failing');
   return (
     <details class={isFailing ? 'box danger-edge' : 'box'} open={isFailing}>
-      <summary>Who is told{isFailing ? ': not everybody can be' : ''}</summary>
+      <summary>Notification channels{isFailing ? ': delivery failing' : ''}</summary>
       {all.length === 0 ? (
         <p>
-          Nobody yet. Set <code>webhook</code>, <code>email_to</code> or <code>command</code> under{' '}
-          <code>[alerts]</code> in <code>muster.toml</code> of the controller.
+          No channels configured. Set <code>webhook</code>, <code>email_to</code> or{' '}
+          <code>command</code> under <code>[alerts]</code> in the controller’s{' '}
+          <code>muster.toml</code>.
         </p>
       ) : (
         <>
@@ -164,7 +166,7 @@ function AlertChannels() {
               <Channel key={channel.name} channel={channel} />
             ))}
           </ul>
-          <Trial onDone={channels.refresh} />
+          <TestButton onDone={channels.refresh} />
         </>
       )}
     </details>
@@ -177,28 +179,28 @@ function Channel({ channel }: { readonly channel: AlertChannelView }) {
     <li>
       <State state={state} /> {name} to {visible(target)},{' '}
       <span class="muted">last sent {ago(channel.last_sent_at, Date.now())}</span>
-      {waiting === 0 ? '' : `, ${waiting} waiting`}
+      {waiting === 0 ? '' : `, ${waiting} queued`}
       {error === null ? null : <div class="danger">{visible(error)}</div>}
     </li>
   );
 }
 
-function Trial({ onDone }: { readonly onDone: () => void }) {
-  const trials = useSignal<readonly AlertTestResultView[] | null>(null);
+function TestButton({ onDone }: { readonly onDone: () => void }) {
+  const results = useSignal<readonly AlertTestResultView[] | null>(null);
   const { error, isBusy, run } = useAct();
   const send = () =>
     run(async () => {
-      trials.value = await request('POST /alerts/test', {});
+      results.value = await request('POST /alerts/test', {});
     }).then(onDone);
   return (
     <>
       <div class="buttons">
         <button type="button" disabled={isBusy} onClick={() => void send()}>
-          Send a trial message
+          Send test notification
         </button>
       </div>
       <p role="status">
-        {(trials.value ?? [])
+        {(results.value ?? [])
           .map(
             ({ channel, ok, error: reason }) =>
               `${channel}: ${ok ? 'sent' : visible(reason ?? '')}`,
@@ -210,7 +212,7 @@ function Trial({ onDone }: { readonly onDone: () => void }) {
   );
 }
 
-/** What can be done with an alert that fires. */
+/** The actions for a firing alert. */
 function AlertActions({
   alert,
   onChanged,
@@ -221,7 +223,7 @@ function AlertActions({
   return (
     <div class="buttons">
       {alert.acknowledged_by === null ? (
-        <Opener label="I look after it…" onClosed={onChanged}>
+        <Opener label="Acknowledge…" onClosed={onChanged}>
           {(onClose) => <Acknowledge {...{ alert, onClose }} />}
         </Opener>
       ) : null}
@@ -244,18 +246,18 @@ function Acknowledge({
   const note = useSignal('');
   return (
     <Confirm
-      title="Look after it?"
-      action="I look after it"
+      title="Acknowledge alert"
+      action="Acknowledge"
       onClose={onClose}
       onConfirm={async () => {
-        const about = note.value === '' ? {} : { note: note.value };
-        await request('POST /alerts/:id/acknowledge', { id: alert.id, ...about });
+        const noteField = note.value === '' ? {} : { note: note.value };
+        await request('POST /alerts/:id/acknowledge', { id: alert.id, ...noteField });
       }}
     >
       <p>{visible(alert.text)}</p>
-      <p class="muted">It counts no longer as open; people are told again when it is over.</p>
+      <p class="muted">No more notifications are sent for this alert until it resolves.</p>
       <TextField
-        label="A word to the others, if you like"
+        label="Note (optional)"
         name="note"
         value={note}
         required={false}
@@ -266,28 +268,28 @@ function Acknowledge({
 }
 
 const hourMs = 3_600_000;
-const spans = [
-  [String(hourMs), 'an hour'],
+const durations = [
+  [String(hourMs), '1 hour'],
   [String(8 * hourMs), '8 hours'],
-  [String(24 * hourMs), 'a day'],
-  [String(7 * 24 * hourMs), 'a week'],
+  [String(24 * hourMs), '1 day'],
+  [String(7 * 24 * hourMs), '1 week'],
 ] as const;
 
-/** Asks of what nobody is to be told for a while. */
+/** The dialog that creates a silence. */
 function SilenceForm({
   rule,
   node = '',
   onClose,
 }: {
-  /** What is filled in; absent: all of them. */
+  /** The preselected rule; by default, all rules. */
   readonly rule?: AlertRuleView['name'];
   readonly node?: string;
   readonly onClose: () => void;
 }) {
   const rules = useAlertRules().data.value ?? [];
-  const wantedRule = useSignal<AlertRuleView['name'] | ''>(rule ?? '');
-  const wantedNode = useSignal(node);
-  const forMs = useSignal<string>(spans[0][0]);
+  const selectedRule = useSignal<AlertRuleView['name'] | ''>(rule ?? '');
+  const nodeName = useSignal(node);
+  const forMs = useSignal<string>(durations[0][0]);
   const note = useSignal('');
   const names = [...new Set([rule, ...rules.map(({ name }) => name)])].filter(
     (it) => it !== undefined,
@@ -295,35 +297,38 @@ function SilenceForm({
   return (
     <Confirm
       title="Silence alerts"
-      action="Silence them"
+      action="Silence"
       cancel="Cancel"
       onClose={onClose}
       onConfirm={async () => {
-        const wanted = {
-          ...(wantedRule.value !== '' && { rule: wantedRule.value }),
-          ...(wantedNode.value !== '' && { node: wantedNode.value }),
+        const requested = {
+          ...(selectedRule.value !== '' && { rule: selectedRule.value }),
+          ...(nodeName.value !== '' && { node: nodeName.value }),
           for_ms: Number(forMs.value),
           ...(note.value !== '' && { note: note.value }),
         };
-        await request('POST /alerts/silences', wanted);
+        await request('POST /alerts/silences', requested);
       }}
     >
-      <p>Nobody is told of them meanwhile. What still fires then is told then.</p>
+      <p>
+        Matching alerts send no notifications until the silence ends. Alerts that are still firing
+        then are sent.
+      </p>
       <Choice
         label="Rule"
-        value={wantedRule}
-        options={[['', 'every rule'], ...names.map((name) => [name, name] as const)]}
+        value={selectedRule}
+        options={[['', 'All rules'], ...names.map((name) => [name, name] as const)]}
       />
       <TextField
         label="Node"
         name="node"
-        value={wantedNode}
+        value={nodeName}
         required={false}
-        hint="Its name; empty: all nodes"
+        hint="Node name. Leave empty for all nodes."
       />
-      <Choice label="For" value={forMs} options={spans} />
+      <Choice label="Duration" value={forMs} options={durations} />
       <TextField
-        label="Why, for the others"
+        label="Reason (optional)"
         name="note"
         value={note}
         required={false}

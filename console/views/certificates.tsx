@@ -1,3 +1,4 @@
+/** The Certificates section of the Services page. */
 import { type Signal, useSignal } from '@preact/signals';
 import { request } from '../api/api.ts';
 import { useEndpoint } from '../api/live.ts';
@@ -6,7 +7,7 @@ import { Field, TextField } from '../parts/form.tsx';
 import { PlainTable } from '../parts/plain-table.tsx';
 import { until, visible } from '../pure/format.ts';
 
-/** What gateways show for names of one's own domain, as `muster certificates` has it. */
+/** TLS certificates that gateways serve for custom domains, as in `muster certificates`. */
 export function Certificates() {
   const { data, refresh } = useEndpoint('GET /certificates');
   if (data.value === null) return null;
@@ -14,7 +15,7 @@ export function Certificates() {
     <>
       <div class="title second">
         <h2>Certificates</h2>
-        <Opener label="Bring one…" onClosed={refresh}>
+        <Opener label="Upload certificate…" onClosed={refresh}>
           {(onClose) => <NewCertificate onClose={onClose} />}
         </Opener>
       </div>
@@ -24,8 +25,8 @@ export function Certificates() {
         keyOf={({ name }) => name}
         columns={[
           { title: 'Name', cell: ({ name }) => name },
-          { title: 'For', cell: ({ hosts }) => visible(hosts.join(', ')) },
-          { title: 'Ends', cell: (one) => until(one.valid_until, Date.now()) },
+          { title: 'Hostnames', cell: ({ hosts }) => visible(hosts.join(', ')) },
+          { title: 'Expires', cell: (row) => until(row.valid_until, Date.now()) },
           { title: 'Issuer', cell: ({ issuer }) => visible(issuer) },
         ]}
         actions={({ name }) => (
@@ -33,15 +34,13 @@ export function Certificates() {
             name={name}
             remove={() => request('DELETE /certificates/:id', { id: name }).then(refresh)}
           >
-            <p>
-              From the next connection on, its names are opened with a certificate of the cluster.
-            </p>
+            <p>New connections to its hostnames will use certificates from the cluster CA.</p>
           </Remove>
         )}
         empty={
           <p class="muted">
-            Names such as web.local have certificates of the cluster. For a domain of your own,
-            bring one.
+            No custom certificates. Hostnames such as web.local use the cluster CA. Upload a
+            certificate to use your own domain.
           </p>
         }
       />
@@ -49,15 +48,15 @@ export function Certificates() {
   );
 }
 
-/** Asks for a certificate and its key. */
+/** The dialog that uploads a certificate and its private key. */
 function NewCertificate({ onClose }: { readonly onClose: () => void }) {
   const name = useSignal('');
   const certificate = useSignal<File | null>(null);
   const key = useSignal<File | null>(null);
   return (
     <Confirm
-      title="Bring a certificate"
-      action="Use it"
+      title="Upload certificate"
+      action="Upload"
       cancel="Cancel"
       onClose={onClose}
       onConfirm={async () => {
@@ -65,18 +64,23 @@ function NewCertificate({ onClose }: { readonly onClose: () => void }) {
           await certificate.value?.text(),
           await key.value?.text(),
         ];
-        const wanted = { name: name.value, certificate_pem: certificatePem, key_pem: keyPem };
-        await request('POST /certificates', wanted);
+        const input = { name: name.value, certificate_pem: certificatePem, key_pem: keyPem };
+        await request('POST /certificates', input);
       }}
     >
-      <TextField label="Name" name="name" value={name} hint="What it is called here, e.g. home" />
+      <TextField
+        label="Name"
+        name="name"
+        value={name}
+        hint="A name to identify the certificate, e.g. home"
+      />
       <FileField
         label="Certificate"
         name="certificate_pem"
         value={certificate}
-        hint="With its issuers: fullchain.pem"
+        hint="PEM file with the full chain, e.g. fullchain.pem"
       />
-      <FileField label="Its private key" name="key_pem" value={key} hint="privkey.pem" />
+      <FileField label="Private key" name="key_pem" value={key} hint="PEM file, e.g. privkey.pem" />
     </Confirm>
   );
 }

@@ -1,3 +1,4 @@
+/** The Events page. */
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import type { EventView } from '../../src/client/client.ts';
@@ -8,8 +9,8 @@ import { Empty, Loading, Problem } from '../parts/notice.tsx';
 import { State } from '../parts/state.tsx';
 import { count, moment, visible } from '../pure/format.ts';
 
-/** Of each kind. */
-const keptMax = 200;
+/** Number of events retained per kind. */
+const perKindMax = 200;
 const kinds = ['', 'node', 'task', 'alert', 'cluster'] as const;
 type Kind = (typeof kinds)[number];
 const labels: Readonly<Record<Kind, string>> = {
@@ -20,7 +21,7 @@ const labels: Readonly<Record<Kind, string>> = {
   cluster: 'Cluster',
 };
 
-/** What happens in the cluster, the newest first. */
+/** A live list of cluster events, newest first. */
 export function Events() {
   const kind = useSignal<Kind>('');
   const { events, error } = useEvents(kind.value);
@@ -28,26 +29,24 @@ export function Events() {
     <main>
       <div class="title">
         <h1>Events</h1>
-        <nav class="quick" aria-label="Events about">
-          {kinds.map((one) => (
+        <nav class="quick" aria-label="Event type">
+          {kinds.map((each) => (
             <button
-              key={one}
+              key={each}
               type="button"
-              aria-pressed={kind.value === one}
+              aria-pressed={kind.value === each}
               onClick={() => {
-                kind.value = one;
+                kind.value = each;
               }}
             >
-              {labels[one]}
+              {labels[each]}
             </button>
           ))}
         </nav>
       </div>
       <Problem error={error.value} />
       {events.value === null && error.value === null ? <Loading /> : null}
-      {events.value?.length === 0 ? (
-        <Empty title="Nothing has happened since the controller started" />
-      ) : null}
+      {events.value?.length === 0 ? <Empty title="No events since the controller started" /> : null}
       <ol class="events">
         {foldedEvents(events.value ?? []).map(({ event, times }) => (
           <li key={event.id}>
@@ -76,33 +75,33 @@ export function Events() {
   );
 }
 
-/** Of each kind on its own: many tasks do not push out what happened to machines. */
-async function newest(kind: Kind, signal: AbortSignal): Promise<readonly EventView[]> {
-  const wanted = kind === '' ? kinds.filter((one) => one !== '') : [kind];
-  const asked = wanted.map((one) =>
-    request('GET /events', { kind: one, limit: keptMax }, { signal }),
+/** Fetches each kind separately, so that frequent task events do not crowd out node events. */
+async function fetchRecent(kind: Kind, signal: AbortSignal): Promise<readonly EventView[]> {
+  const selected = kind === '' ? kinds.filter((each) => each !== '') : [kind];
+  const requests = selected.map((each) =>
+    request('GET /events', { kind: each, limit: perKindMax }, { signal }),
   );
-  const found = (await Promise.all(asked)).flat();
-  return found.toSorted((a, b) => numberOf(b) - numberOf(a));
+  const loaded = (await Promise.all(requests)).flat();
+  return loaded.toSorted((a, b) => sequenceOf(b) - sequenceOf(a));
 }
 
-/** Ids end with a number that grows. */
-function numberOf({ id }: EventView): number {
+/** Returns the increasing sequence number at the end of an event ID. */
+function sequenceOf({ id }: EventView): number {
   return Number(id.slice(id.lastIndexOf('-') + 1));
 }
 
-/** The newest of each kind. */
-function bounded(events: readonly EventView[]): readonly EventView[] {
+/** Keeps the newest `perKindMax` events of each kind. */
+function limitPerKind(events: readonly EventView[]): readonly EventView[] {
   const counts = new Map<string, number>();
   return events.filter(({ type }) => {
     const [kind = ''] = type.split('.');
-    const before = counts.get(kind) ?? 0;
-    counts.set(kind, before + 1);
-    return before < keptMax;
+    const seen = counts.get(kind) ?? 0;
+    counts.set(kind, seen + 1);
+    return seen < perKindMax;
   });
 }
 
-/** The newest events first; what happens next is added at the front. */
+/** Loads recent events, newest first, and prepends new ones as they arrive. */
 function useEvents(kind: Kind) {
   const events = useSignal<readonly EventView[] | null>(null);
   const error = useSignal<ApiError | null>(null);
@@ -111,29 +110,29 @@ function useEvents(kind: Kind) {
     error.value = null;
     const ofKind = kind === '' ? {} : { kind };
     let since: string | undefined;
-    const showError = (problem: ApiError | null) => {
-      error.value = problem;
+    const showError = (cause: ApiError | null) => {
+      error.value = cause;
     };
     return followStream({
       address: async (abort) => {
         if (events.value === null) {
           const [last] = await request('GET /events', { ...ofKind, limit: 1 }, { signal: abort });
           since = last?.id;
-          events.value = await newest(kind, abort);
+          events.value = await fetchRecent(kind, abort);
         }
-        const behind = since === undefined ? {} : { since };
-        return `/stream/events?${new URLSearchParams({ ...ofKind, ...behind })}`;
+        const resumeFrom = since === undefined ? {} : { since };
+        return `/stream/events?${new URLSearchParams({ ...ofKind, ...resumeFrom })}`;
       },
       probe: '/stream/events?limit=0',
       listen: (source) => {
         source.addEventListener('open', () => showError(null));
         source.addEventListener('event', ({ data }) => {
-          // The server's events follow its schema.
+          // Event payloads follow the API schema.
           const event = JSON.parse(String(data)) as EventView;
           since = event.id;
-          // What happened while they were read is there already.
+          // Events that occurred during the initial load may already be in the list.
           if (events.value?.some(({ id }) => id === event.id)) return;
-          events.value = bounded([event, ...(events.value ?? [])]);
+          events.value = limitPerKind([event, ...(events.value ?? [])]);
         });
       },
       lost: showError,

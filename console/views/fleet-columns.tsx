@@ -1,3 +1,4 @@
+/** The columns and cells of the Fleet table. */
 import { trends } from '../api/live-tables.ts';
 import { search } from '../api/location.ts';
 import { Sparkline } from '../parts/chart.tsx';
@@ -19,27 +20,30 @@ import {
   userText,
 } from './fleet-row.ts';
 
-/** A row is a GPU, or a machine without one: memory, use and temperature are those of either. */
+/**
+ * Each row is a GPU, or a node without GPUs. Memory, utilisation and temperature describe that
+ * device.
+ */
 export const fleetColumns: readonly Column<FleetRow>[] = [
   {
     key: 'pc',
-    title: 'Machine',
-    tip: 'Its name in this cluster.',
+    title: 'Node',
+    tip: 'Node name.',
     isOfGroup: true,
     value: ({ node }) => node.name,
   },
   {
     key: 'state',
     title: 'State',
-    tip: 'Whether it is there, and what is wrong with its clock or network. Suspect: its link is cut or silent, it gets no new work.',
+    tip: 'Node state, with any clock or network warnings. A suspect node has a closed or silent control link and gets no new tasks.',
     isOfGroup: true,
     value: ({ node }) => node.state,
     cell: ({ node }) => <MachineState node={node} />,
   },
   {
     key: 'room',
-    title: 'Room',
-    tip: 'Processors, memory and GPUs that tasks can still have there. room>4 in the filter asks for processors.',
+    title: 'Available',
+    tip: 'CPUs, memory and GPUs that are free for new tasks. To filter by free CPUs, use room>4.',
     isOfGroup: true,
     value: ({ node }) => roomOf(node)?.cpus ?? null,
     cell: ({ node }) => roomText(node),
@@ -47,7 +51,7 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
   {
     key: 'model',
     title: 'GPU',
-    tip: 'Model of the GPU, as its driver calls it.',
+    tip: 'GPU model, as reported by the driver.',
     value: ({ gpu }) => gpu?.model ?? null,
     cell: ({ gpu }) => modelOf(gpu),
     level: ({ gpu }) => (gpu === null || gpu.state === 'ok' ? undefined : 'danger'),
@@ -55,14 +59,14 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
   {
     key: 'users',
     title: 'Used by',
-    tip: 'Tasks that have the GPU and whose they are, and programs on it that Muster did not start; without a GPU, how many tasks run on the machine.',
+    tip: 'Tasks that use the GPU, with their owners, and processes that Muster did not start. For nodes without a GPU, the number of running tasks.',
     value: usersText,
     cell: (row) => <Users {...row} />,
   },
   {
     key: 'memory',
-    title: 'Memory GiB',
-    tip: 'Memory of the GPU, used of all; without a GPU, that of the machine. In the filter, vram>8g asks for a GPU’s, memory>8g for the machine’s.',
+    title: 'Memory (GiB)',
+    tip: 'Used and total GPU memory, or system memory for nodes without a GPU. To filter, use vram>8g for GPU memory and memory>8g for system memory.',
     isNumber: true,
     value: ({ gpu, node }) => (gpu === null ? node.memory_bytes : gpu.memory_total_bytes),
     cell: (row) => memoryText(row),
@@ -70,78 +74,78 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
   },
   {
     key: 'util',
-    title: 'Use %',
-    tip: 'Share of the time in which the GPU computed; without a GPU, of all processors.',
+    title: 'Usage (%)',
+    tip: 'GPU utilisation, or CPU usage for nodes without a GPU.',
     isNumber: true,
     value: ({ gpu, node }) => (gpu === null ? node.cpu_usage : gpu.utilization),
-    cell: ({ gpu, node }) => whole(gpu === null ? node.cpu_usage : gpu.utilization),
+    cell: ({ gpu, node }) => integer(gpu === null ? node.cpu_usage : gpu.utilization),
     share: ({ gpu, node }) => (gpu === null ? node.cpu_usage : gpu.utilization),
   },
   {
     key: 'temp',
-    title: '°C',
-    tip: 'Temperature of the GPU, yellow from 80 °C, red from 90 °C; without a GPU, of the processor.',
+    title: 'Temp (°C)',
+    tip: 'GPU temperature, or CPU temperature for nodes without a GPU. Yellow from 80 °C, red from 90 °C.',
     isNumber: true,
     value: ({ gpu, node }) => (gpu === null ? node.temperature : gpu.temperature),
-    cell: ({ gpu, node }) => whole(gpu === null ? node.temperature : gpu.temperature),
+    cell: ({ gpu, node }) => integer(gpu === null ? node.temperature : gpu.temperature),
     level: ({ gpu, node }) => heatLevel(gpu === null ? node.temperature : gpu.temperature),
   },
   {
     key: 'disk',
-    title: 'Disk %',
-    tip: 'Of the disk that tasks use; yellow from 90 %.',
+    title: 'Disk (%)',
+    tip: 'Usage of the disk that holds task data. Yellow from 90 %.',
     isNumber: true,
     isOfGroup: true,
     value: ({ node }) => node.disk_usage,
-    cell: ({ node }) => whole(node.disk_usage),
+    cell: ({ node }) => integer(node.disk_usage),
     share: ({ node }) => node.disk_usage,
     level: ({ node }) => ((node.disk_usage ?? 0) < 90 ? undefined : 'warning'),
   },
   {
     key: 'trend',
-    title: '15 min',
-    tip: 'Use of the machine’s GPUs in the last 15 minutes, from 0 to 100 %; without GPUs, of its processors.',
+    title: 'Last 15 min',
+    tip: 'GPU utilisation over the last 15 minutes (0–100 %), or CPU usage for nodes without a GPU.',
     isOfGroup: true,
     value: ({ node }) => meanOf(trendOf(node.id)),
-    cell: ({ node }) => <Sparkline label="Use" values={trendOf(node.id)} />,
+    cell: ({ node }) => <Sparkline label="Usage" values={trendOf(node.id)} />,
   },
   {
     key: 'use',
-    title: 'GPU is',
-    tip: 'Free: tasks can have it now. Used: somebody computes on it.',
+    title: 'GPU status',
+    tip: 'Free: available to tasks. Used: a task or another process is using it.',
     isExtra: true,
     value: useOf,
   },
   {
     key: 'gpu',
-    title: 'Number',
-    tip: 'Number of the GPU on its machine.',
+    title: 'GPU index',
+    tip: 'Index of the GPU on its node.',
     isNumber: true,
     isExtra: true,
     value: ({ gpu }) => gpu?.id ?? null,
   },
   {
     key: 'cpu',
-    title: 'CPU %',
-    tip: 'Of all processors of the machine.',
+    title: 'CPU (%)',
+    tip: 'Usage across all CPUs of the node.',
     isNumber: true,
     isExtra: true,
     isOfGroup: true,
     value: ({ node }) => node.cpu_usage,
-    cell: ({ node }) => whole(node.cpu_usage),
+    cell: ({ node }) => integer(node.cpu_usage),
     share: ({ node }) => node.cpu_usage,
   },
   {
     key: 'bottleneck',
-    title: 'Bottleneck',
-    tip: 'PCIe generation and lanes: the worst of the GPU and of every slot up to the processor.',
+    title: 'PCIe bottleneck',
+    tip: 'PCIe generation and lane count of the slowest link between the GPU and the CPU.',
     isExtra: true,
     value: ({ gpu }) => gpu?.bottleneck ?? null,
   },
   {
     key: 'nic',
     title: 'NIC',
-    tip: 'Negotiated speed of the network link; red at 1 Gbit/s or less, yellow below what it could do.',
+    tip: 'Negotiated network link speed. Red at 1 Gbit/s or less, yellow below the adapter’s maximum.',
     isNumber: true,
     isExtra: true,
     isOfGroup: true,
@@ -151,8 +155,8 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
   },
   {
     key: 'drift',
-    title: 'Clock s',
-    tip: 'Clock of the machine less the time servers’; red beyond 5 s.',
+    title: 'Clock drift (s)',
+    tip: 'Offset of the node’s clock from the time servers. Red above 5 s.',
     isNumber: true,
     isExtra: true,
     isOfGroup: true,
@@ -162,8 +166,8 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
   },
   {
     key: 'io',
-    title: 'Muster kbit/s',
-    tip: 'What Muster itself sends and receives on this machine, an estimate.',
+    title: 'Muster traffic (kbit/s)',
+    tip: 'Estimated network traffic of Muster itself on this node.',
     isNumber: true,
     isExtra: true,
     isOfGroup: true,
@@ -173,7 +177,7 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
   {
     key: 'seen',
     title: 'Last seen',
-    tip: 'When the machine was heard last.',
+    tip: 'When the node last reported.',
     isExtra: true,
     isOfGroup: true,
     value: ({ node }) => node.last_seen_at,
@@ -181,38 +185,40 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
   },
   {
     key: 'power',
-    title: 'W',
-    tip: 'What the GPU draws.',
+    title: 'Power (W)',
+    tip: 'GPU power draw.',
     isNumber: true,
     isExtra: true,
     value: ({ gpu }) => gpu?.power_watts ?? null,
-    cell: ({ gpu }) => whole(gpu?.power_watts),
+    cell: ({ gpu }) => integer(gpu?.power_watts),
   },
   {
     key: 'uuid',
     title: 'UUID',
-    tip: 'Name of the GPU that is the same after every start.',
+    tip: 'Unique ID of the GPU, stable across reboots.',
     isExtra: true,
     value: ({ gpu }) => gpu?.uuid ?? null,
   },
 ];
 
-/** Whether a machine is there, and what is wrong with it. */
+/** A node's state, followed by any warnings. */
 export function MachineState({ node }: Pick<FleetRow, 'node'>) {
   return (
     <>
       <NodeState node={node} />
-      {troublesOf(node).map((trouble) => (
-        <span key={trouble} class="warning">
+      {troublesOf(node).map((warning) => (
+        <span key={warning} class="warning">
           {' '}
-          ▲ {trouble}
+          ▲ {warning}
         </span>
       ))}
     </>
   );
 }
 
-/** Who has the GPU, each a way to the task; of a machine without, how many tasks run there. */
+/**
+ * A GPU's users, with links to their tasks. For a node without GPUs, the number of running tasks.
+ */
 export function Users({ node, gpu }: FleetRow) {
   if (gpu === null) {
     const text = usersText({ node, gpu });
@@ -224,13 +230,13 @@ export function Users({ node, gpu }: FleetRow) {
   if (gpu.used_by.length === 0) {
     const use = useOf({ node, gpu });
     if (use === 'free') return <span class="ok">free</span>;
-    return <span class="muted">{use === 'used' ? 'others' : '–'}</span>;
+    return <span class="muted">{use === 'used' ? 'other processes' : '–'}</span>;
   }
   return (
     <>
-      {gpu.used_by.map((user, at) => (
+      {gpu.used_by.map((user, index) => (
         <span key={user.task_id ?? user.name}>
-          {at === 0 ? '' : ', '}
+          {index === 0 ? '' : ', '}
           {user.task_id === null ? (
             <span class="muted">{userText(user)}</span>
           ) : (
@@ -242,7 +248,7 @@ export function Users({ node, gpu }: FleetRow) {
   );
 }
 
-/** `13.2 / 24.0`: used of all. */
+/** Formats used and total memory in GiB, such as `13.2 / 24.0`. */
 export function memoryText({ node, gpu }: FleetRow): string {
   if (gpu !== null) {
     return `${gibibytes(gpu.memory_used_bytes)} / ${gibibytes(gpu.memory_total_bytes)}`;
@@ -263,7 +269,7 @@ function trendOf(nodeId: string): readonly (number | null)[] {
   return trend.gpu_utilization.length === 0 ? trend.cpu_usage : trend.gpu_utilization;
 }
 
-function whole(value: number | null | undefined): string {
+function integer(value: number | null | undefined): string {
   return value === null || value === undefined ? '–' : value.toFixed(0);
 }
 
@@ -272,6 +278,6 @@ function drift(seconds: number | null | undefined): string {
   return `${driftLevel(seconds) === 'ok' ? '✓' : '✗'} ${seconds.toFixed(1)}`;
 }
 
-/** Where no machine has a GPU there is nothing to say of them. */
-const ofGpus = new Set(['model', 'use', 'gpu', 'bottleneck', 'power', 'uuid']);
-export const machineColumns = fleetColumns.filter(({ key }) => !ofGpus.has(key));
+/** Columns that are hidden when the cluster has no GPUs. */
+const gpuColumnKeys = new Set(['model', 'use', 'gpu', 'bottleneck', 'power', 'uuid']);
+export const machineColumns = fleetColumns.filter(({ key }) => !gpuColumnKeys.has(key));

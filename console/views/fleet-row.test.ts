@@ -1,3 +1,4 @@
+/** Tests for the Fleet page's filters. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { LiveGpuView, NodeView } from '../../src/client/client.ts';
@@ -15,18 +16,18 @@ const machine = {
   labels: {},
   state: 'online',
 };
-// What the filter reads of them.
+// These fixtures have only the fields that the filter reads.
 const nodes = [
   { ...machine, id: '1', name: 'rig', gpu_count: 2, labels: { Rack: '2', state: 'old' } },
   { ...machine, id: '2', name: 'nas', os: 'linux arch Arch Linux', labels: { rack: '12' } },
 ] as unknown as readonly NodeView[];
 const gpus = [
-  // Of its 24 GiB, such a card tells a little less.
+  // A 24 GiB GPU reports slightly less than 24 GiB.
   { node_id: '1', id: 0, model: 'RTX 4090', memory_total_bytes: 24_564 * 2 ** 20 },
   { node_id: '1', id: 1, model: 'GTX 1070', memory_total_bytes: 8192 * 2 ** 20 },
 ] as unknown as readonly LiveGpuView[]; // as above
 
-test('a list of machines finds what --on finds, and what its columns show', () => {
+test('the filter supports node selector fields and table columns', () => {
   const rows = fleetRows(nodes, gpus);
   const found = (text: string) => {
     const filter = parseFilter(text, fleetFields({ state: ({ node }) => node.state }, text));
@@ -46,27 +47,31 @@ test('a list of machines finds what --on finds, and what its columns show', () =
   assert.equal(found('vram>much'), 'vram> needs a number');
 });
 
-test('what many look for has its number: machines with room, GPUs that are free or not, who is away', () => {
+test('quick filters count available nodes, free and used GPUs, and nodes that are not online', () => {
   const rest = { cpus_reserved: 0, memory_reserved_bytes: 0, draining: false, lending: null };
   const [rig, nas] = nodes.map((node) => ({ ...node, ...rest }));
-  const [used, free] = gpus.map((gpu, at) => ({
+  const [used, free] = gpus.map((gpu, index) => ({
     ...gpu,
     state: 'ok' as const,
-    used_by: at === 0 ? [{ task_id: '1', name: 'train', owner: null, memory_bytes: null }] : [],
+    used_by: index === 0 ? [{ task_id: '1', name: 'train', owner: null, memory_bytes: null }] : [],
   }));
   assert.ok(rig && nas && used && free);
-  const numbers = (rows: ReturnType<typeof fleetRows>) =>
+  const counts = (rows: ReturnType<typeof fleetRows>) =>
     fleetQuestions(rows).map(({ label, found }) => `${label} ${found}`);
-  assert.deepEqual(numbers(fleetRows([rig, nas], [used, free])), [
+  assert.deepEqual(counts(fleetRows([rig, nas], [used, free])), [
     'All 2',
-    'With room 2',
+    'Available 2',
     'GPUs free 1',
     'GPUs in use 1',
   ]);
-  // Who keeps it busy is not always told.
+  // A busy GPU counts as used even if no process is reported.
   const busy = { ...free, utilization: 97 };
-  assert.ok(numbers(fleetRows([rig, nas], [used, busy])).includes('GPUs in use 2'));
-  // Nobody gets a GPU of a machine that is not there.
-  const gone = { ...rig, state: 'offline' as const };
-  assert.deepEqual(numbers(fleetRows([gone, nas], [free])), ['All 2', 'With room 1', 'Away 1']);
+  assert.ok(counts(fleetRows([rig, nas], [used, busy])).includes('GPUs in use 2'));
+  // The GPUs of an offline node do not count as free.
+  const offline = { ...rig, state: 'offline' as const };
+  assert.deepEqual(counts(fleetRows([offline, nas], [free])), [
+    'All 2',
+    'Available 1',
+    'Not online 1',
+  ]);
 });

@@ -1,3 +1,4 @@
+/** The rows of the Fleet table, and the values and filters that are derived from them. */
 import type { LiveGpuView, NodeView } from '../../src/client/client.ts';
 import type { Fields } from '../../src/lib/filter.ts';
 import {
@@ -9,26 +10,26 @@ import type { QuickFilter } from '../parts/list-bar.tsx';
 import type { Level } from '../parts/state.tsx';
 import { linkSpeed, person, plural, size, visible } from '../pure/format.ts';
 
-/** A GPU with its node; a node without GPUs has one row without. */
+/** A GPU and its node. A node without GPUs has one row with a null `gpu`. */
 export interface FleetRow {
   readonly node: NodeView;
   readonly gpu: LiveGpuView | null;
 }
 
-/** The fleet: every node, with a row for each of its GPUs. */
+/** Builds one row per GPU, and one for each node without GPUs. */
 export function fleetRows(
   nodes: readonly NodeView[],
   gpus: readonly LiveGpuView[],
 ): readonly FleetRow[] {
   const byNode = Map.groupBy(gpus, (gpu) => gpu.node_id);
   return nodes.flatMap((node): readonly FleetRow[] => {
-    const own = byNode.get(node.id) ?? [];
-    if (own.length === 0) return [{ node, gpu: null }];
-    return own.toSorted((left, right) => left.id - right.id).map((gpu) => ({ node, gpu }));
+    const nodeGpus = byNode.get(node.id) ?? [];
+    if (nodeGpus.length === 0) return [{ node, gpu: null }];
+    return nodeGpus.toSorted((left, right) => left.id - right.id).map((gpu) => ({ node, gpu }));
   });
 }
 
-/** What the filter of a list of machines finds: whatever `--on` does, and the columns of the list. */
+/** Returns the filterable fields: those of node selectors (`--on`) plus the table's columns. */
 export function fleetFields(columns: Fields<FleetRow>, text: string): Fields<FleetRow> {
   return selectorFields(text, placeOf, gpuOf, columns);
 }
@@ -51,13 +52,13 @@ function gpuOf({ gpu }: FleetRow): SelectableGpu | null {
   return gpu && { model: gpu.model, memoryBytes: gpu.memory_total_bytes ?? 0 };
 }
 
-/** Share of a GPU's memory that is used, percent. */
+/** GPU memory usage in percent; null if unknown. */
 export function memoryShare(gpu: LiveGpuView | null): number | null {
   const { memory_used_bytes: used = null, memory_total_bytes: total = null } = gpu ?? {};
   return used === null || total === null || total === 0 ? null : (100 * used) / total;
 }
 
-/** What tasks can still have of a machine; null: it takes none now. */
+/** Returns a node's unreserved capacity, or null if it is not accepting tasks. */
 export function roomOf(node: NodeView): { readonly cpus: number; readonly bytes: number } | null {
   const isOpen = node.state === 'online' && !node.draining && node.lending?.is_open !== false;
   if (!isOpen) return null;
@@ -65,67 +66,75 @@ export function roomOf(node: NodeView): { readonly cpus: number; readonly bytes:
   return { cpus: Math.max(0, node.cpus - node.cpus_reserved), bytes };
 }
 
-/** Percent of its time; a desktop that is drawn takes less. */
+/** A GPU counts as used from this utilisation, which is above what rendering a desktop needs. */
 const busyPercent = 50;
 
-/** Can tasks have the GPU? Null: it is none, or nobody gets anything of its machine now. */
+/**
+ * Returns whether a GPU is free or used. Null if there is no GPU, or if it is idle but unavailable.
+ */
 export function useOf({ node, gpu }: FleetRow): 'free' | 'used' | null {
   if (gpu === null) return null;
-  // In a container its driver names no programs.
+  // Also check the utilisation, because the driver lists no processes from inside a container.
   if (gpu.used_by.length > 0 || (gpu.utilization ?? 0) >= busyPercent) return 'used';
   return gpu.state === 'ok' && roomOf(node) !== null ? 'free' : null;
 }
 
-/** What people look for among many machines, as filters. */
+/** Returns the Fleet page's quick filters, omitting those with no matches. */
 export function fleetQuestions(rows: readonly FleetRow[]): readonly QuickFilter[] {
   const machines = [...new Set(rows.map(({ node }) => node))];
   const gpus = Map.groupBy(rows, useOf);
-  const questions = [
-    ['With room', 'room>0', machines.filter((node) => (roomOf(node)?.cpus ?? 0) > 0).length],
+  const filters = [
+    ['Available', 'room>0', machines.filter((node) => (roomOf(node)?.cpus ?? 0) > 0).length],
     ['GPUs free', 'use:free', gpus.get('free')?.length ?? 0],
     ['GPUs in use', 'use:used', gpus.get('used')?.length ?? 0],
-    ['Away', '-state=online', machines.filter(({ state }) => state !== 'online').length],
+    ['Not online', '-state=online', machines.filter(({ state }) => state !== 'online').length],
   ] as const;
   return [
     { label: 'All', filter: '', found: machines.length },
-    ...questions
+    ...filters
       .filter(([, , found]) => found > 0)
       .map(([label, filter, found]) => ({ label, filter, found })),
   ];
 }
 
-/** `18 CPUs, 51 GiB, 1 GPU`; `full`, since nothing runs without a processor. */
+/** Formats free capacity, such as `18 CPUs, 51 GiB, 1 GPU`. A node with no free CPU is `full`. */
 export function roomText(node: NodeView): string {
-  const room = roomOf(node);
-  if (room === null) return '–';
-  if (room.cpus === 0) return 'full';
+  const free = roomOf(node);
+  if (free === null) return '–';
+  if (free.cpus === 0) return 'full';
   const gpus = node.gpu_count - node.gpus_reserved;
-  const parts = [plural(Number(room.cpus.toFixed(1)), 'CPU'), size(room.bytes)];
-  return [...parts, ...(gpus > 0 ? [plural(gpus, 'GPU')] : [])].join(', ');
+  const amounts = [plural(Number(free.cpus.toFixed(1)), 'CPU'), size(free.bytes)];
+  return [...amounts, ...(gpus > 0 ? [plural(gpus, 'GPU')] : [])].join(', ');
 }
 
-/** What is wrong with a machine that is there: shown only then. */
+/** Returns warnings about a node's clock and network link. */
 export function troublesOf(node: NodeView): readonly string[] {
   const { clock_drift_s: drift, nic_mbps: speed, nic_max_mbps: speedMax } = node;
   const isSlow = speed !== null && speedMax !== null && speed > 0 && speed < speedMax;
   return [
-    ...(driftLevel(drift) === 'danger' ? [`clock ${drift?.toFixed(0)} s off`] : []),
-    ...(isSlow ? [`network at ${linkSpeed(speed)} of ${linkSpeed(speedMax)}`] : []),
+    ...(driftLevel(drift) === 'danger' ? [`clock drift ${drift?.toFixed(0)} s`] : []),
+    ...(isSlow ? [`link at ${linkSpeed(speed)} (max ${linkSpeed(speedMax)})`] : []),
   ];
 }
 
-/** `train llama (anna), blender`; of a machine without GPU, `3 tasks`. Null: nobody uses it. */
+/**
+ * Formats a GPU's users (`train llama (anna), blender`) or a node's task count (`3 tasks`). Null if
+ * idle.
+ */
 export function usersText({ node, gpu }: FleetRow): string | null {
   if (gpu !== null) return gpu.used_by.map(userText).join(', ') || null;
   return node.tasks_running === 0 ? null : plural(node.tasks_running, 'task');
 }
 
-/** `train llama (anna)` */
+/** Formats one GPU user, such as `train llama (anna)`. */
 export function userText({ name, owner }: LiveGpuView['used_by'][number]): string {
   return visible(owner === null ? name : `${name} (${person(owner)})`);
 }
 
-/** CoreLink's colours of a link: at most 1 Gbit/s is bad, less than it could be is odd. */
+/**
+ * Rates a link speed like CoreLink: danger at 1 Gbit/s or less, warning below the adapter's
+ * maximum.
+ */
 export function linkLevel(
   mbps: number | null | undefined,
   maxMbps: number | null | undefined,
@@ -135,7 +144,7 @@ export function linkLevel(
   return maxMbps !== null && maxMbps !== undefined && mbps < maxMbps ? 'warning' : 'ok';
 }
 
-/** A clock may be this far off, in seconds. */
+/** Maximum acceptable clock drift, in seconds. */
 const driftSMax = 5;
 
 export function driftLevel(driftS: number | null | undefined): Level | undefined {
@@ -143,7 +152,7 @@ export function driftLevel(driftS: number | null | undefined): Level | undefined
   return Math.abs(driftS) <= driftSMax ? 'ok' : 'danger';
 }
 
-/** How warm is too warm for a GPU, °C. */
+/** Rates a temperature: warning from 80 °C, danger from 90 °C. */
 export function heatLevel(temperature: number | null | undefined): Level | undefined {
   if (temperature === null || temperature === undefined || temperature < 80) return undefined;
   return temperature < 90 ? 'warning' : 'danger';

@@ -1,3 +1,4 @@
+/** The Fleet page, which is the console's home page. */
 import { request } from '../api/api.ts';
 import { useLive } from '../api/live.ts';
 import { useFleet, useTaskPage, useTrends } from '../api/live-tables.ts';
@@ -20,10 +21,10 @@ const keyOf = ({ node, gpu }: FleetRow) => `${node.id}/${gpu?.id ?? ''}`;
 const groupOf = ({ node }: FleetRow) => node.id;
 const hrefOf = ({ node }: FleetRow) => `/fleet/${node.id}${search({ tab: null })}`;
 
-/** Fewer are seen at a glance. */
-const manyMin = 10;
+/** Quick filters are shown only for clusters with at least this many nodes. */
+const quickFiltersMinNodes = 10;
 
-/** Which machines have room, who uses each GPU and for what, and what runs now. */
+/** An overview of free capacity, GPU users and running work. */
 export function Fleet({ nodeId }: { readonly nodeId: string | undefined }) {
   const { fleet, error } = useFleet();
   useTrends();
@@ -36,17 +37,17 @@ export function Fleet({ nodeId }: { readonly nodeId: string | undefined }) {
     groupOf,
     usualSort: 'pc',
   });
-  const machineCount = new Set(shown.rows.map(groupOf)).size;
-  const questions = fleet.nodes.length < manyMin ? [] : fleetQuestions(rows);
-  const isFirst = fleet.nodes.length <= 1;
-  const selected = nodeId === undefined ? undefined : shown.rows.find(isOf(nodeId));
+  const nodeCount = new Set(shown.rows.map(groupOf)).size;
+  const quickFilters = fleet.nodes.length < quickFiltersMinNodes ? [] : fleetQuestions(rows);
+  const isSingleNode = fleet.nodes.length <= 1;
+  const selected = nodeId === undefined ? undefined : shown.rows.find(isRowOfNode(nodeId));
   return (
     <>
       <main class="fleet">
         <div class="title">
           <h1>Fleet</h1>
-          {questions.some(({ filter }) => filter === view.filter) ? null : (
-            <span class="muted">{plural(machineCount, 'machine')}</span>
+          {quickFilters.some(({ filter }) => filter === view.filter) ? null : (
+            <span class="muted">{plural(nodeCount, 'node')}</span>
           )}
         </div>
         <ListBar
@@ -55,21 +56,21 @@ export function Fleet({ nodeId }: { readonly nodeId: string | undefined }) {
           example="vram>8g state:online model:4090"
           {...{ view, ...shown }}
         >
-          {isFirst ? null : <AddMachine />}
+          {isSingleNode ? null : <AddMachine />}
         </ListBar>
-        {questions.length === 0 ? null : (
+        {quickFilters.length === 0 ? null : (
           <QuickFilters
             list="fleet"
-            label="Machines by what they have"
-            filters={questions}
+            label="Quick filters"
+            filters={quickFilters}
             chosen={view.filter}
           />
         )}
-        {isFirst && view.filter === '' ? <NextMachine /> : null}
-        {/* On a phone, the machines would push it out of sight. */}
-        {isNarrow.value ? <RunsNow rowsMax={3} /> : null}
+        {isSingleNode && view.filter === '' ? <AddNodePrompt /> : null}
+        {/* On a phone this goes first, because the node cards would push it off screen. */}
+        {isNarrow.value ? <RunningNow rowsMax={3} /> : null}
         {shown.rows.length === 0 && view.filter !== '' ? (
-          <Empty title="Nothing fits the filter" />
+          <Empty title="No nodes match the filter" />
         ) : isNarrow.value ? (
           <MachineCards rows={shown.rows} hrefOf={hrefOf} />
         ) : (
@@ -82,32 +83,32 @@ export function Fleet({ nodeId }: { readonly nodeId: string | undefined }) {
             {...{ view, keyOf, groupOf, hrefOf }}
           />
         )}
-        {isNarrow.value ? null : <RunsNow rowsMax={8} />}
+        {isNarrow.value ? null : <RunningNow rowsMax={8} />}
       </main>
       {nodeId === undefined ? null : <NodePanel key={nodeId} nodeId={nodeId} />}
     </>
   );
 }
 
-/** Said to who has only one. */
-function NextMachine() {
+/** A prompt to add a second node, shown in single-node clusters. */
+function AddNodePrompt() {
   return (
-    <section class="box verdict" aria-label="The next machine">
+    <section class="box verdict" aria-label="Add a second node">
       <span>
-        <b>This is the only machine so far.</b> One line, pasted into a shell of the next one,
-        installs Muster there and lets it in.
+        <b>This cluster has only one node.</b> To add another machine, run one command on it to
+        install Muster and join.
       </span>
       <AddMachine isPrimary />
     </section>
   );
 }
 
-function isOf(nodeId: string): (row: FleetRow) => boolean {
+function isRowOfNode(nodeId: string): (row: FleetRow) => boolean {
   return ({ node }) => node.id === nodeId || node.name === nodeId;
 }
 
-/** What runs now: groups with how far they are, then the newest tasks. */
-function RunsNow({ rowsMax }: { readonly rowsMax: number }) {
+/** Running job arrays with their progress, followed by the newest running tasks. */
+function RunningNow({ rowsMax }: { readonly rowsMax: number }) {
   const groups = useLive('running groups', async (abort) => {
     const { items } = await request('GET /groups', { page_size: 20 }, { signal: abort });
     return items.filter(({ running }) => running > 0);
@@ -122,10 +123,10 @@ function RunsNow({ rowsMax }: { readonly rowsMax: number }) {
   const hidden = groups.length - shownGroups.length + data.pagination.total_items - tasks.length;
   return (
     <section class="rows runs" aria-labelledby="runs-now">
-      <h2 id="runs-now">Runs now</h2>
+      <h2 id="runs-now">Running now</h2>
       {groups.length + data.items.length === 0 ? (
         <p class="muted">
-          Nothing. <a href="/tasks/new">Submit a task</a>
+          No running tasks. <a href="/tasks/new">Submit a task</a>
         </p>
       ) : null}
       <ul>

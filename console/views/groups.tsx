@@ -1,3 +1,4 @@
+/** The job arrays on the Tasks page, with their progress and results. */
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import type { GroupResultView, GroupView } from '../../src/client/client.ts';
@@ -12,12 +13,12 @@ import { State } from '../parts/state.tsx';
 import { count, duration, plural, visible, writtenOut } from '../pure/format.ts';
 import { FileList } from './task-files.tsx';
 
-/** Groups above the list of tasks. */
+/** Number of recent job arrays to load. */
 const newestMax = 50;
-/** More only when somebody wants to see them: what is below are the tasks. */
+/** Number of job arrays shown until the list is expanded, which leaves space for the task table. */
 const shownMax = 3;
 
-/** Many tasks under one id, each group a row: the newest, or the one whose tasks are listed. */
+/** One row per job array: the most recent arrays, or only the one that the task filter names. */
 export function Groups({
   only,
   fits,
@@ -31,17 +32,17 @@ export function Groups({
       : [await request('GET /groups/:id', { id: only }, { signal: abort })],
   );
   const { error, run } = useAct();
-  const areAll = useSignal(false);
-  // What runs comes first.
+  const isExpanded = useSignal(false);
+  // Sort unfinished arrays first.
   const groups = (data.value ?? [])
     .filter(fits)
     .toSorted((a, b) => Number(a.ended_at !== null) - Number(b.ended_at !== null));
   if (groups.length === 0) return null;
-  const hidden = areAll.value ? 0 : Math.max(0, groups.length - shownMax);
+  const hidden = isExpanded.value ? 0 : Math.max(0, groups.length - shownMax);
   const act = (endpoint: 'cancel' | 'retry', id: string) =>
     run(() => request(`POST /groups/:id/${endpoint}`, { id })).then(refresh);
   return (
-    <section class="rows groups" aria-label="Groups of tasks">
+    <section class="rows groups" aria-label="Job arrays">
       <Problem error={error} />
       <ul>
         {groups.slice(0, groups.length - hidden).map((group) => (
@@ -58,10 +59,10 @@ export function Groups({
           type="button"
           class="small"
           onClick={() => {
-            areAll.value = true;
+            isExpanded.value = true;
           }}
         >
-          {plural(hidden, 'more group')}
+          {plural(hidden, 'more job array')}
         </button>
       )}
     </section>
@@ -75,11 +76,11 @@ function GroupLine({
   readonly group: GroupView;
   readonly act: (endpoint: 'cancel' | 'retry', id: string) => Promise<void>;
 }) {
-  const { id, name, command, state, failed, remaining_ms: leftMs } = group;
+  const { id, name, command, state, failed, remaining_ms: remainingMs } = group;
   const [endpoint, label] =
     group.ended_at === null
       ? (['cancel', 'Cancel'] as const)
-      : (['retry', 'Run the rest again'] as const);
+      : (['retry', 'Retry unfinished'] as const);
   return (
     <li>
       <a href={groupHref(id)} title={commandText(command)}>
@@ -90,10 +91,10 @@ function GroupLine({
         {failed === 0 ? null : <span class="danger"> ✗ {count(failed)} failed</span>}
       </span>
       <span>
-        {leftMs === null ? (
+        {remainingMs === null ? (
           <State state={state} />
         ) : (
-          <span class="muted">{duration(leftMs)} left</span>
+          <span class="muted">{duration(remainingMs)} left</span>
         )}
       </span>
       {state === 'completed' ? null : (
@@ -105,26 +106,26 @@ function GroupLine({
   );
 }
 
-/** The tasks of a group. */
+/** Returns the URL of a job array's task list. */
 export function groupHref(id: string): string {
   return `/tasks${search({ q: `group:${id}`, page: null })}`;
 }
 
-/** How far a group is. */
+/** A job array's progress bar. */
 export function Done({ group: { done, count: all } }: { readonly group: GroupView }) {
   return (
     <>
-      <progress value={done} max={all} aria-label="Done" /> {count(done)} of {count(all)}
+      <progress value={done} max={all} aria-label="Progress" /> {count(done)} of {count(all)}
     </>
   );
 }
 
-/** What the tasks of a group have written, and the files that they made, as they ended. */
+/** The output and files of a job array's tasks, in completion order. */
 function GroupResults({ id, ended }: { readonly id: string; readonly ended: number }) {
   const isOpen = useSignal(false);
   const results = useSignal<readonly GroupResultView[]>([]);
   const { error, isBusy, run } = useAct();
-  const more = () =>
+  const loadMore = () =>
     run(async () => {
       const last = results.value.at(-1);
       const after = last === undefined ? {} : { after: last.rank };
@@ -132,7 +133,7 @@ function GroupResults({ id, ended }: { readonly id: string; readonly ended: numb
       results.value = [...results.value, ...next];
     });
   useEffect(() => {
-    if (isOpen.value && results.value.length === 0) void more();
+    if (isOpen.value && results.value.length === 0) void loadMore();
   }, [isOpen.value]);
   if (ended === 0) return null;
   return (
@@ -145,7 +146,7 @@ function GroupResults({ id, ended }: { readonly id: string; readonly ended: numb
       <summary>Results</summary>
       <p>
         <a download="" href={`/api/v1/groups/${id}/archive`}>
-          ↓ all as an archive
+          ↓ Download all
         </a>
       </p>
       <Problem error={error} />
@@ -153,21 +154,21 @@ function GroupResults({ id, ended }: { readonly id: string; readonly ended: numb
         {results.value.map(({ rank, task, stdout, stderr }) => (
           <li key={rank}>
             <a href={`/tasks/${task.id}`}>#{task.index}</a> <State state={task.state} />
-            <Written text={decoded(stdout.tail_base64)} />
-            {task.state === 'completed' ? null : <Written text={decoded(stderr.tail_base64)} />}
+            <Output text={decoded(stdout.tail_base64)} />
+            {task.state === 'completed' ? null : <Output text={decoded(stderr.tail_base64)} />}
             <FileList base={`/api/v1/tasks/${task.id}/outputs/`} files={task.outputs} />
           </li>
         ))}
       </ol>
       {results.value.length < ended ? (
-        <button type="button" class="small" disabled={isBusy} onClick={() => void more()}>
-          More
+        <button type="button" class="small" disabled={isBusy} onClick={() => void loadMore()}>
+          Load more
         </button>
       ) : null}
     </details>
   );
 }
 
-function Written({ text }: { readonly text: string }) {
+function Output({ text }: { readonly text: string }) {
   return text === '' ? null : <pre>{writtenOut(text)}</pre>;
 }

@@ -1,3 +1,4 @@
+/** The "Add node" button and its dialog. */
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import type { JoinCodeView } from '../../src/client/client.ts';
@@ -7,17 +8,17 @@ import { Dialog, Opener } from '../parts/dialog.tsx';
 import { Loading, Problem } from '../parts/notice.tsx';
 import { CopyText } from '../parts/take-along.tsx';
 
-/** A button that shows what to paste on the machine that joins. */
+/** A button that shows the command to run on a new machine. */
 export function AddMachine({ isPrimary = false }: { readonly isPrimary?: boolean }) {
   return (
-    <Opener label="Add a machine" class={isPrimary ? 'primary' : ''}>
-      {(onClose) => <Invitation onClose={onClose} />}
+    <Opener label="Add node" class={isPrimary ? 'primary' : ''}>
+      {(onClose) => <AddNodeDialog onClose={onClose} />}
     </Opener>
   );
 }
 
-/** Makes a join code, and shows the commands with it. */
-function Invitation({ onClose }: { readonly onClose: () => void }) {
+/** Creates a join code and shows the commands that use it. */
+function AddNodeDialog({ onClose }: { readonly onClose: () => void }) {
   const code = useSignal<JoinCodeView | null>(null);
   const { error, run } = useAct();
   useEffect(() => {
@@ -26,15 +27,16 @@ function Invitation({ onClose }: { readonly onClose: () => void }) {
     });
   }, []);
   return (
-    <Dialog title="Add a machine" done="Close" onClose={onClose}>
+    <Dialog title="Add node" done="Close" onClose={onClose}>
       <Problem error={error} />
       {code.value === null && error === null ? <Loading /> : null}
       {code.value === null ? null : (
         <>
           <JoinCommands code={code.value} />
           <p class="muted">
-            Lets one machine in, until {new Date(code.value.expires_at).toLocaleTimeString()}.
-            People at its command line may run tasks, and handle their own.
+            This single-use join code expires at{' '}
+            {new Date(code.value.expires_at).toLocaleTimeString()}. Local users of the new node can
+            submit tasks and manage their own.
           </p>
         </>
       )}
@@ -42,13 +44,13 @@ function Invitation({ onClose }: { readonly onClose: () => void }) {
   );
 }
 
-/** What to paste on the machine that joins with the code. */
+/** The commands that join a machine with the given code. */
 export function JoinCommands({ code }: { readonly code: JoinCodeView }) {
   return (
     <>
-      <p>Paste this into a shell of the next machine. It installs Muster from here, and joins.</p>
+      <p>Run this command on the new machine to install Muster and join the cluster:</p>
       <CopyText text={code.install_command} />
-      <p>Where Muster is installed already:</p>
+      <p>If Muster is already installed:</p>
       <CopyText text={code.command} />
     </>
   );

@@ -1,3 +1,4 @@
+/** The phone layout of the Fleet page. */
 import { useSignal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
@@ -5,23 +6,26 @@ import { celsius, percent, visible } from '../pure/format.ts';
 import { MachineState, memoryText, modelOf, Users } from './fleet-columns.tsx';
 import { type FleetRow, heatLevel, memoryShare, roomText } from './fleet-row.ts';
 
-/** Cards that are added when somebody has scrolled to the last: all of them change every second. */
+/**
+ * Cards rendered per scroll step. Cards update every second, so rendering all of them would be
+ * slow.
+ */
 const step = 40;
 
-/** The fleet on a phone: a card for each machine, with a line for each of its GPUs. */
+/** One card per node, with a line for each GPU. */
 export function MachineCards({
   rows,
   hrefOf,
 }: {
-  /** Those of one machine stand together. */
+  /** The filtered rows, which are grouped by node. */
   readonly rows: readonly FleetRow[];
   readonly hrefOf: (row: FleetRow) => string;
 }) {
-  const machines = [...Map.groupBy(rows, ({ node }) => node.id).values()];
+  const nodes = [...Map.groupBy(rows, ({ node }) => node.id).values()];
   const shown = useSignal(step);
   return (
-    <ul class="machines" aria-label="Machines">
-      {machines.slice(0, shown.value).map(([first, ...others]) => {
+    <ul class="machines" aria-label="Nodes">
+      {nodes.slice(0, shown.value).map(([first, ...others]) => {
         if (first === undefined) return null;
         const { node } = first;
         return (
@@ -33,7 +37,7 @@ export function MachineCards({
               <MachineState node={node} />
             </h2>
             <p class="muted">
-              Room: {roomText(node)}
+              Available: {roomText(node)}
               {(node.disk_usage ?? 0) < 90 ? null : (
                 <span class="warning"> ▲ disk {percent(node.disk_usage)} full</span>
               )}
@@ -44,8 +48,8 @@ export function MachineCards({
           </li>
         );
       })}
-      {machines.length <= shown.value ? null : (
-        <More
+      {nodes.length <= shown.value ? null : (
+        <LoadMore
           key={shown.value}
           onSeen={() => {
             shown.value += step;
@@ -56,28 +60,31 @@ export function MachineCards({
   );
 }
 
-/** Stands below the last card: who sees it wants more of them. Another one each time looks anew. */
-function More({ onSeen }: { readonly onSeen: () => void }) {
-  const place = useRef<HTMLLIElement>(null);
+/**
+ * A sentinel after the last card that calls `onSeen` when it scrolls into view. The parent changes
+ * its key after each step, so that it fires again if it is still visible.
+ */
+function LoadMore({ onSeen }: { readonly onSeen: () => void }) {
+  const sentinel = useRef<HTMLLIElement>(null);
   useEffect(() => {
-    const watch = new IntersectionObserver((changes) => {
-      if (changes.some(({ isIntersecting }) => isIntersecting)) onSeen();
+    const observer = new IntersectionObserver((entries) => {
+      if (entries.some(({ isIntersecting }) => isIntersecting)) onSeen();
     });
-    if (place.current !== null) watch.observe(place.current);
-    return () => watch.disconnect();
+    if (sentinel.current !== null) observer.observe(sentinel.current);
+    return () => observer.disconnect();
   }, []);
   return (
-    <li ref={place} class="muted">
-      More…
+    <li ref={sentinel} class="muted">
+      Loading…
     </li>
   );
 }
 
-/** A GPU and who uses it; of a machine without, its own memory. */
+/** A GPU and its users. For a node without GPUs, the system memory. */
 function Device({ row }: { readonly row: FleetRow }) {
   const { node, gpu } = row;
   const share = gpu === null ? node.memory_usage : memoryShare(gpu);
-  const heat = gpu === null ? node.temperature : gpu.temperature;
+  const temperature = gpu === null ? node.temperature : gpu.temperature;
   if (gpu === null && node.memory_usage === null) return null;
   if (gpu?.used_by.length === 0) {
     return (
@@ -92,9 +99,11 @@ function Device({ row }: { readonly row: FleetRow }) {
     <div class="device">
       <Line left={gpu === null ? 'Memory' : modelOf(gpu)}>
         {memoryText(row)} GiB
-        {heat === null ? null : <span class={heatLevel(heat) ?? ''}> · {celsius(heat)}</span>}
+        {temperature === null ? null : (
+          <span class={heatLevel(temperature) ?? ''}> · {celsius(temperature)}</span>
+        )}
       </Line>
-      <meter min={0} max={100} value={share ?? 0} aria-label="Memory in use" />
+      <meter min={0} max={100} value={share ?? 0} aria-label="Memory usage" />
       {gpu === null && node.tasks_running === 0 ? null : <Users {...row} />}
     </div>
   );

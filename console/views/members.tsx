@@ -1,3 +1,4 @@
+/** The Members page: gossip members and other machines discovered on the LAN. */
 import type { MemberView, NetworkView, UnknownPeerView } from '../../src/client/client.ts';
 import { useEndpoint } from '../api/live.ts';
 import { ListBar } from '../parts/list-bar.tsx';
@@ -8,7 +9,7 @@ import { type Column, Table } from '../parts/table.tsx';
 import { shownRows, viewState } from '../parts/view-state.ts';
 import { count, duration, plural, visible } from '../pure/format.ts';
 
-/** Who takes part in gossip, as the node that answers sees it, and who is heard besides. */
+/** Lists gossip members as seen by the responding node, followed by discovered non-members. */
 export function Members() {
   const { data, error } = useEndpoint('GET /members');
   const view = viewState('members', memberColumns);
@@ -18,7 +19,7 @@ export function Members() {
     <main>
       <div class="title">
         <h1>Members</h1>
-        <span class="muted">{plural(shown.rows.length, 'member')} of gossip</span>
+        <span class="muted">{plural(shown.rows.length, 'gossip member')}</span>
         <a class="button" href="/nodes">
           Nodes
         </a>
@@ -30,7 +31,7 @@ export function Members() {
         {...{ view, ...shown }}
       />
       {shown.rows.length === 0 ? (
-        <Empty title="Nothing fits the filter" />
+        <Empty title="No members match the filter" />
       ) : (
         <Table
           label="Members"
@@ -41,30 +42,30 @@ export function Members() {
           view={view}
         />
       )}
-      <Strangers />
+      <UnknownPeers />
     </main>
   );
 }
 
 const memberColumns: readonly Column<MemberView>[] = [
-  { key: 'name', title: 'Member', tip: 'Its name in gossip.', value: ({ name }) => name },
+  { key: 'name', title: 'Member', tip: 'Gossip member name.', value: ({ name }) => name },
   {
     key: 'status',
     title: 'Status',
-    tip: 'Failed: nobody reaches it any more. Left: it said goodbye.',
+    tip: 'Failed: the member is unreachable. Left: the member left gracefully.',
     value: ({ status }) => status,
     cell: ({ status }) => <State state={status} />,
   },
   {
     key: 'address',
     title: 'Address',
-    tip: 'Where gossip reaches it, by UDP and TCP.',
+    tip: 'Gossip address (UDP and TCP).',
     value: ({ address }) => address,
   },
   {
     key: 'rtt',
-    title: 'RTT ms',
-    tip: 'Estimated time to it and back, from the node that answers.',
+    title: 'RTT (ms)',
+    tip: 'Estimated round-trip time from the node that served this list.',
     isNumber: true,
     value: ({ rtt_ms: ms }) => ms,
     cell: ({ rtt_ms: ms }) => ms?.toFixed(1) ?? '–',
@@ -72,40 +73,40 @@ const memberColumns: readonly Column<MemberView>[] = [
   {
     key: 'kind',
     title: 'Kind',
-    tip: 'A node of this cluster, or an agent of Serf.',
+    tip: 'A node of this cluster, or a Serf agent.',
     value: ({ node_id: id }) => (id === null ? 'agent' : 'node'),
   },
   {
     key: 'version',
     title: 'Version',
-    tip: 'Of Muster on that node.',
+    tip: 'Muster version on the node.',
     value: ({ tags }) => tags['ver'] ?? null,
   },
   {
     key: 'tags',
     title: 'Tags',
-    tip: 'What it says of itself in gossip.',
+    tip: 'Tags that the member advertises.',
     value: tagsText,
     cell: (member) => visible(tagsText(member)),
   },
   {
     key: 'protocol',
     title: 'Protocol',
-    tip: 'Version of Serf’s protocol that it speaks.',
+    tip: 'Serf protocol version.',
     isNumber: true,
     isExtra: true,
     value: ({ protocol }) => protocol,
   },
   {
     key: 'node',
-    title: 'Node id',
-    tip: 'Made of its key.',
+    title: 'Node ID',
+    tip: 'Derived from the node’s key.',
     isExtra: true,
     value: ({ node_id: id }) => id,
   },
 ];
 
-/** Without those that have columns of their own. */
+/** Formats a member's tags, except those that have their own columns. */
 function tagsText({ tags }: MemberView): string {
   return Object.entries(tags)
     .filter(([name]) => name !== 'id' && name !== 'ver')
@@ -113,52 +114,51 @@ function tagsText({ tags }: MemberView): string {
     .join(' ');
 }
 
-const everyMs = 5000;
-const kinds: Readonly<Record<UnknownPeerView['kind'], string>> = {
-  foreign: 'of another cluster',
-  joining: 'wants to join',
-  unproven: 'says to be a member, without proof',
-  unconfirmed: 'member with a wrong clock, does not answer',
-  unsigned: 'CoreLink, not signed',
+const pollMs = 5000;
+const kindLabels: Readonly<Record<UnknownPeerView['kind'], string>> = {
+  foreign: 'other cluster',
+  joining: 'requesting to join',
+  unproven: 'claims membership, unverified',
+  unconfirmed: 'member with clock skew, not responding',
+  unsigned: 'CoreLink, unsigned',
 };
 
 const columns: readonly PlainColumn<UnknownPeerView>[] = [
   { title: 'Name', cell: ({ name }) => <b>{visible(name)}</b> },
   {
-    title: 'What',
+    title: 'Type',
     cell: ({ kind }) =>
-      kind === 'unproven' ? <span class="danger">✗ {kinds[kind]}</span> : kinds[kind],
+      kind === 'unproven' ? <span class="danger">✗ {kindLabels[kind]}</span> : kindLabels[kind],
   },
   { title: 'Cluster', cell: ({ cluster }) => (cluster === null ? '–' : visible(cluster)) },
   { title: 'Address', cell: ({ address }) => visible(address) },
   { title: 'GPUs', cell: ({ gpus }) => (gpus === 0 ? '–' : count(gpus)) },
   {
-    title: 'Heard',
+    title: 'Last seen',
     cell: ({ age_ms: ms }) => `${duration(Math.floor(ms / 1000) * 1000)} ago`,
   },
 ];
 
-/** Who is heard on the local network and is no member. What they say of themselves is not checked. */
-function Strangers() {
-  const { data, error } = useEndpoint('GET /network', {}, everyMs);
+/** Non-members discovered through beacons. Their self-reported details are not verified. */
+function UnknownPeers() {
+  const { data, error } = useEndpoint('GET /network', {}, pollMs);
   const network = data.value;
   if (network === null) return <Problem error={error.value} />;
   return (
-    <section aria-label="On this network">
-      <h2 class="second">Heard on this network, not members</h2>
+    <section aria-label="Discovered machines">
+      <h2 class="second">Other machines on this network</h2>
       {network.duplicate_address === null ? null : (
         <p class="notice danger-edge" role="alert">
-          ✗ Another machine runs with the identity of this node:{' '}
-          {visible(network.duplicate_address)}
+          ✗ Another machine is using this node’s identity: {visible(network.duplicate_address)}
         </p>
       )}
       {network.unknown_peers.length === 0 ? (
         <p class="muted">
-          {network.enabled ? 'Nobody.' : 'Beacons are switched off on the node that answers.'}
+          {network.enabled ? 'No other machines discovered.' : 'Beacons are disabled on this node.'}
         </p>
       ) : (
         <PlainTable
-          label="Heard on this network"
+          label="Other machines on this network"
           columns={columns}
           rows={network.unknown_peers}
           keyOf={({ id, address }) => `${id} ${address}`}
@@ -169,13 +169,13 @@ function Strangers() {
   );
 }
 
-/** `heard on eth0; not on docker0 (a bridge)` */
+/** Summarises the beacon interfaces, such as `listening on eth0; skipping docker0 (a bridge)`. */
 function beaconsText({ interfaces }: NetworkView): string {
-  const used = interfaces.filter((one) => one.used).map(({ name }) => visible(name));
+  const used = interfaces.filter((nic) => nic.used).map(({ name }) => visible(name));
   const others = interfaces
-    .filter((one) => !one.used)
-    .map(({ name, reason }) => `not on ${visible(name)} (${visible(reason ?? 'not used')})`);
-  return [used.length === 0 ? 'heard nowhere' : `heard on ${used.join(', ')}`, ...others].join(
+    .filter((nic) => !nic.used)
+    .map(({ name, reason }) => `skipping ${visible(name)} (${visible(reason ?? 'not used')})`);
+  return [used.length === 0 ? 'not listening' : `listening on ${used.join(', ')}`, ...others].join(
     '; ',
   );
 }

@@ -1,3 +1,4 @@
+/** The Memory page. */
 import { useSignal } from '@preact/signals';
 import type { NodeMemoryView } from '../../src/client/client.ts';
 import { useEndpoint } from '../api/live.ts';
@@ -5,63 +6,67 @@ import { Empty, Meanwhile } from '../parts/notice.tsx';
 import { duration, person, plural, size, visible } from '../pure/format.ts';
 import { type Holding, holdingsOf, ownersOf } from '../pure/memory-map.ts';
 
-/** Who holds which memory of which machine. */
+/** Remote memory usage by node and owner. */
 export function Memory() {
   const { data, error } = useEndpoint('GET /memory');
-  /** Whose memory stands out; absent: nobody's. */
-  const chosen = useSignal<string | null | undefined>(undefined);
+  /** The highlighted owner. Null means local processes; undefined means no selection. */
+  const selected = useSignal<string | null | undefined>(undefined);
   const nodes = data.value;
   if (nodes === null) return <Meanwhile error={error.value} />;
   const used = nodes.reduce((sum, node) => sum + node.used_bytes, 0);
   const lent = nodes.reduce((sum, node) => sum + node.lent_bytes, 0);
-  const machines = new Set(nodes.map(({ node }) => node)).size;
+  const nodeCount = new Set(nodes.map(({ node }) => node)).size;
   return (
     <main>
       <div class="title">
         <h1>Memory</h1>
         <span class="muted">
-          {size(used)} of {size(lent)} that {plural(machines, 'machine')} lend
-          {machines === 1 ? 's' : ''} to programs
+          {size(used)} of {size(lent)} allocated on {plural(nodeCount, 'node')}
         </span>
       </div>
       {nodes.length === 0 ? (
-        <Empty title="No machine lends memory to programs">
+        <Empty title="No nodes provide remote memory">
           <p>
-            Its owner allows it in <code>muster.toml</code>: <code>[memory] lend = "8g"</code>
+            Enable it in a node’s <code>muster.toml</code>: <code>[memory] lend = "8g"</code>
           </p>
         </Empty>
       ) : null}
       {nodes.length > 0 && used === 0 ? (
         <p>
-          Nobody has any of it yet: <code>muster mem alloc 64m --lease 1h</code>
+          No regions allocated. To allocate one, run <code>muster mem alloc 64m --lease 1h</code>
         </p>
       ) : null}
-      <div class="buttons" role="group" aria-label="Who has memory">
+      <div class="buttons" role="group" aria-label="Owners">
         {ownersOf(nodes).map(({ owner, bytes }) => (
           <button
             key={owner}
             type="button"
-            aria-pressed={chosen.value === owner}
+            aria-pressed={selected.value === owner}
             onClick={() => {
-              chosen.value = chosen.value === owner ? undefined : owner;
+              selected.value = selected.value === owner ? undefined : owner;
             }}
           >
             {nameOf(owner)} <span class="muted">{size(bytes)}</span>
           </button>
         ))}
       </div>
-      {chosen.value === undefined ? null : <HeldBy owner={chosen.value} nodes={nodes} />}
-      <ul class="map" aria-label="Machines">
+      {selected.value === undefined ? null : (
+        <OwnerAllocations owner={selected.value} nodes={nodes} />
+      )}
+      <ul class="map" aria-label="Nodes">
         {nodes.map((node) => (
-          <MachineMemory key={`${node.node} ${node.is_gpu}`} node={node} chosen={chosen.value} />
+          <NodeMemory key={`${node.node} ${node.is_gpu}`} node={node} chosen={selected.value} />
         ))}
       </ul>
     </main>
   );
 }
 
-/** What the chosen one has, in words: bars can be too short for theirs. */
-function HeldBy({
+/**
+ * Lists the selected owner's allocations as text, because bar segments may be too short for a
+ * label.
+ */
+function OwnerAllocations({
   owner,
   nodes,
 }: {
@@ -69,13 +74,13 @@ function HeldBy({
   readonly nodes: readonly NodeMemoryView[];
 }) {
   return (
-    <ul class="box plain" aria-label={`Memory of ${nameOf(owner)}`}>
+    <ul class="box plain" aria-label={`Memory allocated by ${nameOf(owner)}`}>
       {nodes.flatMap((node) =>
         holdingsOf(node)
           .filter((holding) => holding.owner === owner)
           .map((holding) => (
             <li key={`${node.node} ${node.is_gpu} ${holding.label}`}>
-              <b>{placeOf(node)}</b> {factsOf(holding)}
+              <b>{locationOf(node)}</b> {describe(holding)}
             </li>
           )),
       )}
@@ -83,10 +88,10 @@ function HeldBy({
   );
 }
 
-/** A bar that is as long as what the machine lends, and in it what each has. */
-function MachineMemory({
+/** A bar that represents a node's lent memory, with one segment per allocation. */
+function NodeMemory({
   node,
-  chosen,
+  chosen: selected,
 }: {
   readonly node: NodeMemoryView;
   readonly chosen: string | null | undefined;
@@ -94,7 +99,7 @@ function MachineMemory({
   const { lent_bytes: lent, used_bytes: used } = node;
   return (
     <li>
-      <b>{placeOf(node)}</b>
+      <b>{locationOf(node)}</b>
       <span class="muted">
         {size(used)} of {size(lent)}
       </span>
@@ -102,7 +107,7 @@ function MachineMemory({
         {holdingsOf(node).map((holding) => (
           <li
             key={`${holding.owner} ${holding.label}`}
-            class={holding.owner === chosen ? 'chosen' : ''}
+            class={holding.owner === selected ? 'chosen' : ''}
             style={{ width: `${(100 * holding.bytes) / Math.max(lent, used)}%` }}
             title={textOf(holding)}
           >
@@ -114,30 +119,30 @@ function MachineMemory({
   );
 }
 
-function placeOf({ node, is_gpu: isGpu }: NodeMemoryView): string {
+function locationOf({ node, is_gpu: isGpu }: NodeMemoryView): string {
   return `${visible(node)}${isGpu ? ', GPU' : ''}`;
 }
 
 function textOf(holding: Holding): string {
-  return `${nameOf(holding.owner)}: ${factsOf(holding)}`;
+  return `${nameOf(holding.owner)}: ${describe(holding)}`;
 }
 
-/** `model weights, 6.4 GiB, 3 regions, for 50m` */
-function factsOf(holding: Holding): string {
+/** Describes an allocation, such as `model weights, 6.4 GiB, 3 regions, expires in 50m`. */
+function describe(holding: Holding): string {
   const { label, bytes, regions, persistent, replicated, alone, endsInSeconds } = holding;
-  const some = (count: number) => (count === regions ? '' : `${count} of them `);
-  const parts = [
+  const countPrefix = (count: number) => (count === regions ? '' : `${count} `);
+  const details = [
     ...(label === '' ? [] : [visible(label)]),
     size(bytes),
     ...(regions === 1 ? [] : [plural(regions, 'region')]),
-    ...(persistent === 0 ? [] : [`${some(persistent)}on disk, too`]),
-    ...(replicated === 0 ? [] : [`${some(replicated)}on two machines`]),
-    ...(alone === 0 ? [] : [`${some(alone)}on one only now`]),
-    ...(endsInSeconds === null ? [] : [`for ${duration(endsInSeconds * 1000)}`]),
+    ...(persistent === 0 ? [] : [`${countPrefix(persistent)}persistent`]),
+    ...(replicated === 0 ? [] : [`${countPrefix(replicated)}replicated`]),
+    ...(alone === 0 ? [] : [`${countPrefix(alone)}degraded`]),
+    ...(endsInSeconds === null ? [] : [`expires in ${duration(endsInSeconds * 1000)}`]),
   ];
-  return parts.join(', ');
+  return details.join(', ');
 }
 
 function nameOf(owner: string | null): string {
-  return owner === null ? 'a program there' : visible(person(owner));
+  return owner === null ? 'local process' : visible(person(owner));
 }

@@ -1,3 +1,4 @@
+/** The Lending section of the node panel. */
 import { useSignal } from '@preact/signals';
 import type { LendingChange, LendingView, NodeView } from '../../src/client/client.ts';
 import { checked, request } from '../api/api.ts';
@@ -6,49 +7,53 @@ import { Check, Choice, partOf, TextField } from '../parts/form.tsx';
 import { until, visible } from '../pure/format.ts';
 import { lendingChangeOf, lendingFormOf, lendingWords } from '../pure/lending-form.ts';
 
-interface Lent {
+interface LendingProps {
   readonly node: NodeView;
   readonly lending: LendingView;
 }
-interface Asked {
+interface DialogProps {
   readonly node: NodeView;
   readonly onClose: () => void;
 }
 
-/** How its owner lends a machine, and what can be changed about that from here. */
-export function NodeLending({ node, lending, onChanged }: Lent & { onChanged: () => void }) {
+/** A node's lending state and rules, with controls if its owner allows admins to change them. */
+export function NodeLending({
+  node,
+  lending,
+  onChanged,
+}: LendingProps & { onChanged: () => void }) {
   const { rules } = lending;
-  const words = lendingWords(rules);
+  const summary = lendingWords(rules);
   return (
     <section class="lending" aria-label="Lending">
       <h3>Lending</h3>
       <LendingLine lending={lending} />
-      {words.length === 0 ? null : <p class="muted">Rules: {visible(words.join(' · '))}</p>}
+      {summary.length === 0 ? null : <p class="muted">Rules: {visible(summary.join(' · '))}</p>}
       {rules.admins ? (
         <div class="buttons">
           {rules.is_on ? (
-            <Opener label="Not now…" onClosed={onChanged}>
-              {(onClose) => <LendOff {...{ node, onClose }} />}
+            <Opener label="Stop lending…" onClosed={onChanged}>
+              {(onClose) => <StopLendingDialog {...{ node, onClose }} />}
             </Opener>
           ) : (
             <Asking
-              label="Lend it again"
-              title={`Lend ${visible(node.name)} again?`}
-              action="Lend it"
+              label="Resume lending"
+              title={`Resume lending on ${visible(node.name)}?`}
+              action="Resume lending"
               onClosed={onChanged}
               onConfirm={() => change(node, { is_on: true })}
             >
-              <p>It gets tasks as soon as its other rules allow it.</p>
+              <p>The node will accept tasks whenever its lending rules allow.</p>
             </Asking>
           )}
-          <Opener label="Rules…" onClosed={onChanged}>
-            {(onClose) => <LendingRules {...{ node, lending, onClose }} />}
+          <Opener label="Edit rules…" onClosed={onChanged}>
+            {(onClose) => <LendingRulesDialog {...{ node, lending, onClose }} />}
           </Opener>
         </div>
       ) : (
         <p class="muted">
-          Its owner says this on that machine: <code>muster lend</code>. Admins may, too, after{' '}
-          <code>muster lend set --admins on</code> there.
+          The node’s owner controls lending with <code>muster lend</code>. To allow admins to change
+          it here, run <code>muster lend set --admins on</code> on the node.
         </p>
       )}
     </section>
@@ -57,74 +62,77 @@ export function NodeLending({ node, lending, onChanged }: Lent & { onChanged: ()
 
 function LendingLine({ lending }: { readonly lending: LendingView }) {
   const { is_open: isOpen, reasons, next_change_at: next } = lending;
-  const span = next === null ? '' : until(next, Date.now());
+  const timeLeft = next === null ? '' : until(next, Date.now());
   return (
     <p>
       <span class={`state ${isOpen ? 'ok' : 'warning'}`}>
-        <span aria-hidden="true">{isOpen ? '●' : '▲'}</span>{' '}
-        {isOpen ? 'It takes tasks' : 'It takes no new tasks'}
+        <span aria-hidden="true">{isOpen ? '●' : '▲'}</span> {isOpen ? 'Lending' : 'Not lending'}
       </span>
       {isOpen ? null : `: ${visible(reasons.join('; '))}`}
-      {span === '' ? null : <span class="muted"> {isOpen ? `(ends ${span})` : `(${span})`}</span>}
+      {timeLeft === '' ? null : (
+        <span class="muted"> {isOpen ? `(ends ${timeLeft})` : `(resumes ${timeLeft})`}</span>
+      )}
     </p>
   );
 }
 
 const hourMs = 3_600_000;
-const spans = [
-  ['0', 'until somebody says so'],
-  [String(hourMs), 'for an hour'],
-  [String(8 * hourMs), 'for 8 hours'],
-  [String(24 * hourMs), 'for a day'],
+const durations = [
+  ['0', 'Until resumed'],
+  [String(hourMs), '1 hour'],
+  [String(8 * hourMs), '8 hours'],
+  [String(24 * hourMs), '1 day'],
 ] as const;
 
-function LendOff({ node, onClose }: Asked) {
-  const forMs = useSignal<(typeof spans)[number][0]>(spans[0][0]);
+function StopLendingDialog({ node, onClose }: DialogProps) {
+  const forMs = useSignal<(typeof durations)[number][0]>(durations[0][0]);
   return (
     <Confirm
-      title={`Give ${visible(node.name)} no tasks now?`}
-      action="Not now"
+      title={`Stop lending on ${visible(node.name)}?`}
+      action="Stop lending"
       onClose={onClose}
       onConfirm={() => {
         const ms = Number(forMs.value);
         return change(node, { is_on: false, ...(ms > 0 && { off_for_ms: ms }) });
       }}
     >
-      <Choice label="How long" value={forMs} options={spans} />
+      <Choice label="Duration" value={forMs} options={durations} />
     </Confirm>
   );
 }
 
-/** What is typed, as the API calls it, with an example of each. */
+/** The text fields: form key, API field name, label and placeholder. */
 const fields = [
-  ['hours', 'hours', 'Hours, in its local time', 'mon-fri 19:00-07:00, sat-sun'],
-  ['idle', 'idle_ms', 'Unused for', '10m'],
-  ['battery', 'battery_min', 'Battery at least, %', '50'],
-  ['temperature', 'temperature_max', 'Processor at most, °C', '80'],
+  ['hours', 'hours', 'Hours (node’s local time)', 'mon-fri 19:00-07:00, sat-sun'],
+  ['idle', 'idle_ms', 'Idle time', '10m'],
+  ['battery', 'battery_min', 'Min. battery (%)', '50'],
+  ['temperature', 'temperature_max', 'Max. CPU temp. (°C)', '80'],
   ['cpus', 'cpus', 'CPUs', 'all'],
   ['memory', 'memory_bytes', 'Memory', 'all'],
 ] as const;
-const ways = [
-  ['finish', 'may finish'],
-  ['pause', 'are paused meanwhile'],
-  ['return', 'are ended and start elsewhere'],
+const whenClosedOptions = [
+  ['finish', 'Let them finish'],
+  ['pause', 'Pause them'],
+  ['return', 'Stop and reschedule them'],
 ] as const;
 
-function LendingRules({ node, lending: { rules }, onClose }: Lent & Asked) {
+function LendingRulesDialog({ node, lending: { rules }, onClose }: LendingProps & DialogProps) {
   const form = useSignal(lendingFormOf(rules));
   const whenClosed = useSignal(rules.when_closed);
   return (
     <Confirm
-      title={`When is ${visible(node.name)} lent?`}
+      title={`Lending rules for ${visible(node.name)}`}
       action="Save"
       cancel="Cancel"
       onClose={onClose}
       onConfirm={async () => {
-        const wanted = { ...form.value, whenClosed: whenClosed.value };
-        await change(node, checked(lendingChangeOf(wanted, rules)).change);
+        const values = { ...form.value, whenClosed: whenClosed.value };
+        await change(node, checked(lendingChangeOf(values, rules)).change);
       }}
     >
-      <p class="muted">Tasks come only while all of this is so. What is empty does not matter.</p>
+      <p class="muted">
+        The node accepts tasks only while all conditions are met. Empty fields are ignored.
+      </p>
       <div class="grid">
         {fields.map(([key, name, label, placeholder]) => (
           <TextField
@@ -137,21 +145,21 @@ function LendingRules({ node, lending: { rules }, onClose }: Lent & Asked) {
         ))}
       </div>
       <Check
-        label="Only on mains"
+        label="Only on mains power"
         isOn={form.value.isMainsOnly}
         onChange={(isMainsOnly) => {
           form.value = { ...form.value, isMainsOnly };
         }}
       />
       <Choice
-        label="Tasks that run when it is not lent any more"
+        label="Running tasks when lending stops"
         value={whenClosed}
-        options={ways}
+        options={whenClosedOptions}
       />
     </Confirm>
   );
 }
 
-async function change({ id }: NodeView, wanted: LendingChange): Promise<void> {
-  await request('POST /nodes/:id/lending', { id, ...wanted });
+async function change({ id }: NodeView, values: LendingChange): Promise<void> {
+  await request('POST /nodes/:id/lending', { id, ...values });
 }

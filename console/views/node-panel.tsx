@@ -1,3 +1,4 @@
+/** The detail panel of a node. */
 import { useSignal } from '@preact/signals';
 import type {
   GpuView,
@@ -31,7 +32,7 @@ import { groupHref } from './groups.tsx';
 import { NodeLending } from './node-lending.tsx';
 import { titleOf } from './task-columns.tsx';
 
-/** All about one machine, and what can be done with it. */
+/** A node's actions, GPUs, tasks, charts, lending and system information. */
 export function NodePanel({ nodeId }: { readonly nodeId: string }) {
   const { data, error, refresh } = useEndpoint('GET /nodes/:id', { id: nodeId });
   const node = data.value;
@@ -43,10 +44,10 @@ export function NodePanel({ nodeId }: { readonly nodeId: string }) {
     );
   }
   const cause = node.state === 'online' ? null : node.cause;
-  const about = [cause, labelsText(node.labels)].filter(Boolean);
+  const notes = [cause, labelsText(node.labels)].filter(Boolean);
   return (
     <Panel title={visible(node.name)} subtitle={<State state={node.state} />}>
-      {about.length === 0 ? null : <p class="muted">{visible(about.join(' · '))}</p>}
+      {notes.length === 0 ? null : <p class="muted">{visible(notes.join(' · '))}</p>}
       <NodeActions node={node} onChanged={refresh} />
       <NodeGpus gpus={node.gpus} />
       <NodeTasks nodeId={node.id} loads={node.loads} />
@@ -54,7 +55,7 @@ export function NodePanel({ nodeId }: { readonly nodeId: string }) {
       {node.lending === null ? null : (
         <NodeLending node={node} lending={node.lending} onChanged={refresh} />
       )}
-      <h3>Machine</h3>
+      <h3>System information</h3>
       <Facts facts={machineFacts(node)} />
     </Panel>
   );
@@ -64,11 +65,11 @@ function machineFacts(node: NodeDetailView): readonly (readonly [string, string]
   const { machine, metrics } = node;
   const nic = machine?.interfaces.find(({ is_default: isDefault }) => isDefault);
   const facts: readonly (readonly [string, string | null | undefined])[] = [
-    ['System', machine === null ? node.platform : `${machine.os.name} · ${machine.kernel}`],
+    ['OS', machine === null ? node.platform : `${machine.os.name} · ${machine.kernel}`],
     ['Board', machine?.board],
-    ['Runs in', machine?.virtualization],
+    ['Virtualisation', machine?.virtualization],
     [
-      'Processor',
+      'CPU',
       machine === null
         ? node.architecture
         : `${machine.cpu.model} · ${machine.cpu.cores} cores, ${machine.cpu.threads} threads`,
@@ -85,20 +86,20 @@ function machineFacts(node: NodeDetailView): readonly (readonly [string, string]
     ],
     ['Network', nic === undefined ? null : `${nic.name}, ${linkSpeed(nic.speed_mbps)}`],
     ['Load', metrics.load_average?.map((load) => load.toFixed(2)).join('  ')],
-    ['Up for', metrics.uptime === undefined ? null : duration(metrics.uptime * 1000)],
+    ['Uptime', metrics.uptime === undefined ? null : duration(metrics.uptime * 1000)],
     ['Temperature', metrics.temperature === undefined ? null : celsius(metrics.temperature)],
     [
       'Battery',
       metrics.battery === undefined
         ? null
-        : `${metrics.battery} %${metrics.mains === true ? ', on mains' : ''}`,
+        : `${metrics.battery} %${metrics.mains === true ? ', on mains power' : ''}`,
     ],
     [
-      'Clock',
-      metrics.clock_drift_s === undefined ? null : `${metrics.clock_drift_s.toFixed(3)} s off`,
+      'Clock drift',
+      metrics.clock_drift_s === undefined ? null : `${metrics.clock_drift_s.toFixed(3)} s`,
     ],
     [
-      'Muster itself',
+      'Muster usage',
       metrics.muster === undefined
         ? null
         : `${metrics.muster.cpu_percent.toFixed(1)} % of a core, ${size(metrics.muster.memory_bytes)}`,
@@ -111,14 +112,14 @@ function machineFacts(node: NodeDetailView): readonly (readonly [string, string]
     ['Version', node.version],
     ['Last seen', ago(node.last_seen_at, Date.now())],
     ['Joined', new Date(node.joined_at).toLocaleString()],
-    ['Id', node.id],
+    ['ID', node.id],
   ];
   return facts.flatMap(([name, value]) =>
     value === null || value === undefined || value === '' ? [] : [[name, visible(value)] as const],
   );
 }
 
-/** What runs on a node now, with what it uses. */
+/** The tasks running on a node, with their resource usage. */
 function NodeTasks({
   nodeId,
   loads,
@@ -127,19 +128,19 @@ function NodeTasks({
   readonly loads: NodeDetailView['loads'];
 }) {
   const { data } = useLive(`tasks of ${nodeId}`, async (abort) => {
-    const wanted = { node: nodeId, state: 'running,assigned', page_size: 50 };
-    return (await request('GET /tasks', wanted, { signal: abort })).items;
+    const filter = { node: nodeId, state: 'running,assigned', page_size: 50 };
+    return (await request('GET /tasks', filter, { signal: abort })).items;
   });
   const tasks = data.value ?? [];
   return (
     <>
-      <h3>Tasks there</h3>
-      {tasks.length === 0 ? <p class="muted">None runs there.</p> : null}
+      <h3>Running tasks</h3>
+      {tasks.length === 0 ? <p class="muted">No running tasks.</p> : null}
       <ul class="plain">
         {[...Map.groupBy(tasks, ({ id, group }) => group ?? id)].map(([id, [task, ...others]]) => {
           if (task === undefined) return null;
-          if (others.length > 0) return <li key={id}>{members(task, others.length + 1)}</li>;
-          const load = loads.find((one) => one.task_id === task.id);
+          if (others.length > 0) return <li key={id}>{jobArrayLine(task, others.length + 1)}</li>;
+          const load = loads.find((entry) => entry.task_id === task.id);
           return (
             <li key={id}>
               <State state={task.state} /> <a href={`/tasks/${task.id}`}>{titleOf(task)}</a>{' '}
@@ -156,8 +157,8 @@ function NodeTasks({
   );
 }
 
-/** Tasks of one group are one line, as everywhere. */
-function members(task: TaskView, count: number) {
+/** Summarises the tasks of one job array on a single line. */
+function jobArrayLine(task: TaskView, count: number) {
   return (
     <>
       <State state={task.state} /> <a href={groupHref(task.group ?? '')}>{titleOf(task)}</a>{' '}
@@ -166,7 +167,7 @@ function members(task: TaskView, count: number) {
   );
 }
 
-/** The GPUs of a node with what uses their memory. */
+/** A node's GPUs, with their reservations and processes. */
 function NodeGpus({ gpus }: { readonly gpus: readonly GpuView[] }) {
   const { fleet } = useFleet();
   if (gpus.length === 0) return null;
@@ -194,7 +195,7 @@ function NodeGpus({ gpus }: { readonly gpus: readonly GpuView[] }) {
               <li key={id}>
                 <a href={`/tasks/${id}`}>{names.get(id) ?? `task ${id.slice(0, 8)}`}</a>{' '}
                 <span class="muted">
-                  has {bytes === null ? 'it for itself' : `reserved ${size(bytes)}`}
+                  {bytes === null ? 'exclusive' : `reserved ${size(bytes)}`}
                 </span>
               </li>
             ))}
@@ -203,7 +204,7 @@ function NodeGpus({ gpus }: { readonly gpus: readonly GpuView[] }) {
                 {visible(process.name)} <span class="muted">pid {process.pid}</span>{' '}
                 {size(process.memory_bytes)}{' '}
                 {process.task_id === undefined ? (
-                  <span class="muted">not Muster’s</span>
+                  <span class="muted">not managed by Muster</span>
                 ) : (
                   <a href={`/tasks/${process.task_id}`}>
                     {names.get(process.task_id) ?? `task ${process.task_id.slice(0, 8)}`}
@@ -218,7 +219,7 @@ function NodeGpus({ gpus }: { readonly gpus: readonly GpuView[] }) {
   );
 }
 
-/** What can be done with a node. */
+/** The buttons to drain, rename and remove a node, and to open a shell on it. */
 function NodeActions({
   node,
   onChanged,
@@ -231,16 +232,16 @@ function NodeActions({
   return (
     <div class="buttons">
       <Asking
-        label={draining ? 'Give it work again' : 'Drain'}
-        title={draining ? `Give ${name} work again?` : `Drain ${name}?`}
-        action={draining ? 'Give it work' : 'Drain it'}
+        label={draining ? 'Undrain' : 'Drain'}
+        title={draining ? `Undrain ${name}?` : `Drain ${name}?`}
+        action={draining ? 'Undrain' : 'Drain'}
         onClosed={onChanged}
         onConfirm={() => request('POST /nodes/:id/drain', { id, enabled: !draining })}
       >
         <p>
           {draining
-            ? 'It gets new tasks again, as soon as there are any.'
-            : 'What runs there goes on; it gets no new tasks. This can be undone.'}
+            ? 'New tasks will be scheduled on this node again.'
+            : 'No new tasks will be scheduled on this node. Running tasks continue. You can undrain it at any time.'}
         </p>
       </Asking>
       <Opener label="Rename…" onClosed={onChanged}>
@@ -250,7 +251,7 @@ function NodeActions({
         label="Remove…"
         class="dangerous"
         title={`Remove ${name} from the cluster?`}
-        action="Remove it"
+        action="Remove"
         name={name}
         onClosed={onChanged}
         onConfirm={async () => {
@@ -259,8 +260,8 @@ function NodeActions({
         }}
       >
         <p>
-          Its certificate is revoked at once, and what runs there is started elsewhere. It must join
-          again to come back. This cannot be undone.
+          The node’s certificate is revoked immediately and its tasks are rescheduled. To return, it
+          must join the cluster again. This cannot be undone.
         </p>
       </Asking>
       <a class="button" href={`/terminal?node=${encodeURIComponent(node.name)}`}>
@@ -274,8 +275,8 @@ function Rename({ node, onClose }: { readonly node: NodeView; readonly onClose: 
   const name = useSignal(node.name);
   return (
     <Confirm
-      title={`Call ${visible(node.name)} something else?`}
-      action="Rename it"
+      title={`Rename ${visible(node.name)}`}
+      action="Rename"
       onClose={onClose}
       onConfirm={() => request('POST /nodes/:id/name', { id: node.id, name: name.value })}
     >
@@ -284,24 +285,24 @@ function Rename({ node, onClose }: { readonly node: NodeView; readonly onClose: 
         name="name"
         value={name}
         maxLength={58}
-        hint="letters, digits and hyphens"
+        hint="Letters, digits and hyphens"
       />
     </Confirm>
   );
 }
 
-type Name = keyof HistoryView['series'];
+type SeriesName = keyof HistoryView['series'];
 
-interface ChartOf {
+interface ChartSpec {
   readonly title: string;
-  readonly lines: readonly (readonly [name: Name, label: string])[];
+  readonly lines: readonly (readonly [name: SeriesName, label: string])[];
   readonly max?: number;
   readonly format: (value: number) => string;
 }
 
 const rate = (bytes: number) => `${size(bytes)}/s`;
 
-const charts: readonly ChartOf[] = [
+const charts: readonly ChartSpec[] = [
   {
     title: 'Usage',
     lines: [
@@ -314,7 +315,7 @@ const charts: readonly ChartOf[] = [
   {
     title: 'GPU',
     lines: [
-      ['gpu_utilization', 'computing'],
+      ['gpu_utilization', 'utilisation'],
       ['gpu_memory_usage', 'VRAM'],
     ],
     max: 100,
@@ -336,16 +337,16 @@ const charts: readonly ChartOf[] = [
     ],
     format: rate,
   },
-  { title: 'Temperature', lines: [['temperature', 'processor']], format: celsius },
+  { title: 'Temperature', lines: [['temperature', 'CPU']], format: celsius },
 ];
 
-/** How the node was doing in the last 15 minutes. */
+/** Charts of the node's metrics over the last 15 minutes. */
 function NodeCharts({ nodeId }: { readonly nodeId: string }) {
   const { data, error } = useEndpoint('GET /nodes/:id/metrics', { id: nodeId });
   if (data.value === null) return <Problem error={error.value} />;
   const { at_ms: atMs, series } = data.value.recent;
   const shown = charts.filter(({ lines }) => lines.some(([name]) => series[name] !== undefined));
-  if (shown.length === 0) return <p class="muted">Nothing was measured there yet.</p>;
+  if (shown.length === 0) return <p class="muted">No metrics yet.</p>;
   return (
     <>
       <h3>Last 15 minutes</h3>

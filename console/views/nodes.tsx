@@ -1,3 +1,4 @@
+/** The Nodes page. */
 import { useSignal } from '@preact/signals';
 import type { JoinRequestView, NodeView } from '../../src/client/client.ts';
 import { request as apiRequest } from '../api/api.ts';
@@ -20,18 +21,18 @@ import { MachineCards } from './machine-cards.tsx';
 import { NodePanel } from './node-panel.tsx';
 import { type LocalRoleOption, localRoleOptions } from './settings/role-text.ts';
 
-/** Every machine, those that ask to join, and how to add one. */
+/** The node list, pending join requests and the button that adds a node. */
 export function Nodes({ nodeId }: { readonly nodeId: string | undefined }) {
   const { fleet, error } = useFleet();
   useTrends();
   const view = viewState('nodes', nodeColumns);
   if (fleet === null) return <Meanwhile error={error} />;
-  const found = shownRows(fleetRows(fleet.nodes, fleet.gpus), columns, view, {
+  const matching = shownRows(fleetRows(fleet.nodes, fleet.gpus), filterColumns, view, {
     fieldsWith: fleetFields,
     usualSort: 'name',
   });
-  // A machine is there once, whichever of its GPUs the filter has found.
-  const shown = { ...found, rows: [...new Set(found.rows.map(({ node }) => node))] };
+  // The filter matches one row per GPU, so remove duplicate nodes.
+  const shown = { ...matching, rows: [...new Set(matching.rows.map(({ node }) => node))] };
   const selected = fleet.nodes.find(({ id, name }) => id === nodeId || name === nodeId)?.id;
   return (
     <>
@@ -56,9 +57,12 @@ export function Nodes({ nodeId }: { readonly nodeId: string | undefined }) {
         </ListBar>
         <JoinRequests />
         {shown.rows.length === 0 ? (
-          <Empty title="Nothing fits the filter" />
+          <Empty title="No nodes match the filter" />
         ) : isNarrow.value ? (
-          <MachineCards rows={found.rows} hrefOf={({ node }) => `/nodes/${node.id}${search()}`} />
+          <MachineCards
+            rows={matching.rows}
+            hrefOf={({ node }) => `/nodes/${node.id}${search()}`}
+          />
         ) : (
           <Table
             label="Nodes"
@@ -76,31 +80,31 @@ export function Nodes({ nodeId }: { readonly nodeId: string | undefined }) {
   );
 }
 
-/** Machines that ask to be let in; nothing for those who may not decide it. */
+/** Pending join requests. Renders nothing for users who may not approve them. */
 function JoinRequests() {
   const { data, refresh } = useEndpoint('GET /nodes/requests');
-  const asked = useSignal<{
+  const pending = useSignal<{
     readonly request: JoinRequestView;
     readonly verb: 'approve' | 'deny';
   } | null>(null);
   const waiting = (data.value ?? []).filter(
     ({ state }) => state === 'opened' || state === 'revealed',
   );
-  if (waiting.length === 0 && asked.value === null) return null;
+  if (waiting.length === 0 && pending.value === null) return null;
   const decide = (request: JoinRequestView, verb: 'approve' | 'deny') => {
-    asked.value = { request, verb };
+    pending.value = { request, verb };
   };
   return (
-    <section class="box warning-edge" aria-label="Machines that ask to join">
+    <section class="box warning-edge" aria-label="Join requests">
       {waiting.map((request) => (
         <div class="request" key={request.id}>
           <div>
-            <b>{visible(request.name)}</b> at {visible(request.address)} asks to join
+            <b>{visible(request.name)}</b> at {visible(request.address)} is requesting to join
             <div class="digits">{request.digits ?? '······'}</div>
           </div>
           <div class="buttons">
             <button type="button" onClick={() => decide(request, 'deny')}>
-              Turn away
+              Deny
             </button>
             <button
               type="button"
@@ -113,11 +117,11 @@ function JoinRequests() {
           </div>
         </div>
       ))}
-      {asked.value === null ? null : (
-        <Decision
-          {...asked.value}
+      {pending.value === null ? null : (
+        <DecisionDialog
+          {...pending.value}
           onClose={() => {
-            asked.value = null;
+            pending.value = null;
             refresh();
           }}
         />
@@ -126,7 +130,7 @@ function JoinRequests() {
   );
 }
 
-function Decision({
+function DecisionDialog({
   request,
   verb,
   onClose,
@@ -139,49 +143,49 @@ function Decision({
   const localRole = useSignal<LocalRoleOption>('submitter');
   return (
     <Confirm
-      title={`${isApproval ? 'Let in' : 'Turn away'} ${visible(request.name)}?`}
-      action={isApproval ? 'Let it in' : 'Turn it away'}
+      title={`${isApproval ? 'Approve' : 'Deny'} ${visible(request.name)}?`}
+      action={isApproval ? 'Approve' : 'Deny'}
       onClose={onClose}
       onConfirm={async () => {
         const { id, digits } = request;
         if (!isApproval) return void (await apiRequest('POST /nodes/requests/:id/deny', { id }));
-        const compared = digits === null ? {} : { digits };
-        const wanted = { id, local_role: localRole.value, ...compared };
-        await apiRequest('POST /nodes/requests/:id/approve', wanted);
+        const digitsField = digits === null ? {} : { digits };
+        const input = { id, local_role: localRole.value, ...digitsField };
+        await apiRequest('POST /nodes/requests/:id/approve', input);
       }}
     >
       {isApproval ? (
         <>
           <p>
-            It must show the same digits: <b class="digits">{request.digits}</b>. It becomes a node
-            that runs tasks.
+            Check that the machine shows the same verification digits:{' '}
+            <b class="digits">{request.digits}</b>. It will join as a worker node.
           </p>
           <Choice
-            label="People at its command line may"
+            label="Local role (for users of the node’s CLI)"
             value={localRole}
             options={localRoleOptions}
           />
         </>
       ) : (
-        <p>It can ask again.</p>
+        <p>The machine can send a new request.</p>
       )}
     </Confirm>
   );
 }
 
 const nodeColumns: readonly Column<NodeView>[] = [
-  { key: 'name', title: 'Node', tip: 'Its name in this cluster.', value: ({ name }) => name },
+  { key: 'name', title: 'Node', tip: 'Node name.', value: ({ name }) => name },
   {
     key: 'state',
     title: 'State',
-    tip: 'Suspect: its link is cut or silent, it gets no new work. Offline: it is given up until it is heard.',
+    tip: 'Suspect: the control link is closed or silent, so the node gets no new tasks. Offline: the node is considered lost until it reconnects.',
     value: ({ state }) => state,
     cell: (node) => <NodeState node={node} />,
   },
   {
     key: 'lent',
-    title: 'Lent',
-    tip: 'Does its owner let it take tasks now? If not, why.',
+    title: 'Lending',
+    tip: 'Whether the node’s lending rules currently allow tasks, and if not, why.',
     isExtra: true,
     value: ({ lending }) => (lending?.is_open === false ? 'no' : 'yes'),
     cell: ({ lending }) =>
@@ -190,35 +194,35 @@ const nodeColumns: readonly Column<NodeView>[] = [
   {
     key: 'roles',
     title: 'Roles',
-    tip: 'What it does: controller, worker, gateway, memory.',
+    tip: 'Node roles: controller, worker, gateway or memory.',
     value: ({ roles }) => roles.join(' '),
   },
   {
     key: 'labels',
     title: 'Labels',
-    tip: 'What people have written on it: muster nodes label.',
+    tip: 'User-defined labels, set with muster nodes label.',
     isExtra: true,
     value: ({ labels }) => labelsText(labels),
   },
   {
     key: 'address',
     title: 'Address',
-    tip: 'From where its link comes.',
+    tip: 'Source address of the node’s control link.',
     value: ({ address }) => address,
   },
   {
     key: 'cpus',
     title: 'CPUs reserved',
-    tip: 'Processors that tasks have reserved, of all.',
+    tip: 'CPUs reserved by tasks, and total CPUs.',
     isNumber: true,
     value: ({ cpus }) => cpus,
-    cell: ({ cpus, cpus_reserved: held }) => `${held} / ${cpus}`,
-    share: ({ cpus, cpus_reserved: held }) => (cpus === 0 ? null : (100 * held) / cpus),
+    cell: ({ cpus, cpus_reserved: reserved }) => `${reserved} / ${cpus}`,
+    share: ({ cpus, cpus_reserved: reserved }) => (cpus === 0 ? null : (100 * reserved) / cpus),
   },
   {
     key: 'memory',
-    title: 'Reserved GiB',
-    tip: 'Memory that tasks have reserved, of all.',
+    title: 'Reserved (GiB)',
+    tip: 'Memory reserved by tasks, and total memory.',
     isNumber: true,
     value: (node) => node.memory_bytes,
     cell: (node) => `${gibibytes(node.memory_reserved_bytes)} / ${gibibytes(node.memory_bytes)}`,
@@ -228,15 +232,15 @@ const nodeColumns: readonly Column<NodeView>[] = [
   {
     key: 'gpus',
     title: 'GPUs',
-    tip: 'GPUs that tasks hold, of all.',
+    tip: 'GPUs reserved by tasks, and total GPUs.',
     isNumber: true,
     value: (node) => node.gpu_count,
     cell: (node) => (node.gpu_count === 0 ? '–' : `${node.gpus_reserved} / ${node.gpu_count}`),
   },
   {
     key: 'cpu',
-    title: 'CPU %',
-    tip: 'As measured last, of all its processors.',
+    title: 'CPU (%)',
+    tip: 'Latest usage across all CPUs.',
     isNumber: true,
     value: (node) => node.cpu_usage,
     cell: (node) => node.cpu_usage?.toFixed(0) ?? '–',
@@ -244,15 +248,15 @@ const nodeColumns: readonly Column<NodeView>[] = [
   },
   {
     key: 'trend',
-    title: 'CPU, 15 min',
-    tip: 'The last 15 minutes of its processors, from 0 to 100 %; sorted by their mean.',
+    title: 'CPU (15 min)',
+    tip: 'CPU usage over the last 15 minutes (0–100 %). Sorts by the average.',
     value: ({ id }) => meanOf(trends.value.get(id)?.cpu_usage ?? []),
     cell: ({ id }) => <Sparkline label="CPU" values={trends.value.get(id)?.cpu_usage ?? []} />,
   },
   {
     key: 'used',
-    title: 'Memory used %',
-    tip: 'As measured last.',
+    title: 'Memory (%)',
+    tip: 'Latest memory usage.',
     isNumber: true,
     value: (node) => node.memory_usage,
     cell: (node) => node.memory_usage?.toFixed(0) ?? '–',
@@ -261,21 +265,21 @@ const nodeColumns: readonly Column<NodeView>[] = [
   {
     key: 'tasks',
     title: 'Tasks',
-    tip: 'Tasks that run there.',
+    tip: 'Number of running tasks.',
     isNumber: true,
     value: (node) => node.tasks_running,
   },
   {
     key: 'seen',
     title: 'Last seen',
-    tip: 'When it was heard last.',
+    tip: 'When the node last reported.',
     value: (node) => node.last_seen_at,
     cell: (node) => ago(node.last_seen_at, Date.now()),
   },
   {
     key: 'platform',
     title: 'Platform',
-    tip: 'System and processor.',
+    tip: 'Operating system and CPU architecture.',
     isExtra: true,
     value: (node) =>
       node.platform === null ? null : `${node.platform} ${node.architecture ?? ''}`.trim(),
@@ -283,7 +287,7 @@ const nodeColumns: readonly Column<NodeView>[] = [
   {
     key: 'tags',
     title: 'Tags',
-    tip: 'What tasks can ask for.',
+    tip: 'Capabilities that tasks can require.',
     isExtra: true,
     value: ({ tags }) => tags.join(' '),
     cell: ({ tags }) => visible(tags.join(' ')),
@@ -291,15 +295,21 @@ const nodeColumns: readonly Column<NodeView>[] = [
   {
     key: 'version',
     title: 'Version',
-    tip: 'Of Muster on that node.',
+    tip: 'Muster version on the node.',
     isExtra: true,
     value: ({ version }) => version,
   },
-  { key: 'id', title: 'Id', tip: 'Made of its key.', isExtra: true, value: ({ id }) => id },
+  {
+    key: 'id',
+    title: 'ID',
+    tip: 'Derived from the node’s key.',
+    isExtra: true,
+    value: ({ id }) => id,
+  },
 ];
 
-/** Of a machine with one of its GPUs, as the filter wants them. */
-const columns = nodeColumns.map(({ key, value }) => ({
+/** The same columns for node and GPU rows, which is the shape that the filter operates on. */
+const filterColumns = nodeColumns.map(({ key, value }) => ({
   key,
   value: ({ node }: FleetRow) => value(node),
 }));

@@ -1,3 +1,4 @@
+/** The schedules on the Tasks page. */
 import type { ScheduleView } from '../../src/client/client.ts';
 import { commandText } from '../../src/lib/command-text.ts';
 import { useAct } from '../api/act.ts';
@@ -8,7 +9,7 @@ import { PlainTable } from '../parts/plain-table.tsx';
 import { State } from '../parts/state.tsx';
 import { plural, until, visible } from '../pure/format.ts';
 
-/** Tasks that start again and again, above the list of tasks. */
+/** A collapsible list of schedules, shown above the task table. */
 export function Schedules() {
   const { data, refresh } = useLive(
     'schedules',
@@ -16,8 +17,8 @@ export function Schedules() {
   );
   const { error, isBusy, run } = useAct();
   if (data.value === null || data.value.length === 0) return null;
-  const change: Change = (how, { id }) =>
-    void run(() => request(`POST /schedules/:id/${how}`, { id })).then(refresh);
+  const change: Change = (action, { id }) =>
+    void run(() => request(`POST /schedules/:id/${action}`, { id })).then(refresh);
   const [next] = data.value
     .filter(({ next_at: nextAt }) => nextAt !== null)
     .toSorted((a, b) => Date.parse(a.next_at ?? '') - Date.parse(b.next_at ?? ''));
@@ -44,7 +45,7 @@ export function Schedules() {
             ),
           },
           {
-            title: 'When',
+            title: 'Cron',
             cell: ({ cron, zone }) => (
               <>
                 <code>{visible(cron)}</code> <span class="muted">{visible(zone)}</span>
@@ -52,12 +53,12 @@ export function Schedules() {
             ),
           },
           {
-            title: 'Next',
+            title: 'Next run',
             cell: ({ next_at: nextAt }) =>
               nextAt === null ? 'paused' : new Date(nextAt).toLocaleString(),
           },
           {
-            title: 'Last',
+            title: 'Last run',
             cell: ({ last_task_id: taskId, last_state: state }) =>
               taskId === null || state === null ? null : (
                 <a href={`/tasks/${taskId}`}>
@@ -72,7 +73,7 @@ export function Schedules() {
   );
 }
 
-type Change = (how: 'pause' | 'resume' | 'run', schedule: ScheduleView) => void;
+type Change = (action: 'pause' | 'resume' | 'run', schedule: ScheduleView) => void;
 
 function Actions({
   schedule,
@@ -102,7 +103,7 @@ function Actions({
   );
 }
 
-/** Without a name of its own it has its id, which says nothing. */
+/** Returns the schedule's name, or its command if the name is only the default ID. */
 function titleOf({ id, name, command }: ScheduleView): string {
   return visible(name === null || name === id ? commandText(command) : name);
 }

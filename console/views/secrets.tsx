@@ -1,3 +1,4 @@
+/** The Secrets and Volumes sections of the Services page. */
 import { useSignal } from '@preact/signals';
 import type { SecretView, VolumeView } from '../../src/client/client.ts';
 import { request } from '../api/api.ts';
@@ -12,7 +13,7 @@ const usedBy = {
   cell: ({ used_by: users }: SecretView | VolumeView) => users.join(', ') || '–',
 };
 
-/** What services get besides their files: passwords and keys, and folders that stay. */
+/** Lists secrets, volumes and caches. */
 export function SecretsAndVolumes() {
   const { data, refresh } = useLive('secrets and volumes', async (abort) => ({
     secrets: await request('GET /secrets', {}, { signal: abort }),
@@ -24,7 +25,7 @@ export function SecretsAndVolumes() {
     <>
       <div class="title second">
         <h2>Secrets</h2>
-        <Opener label="Set a secret…" onClosed={refresh}>
+        <Opener label="Set secret…" onClosed={refresh}>
           {(onClose) => <NewSecret onClose={onClose} />}
         </Opener>
       </div>
@@ -42,10 +43,14 @@ export function SecretsAndVolumes() {
             name={name}
             remove={() => request('DELETE /secrets/:id', { id: name }).then(refresh)}
           >
-            <p>Its value is gone for good.</p>
+            <p>The secret is permanently deleted. This cannot be undone.</p>
           </Remove>
         )}
-        empty={<p class="muted">Passwords and keys that services get as variables.</p>}
+        empty={
+          <p class="muted">
+            No secrets. Use secrets to pass passwords and keys to services as environment variables.
+          </p>
+        }
       />
       <h2 class="second">Volumes and caches</h2>
       <PlainTable
@@ -56,7 +61,8 @@ export function SecretsAndVolumes() {
           { title: 'Name', cell: ({ name }) => name },
           {
             title: 'Node',
-            cell: ({ node, is_reachable: isThere }) => `${node ?? '–'}${isThere ? '' : ' (away)'}`,
+            cell: ({ node, is_reachable: isReachable }) =>
+              `${node ?? '–'}${isReachable ? '' : ' (unreachable)'}`,
           },
           usedBy,
         ]}
@@ -65,25 +71,27 @@ export function SecretsAndVolumes() {
             name={name}
             remove={() => request('DELETE /volumes/:id', { id: name }).then(refresh)}
           >
-            <p>All files in it are deleted. This cannot be undone.</p>
+            <p>All of its files are permanently deleted. This cannot be undone.</p>
           </Remove>
         )}
         empty={
-          <p class="muted">Folders that stay. A service that is deployed with one makes it.</p>
+          <p class="muted">
+            No volumes. A volume is created when you deploy a service that uses one.
+          </p>
         }
       />
     </>
   );
 }
 
-/** Asks for a secret and its value. */
+/** The dialog that creates or updates a secret. */
 function NewSecret({ onClose }: { readonly onClose: () => void }) {
   const name = useSignal('');
   const value = useSignal('');
   return (
     <Confirm
-      title="Set a secret"
-      action="Set it"
+      title="Set secret"
+      action="Save"
       cancel="Cancel"
       onClose={onClose}
       onConfirm={() => request('POST /secrets', { name: name.value, value: value.value })}
@@ -95,7 +103,7 @@ function NewSecret({ onClose }: { readonly onClose: () => void }) {
         value={value}
         type="password"
         autocomplete="new-password"
-        hint="What runs keeps the old one until it is restarted."
+        hint="Running tasks and services keep the old value until they restart."
       />
     </Confirm>
   );

@@ -1,3 +1,4 @@
+/** The form that deploys a service. */
 import { signal } from '@preact/signals';
 import { checked, request } from '../api/api.ts';
 import { closePanel } from '../api/keyboard.ts';
@@ -8,38 +9,46 @@ import { emptyService, type Recipe, recipes } from '../pure/recipes.ts';
 import { portsOf } from '../pure/service-ports.ts';
 import { emptyForm, specOf } from '../pure/task-form.ts';
 
-/** What was typed stays while somebody looks elsewhere, until it is deployed. */
+/**
+ * The form's values. They are module state so that they survive navigation until the service is
+ * deployed.
+ */
 const draft = signal(emptyService);
-const typed = (key: keyof typeof emptyService) => partOf(draft, key);
+const field = (key: keyof typeof emptyService) => partOf(draft, key);
 
-/** What a service need not have: as the API calls it, its label, a hint. */
-const options = [
-  ['port', 'ports', 'Port', 'a name, or the number that it always has; empty: no public port'],
-  ['expose', 'expose', 'Private ports', 'numbers, such as 5432; reachable only by linked services'],
-  ['health', 'health', 'Health', 'a path that answers when it is well, like /ready'],
-  ['memory', 'memory_bytes', 'Memory', 'like 2g'],
-  ['node', 'node', 'Only on node', 'empty: any'],
-  ['secrets', 'secrets', 'Secrets', 'names; each is a variable of the same name'],
-  ['volume', 'volumes', 'Folder that stays', '/data: a volume with the name of the service'],
+/** The optional fields: form key, API field name, label and hint. */
+const optionalFields = [
+  [
+    'port',
+    'ports',
+    'Port',
+    'A number, or a name to get a free port in $PORT. Leave empty for no public port.',
+  ],
+  ['expose', 'expose', 'Private ports', 'e.g. 5432. Reachable only by linked services.'],
+  ['health', 'health', 'Health check', 'HTTP path, e.g. /ready'],
+  ['memory', 'memory_bytes', 'Memory', 'e.g. 2g'],
+  ['node', 'node', 'Node', 'Leave empty for any node.'],
+  ['secrets', 'secrets', 'Secrets', 'Secret names, passed as environment variables.'],
+  ['volume', 'volumes', 'Volume', 'Mount path, e.g. /data. The volume is named after the service.'],
 ] as const;
 
-/** What the recipe that was taken last says to people. */
-const taken = signal<Recipe | null>(null);
+/** The most recently selected template. */
+const selectedTemplate = signal<Recipe | null>(null);
 
-function take(recipe: Recipe): void {
-  taken.value = recipe;
+function applyTemplate(template: Recipe): void {
+  selectedTemplate.value = template;
   const { replicas, node } = draft.value;
-  draft.value = { ...emptyService, replicas, node, ...recipe.form };
+  draft.value = { ...emptyService, replicas, node, ...template.form };
 }
 
 async function deploy(): Promise<void> {
   const { name, port, expose, health, replicas, secrets, volume, ...task } = draft.value;
-  // Not every image has a shell.
-  const wanted = specOf({ ...emptyForm, ...task, isShell: task.image === '' });
+  // Do not wrap the command in a shell for images, because some have none.
+  const parsed = specOf({ ...emptyForm, ...task, isShell: task.image === '' });
   const ports = portsOf(port, expose);
   const spec = {
-    ...checked(wanted).spec,
-    ...(taken.value?.form.image === task.image && taken.value.more),
+    ...checked(parsed).spec,
+    ...(selectedTemplate.value?.form.image === task.image && selectedTemplate.value.more),
     ...(Object.keys(ports).length > 0 && { ports }),
     ...(secrets !== '' && { secrets: secretsOf(secrets) }),
     ...(volume !== '' && { volumes: { [name]: volume } }),
@@ -47,44 +56,44 @@ async function deploy(): Promise<void> {
   };
   await request('POST /services', { name, replicas: Number(replicas), spec });
   draft.value = emptyService;
-  taken.value = null;
+  selectedTemplate.value = null;
   navigate(`/services/${name}`);
 }
 
-/** Starts a service, or changes the one of that name, and opens it. */
+/** Creates a service, or updates the one with the same name, and then opens its panel. */
 export function DeployPanel() {
   return (
-    <Panel title="Deploy a service">
+    <Panel title="Deploy service">
       <Form action="Deploy" cancel="Close" onCancel={closePanel} onSend={deploy}>
-        <Recipes />
+        <Templates />
         <TextField
           label="Name"
           name="name"
-          value={typed('name')}
-          hint="also its address: NAME.local"
+          value={field('name')}
+          hint="Also used as the hostname: NAME.local"
         />
         <TextField
           label="Container image"
           name="image"
-          value={typed('image')}
+          value={field('image')}
           required={false}
-          hint="like nginx:1; empty: a program that its node has"
+          hint="e.g. nginx:1. Leave empty to run a program installed on the node."
         />
         <TextField
           label="Command"
           name="command"
-          value={typed('command')}
+          value={field('command')}
           required={draft.value.image === ''}
-          hint="through a shell; it listens on $PORT: python3 -m http.server $PORT. Empty: that of the image"
+          hint="e.g. python3 -m http.server $PORT. Runs in a shell unless an image is set. Leave empty to use the image’s command."
         />
         <div class="grid">
-          {options.map(([key, name, label, hint]) => (
-            <TextField key={key} value={typed(key)} required={false} {...{ name, label, hint }} />
+          {optionalFields.map(([key, name, label, hint]) => (
+            <TextField key={key} value={field(key)} required={false} {...{ name, label, hint }} />
           ))}
           <TextField
             label="Replicas"
             name="replicas"
-            value={typed('replicas')}
+            value={field('replicas')}
             inputMode="decimal"
             pattern="\d+"
           />
@@ -94,25 +103,25 @@ export function DeployPanel() {
   );
 }
 
-/** A gallery of what many people want: each fills in the form. */
-function Recipes() {
-  const recipe = taken.value;
+/** Buttons that prefill the form from a template. */
+function Templates() {
+  const template = selectedTemplate.value;
   return (
     <>
-      <p class="muted">Begin with one of these, or write your own:</p>
+      <p class="muted">Start from a template, or fill in the form:</p>
       <div class="buttons">
-        {recipes.map((one) => (
-          <button type="button" key={one.title} onClick={() => take(one)}>
-            {one.title}
+        {recipes.map((option) => (
+          <button type="button" key={option.title} onClick={() => applyTemplate(option)}>
+            {option.title}
           </button>
         ))}
       </div>
-      {recipe === null ? null : (
+      {template === null ? null : (
         <p>
-          {recipe.about}{' '}
-          {recipe.source === undefined ? null : (
-            <a href={recipe.source} target="_blank" rel="noreferrer">
-              Its documentation
+          {template.about}{' '}
+          {template.source === undefined ? null : (
+            <a href={template.source} target="_blank" rel="noreferrer">
+              Documentation
             </a>
           )}
         </p>

@@ -1,3 +1,4 @@
+/** The detail panel of a service. */
 import { useSignal } from '@preact/signals';
 import type { ServiceView } from '../../src/client/client.ts';
 import { useAct } from '../api/act.ts';
@@ -15,7 +16,7 @@ import { duration, moment, size, visible } from '../pure/format.ts';
 import { emptyForm, specOf } from '../pure/task-form.ts';
 import { TaskLog } from './task-log.tsx';
 
-/** All about one service, and what can be done with it. */
+/** A service's actions and properties, with tabs for replicas, logs, requests and updates. */
 export function ServicePanel({ name }: { readonly name: string }) {
   const { data, error, refresh } = useEndpoint('GET /services/:id', { id: name });
   const service = data.value;
@@ -41,7 +42,7 @@ export function ServicePanel({ name }: { readonly name: string }) {
       <ServiceActions service={service} onChanged={refresh} />
       {failure === null ? null : (
         <div class="notice">
-          Version {failure.version} did not work and was taken back: {visible(failure.reason)}
+          Version {failure.version} failed and was rolled back: {visible(failure.reason)}
         </div>
       )}
       <Facts
@@ -59,7 +60,7 @@ export function ServicePanel({ name }: { readonly name: string }) {
           ['Owner', visible(service.owner)],
         ]}
       />
-      <nav class="tabs" aria-label="About the service">
+      <nav class="tabs" aria-label="Service details">
         {tabs.map(([key, label]) => (
           <a
             key={key}
@@ -75,8 +76,8 @@ export function ServicePanel({ name }: { readonly name: string }) {
       {tab === 'requests' ? <AccessLog service={name} /> : null}
       {tab === 'change' ? (
         <>
-          <ChangeService service={service} />
-          <EarlierVersions service={service} onChanged={refresh} />
+          <UpdateServiceForm service={service} />
+          <PreviousVersions service={service} onChanged={refresh} />
         </>
       ) : null}
     </Panel>
@@ -85,9 +86,9 @@ export function ServicePanel({ name }: { readonly name: string }) {
 
 const tabs = [
   ['replicas', 'Replicas'],
-  ['log', 'Log'],
+  ['log', 'Logs'],
   ['requests', 'Requests'],
-  ['change', 'Change'],
+  ['change', 'Update'],
 ] as const;
 
 type Replicas = NonNullable<ServiceView['tasks']>;
@@ -108,33 +109,33 @@ function Replicas({ tasks }: { readonly tasks: Replicas }) {
           ),
         },
         { title: 'Node', cell: ({ node }) => visible(node ?? '–') },
-        { title: 'Version', cell: (one) => one.version },
+        { title: 'Version', cell: (row) => row.version },
         { title: 'Restarts', cell: ({ restarts }) => restarts },
-        { title: 'Why', cell: (one) => visible(one.reason ?? '') },
+        { title: 'Reason', cell: (row) => visible(row.reason ?? '') },
       ]}
-      empty={<p class="muted">None.</p>}
+      empty={<p class="muted">No replicas.</p>}
     />
   );
 }
 
-/** What one of them prints; the newest, unless somebody chooses another one. */
+/** The log of one replica; by default, the newest. */
 function ServiceLog({ tasks }: { readonly tasks: Replicas }) {
-  const chosen = useSignal('');
+  const selectedId = useSignal('');
   const [newest] = tasks.filter(({ node }) => node !== null).toReversed();
-  const shown = tasks.find(({ id }) => id === chosen.value) ?? newest;
-  if (shown === undefined) return <p class="muted">None of it runs.</p>;
+  const shown = tasks.find(({ id }) => id === selectedId.value) ?? newest;
+  if (shown === undefined) return <p class="muted">No running replicas.</p>;
   return (
     <>
       {tasks.length < 2 ? null : (
-        <div class="buttons" role="group" aria-label="Whose log">
-          {tasks.map(({ id, node }, at) => (
+        <div class="buttons" role="group" aria-label="Replica">
+          {tasks.map(({ id, node }, index) => (
             <button
               key={id}
               type="button"
               aria-pressed={id === shown.id}
-              onClick={() => (chosen.value = id)}
+              onClick={() => (selectedId.value = id)}
             >
-              {at + 1} {visible(node ?? '')}
+              {index + 1} {visible(node ?? '')}
             </button>
           ))}
         </div>
@@ -144,28 +145,28 @@ function ServiceLog({ tasks }: { readonly tasks: Replicas }) {
   );
 }
 
-/** Something else of it, as `muster services update` has it: what is not typed stays. */
-function ChangeService({ service: { name, image } }: { readonly service: ServiceView }) {
+/** The update form. As in `muster services update`, empty fields keep their current values. */
+function UpdateServiceForm({ service: { name, image } }: { readonly service: ServiceView }) {
   const form = { image: useSignal(image ?? ''), command: useSignal(''), memory: useSignal('') };
   const toReplicas = () => navigate(location.pathname + search({ tab: null }));
   const send = async () => {
     const newImage = form.image.value;
-    const typed = form.command.value;
-    const wanted = specOf({
+    const commandText = form.command.value;
+    const parsed = specOf({
       ...emptyForm,
       image: newImage,
-      // Not every image has a shell.
+      // Do not wrap the command in a shell for images, because some have none.
       isShell: newImage === '',
-      command: typed || 'as it is',
+      command: commandText || 'unchanged',
       memory: form.memory.value,
     });
-    const { command, ...others } = checked(wanted).spec;
-    const change = { ...others, ...(typed !== '' && { command }) };
+    const { command, ...others } = checked(parsed).spec;
+    const change = { ...others, ...(commandText !== '' && { command }) };
     await request('POST /services/:id/update', { id: name, change });
     toReplicas();
   };
   return (
-    <Form action="Change it" cancel="Cancel" onCancel={toReplicas} onSend={send}>
+    <Form action="Update service" cancel="Cancel" onCancel={toReplicas} onSend={send}>
       {image === null ? null : (
         <TextField label="Container image" name="image" value={form.image} />
       )}
@@ -174,25 +175,25 @@ function ChangeService({ service: { name, image } }: { readonly service: Service
         name="command"
         value={form.command}
         required={false}
-        hint="empty: as it is"
+        hint="Leave empty to keep the current command."
       />
       <TextField
         label="Memory"
         name="memory_bytes"
         value={form.memory}
         required={false}
-        hint="like 2g; empty: as it is"
+        hint="e.g. 2g. Leave empty to keep the current value."
       />
       <p class="muted">
-        Replicas are replaced one after the other. If the first new one does not get ready, the
-        change is taken back by itself.
+        A rolling update replaces the replicas one at a time. If the first new replica does not
+        become ready, the update is rolled back automatically.
       </p>
     </Form>
   );
 }
 
-/** What worked before, and it can go back to. */
-function EarlierVersions({
+/** Previous working versions that the service can be rolled back to. */
+function PreviousVersions({
   service: { name, previous_versions: versions = [] },
   onChanged,
 }: {
@@ -200,24 +201,24 @@ function EarlierVersions({
   readonly onChanged: () => void;
 }) {
   const { error, isBusy, run } = useAct();
-  const goBack = (version: number) =>
+  const rollBack = (version: number) =>
     run(() => request('POST /services/:id/rollback', { id: name, version })).then(onChanged);
   if (versions.length === 0) return null;
   return (
     <>
       {error === null ? null : <Problem error={error} />}
       <PlainTable
-        label="Earlier versions"
+        label="Previous versions"
         rows={versions}
         keyOf={({ version }) => String(version)}
         columns={[
           { title: 'Version', cell: ({ version }) => version },
           {
             title: 'First ready',
-            cell: (one) => (one.ready_at === null ? '–' : moment(one.ready_at, Date.now())),
+            cell: (row) => (row.ready_at === null ? '–' : moment(row.ready_at, Date.now())),
           },
           {
-            title: 'What',
+            title: 'Image and command',
             cell: ({ image, command }) => (
               <code>{visible([image ?? '', ...command].join(' ').trim())}</code>
             ),
@@ -225,8 +226,8 @@ function EarlierVersions({
           {
             title: '',
             cell: ({ version }) => (
-              <button type="button" disabled={isBusy} onClick={() => void goBack(version)}>
-                Go back to {version}
+              <button type="button" disabled={isBusy} onClick={() => void rollBack(version)}>
+                Roll back to {version}
               </button>
             ),
           },
@@ -237,17 +238,17 @@ function EarlierVersions({
   );
 }
 
-const visitsMax = 50;
+const accessLogLimit = 50;
 
-/** The last requests through all nodes, as `muster services logs --access` has them. */
+/** The most recent requests across all gateways, as in `muster services logs --access`. */
 function AccessLog({ service }: { readonly service: string }) {
-  const { data, error } = useLive(`visits ${service}`, async (abort) => {
-    const visits = await request(
+  const { data, error } = useLive(`access log ${service}`, async (abort) => {
+    const entries = await request(
       'GET /access-log',
-      { service, limit: visitsMax },
+      { service, limit: accessLogLimit },
       { signal: abort },
     );
-    return visits.toReversed();
+    return entries.toReversed();
   });
   if (data.value === null) return <Meanwhile error={error.value} />;
   return (
@@ -256,15 +257,15 @@ function AccessLog({ service }: { readonly service: string }) {
       rows={data.value}
       keyOf={({ id }) => id}
       columns={[
-        { title: 'Path', cell: ({ method, path }) => visible(`${method} ${path}`) },
-        { title: 'Status', cell: ({ status }) => (status === 0 ? 'no answer' : status) },
-        { title: 'When', cell: ({ time }) => moment(time, Date.now()) },
-        { title: 'Visitor', cell: ({ address }) => visible(address) },
+        { title: 'Request', cell: ({ method, path }) => visible(`${method} ${path}`) },
+        { title: 'Status', cell: ({ status }) => (status === 0 ? 'no response' : status) },
+        { title: 'Time', cell: ({ time }) => moment(time, Date.now()) },
+        { title: 'Client', cell: ({ address }) => visible(address) },
         { title: 'Size', cell: ({ bytes }) => size(bytes) },
-        { title: 'Took', cell: (one) => duration(one.duration_ms) },
-        { title: 'Through', cell: ({ node }) => visible(node) },
+        { title: 'Duration', cell: (row) => duration(row.duration_ms) },
+        { title: 'Gateway', cell: ({ node }) => visible(node) },
       ]}
-      empty={<p class="muted">None yet.</p>}
+      empty={<p class="muted">No requests yet.</p>}
     />
   );
 }
@@ -286,21 +287,24 @@ function ServiceActions({
   const scale = (count: number) =>
     act(() => request('POST /services/:id/scale', { id: name, replicas: count }));
   const isStopped = state === 'stopped';
-  const turn = isStopped ? 'start' : 'stop';
+  const toggle = isStopped ? 'start' : 'stop';
   const buttons: readonly (readonly [string, () => Promise<void>])[] = [
-    ...(isStopped ? [] : [['One more', scale(replicas + 1)] as const]),
-    ...(replicas > 1 ? [['One less', scale(replicas - 1)] as const] : []),
+    ...(isStopped ? [] : [['Scale up', scale(replicas + 1)] as const]),
+    ...(replicas > 1 ? [['Scale down', scale(replicas - 1)] as const] : []),
     ...changes.map(
-      ([how, label]) =>
-        [label, act(() => request(`POST /services/:id/${how}`, { id: name }))] as const,
+      ([action, label]) =>
+        [label, act(() => request(`POST /services/:id/${action}`, { id: name }))] as const,
     ),
-    [isStopped ? 'Start' : 'Stop', act(() => request(`POST /services/:id/${turn}`, { id: name }))],
+    [
+      isStopped ? 'Start' : 'Stop',
+      act(() => request(`POST /services/:id/${toggle}`, { id: name })),
+    ],
   ];
   return (
     <>
       <div class="buttons">
-        {buttons.map(([label, press]) => (
-          <button key={label} type="button" disabled={isBusy} onClick={() => void press()}>
+        {buttons.map(([label, onClick]) => (
+          <button key={label} type="button" disabled={isBusy} onClick={() => void onClick()}>
             {label}
           </button>
         ))}
@@ -308,7 +312,7 @@ function ServiceActions({
           name={name}
           remove={() => request('DELETE /services/:id', { id: name }).then(closePanel)}
         >
-          <p>Its replicas end, and its name is free again. This cannot be undone.</p>
+          <p>This stops all replicas and deletes the service. This cannot be undone.</p>
         </Remove>
       </div>
       <Problem error={error} />

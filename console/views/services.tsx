@@ -1,3 +1,4 @@
+/** The Services page. */
 import type { ServiceView } from '../../src/client/client.ts';
 import { request } from '../api/api.ts';
 import { useLive } from '../api/live.ts';
@@ -13,26 +14,31 @@ import { DeployPanel } from './service-form.tsx';
 import { ServicePanel } from './service-panel.tsx';
 
 const columns: readonly Column<ServiceView>[] = [
-  { key: 'name', title: 'Service', tip: 'Also its host name.', value: ({ name }) => name },
+  {
+    key: 'name',
+    title: 'Service',
+    tip: 'Service name, which is also its hostname.',
+    value: ({ name }) => name,
+  },
   {
     key: 'state',
     title: 'State',
-    tip: 'Failing: it ends by itself, or does not get healthy; it is begun again and again.',
+    tip: 'Failing: replicas exit or fail their health check, and are being restarted.',
     value: ({ state }) => state,
     cell: ({ state }) => <State state={state} />,
   },
   {
     key: 'ready',
     title: 'Ready',
-    tip: 'Replicas that can be used, of those that there should be.',
+    tip: 'Ready replicas and desired replicas.',
     isNumber: true,
     value: ({ ready }) => ready,
     cell: ({ ready, replicas }) => `${ready}/${replicas}`,
   },
   {
     key: 'url',
-    title: 'Address',
-    tip: 'Where it is opened.',
+    title: 'URL',
+    tip: 'The service’s URL at the gateway.',
     value: ({ url }) => url,
     cell: ({ url }) =>
       url === null ? (
@@ -45,15 +51,15 @@ const columns: readonly Column<ServiceView>[] = [
   },
   {
     key: 'reason',
-    title: 'Why',
-    tip: 'What keeps it from running as it should.',
+    title: 'Reason',
+    tip: 'Why the service is not running as expected.',
     value: ({ reason }) => reason,
     cell: ({ reason }) => visible(reason ?? ''),
   },
   {
     key: 'version',
     title: 'Version',
-    tip: 'Grows with each change.',
+    tip: 'Incremented on every update.',
     isNumber: true,
     isExtra: true,
     value: ({ version }) => version,
@@ -61,32 +67,37 @@ const columns: readonly Column<ServiceView>[] = [
   {
     key: 'owner',
     title: 'Owner',
-    tip: 'Who deployed it first.',
+    tip: 'The user who created the service.',
     isExtra: true,
     value: ({ owner }) => owner,
   },
 ];
 
-/** Where the form is: no service can have this name. */
-const form = '_new';
+/**
+ * The path segment of the deploy form. It is not a valid service name, so it cannot collide with
+ * one.
+ */
+const deploySegment = '_new';
 
-/** Work that is kept running. */
+/** Services, secrets, volumes and certificates. */
 export function Services({ name }: { readonly name: string | undefined }) {
   return (
     <>
       <main>
         <div class="title">
           <h1>Services</h1>
-          <a class="button primary" href={`/services/${form}`}>
-            Deploy a service
+          <a class="button primary" href={`/services/${deploySegment}`}>
+            Deploy service
           </a>
         </div>
         <ServiceList name={name} />
         <SecretsAndVolumes />
         <Certificates />
       </main>
-      {name === form ? <DeployPanel /> : null}
-      {name === undefined || name === form ? null : <ServicePanel key={name} name={name} />}
+      {name === deploySegment ? <DeployPanel /> : null}
+      {name === undefined || name === deploySegment ? null : (
+        <ServicePanel key={name} name={name} />
+      )}
     </>
   );
 }
@@ -101,8 +112,8 @@ function ServiceList({ name }: { readonly name: string | undefined }) {
     return (
       <Empty title="No services yet">
         <p>
-          A service is a program that is kept running, and can be opened by name.{' '}
-          <a href={`/services/${form}`}>Deploy one here</a>
+          A service is a long-running program that Muster keeps running and serves under its own
+          hostname. <a href={`/services/${deploySegment}`}>Deploy your first service</a>
         </p>
       </Empty>
     );
@@ -112,7 +123,7 @@ function ServiceList({ name }: { readonly name: string | undefined }) {
     <>
       <ListBar name="services" example="state:failing name:web" {...{ columns, view, ...shown }} />
       {shown.rows.length === 0 ? (
-        <Empty title="Nothing fits the filter" />
+        <Empty title="No services match the filter" />
       ) : (
         <Table
           label="Services"

@@ -1,3 +1,4 @@
+/** The Settings page, with its account, certificate authority and audit log tabs. */
 import { useSignal } from '@preact/signals';
 import type { ComponentType } from 'preact';
 import type { AuditView } from '../../src/client/client.ts';
@@ -13,116 +14,118 @@ import { Sessions } from './settings/sessions.tsx';
 import { SetPassword, Users } from './settings/users.tsx';
 import { TrustGuide } from './trust/trust-guide.tsx';
 
-const parts: readonly (readonly [key: string, label: string, part: ComponentType])[] = [
-  ['account', 'Your account', AccountSettings],
+const tabs: readonly (readonly [key: string, label: string, part: ComponentType])[] = [
+  ['account', 'Account', AccountSettings],
   ['users', 'Users', Users],
   ['keys', 'API keys', Keys],
   ['sessions', 'Sessions', Sessions],
   ['join', 'Join codes', JoinCodes],
-  ['certificate', 'Certificate', AuthoritySettings],
+  ['certificate', 'Certificate authority', CaSettings],
   ['audit', 'Audit log', AuditLog],
 ];
 
-/** Who may do what, and what lets people, programs and machines in. */
+/** Shows the settings tab that the URL names. */
 export function Settings({ part = 'account' }: { readonly part: string | undefined }) {
-  const Part = parts.find(([key]) => key === part)?.[2];
+  const Tab = tabs.find(([key]) => key === part)?.[2];
   return (
     <main>
       <div class="title">
         <h1>Settings</h1>
       </div>
       <nav class="tabs wrap" aria-label="Settings">
-        {parts.map(([key, label]) => (
+        {tabs.map(([key, label]) => (
           <a key={key} href={`/settings/${key}`} aria-current={part === key}>
             {label}
           </a>
         ))}
       </nav>
-      {Part === undefined ? <Empty title="There is no such setting" /> : <Part key={part} />}
+      {Tab === undefined ? <Empty title="Page not found" /> : <Tab key={part} />}
     </main>
   );
 }
 
-/** Who is signed in here, and for how long. */
+/** The signed-in user and the current session. */
 function AccountSettings() {
   const { data, error } = useEndpoint('GET /session');
-  const isAsked = useSignal(false);
-  const who = data.value;
-  if (who === null) return <Meanwhile error={error.value} />;
+  const isDialogOpen = useSignal(false);
+  const identity = data.value;
+  if (identity === null) return <Meanwhile error={error.value} />;
   const signOut = async () => {
     await call('DELETE', '/session').catch(() => undefined);
     isSignedOut.value = true;
   };
-  const { session } = who;
-  // `alice@nas` is an account of a machine, which keeps its password.
-  const hasPassword = who.user !== null && !who.user.includes('@');
+  const { session } = identity;
+  // Names such as `alice@nas` are operating system accounts, whose passwords Muster does not
+  // manage.
+  const hasPassword = identity.user !== null && !identity.user.includes('@');
   return (
-    <section aria-label="Your account">
+    <section aria-label="Account">
       <Facts
         facts={[
-          ['Name', visible(who.user ?? person(who.actor))],
-          ['Role', who.role ?? 'none'],
+          ['Name', visible(identity.user ?? person(identity.actor))],
+          ['Role', identity.role ?? 'none'],
           ['Signed in', session === null ? '–' : ago(session.created_at, Date.now())],
-          ['Until', session === null ? '–' : until(session.expires_at, Date.now())],
+          ['Session expires', session === null ? '–' : until(session.expires_at, Date.now())],
         ]}
       />
-      {who.user === null ? (
+      {identity.user === null ? (
         <p class="muted">
-          You came with a sign-in link, which has no account behind it. An admin makes accounts
-          under <a href="/settings/users">Users</a>.
+          You signed in with a sign-in link, which is not tied to a user account. Admins can create
+          accounts under <a href="/settings/users">Users</a>.
         </p>
       ) : null}
       <div class="buttons">
         {!hasPassword ? null : (
-          <button type="button" onClick={() => (isAsked.value = true)}>
-            Change the password…
+          <button type="button" onClick={() => (isDialogOpen.value = true)}>
+            Change password…
           </button>
         )}
         <button type="button" onClick={() => void signOut()}>
           Sign out
         </button>
       </div>
-      {isAsked.value && who.user !== null ? (
-        <SetPassword name={who.user} isOwn onClose={() => (isAsked.value = false)} />
+      {isDialogOpen.value && identity.user !== null ? (
+        <SetPassword name={identity.user} isOwn onClose={() => (isDialogOpen.value = false)} />
       ) : null}
     </section>
   );
 }
 
-/** The certificate of the cluster; the same stands at `/trust`, for who is not signed in. */
-function AuthoritySettings() {
+/** The CA status and the trust guide. The guide is also served at `/trust` without sign-in. */
+function CaSettings() {
   return (
-    <section aria-label="Certificate">
+    <section aria-label="Certificate authority">
       <p class="muted">
-        The same page is at <a href="/trust">/trust</a> for devices on which nobody is signed in.
+        These instructions are also available without signing in at <a href="/trust">/trust</a>.
       </p>
-      <AuthorityStanding />
+      <CaStatus />
       <TrustGuide />
     </section>
   );
 }
 
-/** Whether one CA replaces another just now, who has moved to it, and what is left to do. */
-function AuthorityStanding() {
+/** The progress of a CA rotation, if any, and the remaining steps. */
+function CaStatus() {
   const { data, error } = useEndpoint('GET /ca');
   const ca = data.value;
   if (ca === null) return <Problem error={error.value} />;
-  const moved = ca.nodes_total - ca.nodes_pending.length;
-  const behind = ca.nodes_pending
+  const migrated = ca.nodes_total - ca.nodes_pending.length;
+  const pendingNodes = ca.nodes_pending
     .map(({ name, state }) => `${visible(name)} (${state})`)
     .join(', ');
   return (
     <div class="guide box">
       <p role="status">
         {ca.until === null ? (
-          'One certificate authority signs, and no other is trusted.'
+          'The cluster has one active certificate authority (CA).'
         ) : (
           <>
-            The certificate authority was replaced. The one before stays trusted and ends{' '}
+            The certificate authority (CA) was rotated. Trust in the previous CA ends{' '}
             <time dateTime={ca.until}>{until(ca.until, Date.now())}</time>.
           </>
         )}{' '}
-        {moved} of {ca.nodes_total} nodes use it{behind === '' ? '.' : `; not yet: ${behind}.`}
+        {migrated} of {ca.nodes_total} nodes use the current CA
+        {pendingNodes === '' ? '.' : `; pending: ${pendingNodes}.`}
       </p>
       {ca.next_steps.length === 0 ? null : (
         <ul>
@@ -132,7 +135,7 @@ function AuthorityStanding() {
         </ul>
       )}
       <p class="muted">
-        Admins replace it with <code>muster ca regen</code>, without stopping any work.
+        Admins can rotate the CA without downtime by running <code>muster ca regen</code>.
       </p>
     </div>
   );
@@ -142,17 +145,18 @@ const linesMax = 100;
 
 const columns: readonly PlainColumn<AuditView>[] = [
   {
-    title: 'When',
+    title: 'Time',
     cell: ({ at }) => <time title={new Date(at).toLocaleString()}>{ago(at, Date.now())}</time>,
   },
-  { title: 'Who', cell: ({ actor }) => <b>{visible(person(actor))}</b> },
-  { title: 'Did', cell: ({ action }) => visible(action) },
-  { title: 'To', cell: ({ subject }) => visible(subject) },
-  { title: 'From', cell: ({ source }) => visible(source) },
+  { title: 'Actor', cell: ({ actor }) => <b>{visible(person(actor))}</b> },
+  { title: 'Action', cell: ({ action }) => visible(action) },
+  { title: 'Target', cell: ({ subject }) => visible(subject) },
+  { title: 'Source', cell: ({ source }) => visible(source) },
   {
     title: 'Result',
     cell: ({ result, details }) => (
-      // One thing: on a phone, its parts would stand side by side.
+      // Use a single element, because on a phone the cell is a flex row that would spread its
+      // children.
       <span>
         {result === 'ok' ? 'ok' : <span class="danger">✗ {result}</span>}{' '}
         <span class="muted">{details === null ? '' : visible(details)}</span>
@@ -161,7 +165,7 @@ const columns: readonly PlainColumn<AuditView>[] = [
   },
 ];
 
-/** Who has changed what, for admins. */
+/** The audit log. It requires the admin role. */
 export function AuditLog() {
   const { data, error } = useEndpoint('GET /audit', { page_size: linesMax });
   const lines = data.value?.items ?? null;
@@ -169,10 +173,10 @@ export function AuditLog() {
   return (
     <section aria-label="Audit log">
       <p class="muted">
-        The last {linesMax} changes, the newest first. All of them: <code>muster audit</code>
+        The last {linesMax} entries, newest first. For the full log, run <code>muster audit</code>
       </p>
       <PlainTable
-        empty={<Empty title="Nobody has changed anything yet" />}
+        empty={<Empty title="No audit log entries" />}
         label="Audit log"
         columns={columns}
         rows={lines}

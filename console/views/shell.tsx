@@ -1,3 +1,4 @@
+/** The application shell: top bar, navigation, routing and the signed-out page. */
 import { signal, useSignal } from '@preact/signals';
 import type { ComponentType } from 'preact';
 import { useEffect } from 'preact/hooks';
@@ -17,7 +18,7 @@ import { Fleet } from './fleet.tsx';
 import { Nodes } from './nodes.tsx';
 import { Tasks } from './tasks.tsx';
 
-const places = [
+const navItems = [
   ['fleet', '▦', 'Fleet'],
   ['nodes', '⬡', 'Nodes'],
   ['tasks', '≡', 'Tasks'],
@@ -29,21 +30,21 @@ const places = [
   ['settings', '⚙', 'Settings'],
 ] as const;
 
-const Members = later(async () => (await import('./members.tsx')).Members);
-const Memory = later(async () => (await import('./memory.tsx')).Memory);
-const Services = later(async () => (await import('./services.tsx')).Services);
-const Settings = later(async () => (await import('./settings.tsx')).Settings);
-const Terminal = later(async () => (await import('./terminal.tsx')).Terminal);
-const TerminalDrawer = later(async () => (await import('./terminal.tsx')).TerminalDrawer);
-const TrustPage = later(async () => (await import('./trust/trust-guide.tsx')).TrustPage);
+const Members = lazy(async () => (await import('./members.tsx')).Members);
+const Memory = lazy(async () => (await import('./memory.tsx')).Memory);
+const Services = lazy(async () => (await import('./services.tsx')).Services);
+const Settings = lazy(async () => (await import('./settings.tsx')).Settings);
+const Terminal = lazy(async () => (await import('./terminal.tsx')).Terminal);
+const TerminalDrawer = lazy(async () => (await import('./terminal.tsx')).TerminalDrawer);
+const TrustPage = lazy(async () => (await import('./trust/trust-guide.tsx')).TrustPage);
 
-/** Pages that have no place of their own in the rail, with the place they belong to. */
-const besides: Readonly<Record<string, readonly [title: string, place: string]>> = {
+/** Pages without a navigation entry: their title, and the entry that is highlighted for them. */
+const secondaryPages: Readonly<Record<string, readonly [title: string, parent: string]>> = {
   members: ['Members', 'nodes'],
   trust: ['Trust this cluster', 'settings'],
 };
 
-/** What is around every page. */
+/** The layout around every page. */
 export function Shell() {
   const isHelpOpen = useSignal(false);
   useEffect(
@@ -55,7 +56,8 @@ export function Shell() {
   );
   const [view = 'fleet', id] = segments.value;
   useEffect(() => {
-    const name = places.find(([key]) => key === view)?.[2] ?? besides[view]?.[0] ?? 'Console';
+    const name =
+      navItems.find(([key]) => key === view)?.[2] ?? secondaryPages[view]?.[0] ?? 'Console';
     document.title = `${name} · Muster`;
   }, [view]);
   if (view === 'trust') return <TrustPage />;
@@ -63,21 +65,21 @@ export function Shell() {
   return (
     <div class={lostSince.value === null ? 'shell' : 'shell stale'}>
       <a class="skip" href="#content" data-leave>
-        Skip to the content
+        Skip to content
       </a>
       <header class="top">
-        <FleetLine />
+        <ClusterSummary />
         <Account />
       </header>
       <nav class="rail" aria-label="Main">
-        {places.map(([key, sign, label]) => (
+        {navItems.map(([key, icon, label]) => (
           <a
             key={key}
             href={`/${key}`}
             class={key === 'memory' ? 'wide' : ''}
-            aria-current={(besides[view]?.[1] ?? view) === key ? 'page' : undefined}
+            aria-current={(secondaryPages[view]?.[1] ?? view) === key ? 'page' : undefined}
           >
-            <span aria-hidden="true">{sign}</span>
+            <span aria-hidden="true">{icon}</span>
             {label}
           </a>
         ))}
@@ -91,7 +93,7 @@ export function Shell() {
           Shortcuts
         </button>
       </nav>
-      <Lost />
+      <ConnectionBanner />
       <div id="content" class={id === undefined ? 'content' : 'content has-panel'}>
         <View view={view} id={id} />
       </div>
@@ -132,8 +134,8 @@ function View({ view, id }: { readonly view: string; readonly id: string | undef
     default:
       return (
         <main>
-          <Empty title="There is nothing here">
-            <a href="/fleet">To the fleet</a>
+          <Empty title="Page not found">
+            <a href="/fleet">Go to Fleet</a>
           </Empty>
         </main>
       );
@@ -142,28 +144,28 @@ function View({ view, id }: { readonly view: string; readonly id: string | undef
 
 function Help({ onClose }: { readonly onClose: () => void }) {
   return (
-    <Dialog title="Shortcuts" done="Close" onClose={onClose}>
+    <Dialog title="Keyboard shortcuts" done="Close" onClose={onClose}>
       <dl class="facts">
-        {shortcuts.map(([keys, meaning]) => (
+        {shortcuts.map(([keys, description]) => (
           <div key={keys}>
             <dt>
               <kbd>{keys}</kbd>
             </dt>
-            <dd>{meaning}</dd>
+            <dd>{description}</dd>
           </div>
         ))}
       </dl>
       <p>
         <a href="/docs" data-leave>
-          The API
+          API reference
         </a>
       </p>
     </Dialog>
   );
 }
 
-/** Says since when nothing has come from the cluster, and what is shown meanwhile. */
-function Lost() {
+/** A banner that shows when the connection was lost and which data is stale. */
+function ConnectionBanner() {
   const { fleet } = useFleet();
   if (lostSince.value === null) return null;
   const since = new Date(lostSince.value).toLocaleTimeString();
@@ -171,27 +173,28 @@ function Lost() {
   return (
     <div class="lost" role="alert">
       {knownBy === null
-        ? `▲ Connection lost at ${since}; these are the last values. Trying again.`
-        : `▲ No controller answers since ${since}. The machines are shown as ${visible(knownBy)} ` +
-          'knows them itself; everything else is as it was. Trying again.'}
+        ? `▲ Connection lost at ${since}. Showing the last known data. Reconnecting…`
+        : `▲ Controller unreachable since ${since}. Nodes are shown as seen by ${visible(knownBy)}; ` +
+          'other data may be out of date. Reconnecting…'}
     </div>
   );
 }
 
-/** Shown to who is not signed in. */
+/** The page for users who are not signed in. */
 function SignedOut() {
   useEffect(() => {
-    // Whoever signs in does so in another tab, as often as not. An answer ends this page by itself.
-    const look = () => void (document.hidden || request('GET /session', {}).catch(() => undefined));
-    document.addEventListener('visibilitychange', look);
-    return () => document.removeEventListener('visibilitychange', look);
+    // Users often sign in from another tab. A successful request clears `isSignedOut`.
+    const checkSession = () =>
+      void (document.hidden || request('GET /session', {}).catch(() => undefined));
+    document.addEventListener('visibilitychange', checkSession);
+    return () => document.removeEventListener('visibilitychange', checkSession);
   }, []);
   return (
     <main class="signed-out">
       <h1>Muster</h1>
-      <p>You are not signed in, or your session is over.</p>
+      <p>You are not signed in, or your session has expired.</p>
       <p>
-        Type this on a machine of the cluster, and open the link that it shows:
+        To sign in, run this command on a cluster node and open the link:
         <pre>muster signin-link</pre>
       </p>
       <p>
@@ -204,34 +207,37 @@ function SignedOut() {
         </a>
       </p>
       <p class="muted">
-        Does the browser warn of this page? <a href="/trust">Trust the cluster’s certificate</a>.
+        Seeing a certificate warning? <a href="/trust">Trust the cluster’s certificate</a>.
       </p>
     </main>
   );
 }
 
-/** Are all machines here, is there room, what runs: each part leads to the list behind it. */
-function FleetLine() {
+/** The cluster summary in the top bar. Each figure links to the corresponding list. */
+function ClusterSummary() {
   useStatus();
   const status = liveStatus.value;
   const { fleet } = useFleet();
   if (fleet === null && status === null) return <div class="fleet-line muted">Connecting…</div>;
   return (
-    <div class="fleet-line" aria-label="The cluster at a glance">
+    <div class="fleet-line" aria-label="Cluster summary">
       {status === null ? null : <b class="cluster wide">{visible(status.cluster.name)}</b>}
-      {fleet === null ? null : <Machines fleet={fleet} />}
-      {status === null ? null : <Work status={status} />}
+      {fleet === null ? null : <NodeSummary fleet={fleet} />}
+      {status === null ? null : <TaskSummary status={status} />}
     </div>
   );
 }
 
-function Machines({ fleet: { nodes, gpus } }: { readonly fleet: LiveFleet }) {
+function NodeSummary({ fleet: { nodes, gpus } }: { readonly fleet: LiveFleet }) {
   const online = nodes.filter(({ state }) => state === 'online').length;
-  const isWhole = online === nodes.length;
+  const areAllOnline = online === nodes.length;
   return (
     <>
-      <a href={isWhole ? '/nodes' : '/nodes?q=-state%3Donline'} class={isWhole ? '' : 'warning'}>
-        {isWhole ? '' : '▲ '}
+      <a
+        href={areAllOnline ? '/nodes' : '/nodes?q=-state%3Donline'}
+        class={areAllOnline ? '' : 'warning'}
+      >
+        {areAllOnline ? '' : '▲ '}
         <b>
           {count(online)} of {count(nodes.length)}
         </b>{' '}
@@ -246,7 +252,7 @@ function Machines({ fleet: { nodes, gpus } }: { readonly fleet: LiveFleet }) {
   );
 }
 
-function Work({ status: { tasks, alerts, store } }: { readonly status: StatusView }) {
+function TaskSummary({ status: { tasks, alerts, store } }: { readonly status: StatusView }) {
   const waiting = tasks.queued + tasks.pending;
   return (
     <>
@@ -265,13 +271,13 @@ function Work({ status: { tasks, alerts, store } }: { readonly status: StatusVie
         </a>
       )}
       {store.healthy ? null : (
-        <span class="danger">✗ {visible(store.message ?? 'the store cannot be written')}</span>
+        <span class="danger">✗ {visible(store.message ?? 'the database is not writable')}</span>
       )}
     </>
   );
 }
 
-/** Of the GPUs that tell it. */
+/** Overall VRAM usage in percent, across the GPUs that report it. */
 function memoryShare(gpus: readonly LiveGpuView[]): number | null {
   let used = 0;
   let total = 0;
@@ -283,29 +289,29 @@ function memoryShare(gpus: readonly LiveGpuView[]): number | null {
   return total === 0 ? null : (100 * used) / total;
 }
 
-/** Who is signed in: `/session` of the API. */
-interface Who {
+/** The fields of `GET /session` that the top bar uses. */
+interface Identity {
   readonly actor: string;
   readonly user?: string | null;
   readonly role: string | null;
 }
 
-/** Who is signed in, with what rights, and the way out. */
+/** The signed-in user and role, the notification and theme toggles, and the sign-out button. */
 function Account() {
-  const who = useSignal<Who | null>(null);
+  const identity = useSignal<Identity | null>(null);
   useEffect(() => {
-    const life = new AbortController();
-    request('GET /session', {}, { signal: life.signal })
-      .then((answer) => {
-        who.value = answer;
+    const abortController = new AbortController();
+    request('GET /session', {}, { signal: abortController.signal })
+      .then((session) => {
+        identity.value = session;
       })
-      // An older controller cannot tell; everything else works.
+      // Older controllers lack this endpoint. The rest of the console works without it.
       .catch(() => undefined);
-    return () => life.abort();
+    return () => abortController.abort();
   }, []);
   useEffect(() => (isTelling.value ? tellNotices() : undefined), [isTelling.value]);
-  if (who.value === null) return null;
-  const { actor, user, role } = who.value;
+  if (identity.value === null) return null;
+  const { actor, user, role } = identity.value;
   const signOut = async () => {
     await call('DELETE', '/session').catch(() => undefined);
     isSignedOut.value = true;
@@ -318,8 +324,8 @@ function Account() {
       {canTell ? (
         <button
           type="button"
-          title="Say here when a task is done that was run with --notify browser"
-          aria-label="Say when tasks are done"
+          title="Show a notification when a task run with --notify browser finishes"
+          aria-label="Task notifications"
           aria-pressed={isTelling.value}
           onClick={() => void switchNotices()}
         >
@@ -328,8 +334,8 @@ function Account() {
       ) : null}
       <button
         type="button"
-        title={isLight.value ? 'Dark' : 'Light'}
-        aria-label={isLight.value ? 'Make it dark' : 'Make it light'}
+        title={isLight.value ? 'Dark theme' : 'Light theme'}
+        aria-label={isLight.value ? 'Switch to dark theme' : 'Switch to light theme'}
         onClick={switchTheme}
       >
         <span aria-hidden="true">{isLight.value ? '☾' : '☀'}</span>
@@ -341,21 +347,21 @@ function Account() {
   );
 }
 
-/** Likely the console was replaced by a newer one, whose files have other names. */
-const notLoaded = new ApiError({
+/** A failed import usually means that an upgrade has changed the console's file names. */
+const loadError = new ApiError({
   error_code: 'UNAVAILABLE',
-  message: 'this page could not be loaded',
+  message: 'failed to load this page',
   details: 'the connection was lost, or the console has been upgraded',
-  suggestion: 'load the console again',
+  suggestion: 'reload the page',
 });
 
-/** A page that is loaded when it is first opened: what is rarely used costs the first load nothing. */
-function later<Props extends object>(
+/** Wraps a page so that its code is loaded on first use, which keeps the initial bundle small. */
+function lazy<Props extends object>(
   load: () => Promise<ComponentType<Props>>,
 ): ComponentType<Props> {
   const page = signal<ComponentType<Props> | null>(null);
   const isFailed = signal(false);
-  return function Later(props: Props) {
+  return function Lazy(props: Props) {
     useEffect(() => {
       if (page.value !== null) return;
       isFailed.value = false;
@@ -370,6 +376,6 @@ function later<Props extends object>(
     }, []);
     const Page = page.value;
     if (Page !== null) return <Page {...props} />;
-    return isFailed.value ? <Problem error={notLoaded} /> : <Loading />;
+    return isFailed.value ? <Problem error={loadError} /> : <Loading />;
   };
 }

@@ -1,3 +1,4 @@
+/** The form that submits a task or a job array. */
 import { signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import type { TaskSpec, TaskView } from '../../src/client/client.ts';
@@ -13,44 +14,46 @@ import { size, visible } from '../pure/format.ts';
 import { emptyForm, formOf, specOf, type TaskForm, timesOf } from '../pure/task-form.ts';
 import { groupHref } from './groups.tsx';
 
-/** What is typed: as the API calls it, its label, an example. */
+/** The main text fields: form key, API field name, label and placeholder. */
 const fields = [
-  ['name', 'name', 'Name', 'a label for people'],
+  ['name', 'name', 'Name', 'optional'],
   ['image', 'image', 'Container image', 'none'],
   ['cpus', 'cpus', 'CPUs', '1'],
   ['memory', 'memory_bytes', 'Memory', '2g'],
   ['gpus', 'gpus', 'GPUs', '0'],
   ['gpuMemory', 'gpu_memory_bytes', 'GPU memory', '8g'],
-  ['node', 'node', 'Only on node', 'any'],
-  ['times', 'array', 'How often', '1'],
+  ['node', 'node', 'Node', 'any'],
+  ['times', 'array', 'Number of tasks', '1'],
 ] as const;
-/** What few need. */
-const rareFields = [
+/** The fields under "Advanced options". */
+const advancedFields = [
   ['timeout', 'timeout_ms', 'Timeout', '90s, 5m, 2h'],
-  ['grace', 'grace_ms', 'Time to save its work', '10s'],
+  ['grace', 'grace_ms', 'Grace period', '10s'],
   ['retries', 'max_retries', 'Retries', '0'],
 ] as const;
 const priorities = ['low', 'normal', 'high', 'urgent'].map((name) => [name, name] as const);
 const placements = [
-  ['', 'as usual'],
-  ['pack', 'fill machines'],
-  ['spread', 'spread out'],
+  ['', 'default'],
+  ['pack', 'pack'],
+  ['spread', 'spread'],
 ] as const;
 
-/** A form, with the key that makes one task of it however often it is sent. */
+/**
+ * Creates a draft with a fresh idempotency key, so that submitting it twice creates only one task.
+ */
 const draftOf = (form: TaskForm, files: readonly File[] = []) => ({
   form,
-  /** Chosen here, and not sent yet. */
+  /** Selected files that have not been uploaded yet. */
   files,
   idempotencyKey: crypto.randomUUID(),
 });
 
-/** Stays while somebody looks elsewhere, until it is submitted. */
+/** The draft is module state so that it survives navigation until it is submitted. */
 const draft = signal(draftOf(emptyForm));
 
-/** Opens the form with what a task was asked to do. */
+/** Opens the form, prefilled from an existing task's spec. */
 export function changeAndRun(spec: NonNullable<TaskView['spec']>): void {
-  // The same, but that it may be changed.
+  // The two types differ only in being readonly, and the clone is mutable.
   draft.value = draftOf(formOf(structuredClone(spec) as TaskSpec));
   navigate('/tasks/new');
 }
@@ -59,8 +62,8 @@ function set(change: Partial<TaskForm>): void {
   draft.value = draftOf({ ...draft.value.form, ...change }, draft.value.files);
 }
 
-/** One of its texts. */
-const typed = (key: TextsOf<TaskForm>): Typed => ({
+/** Binds an input to one of the draft's text fields. */
+const field = (key: StringKeys<TaskForm>): Typed => ({
   get value() {
     return draft.value.form[key];
   },
@@ -68,57 +71,57 @@ const typed = (key: TextsOf<TaskForm>): Typed => ({
     set({ [key]: text });
   },
 });
-type TextsOf<Form> = { [Key in keyof Form]: Form[Key] extends string ? Key : never }[keyof Form];
+type StringKeys<Form> = { [Key in keyof Form]: Form[Key] extends string ? Key : never }[keyof Form];
 
-/** Sends it, and opens what came of it. */
+/** Uploads the input files, submits the draft, and opens the new task or job array. */
 async function submit(): Promise<void> {
   const { form, files, idempotencyKey } = draft.value;
   const { spec } = checked(specOf(form));
   const inputs: InputFile[] = [...(form.kept.inputs ?? [])];
   for (const file of files) inputs.push(await upload(file));
-  const whole = { ...spec, ...(inputs.length > 0 && { inputs }) };
+  const fullSpec = { ...spec, ...(inputs.length > 0 && { inputs }) };
   const times = timesOf(form);
-  let address: string;
+  let href: string;
   if (times === 1) {
-    const task = await call<TaskView>('POST', '/tasks', { body: whole, idempotencyKey });
-    address = `/tasks/${task.id}`;
+    const task = await call<TaskView>('POST', '/tasks', { body: fullSpec, idempotencyKey });
+    href = `/tasks/${task.id}`;
   } else {
     const array = { first: 1, last: times };
-    const group = { spec: whole, array, idempotency_key: idempotencyKey };
-    address = groupHref((await request('POST /groups', group)).id);
+    const group = { spec: fullSpec, array, idempotency_key: idempotencyKey };
+    href = groupHref((await request('POST /groups', group)).id);
   }
   draft.value = draftOf(emptyForm);
-  navigate(address);
+  navigate(href);
 }
 
-/** Submits a task and opens it. */
+/** The panel with the submission form. */
 export function SubmitPanel() {
   const { form, files } = draft.value;
   const nodes = useFleet().fleet?.nodes ?? [];
   return (
-    <Panel title="Submit a task">
+    <Panel title="Submit task">
       <Form action="Submit" cancel="Close" onCancel={closePanel} onSend={submit}>
         <TextField
           label="Command"
           name="command"
-          value={typed('command')}
+          value={field('command')}
           required={false}
           rows={4}
           placeholder="uname -a"
         />
         <Check
-          label="Through a shell: pipes, variables, &&"
+          label="Run in a shell (pipes, variables, &&)"
           isOn={form.isShell}
           onChange={(isShell) => set({ isShell })}
         />
         <Check
-          label="It may use the network"
+          label="Allow network access"
           isOn={form.hasNetwork}
           onChange={(hasNetwork) => set({ hasNetwork })}
         />
         {canTell ? (
           <Check
-            label="Tell me in this browser when it is done"
+            label="Notify me in this browser when it finishes"
             isOn={form.isTold}
             onChange={(isTold) => {
               set({ isTold });
@@ -128,16 +131,16 @@ export function SubmitPanel() {
         ) : null}
         <Files form={form} files={files} />
         <TextField
-          label="Results: files to keep"
+          label="Output files"
           name="outputs"
-          value={typed('results')}
+          value={field('results')}
           required={false}
           placeholder="result.csv out/*"
         />
         <TextField
-          label="Variables"
+          label="Environment variables"
           name="env"
-          value={typed('variables')}
+          value={field('variables')}
           required={false}
           rows={2}
           placeholder="NAME=value"
@@ -148,25 +151,25 @@ export function SubmitPanel() {
           ))}
         </datalist>
         <Fields fields={fields} />
-        <details class="more" open={rareFields.some(([key]) => form[key] !== '')}>
-          <summary>More: time, retries, priority</summary>
-          <Fields fields={rareFields}>
-            <Choice label="Priority" value={typed('priority')} options={priorities} />
-            <Choice label="Placement" value={typed('placement')} options={placements} />
+        <details class="more" open={advancedFields.some(([key]) => form[key] !== '')}>
+          <summary>Advanced options</summary>
+          <Fields fields={advancedFields}>
+            <Choice label="Priority" value={field('priority')} options={priorities} />
+            <Choice label="Placement" value={field('placement')} options={placements} />
           </Fields>
         </details>
-        <Kept form={form} />
+        <CopiedSettings form={form} />
       </Form>
     </Panel>
   );
 }
 
-/** What it needs and how it is treated; everything may stay empty. */
+/** A grid of optional text fields. */
 function Fields({
   fields: shown,
   children,
 }: {
-  readonly fields: typeof fields | typeof rareFields;
+  readonly fields: typeof fields | typeof advancedFields;
   readonly children?: ComponentChildren;
 }) {
   return (
@@ -174,7 +177,7 @@ function Fields({
       {shown.map(([key, name, label, placeholder]) => (
         <TextField
           key={key}
-          value={typed(key)}
+          value={field(key)}
           required={false}
           list={key === 'node' ? 'node-names' : undefined}
           {...{ name, label, placeholder }}
@@ -185,21 +188,21 @@ function Fields({
   );
 }
 
-/** What it finds in its folder. */
+/** The input files, which are copied to the task's working directory. */
 function Files({ form, files }: { readonly form: TaskForm; readonly files: readonly File[] }) {
   const inputs = form.kept.inputs ?? [];
-  const choose = (chosen: readonly File[]) => {
-    const names = new Set(chosen.map(({ name }) => name));
+  const choose = (selected: readonly File[]) => {
+    const names = new Set(selected.map(({ name }) => name));
     const others = inputs.filter(({ path }) => !names.has(path));
     const kept = { ...form.kept, inputs: others };
     draft.value = draftOf({ ...form, kept }, [
       ...files.filter(({ name }) => !names.has(name)),
-      ...chosen,
+      ...selected,
     ]);
   };
   return (
     <>
-      <Field label="Files that it needs" name="inputs">
+      <Field label="Input files" name="inputs">
         {(control) => (
           <input
             {...control}
@@ -207,7 +210,7 @@ function Files({ form, files }: { readonly form: TaskForm; readonly files: reado
             multiple
             onChange={(event) => {
               choose([...(event.currentTarget.files ?? [])]);
-              // Otherwise it says how many were chosen last.
+              // Clear the input, which would otherwise show only the latest selection.
               event.currentTarget.value = '';
             }}
           />
@@ -254,28 +257,23 @@ function FileLine({
   return (
     <li>
       {visible(name)} <span class="muted">{size(bytes)}</span>{' '}
-      <button
-        type="button"
-        class="small"
-        aria-label={`Without ${visible(name)}`}
-        onClick={onRemove}
-      >
+      <button type="button" class="small" aria-label={`Remove ${visible(name)}`} onClick={onRemove}>
         ✕
       </button>
     </li>
   );
 }
 
-/** Says what comes along from the task that is run again, although the form has no field for it. */
-function Kept({ form: { kept } }: { readonly form: TaskForm }) {
+/** Lists the settings that are copied from the original task but have no field in the form. */
+function CopiedSettings({ form: { kept } }: { readonly form: TaskForm }) {
   const { inputs = [], ...others } = kept;
   const names = Object.keys(others).map((name) => name.replaceAll('_', ' '));
   if (names.length === 0) return null;
   return (
     <p class="muted">
-      As before, too: {names.join(', ')}.{' '}
+      Also copied from the original task: {names.join(', ')}.{' '}
       <button type="button" class="small" onClick={() => set({ kept: { inputs } })}>
-        Without
+        Clear
       </button>
     </p>
   );

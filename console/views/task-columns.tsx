@@ -1,10 +1,11 @@
+/** The columns of the task table. */
 import type { LiveTaskView, TaskView } from '../../src/client/client.ts';
 import { commandText } from '../../src/lib/command-text.ts';
 import { State } from '../parts/state.tsx';
 import type { Column } from '../parts/table.tsx';
 import { ago, duration, visible } from '../pure/format.ts';
 
-/** What a task is called: its name, else its command, without the shell around it. */
+/** Returns a task's display name: its name, or else its command without the `sh -c` wrapper. */
 export function titleOf({ name, command }: Pick<TaskView, 'name' | 'command'>): string {
   return visible(name ?? commandText(command));
 }
@@ -13,7 +14,7 @@ export const taskColumns: readonly Column<LiveTaskView>[] = [
   {
     key: 'task',
     title: 'Task',
-    tip: 'Its name, else its command.',
+    tip: 'Task name, or the command if it has no name.',
     value: (task) => task.name ?? commandText(task.command),
     cell: (task) => (
       <>
@@ -25,38 +26,43 @@ export const taskColumns: readonly Column<LiveTaskView>[] = [
   {
     key: 'state',
     title: 'State',
-    tip: 'Pending and queued tasks wait: open one to see why, node by node.',
+    tip: 'Open a pending or queued task to see why it is waiting.',
     value: ({ state }) => state,
-    cell: ({ state, reason }) => <State state={state} {...sayingSo(state, reason)} />,
+    cell: ({ state, reason }) => <State state={state} {...progressNote(state, reason)} />,
   },
-  { key: 'node', title: 'Node', tip: 'Where it runs or ran last.', value: ({ node }) => node },
-  { key: 'owner', title: 'Owner', tip: 'Who submitted it.', value: ({ owner }) => owner },
+  { key: 'node', title: 'Node', tip: 'Node of the latest attempt.', value: ({ node }) => node },
+  {
+    key: 'owner',
+    title: 'Owner',
+    tip: 'The user who submitted the task.',
+    value: ({ owner }) => owner,
+  },
   {
     key: 'priority',
     title: 'Priority',
-    tip: 'urgent, high, normal or low: the higher go first.',
+    tip: 'Urgent, high, normal or low. Higher priorities are scheduled first.',
     isExtra: true,
     value: ({ priority }) => priority,
   },
   {
     key: 'exit',
-    title: 'Exit',
-    tip: 'Exit code, or the signal that ended it.',
+    title: 'Exit code',
+    tip: 'Exit code, or the signal that terminated the task.',
     isNumber: true,
     value: (task) => task.signal ?? task.exit_code,
   },
   {
     key: 'attempt',
     title: 'Attempt',
-    tip: 'Number of the current or last attempt.',
+    tip: 'Number of the latest attempt.',
     isNumber: true,
     isExtra: true,
     value: ({ attempt }) => attempt,
   },
   {
     key: 'took',
-    title: 'Took',
-    tip: 'How long the last attempt ran, or runs already.',
+    title: 'Duration',
+    tip: 'Run time of the latest attempt.',
     isNumber: true,
     value: runtimeMs,
     cell: (task) => duration(runtimeMs(task)),
@@ -64,26 +70,26 @@ export const taskColumns: readonly Column<LiveTaskView>[] = [
   {
     key: 'created',
     title: 'Submitted',
-    tip: 'When it was submitted.',
+    tip: 'When the task was submitted.',
     value: (task) => task.created_at,
     cell: (task) => ago(task.created_at, Date.now()),
   },
   {
     key: 'reason',
     title: 'Reason',
-    tip: 'Why it is in this state.',
+    tip: 'Why the task is in its current state.',
     isExtra: true,
     value: ({ reason }) => reason,
   },
-  { key: 'id', title: 'Id', tip: 'Its id.', isExtra: true, value: ({ id }) => id },
+  { key: 'id', title: 'ID', tip: 'Task ID.', isExtra: true, value: ({ id }) => id },
 ];
 
-/** What a task that runs says of how far it is. */
-function sayingSo(state: string, reason: string | null): { readonly note?: string } {
+/** Returns a running task's progress message as the note for its state badge. */
+function progressNote(state: string, reason: string | null): { readonly note?: string } {
   return state === 'running' && reason !== null ? { note: visible(reason) } : {};
 }
 
-/** How long its last attempt ran, or runs already. */
+/** Returns the run time of the latest attempt, so far if it is still running. Null if unknown. */
 export function runtimeMs(task: LiveTaskView): number | null {
   if (task.execution_ms !== null) return task.execution_ms;
   if (task.state !== 'running' || task.started_at === null) return null;

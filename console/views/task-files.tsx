@@ -1,45 +1,46 @@
+/** The Files tab of the task panel. */
 import type { TaskView } from '../../src/client/client.ts';
 import { request } from '../api/api.ts';
 import { useLive } from '../api/live.ts';
 import { Meanwhile } from '../parts/notice.tsx';
 import { plural, size, visible } from '../pure/format.ts';
 
-/** Nothing is added to what an ended task left; it goes after a day. */
-const lookMs = 60_000;
+/** Poll interval. Retained files do not change; they only expire after a day. */
+const pollMs = 60_000;
 
-/** The files that a task made. */
+/** A task's output files. */
 export function TaskFiles({ task }: { readonly task: TaskView }) {
-  const { id, outputs, outputs_missing: lacksOutputs } = task;
-  const bytes = outputs.reduce((sum, { size_bytes: one }) => sum + one, 0);
+  const { id, outputs, outputs_missing: areOutputsMissing } = task;
+  const bytes = outputs.reduce((sum, { size_bytes: fileBytes }) => sum + fileBytes, 0);
   return (
     <section aria-label="Files">
       {outputs.length === 0 ? null : (
         <>
           <p class="muted">
-            {plural(outputs.length, 'file')}, {size(bytes)}; as its last attempt left them.
+            {plural(outputs.length, 'file')}, {size(bytes)}, from the last attempt.
           </p>
           <FileList base={`/api/v1/tasks/${id}/outputs/`} files={outputs} />
         </>
       )}
-      {lacksOutputs ? <KeptFiles taskId={id} /> : null}
+      {areOutputsMissing ? <RetainedFiles taskId={id} /> : null}
     </section>
   );
 }
 
-/** What only its node has, because files that were asked for could not be stored. */
-function KeptFiles({ taskId }: { readonly taskId: string }) {
+/** Files that remain only on the task's node because its outputs could not be stored. */
+function RetainedFiles({ taskId }: { readonly taskId: string }) {
   const load = (signal: AbortSignal) =>
     request('GET /tasks/:id/retained-files', { id: taskId }, { signal });
-  const { data, error } = useLive(`kept ${taskId}`, load, lookMs);
+  const { data, error } = useLive(`retained files ${taskId}`, load, pollMs);
   if (data.value === null) return <Meanwhile error={error.value} />;
   const { node, files, files_total: total } = data.value;
   const base = `/api/v1/tasks/${taskId}/retained-files/`;
   return (
     <>
       <p>
-        {visible(node)} keeps {plural(total, 'file')} that the task left, for a day:{' '}
+        {visible(node)} retains {plural(total, 'file')} from this task for one day:{' '}
         <a download="" href={`${base}*?archive=true`}>
-          ↓ all as an archive
+          ↓ Download all
         </a>
       </p>
       <FileList base={base} files={files} />
@@ -48,12 +49,12 @@ function KeptFiles({ taskId }: { readonly taskId: string }) {
   );
 }
 
-/** Links that download them. */
+/** A list of download links. */
 export function FileList({
   base,
   files,
 }: {
-  /** Address of the folder that they stand in. */
+  /** URL of the directory that contains the files, with a trailing slash. */
   readonly base: string;
   readonly files: readonly { readonly path: string; readonly size_bytes: number }[];
 }) {

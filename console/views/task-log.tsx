@@ -1,3 +1,4 @@
+/** The live log of a task. */
 import { type Signal, useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import { followLog } from '../api/follow-stream.ts';
@@ -8,24 +9,24 @@ import { type LogLines, Transcript } from '../pure/log-lines.ts';
 const progressTexts: Readonly<Record<LogProgress, string>> = {
   connecting: 'connecting…',
   live: '● live',
-  lost: '▲ connection lost, trying again',
+  lost: '▲ connection lost, reconnecting…',
   ended: '✓ ended',
-  failed: '✗ the log cannot be read',
+  failed: '✗ failed to load the log',
 };
 
-/** What a task printed and prints. */
+/** A task's output, with search, line wrapping and download links. */
 export function TaskLog({
   taskId,
   attempt,
 }: {
   readonly taskId: string;
-  /** Null: the current one and those that follow. */
+  /** Null follows the current attempt and any later ones. */
   readonly attempt: string | null;
 }) {
   const { log, version, progress } = useTaskLog(taskId, attempt);
   const search = useSignal('');
   const isWrapped = useSignal(readSaved('log.wrap') === 'yes');
-  // Reading it makes this component follow the frames.
+  // Reading `version` subscribes this component to new output.
   const lines = version.value >= 0 ? log.withOpen() : [];
   const toggleWrap = () => {
     isWrapped.value = !isWrapped.value;
@@ -42,7 +43,7 @@ export function TaskLog({
         <input
           type="search"
           placeholder="Search"
-          aria-label="Search in the log"
+          aria-label="Search logs"
           value={search}
           onInput={(event) => {
             search.value = event.currentTarget.value;
@@ -71,10 +72,10 @@ export function TaskLog({
 
 type LogProgress = 'connecting' | 'live' | 'lost' | 'ended' | 'failed';
 
-/** The log of a task while it grows; `version` counts what is to be drawn. */
+/** Streams a task's log. `version` is incremented whenever the log needs to be rendered again. */
 function useTaskLog(
   taskId: string,
-  wantedAttempt: string | null,
+  attemptNumber: string | null,
 ): {
   readonly log: LogLines;
   readonly version: Signal<number>;
@@ -85,29 +86,29 @@ function useTaskLog(
   const progress = useSignal<LogProgress>('connecting');
   useEffect(() => {
     let frame = 0;
-    // However fast lines come, they are drawn once per frame.
-    const drawSoon = () => {
+    // Render at most once per animation frame, however fast the output arrives.
+    const scheduleRender = () => {
       frame ||= requestAnimationFrame(() => {
         frame = 0;
         version.value += 1;
       });
     };
-    const stop = followLog(taskId, wantedAttempt, {
+    const stop = followLog(taskId, attemptNumber, {
       begun: () => {
         transcript.current = new Transcript();
       },
       output: (event, text) => {
         transcript.current.output(event, text);
-        drawSoon();
+        scheduleRender();
       },
       state: (event) => {
         transcript.current.state(event);
-        drawSoon();
+        scheduleRender();
       },
       ended: () => {
         transcript.current.end();
         progress.value = 'ended';
-        drawSoon();
+        scheduleRender();
       },
       lost: () => {
         progress.value = 'lost';
@@ -123,6 +124,6 @@ function useTaskLog(
       stop();
       cancelAnimationFrame(frame);
     };
-  }, [taskId, wantedAttempt]);
+  }, [taskId, attemptNumber]);
   return { log: transcript.current.lines, version, progress };
 }

@@ -1,3 +1,4 @@
+/** The detail panel of a task. */
 import { useMemo } from 'preact/hooks';
 import type { TaskView } from '../../src/client/client.ts';
 import { shellWords } from '../../src/lib/command-text.ts';
@@ -17,13 +18,13 @@ import { TaskFiles } from './task-files.tsx';
 import { TaskLog } from './task-log.tsx';
 
 const tabs = [
-  ['log', 'Log'],
-  ['why', 'Why'],
+  ['log', 'Logs'],
+  ['why', 'Placement'],
   ['files', 'Files'],
   ['details', 'Details'],
 ] as const;
 
-/** All about one task, and what can be done with it. */
+/** A task's actions, with tabs for logs, placement, files and details. */
 export function TaskPanel({ taskId }: { readonly taskId: string }) {
   const { data, error, refresh } = useEndpoint('GET /tasks/:id', { id: taskId });
   const task = data.value;
@@ -42,12 +43,12 @@ export function TaskPanel({ taskId }: { readonly taskId: string }) {
       <p class="muted">
         {task.reason === null ? '' : `${visible(task.reason)} · `}
         {task.node === null ? '' : `on ${visible(task.node)} · `}
-        {task.execution_ms === null ? '' : `took ${duration(task.execution_ms)} · `}
+        {task.execution_ms === null ? '' : `ran for ${duration(task.execution_ms)} · `}
         {task.exit_code === null ? '' : `exit code ${task.exit_code} · `}
         {task.id.slice(0, 8)}
       </p>
       <TaskActions task={task} onChanged={refresh} />
-      <nav class="tabs" aria-label="About the task">
+      <nav class="tabs" aria-label="Task details">
         {tabsOf(task).map(([key, label]) => (
           <a
             key={key}
@@ -61,16 +62,19 @@ export function TaskPanel({ taskId }: { readonly taskId: string }) {
       {tab === 'log' ? (
         <TaskLog key={`${task.id} ${attempt ?? ''}`} taskId={task.id} attempt={attempt} />
       ) : null}
-      {tab === 'why' ? <TaskWhy taskId={task.id} /> : null}
+      {tab === 'why' ? <TaskPlacement taskId={task.id} /> : null}
       {tab === 'files' ? <TaskFiles task={task} /> : null}
-      {tab === 'details' ? <TaskFacts task={task} /> : null}
+      {tab === 'details' ? <TaskDetails task={task} /> : null}
     </Panel>
   );
 }
 
-/** Files only where there are some. */
-function tabsOf({ outputs, outputs_missing: isKept }: TaskView): readonly (typeof tabs)[number][] {
-  return tabs.filter(([key]) => key !== 'files' || outputs.length > 0 || isKept);
+/** Returns the tabs to show. The Files tab appears only if the task has files. */
+function tabsOf({
+  outputs,
+  outputs_missing: hasRetainedFiles,
+}: TaskView): readonly (typeof tabs)[number][] {
+  return tabs.filter(([key]) => key !== 'files' || outputs.length > 0 || hasRetainedFiles);
 }
 
 function TaskActions({
@@ -82,23 +86,24 @@ function TaskActions({
 }) {
   const isEnded = endStates.includes(task.state);
   const { error, isBusy, run } = useAct();
-  // One for as long as the task is open: an answer that is lost, or a second click, makes no second task.
+  // Use one key while the panel is open, so that a lost response or a double click creates one
+  // task.
   const idempotencyKey = useMemo(() => crypto.randomUUID(), []);
   const retry = async () => {
-    const wanted = { body: {}, idempotencyKey };
-    const next = await call<TaskView>('POST', `/tasks/${task.id}/retry`, wanted);
+    const options = { body: {}, idempotencyKey };
+    const next = await call<TaskView>('POST', `/tasks/${task.id}/retry`, options);
     navigate(`/tasks/${next.id}${search({ tab: null })}`);
   };
   return (
     <div class="buttons">
       {isEnded ? (
         <button type="button" disabled={isBusy} onClick={() => void run(retry)}>
-          Run it again
+          Run again
         </button>
       ) : null}
       {task.spec === undefined ? null : (
         <button type="button" onClick={() => task.spec && changeAndRun(task.spec)}>
-          Change and run…
+          Edit and run…
         </button>
       )}
       <Asking
@@ -120,8 +125,8 @@ function deletionOf(task: TaskView) {
   return {
     label: 'Delete…',
     title: `Delete ${titleOf(task)}?`,
-    action: 'Delete it',
-    children: <p>Its output and its files go with it.</p>,
+    action: 'Delete',
+    children: <p>This also deletes the task’s logs and output files.</p>,
     onConfirm: async () => {
       await request('DELETE /tasks/:id', { id: task.id });
       navigate(`/tasks${search({ tab: null, attempt: null })}`);
@@ -130,21 +135,22 @@ function deletionOf(task: TaskView) {
 }
 
 function cancellationOf(task: TaskView) {
-  const meaning =
+  const description =
     task.state === 'running'
-      ? 'Its processes get SIGTERM, and SIGKILL after the time that it asked for, or 10 s. What it has printed stays.'
-      : 'It is taken out of the queue.';
+      ? 'The task receives SIGTERM, then SIGKILL after its grace period (default: 10 s). Its logs are kept.'
+      : 'The task is removed from the queue.';
   return {
     label: 'Cancel…',
     title: `Cancel ${titleOf(task)}?`,
-    action: 'Cancel it',
-    children: <p>{meaning}</p>,
+    action: 'Cancel task',
+    cancel: 'Keep task',
+    children: <p>{description}</p>,
     onConfirm: () => request('POST /tasks/:id/cancel', { id: task.id }),
   };
 }
 
-/** Why a task waits: each node, and what each rule said of it. */
-function TaskWhy({ taskId }: { readonly taskId: string }) {
+/** Explains why a task is waiting: the result of each placement rule on each node. */
+function TaskPlacement({ taskId }: { readonly taskId: string }) {
   const { data, error } = useEndpoint('GET /tasks/:id/why', { id: taskId });
   if (data.value === null) return <Meanwhile error={error.value} />;
   return (
@@ -154,7 +160,7 @@ function TaskWhy({ taskId }: { readonly taskId: string }) {
         <details class="box" key={node.node}>
           <summary>
             <span class={node.fits ? 'ok' : 'danger'}>
-              {node.fits ? '✓ fits' : '✗ does not fit'}
+              {node.fits ? '✓ eligible' : '✗ ineligible'}
             </span>{' '}
             <b>{visible(node.node)}</b>{' '}
             <span class="muted">
@@ -178,20 +184,20 @@ function TaskWhy({ taskId }: { readonly taskId: string }) {
   );
 }
 
-/** The spec of a task, its attempts, and what it used. */
-function TaskFacts({ task }: { readonly task: TaskView }) {
+/** A task's properties, resource usage, attempts and spec. */
+function TaskDetails({ task }: { readonly task: TaskView }) {
   return (
     <>
       <pre>{writtenOut(shellWords(task.command))}</pre>
       <Facts
         facts={[
-          ['Id', <code>{task.id}</code>],
+          ['ID', <code>{task.id}</code>],
           ['Owner', visible(task.owner)],
           ['Priority', task.priority],
           ['Submitted', new Date(task.created_at).toLocaleString()],
           ['Isolation', task.isolation_level === null ? '–' : `level ${task.isolation_level}`],
-          ['Output', `${size(task.stdout_bytes)}, stderr ${size(task.stderr_bytes)}`],
-          ['Used', usageText(task)],
+          ['Output', `stdout ${size(task.stdout_bytes)}, stderr ${size(task.stderr_bytes)}`],
+          ['Usage', usageText(task)],
         ]}
       />
       <h3>Attempts</h3>
@@ -210,7 +216,7 @@ function TaskFacts({ task }: { readonly task: TaskView }) {
             </span>
           </li>
         ))}
-        {(task.attempts ?? []).length === 0 ? <li class="muted">None yet.</li> : null}
+        {(task.attempts ?? []).length === 0 ? <li class="muted">No attempts yet.</li> : null}
       </ul>
       <h3>Spec</h3>
       <pre>{writtenOut(JSON.stringify(task.spec ?? {}, null, 2))}</pre>
@@ -218,13 +224,13 @@ function TaskFacts({ task }: { readonly task: TaskView }) {
   );
 }
 
-/** What was measured; not every node can. */
+/** Formats the measured resource usage. Not every node can measure every value. */
 function usageText({ usage }: TaskView): string {
   const { cpu_ms: cpuMs, memory_peak_bytes: peak, oom_kills: kills } = usage ?? {};
-  const parts = [
-    ...(cpuMs === undefined ? [] : [`${duration(cpuMs)} of processor`]),
-    ...(peak === undefined ? [] : [`${size(peak)} of memory at most`]),
-    ...(kills === undefined ? [] : [`${kills} killed for memory`]),
+  const figures = [
+    ...(cpuMs === undefined ? [] : [`${duration(cpuMs)} CPU time`]),
+    ...(peak === undefined ? [] : [`${size(peak)} peak memory`]),
+    ...(kills === undefined ? [] : [`OOM kills: ${kills}`]),
   ];
-  return parts.length === 0 ? '–' : parts.join(', ');
+  return figures.length === 0 ? '–' : figures.join(', ');
 }

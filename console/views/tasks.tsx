@@ -1,3 +1,4 @@
+/** The Tasks page. */
 import { type Signal, useSignal } from '@preact/signals';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type { GroupView, LiveTaskView, PaginationView, TaskView } from '../../src/client/client.ts';
@@ -23,7 +24,7 @@ interface Tab {
   readonly label: string;
   readonly filter: string;
   readonly states: readonly TaskView['state'][];
-  /** Has the group some in these states? */
+  /** Whether a job array belongs on this tab. */
   fits(group: GroupView): boolean;
 }
 
@@ -55,23 +56,23 @@ const tabs: readonly Tab[] = [
   },
 ];
 
-/** The tasks, the newest first. */
+/** A paginated list of tasks, newest first, with schedules and job arrays above it. */
 export function Tasks({ taskId }: { readonly taskId: string | undefined }) {
   const view = viewState('tasks', taskColumns);
-  const wanted = taskQuery(view.filter);
+  const parsed = taskQuery(view.filter);
   const page = Math.max(1, Math.trunc(Number(query.value.get('page'))) || 1);
-  // While a word is not typed to its end, the list stays.
+  // Keep the last valid query, so that the list stays while the user is still typing a term.
   const lastQuery = useRef<Readonly<Record<string, string>>>({});
-  if (wanted.ok) lastQuery.current = wanted.query;
+  if (parsed.ok) lastQuery.current = parsed.query;
   const { data, error } = useTaskPage(lastQuery.current, { page, pageSize });
   const rows = data?.items ?? [];
   const picked = useSignal<ReadonlySet<string>>(new Set());
   const tab = tabs.find(({ filter }) => filter === view.filter);
-  const { group: groupWanted = 'none' } = lastQuery.current;
-  const group = groupWanted === 'none' ? undefined : groupWanted;
+  const { group: groupFilter = 'none' } = lastQuery.current;
+  const group = groupFilter === 'none' ? undefined : groupFilter;
   const pageMax = Math.max(1, data?.pagination.total_pages ?? page);
   useEffect(() => {
-    // There were more when somebody came here, or saved the address.
+    // The page may no longer exist if tasks were deleted or the URL is an old bookmark.
     if (page > pageMax) goToPage(pageMax);
   }, [page, pageMax]);
   return (
@@ -79,32 +80,32 @@ export function Tasks({ taskId }: { readonly taskId: string | undefined }) {
       <main>
         <div class="title">
           <h1>Tasks</h1>
-          {/* The tabs say how many of each there are, and with them those of groups. */}
+          {/* On a tab, the tab itself shows the count, which includes tasks in job arrays. */}
           {data === null || tab !== undefined ? null : (
             <span class="muted">{plural(data.pagination.total_items, 'task')}</span>
           )}
           <a class="button primary" href="/tasks/new">
-            Submit a task
+            Submit task
           </a>
         </div>
         <ListBar
           name="tasks"
           columns={taskColumns}
           example="state:running node:nas owner:local name:train"
-          problem={wanted.ok ? null : wanted.problem}
+          problem={parsed.ok ? null : parsed.problem}
           {...{ view, rows }}
         />
         <QuickFilters
           list="tasks"
           label="Tasks by state"
           chosen={view.filter}
-          filters={tabs.map((one) => ({ ...one, found: countOf(one.states) }))}
+          filters={tabs.map((each) => ({ ...each, found: countOf(each.states) }))}
         />
         {view.filter === '' ? <Schedules /> : null}
         {group === undefined && tab === undefined ? null : (
           <Groups only={group} fits={tab?.fits ?? (() => true)} />
         )}
-        <TaskBulk
+        <BulkActions
           tasks={rows.filter(({ id }) => picked.value.has(id))}
           onDone={() => {
             picked.value = new Set();
@@ -136,8 +137,8 @@ function TaskList({
   if (pagination === undefined) return <Meanwhile error={error} />;
   if (rows.length === 0 && view.filter !== '') {
     return (
-      <Empty title="No task is like this">
-        <p class="muted">Names, nodes and owners of tasks are compared as a whole.</p>
+      <Empty title="No tasks match the filter">
+        <p class="muted">The name, node and owner filters require an exact match.</p>
       </Empty>
     );
   }
@@ -145,7 +146,7 @@ function TaskList({
     return (
       <Empty title="No tasks yet">
         <p>
-          <a href="/tasks/new">Submit one here</a>, or type <code>muster run -- uname -a</code>
+          <a href="/tasks/new">Submit a task</a>, or run <code>muster run -- uname -a</code>
         </p>
       </Empty>
     );
@@ -161,12 +162,12 @@ function TaskList({
         isOrdered
         {...{ rows, view, picked }}
       />
-      {pagination.total_pages <= 1 ? null : <Pages pagination={pagination} />}
+      {pagination.total_pages <= 1 ? null : <Pagination pagination={pagination} />}
     </>
   );
 }
 
-/** How many tasks are in these states, those of groups with them. */
+/** Counts the tasks in the given states, including those in job arrays. */
 function countOf(states: readonly TaskView['state'][]): number | null {
   const counts = status.value?.tasks;
   if (counts === undefined) return null;
@@ -177,7 +178,7 @@ function goToPage(page: number): void {
   setQuery({ page: page === 1 ? null : String(page) });
 }
 
-function Pages({ pagination }: { readonly pagination: PaginationView }) {
+function Pagination({ pagination }: { readonly pagination: PaginationView }) {
   return (
     <nav class="pages" aria-label="Pages">
       <button
@@ -203,59 +204,59 @@ function Pages({ pagination }: { readonly pagination: PaginationView }) {
 
 interface Action {
   readonly label: string;
-  readonly meaning: string;
-  /** Is it for tasks that have ended? */
+  readonly description: string;
+  /** True if the action applies to finished tasks, false if it applies to unfinished ones. */
   readonly isForEnded: boolean;
-  /** @param key the same however often this is tried */
+  /** @param key Idempotency key, which stays the same across retries. */
   run(id: string, key: string): Promise<unknown>;
 }
 
 const actions: readonly Action[] = [
   {
     label: 'Cancel',
-    meaning:
-      'What waits is taken out of the queue. What runs gets SIGTERM, and what it has printed stays.',
+    description:
+      'Waiting tasks are removed from the queue. Running tasks receive SIGTERM. Logs are kept.',
     isForEnded: false,
     run: (id) => request('POST /tasks/:id/cancel', { id }),
   },
   {
     label: 'Run again',
-    meaning: 'Each becomes a new task that does the same.',
+    description: 'Each task is submitted again as a new task with the same spec.',
     isForEnded: true,
     run: (id, key) => call('POST', `/tasks/${id}/retry`, { body: {}, idempotencyKey: key + id }),
   },
   {
     label: 'Delete',
-    meaning: 'Their output and their files go with them.',
+    description: 'This also deletes their logs and output files.',
     isForEnded: true,
     run: (id) => request('DELETE /tasks/:id', { id }),
   },
 ];
 
-/** What can be done with the tasks that are selected. */
-function TaskBulk({
+/** The bulk actions for the selected tasks. */
+function BulkActions({
   tasks,
   onDone,
 }: {
   readonly tasks: readonly LiveTaskView[];
   readonly onDone: () => void;
 }) {
-  const asked = useSignal<Action | null>(null);
-  if (tasks.length === 0 && asked.value === null) return null;
-  const fitting = ({ isForEnded }: Action) =>
+  const pendingAction = useSignal<Action | null>(null);
+  if (tasks.length === 0 && pendingAction.value === null) return null;
+  const applicableTasks = ({ isForEnded }: Action) =>
     tasks.filter(({ state }) => endStates.includes(state) === isForEnded);
   return (
-    <div class="buttons bulk" role="group" aria-label="With the selected tasks">
+    <div class="buttons bulk" role="group" aria-label="Bulk actions">
       <b role="status">{plural(tasks.length, 'task')} selected</b>
       {actions.map((action) => {
-        const count = fitting(action).length;
+        const count = applicableTasks(action).length;
         if (count === 0) return null;
         return (
           <button
             key={action.label}
             type="button"
             onClick={() => {
-              asked.value = action;
+              pendingAction.value = action;
             }}
           >
             {action.label}
@@ -264,15 +265,15 @@ function TaskBulk({
         );
       })}
       <button type="button" onClick={onDone}>
-        Select none
+        Clear selection
       </button>
-      {asked.value === null ? null : (
-        <Bulk
-          action={asked.value}
-          tasks={fitting(asked.value)}
+      {pendingAction.value === null ? null : (
+        <BulkDialog
+          action={pendingAction.value}
+          tasks={applicableTasks(pendingAction.value)}
           onDone={onDone}
           onClose={() => {
-            asked.value = null;
+            pendingAction.value = null;
           }}
         />
       )}
@@ -280,8 +281,8 @@ function TaskBulk({
   );
 }
 
-function Bulk({
-  action: { label, meaning, run },
+function BulkDialog({
+  action: { label, description, run },
   tasks: now,
   onDone,
   onClose,
@@ -291,32 +292,34 @@ function Bulk({
   readonly onDone: () => void;
   readonly onClose: () => void;
 }) {
-  // As they were at the click: what ends meanwhile is still meant.
+  // Capture the tasks when the dialog opens, so that later state changes do not alter the
+  // selection.
   const [tasks] = useState(now);
   const [key] = useState(() => crypto.randomUUID());
   const [done] = useState(() => new Set<string>());
   const [first, ...others] = tasks;
   if (first === undefined) return null;
-  const what = others.length === 0 ? titleOf(first) : plural(tasks.length, 'task');
+  const subject = others.length === 0 ? titleOf(first) : plural(tasks.length, 'task');
   return (
     <Confirm
-      title={`${label}: ${what}?`}
+      title={`${label}: ${subject}?`}
       action={label}
+      cancel="Back"
       onClose={onClose}
       onConfirm={async () => {
-        // One after the other: where it stops, a second try goes on.
+        // Run sequentially and record progress, so that a retry continues after the last success.
         for (const { id } of tasks) {
           if (done.has(id)) continue;
-          // What has ended by itself meanwhile needs no cancelling.
-          await run(id, key).catch((problem: unknown) => {
-            if (toApiError(problem).code !== 'CONFLICT') throw problem;
+          // CONFLICT means that the task has ended in the meantime and needs no cancelling.
+          await run(id, key).catch((thrown: unknown) => {
+            if (toApiError(thrown).code !== 'CONFLICT') throw thrown;
           });
           done.add(id);
         }
         onDone();
       }}
     >
-      <p>{meaning}</p>
+      <p>{description}</p>
     </Confirm>
   );
 }

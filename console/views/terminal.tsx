@@ -1,3 +1,4 @@
+/** The Terminal page and the terminal drawer. */
 import { type Signal, useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import { isDrawerOpen } from '../api/keyboard.ts';
@@ -10,7 +11,7 @@ import { type KeptTerminal, openTerminal, type ShellTarget } from '../terminal/s
 
 const themeSetting = 'terminal.theme';
 
-/** The command line of the cluster; with `?node=` or `?task=` a shell there. */
+/** The Muster CLI, or a shell if the URL has `?node=` or `?task=`. */
 export function Terminal() {
   const target = targetOf(query.value);
   const title = target === null ? 'Terminal' : `Shell in ${describe(target)}`;
@@ -21,24 +22,24 @@ export function Terminal() {
   );
 }
 
-/** A terminal with its title and theme, as a page or a drawer. */
+/** A terminal with a title and a theme picker, used by both the page and the drawer. */
 export function TerminalPane({
   title,
   target,
   onLeave,
 }: {
   readonly title: string;
-  /** Null: the command line of the cluster. */
+  /** Null opens the Muster CLI. */
   readonly target: ShellTarget | null;
-  /** The person has no more to type here. */
+  /** Called when the user exits the CLI with Ctrl-D. */
   readonly onLeave: () => void;
 }) {
   const theme = useSignal<ThemeName>(savedTheme());
-  const place = useRef<HTMLDivElement>(null);
+  const container = useRef<HTMLDivElement>(null);
   const terminal = useSignal<KeptTerminal | null>(null);
   const open = () => {
-    if (place.current === null) return;
-    const opened = openTerminal(place.current, target, { title, theme: theme.value });
+    if (container.current === null) return;
+    const opened = openTerminal(container.current, target, { title, theme: theme.value });
     opened.onLeave = onLeave;
     opened.screen.focus();
     terminal.value = opened;
@@ -49,10 +50,10 @@ export function TerminalPane({
     <>
       <header class="terminal-bar">
         <h1>{title}</h1>
-        {target === null ? null : <a href="/terminal">To the command line</a>}
+        {target === null ? null : <a href="/terminal">Back to the CLI</a>}
         {terminal.value?.isOver.value === true ? (
           <button type="button" onClick={open}>
-            Open again
+            Reconnect
           </button>
         ) : null}
         <ThemeChoice theme={theme} />
@@ -60,7 +61,7 @@ export function TerminalPane({
       <div
         class="terminal-place"
         style={{ background: terminalThemes[theme.value].background }}
-        ref={place}
+        ref={container}
       />
     </>
   );
@@ -105,7 +106,7 @@ function savedTheme(): ThemeName {
   return isLight.value ? 'light' : 'dark';
 }
 
-/** The command line over the lower part of any page. */
+/** The Muster CLI in a drawer at the bottom of the current page. */
 export function TerminalDrawer() {
   const close = () => {
     isDrawerOpen.value = false;

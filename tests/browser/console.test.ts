@@ -1,3 +1,6 @@
+/**
+ * Browser tests for the console's main pages, sign-in, keyboard use and content security policy.
+ */
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { after, test } from 'node:test';
@@ -11,13 +14,13 @@ const { muster, browser, page, troubles } = await openConsole('127.0.6.2');
 let second: MusterHome | undefined;
 after(() => second?.stop());
 
-const newPage = (address: string) => openPage(browser, address, troubles);
+const newPage = (href: string) => openPage(browser, href, troubles);
 
-test('a sign-in link leads to the fleet, with every node in it', async () => {
+test('a sign-in link opens the Fleet page, which lists every node', async () => {
   await page.getByRole('heading', { name: 'Fleet' }).waitFor();
   await page.getByText('1 of 1').waitFor();
   assert.equal(await page.getByRole('row').count(), 2);
-  await page.getByRole('button', { name: 'Add a machine' }).click();
+  await page.getByRole('button', { name: 'Add node' }).click();
   await page
     .getByRole('dialog')
     .getByText(/install\.sh.* muster1-/)
@@ -26,16 +29,16 @@ test('a sign-in link leads to the fleet, with every node in it', async () => {
   assert.equal(await page.title(), 'Fleet · Muster');
 });
 
-test('a stranger sees how to sign in, and nothing else', async () => {
+test('an unauthenticated visitor sees only sign-in instructions', async () => {
   const context = await browser.newContext({ ignoreHTTPSErrors: true });
-  const stranger = await context.newPage();
-  await stranger.goto(`${muster.origin}/tasks`);
-  await stranger.getByText('muster signin-link').waitFor();
-  assert.equal(await stranger.getByRole('table').count(), 0);
+  const anonymous = await context.newPage();
+  await anonymous.goto(`${muster.origin}/tasks`);
+  await anonymous.getByText('muster signin-link').waitFor();
+  assert.equal(await anonymous.getByRole('table').count(), 0);
   await context.close();
 });
 
-test('a task is submitted by keyboard, its log is followed, searched, and it is cancelled', async () => {
+test('submits a task by keyboard, follows and searches its log, and cancels it', async () => {
   await page.keyboard.press('g');
   await page.keyboard.press('t');
   await page.getByText('No tasks yet').waitFor();
@@ -47,18 +50,18 @@ test('a task is submitted by keyboard, its log is followed, searched, and it is 
   const log = page.getByRole('log');
   await log.getByText('needle').first().waitFor();
   assert.equal(await log.locator('.fg1').textContent(), 'red');
-  await page.getByLabel('Search in the log').fill('needle');
-  await page.getByText('0 of 2 hits').waitFor();
-  await page.getByRole('button', { name: 'next hit' }).click();
-  await page.getByText('1 of 2 hits').waitFor();
+  await page.getByLabel('Search logs').fill('needle');
+  await page.getByText('0 of 2 matches').waitFor();
+  await page.getByRole('button', { name: 'Next match' }).click();
+  await page.getByText('1 of 2 matches').waitFor();
   await page.getByRole('button', { name: 'Cancel…' }).click();
-  await page.getByRole('button', { name: 'Cancel it' }).click();
-  await page.getByRole('button', { name: 'Run it again' }).waitFor();
+  await page.getByRole('button', { name: 'Cancel task' }).click();
+  await page.getByRole('button', { name: 'Run again' }).waitFor();
   await page.getByRole('heading', { name: /sleep 600/ }).press('Escape');
   await page.waitForURL((url) => url.pathname === '/tasks');
 });
 
-test('the list is filtered, its rows opened and closed by keyboard', async () => {
+test('filters the list and opens and closes rows by keyboard', async () => {
   await page.keyboard.press('/');
   await page.keyboard.type('state:cancelled');
   await page.keyboard.press('Enter');
@@ -75,15 +78,15 @@ test('the list is filtered, its rows opened and closed by keyboard', async () =>
   await page.waitForURL(/\/tasks\?q=state%3Acancelled/);
   assert.equal(await page.evaluate(`document.activeElement.closest('tr') !== null`), true);
   await page.getByLabel(/^Filter/).fill('vram>1');
-  await page.getByText('there is no field vram').waitFor();
+  await page.getByText('unknown field vram').waitFor();
 });
 
-test('names from outside are text: no script of them runs anywhere', async () => {
+test('untrusted names are rendered as text and run no scripts', async () => {
   const id = (await muster.muster('run', '--detach', '--name', evil, '--', 'echo', evil)).trim();
   await page.goto(`${muster.origin}/tasks/${id}`);
   await page.getByRole('log').getByText('<img src=x').waitFor();
   await page.getByRole('row').getByText('<img src=x').waitFor();
-  for (const tab of ['Why', 'Details']) {
+  for (const tab of ['Placement', 'Details']) {
     await page.getByRole('link', { name: tab, exact: true }).click();
     await page.getByRole('heading', { name: /<img src=x/ }).waitFor();
     assert.doesNotMatch((await page.locator('.panel').textContent()) ?? '', /\u202e/);
@@ -93,33 +96,33 @@ test('names from outside are text: no script of them runs anywhere', async () =>
   assert.doesNotMatch((await page.locator('table').textContent()) ?? '', /\u202e/);
 });
 
-test('a node shows what it is, and asks for its name before it is removed', async () => {
+test('the node panel shows charts, drains the node and requires its name for removal', async () => {
   await page.goto(`${muster.origin}/nodes`);
   const filter = page.getByLabel(/^Filter/);
   await filter.fill('os:plan9');
-  await page.getByText('Nothing fits the filter').waitFor();
+  await page.getByText('No nodes match the filter').waitFor();
   await filter.fill('os:linux -rack:2');
   await page.getByRole('row').nth(1).getByRole('link').click();
   await page.getByRole('heading', { name: 'Last 15 minutes' }).waitFor();
   await page.locator('.chart canvas').first().waitFor();
   await page.getByRole('button', { name: 'Remove…' }).click();
-  const remove = page.getByRole('button', { name: 'Remove it' });
+  const remove = page.getByRole('dialog').getByRole('button', { name: 'Remove', exact: true });
   assert.equal(await remove.isDisabled(), true);
   await page.keyboard.press('Escape');
   await remove.waitFor({ state: 'detached' });
   await page.getByRole('button', { name: 'Drain' }).click();
-  await page.getByRole('button', { name: 'Drain it' }).click();
-  await page.getByRole('button', { name: 'Give it work again' }).click();
-  await page.getByRole('button', { name: 'Give it work', exact: true }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Drain' }).click();
+  await page.getByRole('button', { name: 'Undrain' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Undrain' }).click();
   await page.getByRole('button', { name: 'Drain', exact: true }).waitFor();
 });
 
-test('how a machine is lent is shown and changed, and what makes no sense is refused in the form', async () => {
+test('shows and edits lending rules, and rejects invalid ones in the form', async () => {
   await page.goto(`${muster.origin}/nodes`);
   await page.getByRole('row').nth(1).getByRole('link').click();
   const lending = page.getByRole('region', { name: 'Lending' });
-  await lending.getByText('It takes tasks').waitFor();
-  await lending.getByRole('button', { name: 'Rules…' }).click();
+  await lending.getByText('● Lending').waitFor();
+  await lending.getByRole('button', { name: 'Edit rules…' }).click();
   const form = page.getByRole('dialog');
   await form.getByLabel('Hours').fill('montag');
   await form.getByRole('button', { name: 'Save' }).click();
@@ -128,22 +131,22 @@ test('how a machine is lent is shown and changed, and what makes no sense is ref
   await form.getByLabel('CPUs').fill('0.5');
   await form.getByRole('button', { name: 'Save' }).click();
   await lending.getByText('Rules: 0.5 CPUs').waitFor();
-  await lending.getByRole('button', { name: 'Not now…' }).click();
-  await form.getByLabel('How long').selectOption('for an hour');
-  await form.getByRole('button', { name: 'Not now' }).click();
-  await lending.getByText('It takes no new tasks').waitFor();
-  await page.getByRole('row').getByText('not lent').waitFor();
-  await lending.getByRole('button', { name: 'Lend it again' }).click();
-  await form.getByRole('button', { name: 'Lend it' }).click();
-  await lending.getByText('It takes tasks').waitFor();
+  await lending.getByRole('button', { name: 'Stop lending…' }).click();
+  await form.getByLabel('Duration').selectOption('1 hour');
+  await form.getByRole('button', { name: 'Stop lending' }).click();
+  await lending.getByText('▲ Not lending').waitFor();
+  await page.getByRole('row').getByText('not lending').waitFor();
+  await lending.getByRole('button', { name: 'Resume lending' }).click();
+  await form.getByRole('button', { name: 'Resume lending' }).click();
+  await lending.getByText('● Lending').waitFor();
   await muster.muster('lend', 'set', '--cpus', 'all');
 });
 
-test('columns and order are chosen, stand in the address, and are exported as CSV', async () => {
+test('columns and sort order are stored in the URL and apply to the CSV export', async () => {
   await page.goto(`${muster.origin}/fleet`);
   await page.getByText('Columns').click();
-  await page.getByLabel('Room').uncheck();
-  await page.getByRole('columnheader', { name: 'Machine' }).getByRole('button').click();
+  await page.getByLabel('Available', { exact: true }).uncheck();
+  await page.getByRole('columnheader', { name: /^Node/ }).getByRole('button').click();
   await page.waitForURL(/sort=pc/);
   assert.match(page.url(), /columns=pc%2Cstate%2Cusers/);
   const [download] = await Promise.all([
@@ -155,130 +158,132 @@ test('columns and order are chosen, stand in the address, and are exported as CS
   assert.match(csv, /\r\n[^,]+,online,/);
 });
 
-test('a map says who holds which memory of which machine', async () => {
+test('the memory map shows allocations by node and owner', async () => {
   await page.goto(`${muster.origin}/memory`);
-  await page.getByText('Nobody has any of it yet').waitFor();
+  await page.getByText('No regions allocated').waitFor();
   await muster.muster('mem', 'alloc', '3m', '--lease', '1h', '--label', '<img src=x>\u202e');
-  const machine = page.getByRole('list', { name: 'Machines' });
-  const held = machine.getByText(/: <img src=x.*, 3 MiB, for \d+m/);
+  const machine = page.getByRole('list', { name: 'Nodes' });
+  const held = machine.getByText(/: <img src=x.*, 3 MiB, expires in \d+m/);
   await held.waitFor();
   assert.doesNotMatch((await held.textContent()) ?? '', /\u202e/);
-  const who = page.getByRole('group', { name: 'Who has memory' }).getByRole('button');
-  await who.click();
+  const ownerButton = page.getByRole('group', { name: 'Owners' }).getByRole('button');
+  await ownerButton.click();
   assert.match((await held.getAttribute('class')) ?? '', /chosen/);
   await page
-    .getByRole('list', { name: /^Memory of / })
-    .getByText(/3 MiB, for/)
+    .getByRole('list', { name: /^Memory allocated by / })
+    .getByText(/3 MiB, expires in/)
     .waitFor();
 });
 
-test('what happens appears under Events as it happens', async () => {
+test('the Events page shows new events live', async () => {
   await page.goto(`${muster.origin}/events`);
   await page.getByRole('heading', { name: 'Events' }).waitFor();
   await muster.muster('run', '--detach', '--', 'sh', '-c', 'true # unnamed');
   await page.locator('li', { hasText: 'task true # unnamed' }).getByText('completed').waitFor();
 });
 
-test('a viewer sees everything and is told what is not allowed', async () => {
-  const ask = `fetch('/api/v1/signin-links', {
+test('a viewer gets a permission error when submitting a task', async () => {
+  const createLink = `fetch('/api/v1/signin-links', {
     method: 'POST',
     headers: { 'content-type': 'application/json' },
     body: '{"role":"viewer"}',
-  }).then((answer) => answer.json())`;
-  const viewer = await newPage((await page.evaluate<{ data: { url: string } }>(ask)).data.url);
+  }).then((response) => response.json())`;
+  const viewer = await newPage(
+    (await page.evaluate<{ data: { url: string } }>(createLink)).data.url,
+  );
   await viewer.goto(`${muster.origin}/tasks/new`);
   await viewer.getByLabel('Command').fill('true');
   await viewer.getByRole('button', { name: 'Submit', exact: true }).click();
-  await viewer.getByText('You may not do this').waitFor();
+  await viewer.getByText('Permission denied').waitFor();
   await viewer.context().close();
 });
 
-test('a machine that asks to join is let in by one click, and every node serves the console', async () => {
+test('approves a join request, and the new node serves the console', async () => {
   await page.goto(`${muster.origin}/nodes`);
   second = await startMuster('127.0.6.3', '127.0.6.2');
-  await page.getByText('asks to join').waitFor();
+  await page.getByText('is requesting to join').waitFor();
   await page.getByRole('button', { name: 'Approve' }).click();
-  await page.getByRole('button', { name: 'Let it in' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Approve' }).click();
   await second.started();
   await page.getByText('2 of 2').waitFor();
-  const elsewhere = await page.context().newPage();
-  await elsewhere.goto((await muster.signinLink()).replace(muster.origin, second.origin));
-  await elsewhere.getByText('2 of 2').waitFor();
-  await elsewhere.close();
+  const otherTab = await page.context().newPage();
+  await otherTab.goto((await muster.signinLink()).replace(muster.origin, second.origin));
+  await otherTab.getByText('2 of 2').waitFor();
+  await otherTab.close();
 });
 
-test('a node is removed when its name is typed', async () => {
+test('removes a node after its name is typed', async () => {
   await page.getByRole('row').nth(2).getByRole('link').click();
   await page.getByRole('heading', { name: 'Last 15 minutes' }).waitFor();
-  const elsewhere = await page.context().newPage();
-  await elsewhere.goto(page.url());
-  await elsewhere.getByRole('heading', { name: 'Last 15 minutes' }).waitFor();
+  const otherTab = await page.context().newPage();
+  await otherTab.goto(page.url());
+  await otherTab.getByRole('heading', { name: 'Last 15 minutes' }).waitFor();
   await page.getByRole('button', { name: 'Remove…' }).click();
   const name = (await page.locator('#panel-title').textContent()) ?? '';
   await page.getByRole('textbox', { name: 'to confirm' }).fill(name);
-  await page.getByRole('button', { name: 'Remove it' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Remove', exact: true }).click();
   await page.getByText('1 of 1').waitFor();
   await page.waitForURL(/\/nodes$/);
-  // Who still looks at it is told, and can do nothing with it.
-  await elsewhere.locator('.panel').getByRole('alert').waitFor();
-  await elsewhere.getByRole('button', { name: 'Drain' }).waitFor({ state: 'detached' });
-  await elsewhere.close();
+  // Another tab that still shows the node gets an error and loses its action buttons.
+  await otherTab.locator('.panel').getByRole('alert').waitFor();
+  await otherTab.getByRole('button', { name: 'Drain' }).waitFor({ state: 'detached' });
+  await otherTab.close();
 });
 
-test('an alert stands in the fleet line, leads to the alerts, and somebody looks after it', async () => {
+test('a firing alert appears in the top bar and can be acknowledged and silenced', async () => {
   await page.goto(`${muster.origin}/alerts`);
-  await page.getByText('Rules: what is an alert').click();
+  await page.getByText('Alert rules', { exact: true }).click();
   const rule = page.getByRole('row', { name: 'tasks_failed' });
-  await rule.getByRole('button', { name: 'Change…' }).click();
-  await page.getByLabel('Bad is above').fill('0');
-  await page.getByRole('button', { name: 'Change it' }).click();
+  await rule.getByRole('button', { name: 'Edit…' }).click();
+  await page.getByLabel('Threshold').fill('0');
+  await page.getByRole('button', { name: 'Save' }).click();
   await rule.getByText('above 0 tasks').waitFor();
   await muster.muster('run', '--detach', '--name', evil, '--', 'false');
   await page.goto(`${muster.origin}/fleet`);
   await page.getByRole('link', { name: '1 alert' }).click();
   await page.getByRole('heading', { name: 'Alerts' }).waitFor();
-  const now = page.getByRole('region', { name: 'Now' });
-  await now.getByText('1 task failed').waitFor();
-  await now.getByRole('button', { name: 'I look after it…' }).click();
-  await page.getByLabel('A word to the others').fill(evil);
-  await page.getByRole('dialog').getByRole('button', { name: 'I look after it' }).click();
-  await now.getByText('looks after it: <img src=x').waitFor();
+  const firing = page.getByRole('region', { name: 'Firing' });
+  await firing.getByText('1 task failed').waitFor();
+  await firing.getByRole('button', { name: 'Acknowledge…' }).click();
+  await page.getByLabel('Note (optional)').fill(evil);
+  await page.getByRole('dialog').getByRole('button', { name: 'Acknowledge' }).click();
+  await firing.getByText(/acknowledged by .*: <img src=x/).waitFor();
   await page.getByRole('link', { name: '1 alert' }).waitFor({ state: 'detached' });
-  await now.getByRole('button', { name: 'Silence…' }).click();
-  await page.getByRole('button', { name: 'Silence them' }).click();
-  await page.getByRole('button', { name: 'Tell again' }).click();
-  await page.getByRole('button', { name: 'Tell again' }).waitFor({ state: 'detached' });
-  await page.getByText('Who is told').click();
-  await page.getByText('Nobody yet').waitFor();
-  await page.getByText('Rules: what is an alert').click();
+  await firing.getByRole('button', { name: 'Silence…' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Silence' }).click();
+  await page.getByRole('button', { name: 'Remove silence' }).click();
+  await page.getByRole('button', { name: 'Remove silence' }).waitFor({ state: 'detached' });
+  await page.getByText('Notification channels').click();
+  await page.getByText('No channels configured').waitFor();
+  await page.getByText('Alert rules', { exact: true }).click();
   await rule.getByRole('button', { name: 'Reset…' }).click();
-  await page.getByRole('button', { name: 'Reset it' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Reset' }).click();
   await rule.getByText('above 10 tasks').waitFor();
 });
 
-test('the page is light or dark as somebody chooses', async () => {
-  const look = `[getComputedStyle(document.body).backgroundColor, localStorage['muster.theme']]`;
+test('the theme toggle switches between light and dark and persists', async () => {
+  const readTheme = `[getComputedStyle(document.body).backgroundColor, localStorage['muster.theme']]`;
   await page.emulateMedia({ colorScheme: 'dark' });
   await page.goto(`${muster.origin}/fleet`);
-  await page.getByRole('button', { name: 'Make it light' }).click();
+  await page.getByRole('button', { name: 'Switch to light theme' }).click();
   await page.reload();
-  const dark = page.getByRole('button', { name: 'Make it dark' });
+  const dark = page.getByRole('button', { name: 'Switch to dark theme' });
   await dark.waitFor();
-  assert.deepEqual(await page.evaluate(look), ['rgb(255, 255, 255)', 'light']);
+  assert.deepEqual(await page.evaluate(readTheme), ['rgb(255, 255, 255)', 'light']);
   await dark.click();
-  await page.getByRole('button', { name: 'Make it light' }).waitFor();
-  assert.deepEqual(await page.evaluate(look), ['rgb(13, 17, 23)', undefined]);
+  await page.getByRole('button', { name: 'Switch to light theme' }).waitFor();
+  assert.deepEqual(await page.evaluate(readTheme), ['rgb(13, 17, 23)', undefined]);
 });
 
-test('who signs out sees nothing any more', async () => {
+test('signing out hides all cluster data', async () => {
   const leaving = await newPage(await muster.signinLink());
   await leaving.getByRole('button', { name: 'Sign out' }).click();
   await leaving.getByText('You are not signed in').waitFor();
   await leaving.goto(`${muster.origin}/nodes`);
   await leaving.getByText('You are not signed in').waitFor();
-  const elsewhere = await leaving.context().newPage();
-  await elsewhere.goto(await muster.signinLink());
-  // As the browser says when somebody comes back to the tab.
+  const otherTab = await leaving.context().newPage();
+  await otherTab.goto(await muster.signinLink());
+  // Simulate the user returning to the tab.
   await leaving.evaluate(`document.dispatchEvent(new Event('visibilitychange'))`);
   await leaving.getByRole('button', { name: 'Sign out' }).click();
   await leaving.getByRole('link', { name: 'Sign in with a password' }).click();
@@ -286,7 +291,7 @@ test('who signs out sees nothing any more', async () => {
   await leaving.context().close();
 });
 
-test('a phone has cards, nothing wider than its screen, and a task can be cancelled by thumb', async () => {
+test('pages fit a phone screen, and a task can be cancelled there', async () => {
   await page.setViewportSize({ width: 360, height: 740 });
   const id = (await muster.muster('run', '--detach', '--', 'sleep', '600')).trim();
   for (const path of [
@@ -305,12 +310,12 @@ test('a phone has cards, nothing wider than its screen, and a task can be cancel
     assert.ok(width <= 360, `${path} is ${width} wide`);
   }
   await page.getByRole('button', { name: 'Cancel…' }).click();
-  await page.getByRole('button', { name: 'Cancel it' }).click();
-  await page.getByRole('button', { name: 'Run it again' }).waitFor();
+  await page.getByRole('button', { name: 'Cancel task' }).click();
+  await page.getByRole('button', { name: 'Run again' }).waitFor();
   await page.setViewportSize({ width: 1440, height: 900 });
 });
 
-test('a lost connection is said, the last values stay, and it comes back by itself', async () => {
+test('a lost connection shows a banner, keeps the last data and recovers automatically', async () => {
   await page.goto(`${muster.origin}/nodes`);
   await page.getByRole('row').nth(1).waitFor();
   await page.context().setOffline(true);
@@ -320,15 +325,15 @@ test('a lost connection is said, the last values stay, and it comes back by itse
   await page.getByText(/Connection lost at/).waitFor({ state: 'detached' });
 });
 
-test('the first load is at most 150 kB, and nothing broke the content security policy', async () => {
+test('the first load is at most 150 kB, with no content security policy violations', async () => {
   const context = await browser.newContext({ ignoreHTTPSErrors: true });
   const fresh = await context.newPage();
-  const answers: Promise<Record<string, string>>[] = [];
+  const responses: Promise<Record<string, string>>[] = [];
   fresh.on('response', (response) => {
-    if (!response.url().includes('/api/')) answers.push(response.allHeaders());
+    if (!response.url().includes('/api/')) responses.push(response.allHeaders());
   });
   await fresh.goto(`${muster.origin}/fleet`, { waitUntil: 'networkidle' });
-  const sizes = (await Promise.all(answers)).map((headers) =>
+  const sizes = (await Promise.all(responses)).map((headers) =>
     Number(headers['content-length'] ?? 0),
   );
   const bytes = sizes.reduce((sum, size) => sum + size, 0);

@@ -1,3 +1,4 @@
+/** Browser tests for the Fleet page, using a real controller and simulated GPU nodes. */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
@@ -7,7 +8,6 @@ import { TestWorker } from '../../src/daemon/testing/worker.ts';
 import { TestClient } from '../../src/platform/http/testing/client.ts';
 import { launchBrowser, openPage } from './test-browser.ts';
 
-// Machines with GPUs, which the real controller believes to have.
 let cluster: TestCluster;
 let client: TestClient;
 let browser: Browser;
@@ -30,7 +30,7 @@ before(async () => {
   const rig = await cluster.join('rig');
   const gpus = [gpuOf(0), gpuOf(1)];
   const worker = new TestWorker(cluster, rig, {
-    // It is taken for alive as long as the tests last.
+    // Long enough that the node stays online for the whole test run.
     heartbeat_ms: 600_000,
     hardware_specs: {
       cpu_cores: 8,
@@ -48,8 +48,8 @@ before(async () => {
   browser = await launchBrowser();
   const holder = { name: 'anna', user: null, role: 'admin' } as const;
   const { secret } = await cluster.sessions.createLink(holder, audit);
-  const address = `https://127.0.0.1:${cluster.door.port}/signin?token=${secret}`;
-  page = await openPage(browser, address, troubles);
+  const url = `https://127.0.0.1:${cluster.door.port}/signin?token=${secret}`;
+  page = await openPage(browser, url, troubles);
 });
 after(async () => {
   await browser?.close();
@@ -57,13 +57,13 @@ after(async () => {
   await cluster?.stop();
 });
 
-test('the first page says which machine has room, who uses each GPU, and what runs', async () => {
+test('the Fleet page shows free capacity, GPU users and running tasks', async () => {
   const rows = page.getByRole('table', { name: 'Fleet' }).getByRole('row', { name: /4090/ });
   await rows.getByRole('link', { name: /^train llama \(key:submitter/ }).waitFor();
   await rows.getByText('free', { exact: true }).waitFor();
   await rows.getByText('6 CPUs, 30 GiB, 1 GPU').first().waitFor();
-  await rows.getByText('clock 12 s off').first().waitFor();
-  const runs = page.getByRole('region', { name: 'Runs now' });
+  await rows.getByText('clock drift 12 s').first().waitFor();
+  const runs = page.getByRole('region', { name: 'Running now' });
   await runs.getByRole('link', { name: 'train llama' }).waitFor();
   await page.getByLabel(/^Filter/).fill('users:llama');
   await rows.getByText('free', { exact: true }).waitFor({ state: 'detached' });
@@ -71,31 +71,31 @@ test('the first page says which machine has room, who uses each GPU, and what ru
   await page.getByLabel(/^Filter/).fill('');
   await rows.getByRole('link', { name: 'rig' }).first().click();
   const panel = page.getByRole('complementary', { name: 'rig' });
-  await panel.getByText(/^train llama \(key:submitter.* has it for itself$/).waitFor();
+  await panel.getByText(/^train llama \(key:submitter.* exclusive$/).waitFor();
   await page.keyboard.press('Escape');
 });
 
-test('on a phone a machine is one card with a line for each GPU, below what runs', async () => {
+test('on a phone, each node is a card with one line per GPU, below the running tasks', async () => {
   await page.setViewportSize({ width: 390, height: 844 });
-  const card = page.getByRole('list', { name: 'Machines' }).getByRole('listitem');
+  const card = page.getByRole('list', { name: 'Nodes' }).getByRole('listitem');
   const rig = card.filter({ hasText: 'rig' });
   await rig.getByRole('link', { name: /^train llama/ }).waitFor();
   assert.equal(await rig.count(), 1);
   assert.equal(await rig.getByText('GeForce RTX 4090').count(), 2);
-  const runs = await page.getByRole('region', { name: 'Runs now' }).boundingBox();
+  const runs = await page.getByRole('region', { name: 'Running now' }).boundingBox();
   const first = await card.first().boundingBox();
   assert.ok(runs !== null && first !== null && runs.y + runs.height <= first.y);
   assert.equal(await page.evaluate('document.documentElement.scrollWidth'), 390);
   await rig.getByRole('link', { name: 'rig' }).click();
-  await page.getByRole('heading', { name: 'Tasks there' }).waitFor();
+  await page.getByRole('heading', { name: 'Running tasks' }).waitFor();
   assert.deepEqual(troubles, []);
 });
 
-test('of hundreds of machines a phone shows more as somebody scrolls', async () => {
-  for (let at = 0; at < 200; at += 1) {
+test('on a phone, more node cards load as the user scrolls', async () => {
+  for (let index = 0; index < 200; index += 1) {
     cluster.queue.memberChanged({
-      id: at.toString(16).padStart(32, '0'),
-      name: `spare-${at}`,
+      id: index.toString(16).padStart(32, '0'),
+      name: `spare-${index}`,
       roles: ['worker'],
       state: 'active',
       identityPublicKey: '',
@@ -109,8 +109,8 @@ test('of hundreds of machines a phone shows more as somebody scrolls', async () 
     });
   }
   await page.goto(`https://127.0.0.1:${cluster.door.port}/fleet`);
-  const cards = page.getByRole('list', { name: 'Machines' }).getByRole('listitem');
-  await cards.getByText('More…').waitFor();
+  const cards = page.getByRole('list', { name: 'Nodes' }).getByRole('listitem');
+  await cards.getByText('Loading…').waitFor();
   assert.ok((await cards.count()) < 100);
   const last = cards.filter({ hasText: 'spare-199' });
   await page.mouse.move(200, 400);

@@ -1,3 +1,4 @@
+/** Browser tests for live updates, and for recovery after a stream or the controller fails. */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
@@ -9,8 +10,8 @@ let controller: MusterHome;
 let second: MusterHome;
 let browser: Browser;
 let page: Page;
-/** Paths of the API that the page has read. */
-const read: string[] = [];
+/** The paths that the page has requested. */
+const requestedPaths: string[] = [];
 
 const bind = '127.0.11.2';
 
@@ -21,7 +22,7 @@ before(async () => {
   const context = await browser.newContext({ ignoreHTTPSErrors: true });
   context.setDefaultTimeout(timeoutMs);
   page = await context.newPage();
-  page.on('request', (request) => read.push(new URL(request.url()).pathname));
+  page.on('request', (request) => requestedPaths.push(new URL(request.url()).pathname));
   await page.goto(await controller.signinLink());
   await page.getByRole('heading', { name: 'Fleet' }).waitFor();
 });
@@ -31,17 +32,18 @@ after(async () => {
   await controller?.stop();
 });
 
-test('a machine that joins appears by itself, and no list of machines is ever asked for', async () => {
+test('a new node appears without polling the node list', async () => {
   await page.goto(`${controller.origin}/nodes`);
   await page.getByRole('button', { name: 'Approve' }).click();
-  await page.getByRole('button', { name: 'Let it in' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Approve' }).click();
   await second.started();
   await page.getByText('2 of 2').waitFor();
   await page.getByRole('table').getByText('online').nth(1).waitFor();
-  for (const path of ['/api/v1/nodes', '/api/v1/gpus']) assert.ok(!read.includes(path), path);
+  for (const path of ['/api/v1/nodes', '/api/v1/gpus'])
+    assert.ok(!requestedPaths.includes(path), path);
 });
 
-test('the list of tasks follows what becomes of them', async () => {
+test('the task list updates live', async () => {
   await page.goto(`${controller.origin}/tasks`);
   await page.getByText('No tasks yet').waitFor();
   const id = (
@@ -51,25 +53,25 @@ test('the list of tasks follows what becomes of them', async () => {
   await row.getByText('running').waitFor();
   await controller.muster('tasks', 'cancel', id);
   await row.getByText('cancelled').waitFor();
-  assert.ok(!read.includes('/api/v1/tasks'));
+  assert.ok(!requestedPaths.includes('/api/v1/tasks'));
 });
 
-test('a ninth window opens while eight follow logs', async () => {
+test('a ninth tab loads while eight others follow logs', async () => {
   const command = ['--', 'sh', '-c', 'echo alive; sleep 600'];
   const id = (await controller.muster('run', '--detach', ...command)).trim();
   const windows: Page[] = [];
   for (let opened = 0; opened < 9; opened += 1) {
-    const one = await page.context().newPage();
-    await one.goto(`${controller.origin}/tasks/${id}`);
-    await one.getByRole('log').getByText('alive').waitFor();
-    windows.push(one);
+    const tab = await page.context().newPage();
+    await tab.goto(`${controller.origin}/tasks/${id}`);
+    await tab.getByRole('log').getByText('alive').waitFor();
+    windows.push(tab);
   }
-  for (const one of windows) await one.close();
+  for (const tab of windows) await tab.close();
   await controller.muster('tasks', 'cancel', id);
 });
 
-test('a stream that is refused says why, and is taken up as soon as it is not', async () => {
-  const refusal = {
+test('a rejected stream shows the error and is retried until it succeeds', async () => {
+  const errorBody = {
     status: 'error',
     error_code: 'RESOURCE_EXHAUSTED',
     message: 'too many clients are streaming this list',
@@ -77,7 +79,11 @@ test('a stream that is refused says why, and is taken up as soon as it is not', 
     suggestion: null,
   };
   await page.route('**/stream/devices*', (route) =>
-    route.fulfill({ status: 429, contentType: 'application/json', body: JSON.stringify(refusal) }),
+    route.fulfill({
+      status: 429,
+      contentType: 'application/json',
+      body: JSON.stringify(errorBody),
+    }),
   );
   await page.goto(`${controller.origin}/fleet`);
   await page.getByText('too many clients are streaming this list').waitFor();
@@ -85,7 +91,7 @@ test('a stream that is refused says why, and is taken up as soon as it is not', 
   await page.getByText('2 of 2').waitFor();
 });
 
-test('a log and the events go on through a node that is no controller, once one is back', async () => {
+test('logs and events streamed through a worker resume after a controller restart', async () => {
   await page.goto((await controller.signinLink()).replace(controller.origin, second.origin));
   const ticking = ['--', 'sh', '-c', 'while echo "tick $((n += 1))."; do sleep 1; done'];
   const id = (await controller.muster('run', '--detach', ...ticking)).trim();
@@ -95,7 +101,7 @@ test('a log and the events go on through a node that is no controller, once one 
   await events.goto(`${second.origin}/events`);
   await events.locator('li', { hasText: 'task while echo' }).first().waitFor();
   await controller.muster('down');
-  await page.getByText('connection lost, trying again').waitFor();
+  await page.getByText('connection lost, reconnecting').waitFor();
   await events.getByRole('alert').first().waitFor();
   const printed = (await page.getByRole('log').innerText()).match(/tick \d+/g)?.length ?? 0;
   assert.ok(printed > 0);
@@ -111,14 +117,14 @@ test('a log and the events go on through a node that is no controller, once one 
   await controller.muster('tasks', 'cancel', id);
 });
 
-test('without a controller a node shows the fleet as it knows it, and goes on when one is back', async () => {
+test('without a controller, a node shows its local view of the fleet and later recovers', async () => {
   const link = (await controller.signinLink()).replace(controller.origin, second.origin);
   await page.goto(link);
   await page.getByText('2 of 2').waitFor();
   await controller.muster('down');
-  await page.getByText(/No controller answers since .* knows them itself/).waitFor();
+  await page.getByText(/Controller unreachable since .* as seen by/).waitFor();
   assert.equal(await page.getByRole('table').locator('a[data-row]').count(), 2);
   await controller.muster('up', '--detach', '--bind', bind, '--beacon-port', '47161');
-  await page.getByText(/No controller answers/).waitFor({ state: 'detached' });
+  await page.getByText(/Controller unreachable/).waitFor({ state: 'detached' });
   await page.getByText('2 of 2').waitFor();
 });

@@ -1,3 +1,4 @@
+/** Starts real Muster nodes for the browser tests. */
 import { execFile } from 'node:child_process';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -11,28 +12,31 @@ import { timeoutMs } from '../support/until.ts';
 const [program, ...entry] = musterCommand;
 const execute = promisify(execFile);
 
-/** A real node of its own, on a loopback address. */
+/** A real node with its own data directory, bound to a loopback address. */
 export interface MusterHome {
   readonly origin: string;
-  /** Resolves when the node is up, and so in its cluster. */
+  /** Resolves once the node has started and joined its cluster. */
   started(): Promise<void>;
-  /** Runs the command line; resolves with what it printed. */
+  /** Runs a CLI command and resolves with its stdout. */
   muster(...args: readonly string[]): Promise<string>;
-  /** The same as a command for a terminal. */
+  /** Builds a CLI command to run in a pseudo-terminal. */
   atTerminal(...args: readonly string[]): TerminalCommand;
-  /** A link that signs an admin in, once. */
+  /** Creates a single-use sign-in link for an admin. */
   signinLink(): Promise<string>;
   stop(): Promise<void>;
 }
 
-/** @param controller address of a node that is asked to be let in; absent: a new cluster */
+/**
+ * @param controller Address of the controller to join. If omitted, the node creates a new cluster.
+ */
 export async function startMuster(bind: string, controller?: string): Promise<MusterHome> {
   const home = await mkdtemp(join(tmpdir(), 'muster-browser-'));
-  // The environment of a person, not of a script that npm or Node's test runner started.
-  const own = Object.entries(process.env).filter(([name]) => !/^(npm|NODE)_/.test(name));
-  // To try a container engine takes a quarter of a node's start, and no page needs one.
+  // Drop the variables that npm and the test runner add, to resemble a user's environment.
+  const inherited = Object.entries(process.env).filter(([name]) => !/^(npm|NODE)_/.test(name));
+  // Skip probing for a container engine: it takes a quarter of the startup time and no test needs
+  // it.
   const env = {
-    ...Object.fromEntries(own),
+    ...Object.fromEntries(inherited),
     MUSTER_HOME: home,
     MUSTER_WORKER_ISOLATION_MAX: 'sandbox',
   };
@@ -40,17 +44,17 @@ export async function startMuster(bind: string, controller?: string): Promise<Mu
     if (canRunInProcess(args)) {
       const { exitCode, stdout, stderr } = await runCliInProcess(args, env);
       if (exitCode === 0) return stdout;
-      throw new Error(`muster ${args.join(' ')} ended with ${exitCode}: ${stderr}`);
+      throw new Error(`muster ${args.join(' ')} exited with code ${exitCode}: ${stderr}`);
     }
     const running = execute(program, [...entry, ...args], { env, timeout: timeoutMs });
-    // Otherwise what it runs waits for input.
+    // Close stdin, or the command would wait for input.
     running.child.stdin?.end();
     return (await running).stdout;
   };
   const start = controller === undefined ? ['up'] : ['join', controller];
   const started = muster(...start, '--detach', '--bind', bind, '--beacon-port', '47161');
   if (controller === undefined) await started;
-  // Whoever waits for it hears of it.
+  // Avoid an unhandled rejection. Callers of `started()` still receive the error.
   else started.catch(() => undefined);
   return {
     origin: `https://${bind}:7443`,

@@ -1,6 +1,6 @@
 /**
- * Draws the picture of the console in README: `npm run picture`. The controller and the console are the real
- * ones; the machines only say that they are there.
+ * Takes the console screenshot for the README (`npm run picture`). The controller and the console
+ * are real; the nodes are simulated.
  */
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
@@ -13,17 +13,17 @@ import { launchBrowser, openPage } from './test-browser.ts';
 
 const gibibyte = 2 ** 30;
 
-interface Shown {
+interface DemoNode {
   readonly name: string;
   readonly cpus: number;
   readonly memoryGib: number;
-  readonly gpus?: readonly Card[];
-  /** Percent of CPU, memory and disk, and °C. */
+  readonly gpus?: readonly DemoGpu[];
+  /** CPU, memory and disk usage in percent, and the temperature in °C. */
   readonly usage: readonly [cpu: number, memory: number, disk: number, temperature: number];
   readonly task?: Task;
 }
 
-interface Card {
+interface DemoGpu {
   readonly model: string;
   readonly memoryGib: number;
   readonly usedGib: number;
@@ -41,8 +41,8 @@ interface Task {
 
 const rtx4090 = { model: 'NVIDIA GeForce RTX 4090', memoryGib: 24 };
 const rtx3060 = { model: 'NVIDIA GeForce RTX 3060', memoryGib: 12 };
-/** The first is the controller. */
-const machines: readonly Shown[] = [
+/** The first machine is the controller. */
+const machines: readonly DemoNode[] = [
   {
     name: 'nas',
     cpus: 4,
@@ -78,20 +78,20 @@ const cluster = await testCluster();
 const client = new TestClient(cluster.door);
 const key = await cluster.key('admin');
 const post = async (path: string, json: object, by = key) => {
-  const answer = await client.call('POST', `/api/v1${path}`, { key: by, json });
-  assert.ok(answer.status < 300, answer.text);
-  return answer.text;
+  const response = await client.call('POST', `/api/v1${path}`, { key: by, json });
+  assert.ok(response.status < 300, response.text);
+  return response.text;
 };
 for (const { name, cpus, memoryGib, gpus = [], usage, task } of machines) {
-  const cards = gpus.map((card, id) => ({
+  const gpuMetrics = gpus.map((gpu, id) => ({
     id,
-    model: card.model,
+    model: gpu.model,
     uuid: `GPU-${name}-${id}`,
-    memory_total_bytes: card.memoryGib * gibibyte,
-    memory_used_bytes: card.usedGib * gibibyte,
-    memory_free_bytes: (card.memoryGib - card.usedGib) * gibibyte,
-    utilization: card.utilization,
-    temperature: card.temperature,
+    memory_total_bytes: gpu.memoryGib * gibibyte,
+    memory_used_bytes: gpu.usedGib * gibibyte,
+    memory_free_bytes: (gpu.memoryGib - gpu.usedGib) * gibibyte,
+    utilization: gpu.utilization,
+    temperature: gpu.temperature,
   }));
   const isFirst = name === machines[0]?.name;
   const member = isFirst ? cluster.member : await cluster.join(name);
@@ -103,8 +103,8 @@ for (const { name, cpus, memoryGib, gpus = [], usage, task } of machines) {
       memory_total: memoryGib * gibibyte,
       disk_space: 2 ** 40,
       network_interfaces: [],
-      // As cool and idle as each other: else it gives out the others first.
-      gpus: cards.map(({ id, model, uuid, memory_total_bytes }) => {
+      // Report identical, idle GPUs at first, so that the scheduler assigns them in index order.
+      gpus: gpuMetrics.map(({ id, model, uuid, memory_total_bytes }) => {
         const memory = { memory_total_bytes, memory_free_bytes: memory_total_bytes };
         return { id, model, uuid, memory_used_bytes: 0, ...memory };
       }),
@@ -114,21 +114,21 @@ for (const { name, cpus, memoryGib, gpus = [], usage, task } of machines) {
     const memory_bytes = task.memoryGib * gibibyte;
     const resources = { cpus: task.cpus, gpus: task.gpus, memory_bytes };
     const json = { name: task.name, command: ['./work'], resources, requirements: { node: name } };
-    const made = await post('/keys', { name: task.owner, role: 'submitter' });
-    await post('/tasks', json, JSON.parse(made).data.key);
+    const created = await post('/keys', { name: task.owner, role: 'submitter' });
+    await post('/tasks', json, JSON.parse(created).data.key);
     await worker.run();
   }
   const [cpu_usage, memory_usage, disk_usage, temperature] = usage;
   const system_metrics = { cpu_usage, memory_usage, disk_usage, temperature };
-  worker.measured({ system_metrics, gpus: cards });
+  worker.measured({ system_metrics, gpus: gpuMetrics });
 }
 const browser = await launchBrowser();
 const { secret } = await cluster.sessions.createLink(
   { name: 'anna', user: null, role: 'admin' },
   audit,
 );
-const address = `https://127.0.0.1:${cluster.door.port}/signin?token=${secret}`;
-const page = await openPage(browser, address, []);
+const url = `https://127.0.0.1:${cluster.door.port}/signin?token=${secret}`;
+const page = await openPage(browser, url, []);
 await page.setViewportSize({ width: 1280, height: 490 });
 await page.getByText('thumbnails').first().waitFor();
 await page.getByText('RTX 3060').first().waitFor();

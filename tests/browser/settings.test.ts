@@ -1,3 +1,4 @@
+/** Browser tests for the Settings, Members and trust pages, saved views and file downloads. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
@@ -18,64 +19,64 @@ const tab = (name: string) =>
   page.getByRole('navigation', { name: 'Settings' }).getByRole('link', { name });
 const button = (name: string | RegExp) => page.getByRole('dialog').getByRole('button', { name });
 
-test('an account is made, disabled, enabled and removed', async () => {
+test('creates, edits, disables, enables and removes a user', async () => {
   await page.getByRole('heading', { name: 'Fleet' }).waitFor();
   await page.keyboard.press('g');
   await page.keyboard.press('s');
   await tab('Users').click();
   await page.waitForURL(/\/settings\/users$/);
-  await page.getByRole('button', { name: 'Add a user' }).click();
+  await page.getByRole('button', { name: 'Add user' }).click();
   await page.getByLabel('Name').fill('carol');
   await page.getByLabel('Password').fill('a long password');
   await button('Add').click();
   await row('carol').getByText('enabled').waitFor();
   await page.getByLabel('Role of carol').selectOption('viewer');
   await row('carol').getByRole('button', { name: '× 1' }).click();
-  await page.getByRole('textbox', { name: /^Weight/ }).fill('2');
-  await page.getByRole('textbox', { name: /^Tasks at once/ }).fill('20');
-  await button('Set it').click();
-  await row('carol').getByText('× 2, 20 at once').waitFor();
+  await page.getByRole('textbox', { name: /^Fair-share weight/ }).fill('2');
+  await page.getByRole('textbox', { name: /^Max\. running tasks/ }).fill('20');
+  await button('Save').click();
+  await row('carol').getByText('× 2, max 20 running').waitFor();
   await row('carol').getByRole('button', { name: 'Disable' }).click();
-  await button('Disable it').click();
+  await button('Disable').click();
   await row('carol').getByText('disabled').waitFor();
   const [listed] = JSON.parse(await muster.muster('users', 'list', '--format', 'json'));
   assert.deepEqual([listed.name, listed.role, listed.disabled], ['carol', 'viewer', true]);
   await row('carol').getByRole('button', { name: 'Enable' }).click();
-  await button('Enable it').click();
+  await button('Enable').click();
   await row('carol').getByText('enabled').waitFor();
   await row('carol').getByRole('button', { name: 'Remove…' }).click();
-  assert.equal(await button('Remove the account').isDisabled(), true);
+  assert.equal(await button('Remove user').isDisabled(), true);
   await page.getByRole('textbox', { name: 'to confirm' }).fill('carol');
-  await button('Remove the account').click();
-  await page.getByText('No accounts yet').waitFor();
+  await button('Remove user').click();
+  await page.getByText('No users yet').waitFor();
 });
 
-test('what is wrong stands beside its field, which has the focus, and what was typed stays', async () => {
-  await page.getByRole('button', { name: 'Add a user' }).click();
+test('a validation error appears next to its field, focuses it and keeps the input', async () => {
+  await page.getByRole('button', { name: 'Add user' }).click();
   await page.getByLabel('Name').fill('Carol!');
   await page.getByLabel('Password').fill('short');
   await page.keyboard.press('Enter');
-  const complaint = (of: string) =>
+  const fieldError = (of: string) =>
     page.getByRole('dialog').locator('label', { hasText: of }).getByRole('alert');
-  await complaint('Password').waitFor();
+  await fieldError('Password').waitFor();
   await page.locator('input:focus').fill('a long password');
-  await complaint('Password').waitFor({ state: 'detached' });
+  await fieldError('Password').waitFor({ state: 'detached' });
   await button('Add').click();
-  await complaint('Name').waitFor();
+  await fieldError('Name').waitFor();
   assert.equal(await page.locator('input:focus').inputValue(), 'Carol!');
   await button('Cancel').click();
-  await page.locator('button:focus', { hasText: 'Add a user' }).waitFor();
+  await page.locator('button:focus', { hasText: 'Add user' }).waitFor();
 });
 
-test('an API key is shown once, opens what it is for, and is revoked', async () => {
+test('an API key is shown once, is limited to its scopes and can be revoked', async () => {
   await tab('API keys').click();
-  await page.getByRole('button', { name: 'Make a key' }).click();
+  await page.getByRole('button', { name: 'Create API key' }).click();
   await page.getByLabel('Name').fill('ci');
   await page.getByRole('checkbox', { name: /^tasks/ }).check();
-  await button('Make it').click();
+  await button('Create').click();
   const key = (await page.getByRole('dialog').locator('code').textContent()) ?? '';
   assert.match(key, /^mk1_/);
-  await button('I have it').click();
+  await button('Done').click();
   await row('ci').getByText('tasks').waitFor();
   assert.ok(!(await page.content()).includes(key));
   const status = (path: string) =>
@@ -85,12 +86,12 @@ test('an API key is shown once, opens what it is for, and is revoked', async () 
   assert.equal(await status('/api/v1/tasks'), 200);
   assert.equal(await status('/api/v1/nodes'), 403);
   await row('ci').getByRole('button', { name: 'Revoke…' }).click();
-  await button('Revoke it').click();
+  await button('Revoke').click();
   await page.getByText('No API keys').waitFor();
   assert.equal(await status('/api/v1/tasks'), 401);
 });
 
-test('another browser is signed out, whatever it calls itself', async () => {
+test('signs out another session and renders its user agent as text', async () => {
   const other = await openPage(browser, await muster.signinLink(), troubles, {
     userAgent: evilAgent,
   });
@@ -106,11 +107,11 @@ test('another browser is signed out, whatever it calls itself', async () => {
   await other.context().close();
 });
 
-test('a join code is made with a QR code, listed without its secret, and ended', async () => {
+test('creates a join code with a QR code, lists it without its secret and revokes it', async () => {
   await tab('Join codes').click();
-  await page.getByRole('button', { name: 'Make a join code' }).click();
-  await page.getByLabel('The code is good for').selectOption('an hour');
-  await button('Make it').click();
+  await page.getByRole('button', { name: 'Create join code' }).click();
+  await page.getByLabel('Valid for').selectOption('1 hour');
+  await button('Create').click();
   await page.getByRole('img', { name: /QR code/ }).waitFor();
   const commands = await page.getByRole('dialog').locator('code').allTextContents();
   const command = commands.at(-1) ?? '';
@@ -119,19 +120,19 @@ test('a join code is made with a QR code, listed without its secret, and ended',
   await button('Done').click();
   await page.getByText(/in 59m/).waitFor();
   assert.ok(!(await page.content()).includes(command));
-  // The one that `muster up` has printed is open, too.
-  const open = page.getByRole('button', { name: 'End it…' });
+  // The code that `muster up` printed is also still active.
+  const open = page.getByRole('button', { name: 'Revoke…' });
   for (let left = await open.count(); left > 0; left -= 1) {
     await open.first().click();
-    await button('End it').click();
+    await button('Revoke').click();
     await page.getByRole('row').nth(left).waitFor({ state: 'detached' });
   }
-  await page.getByText('No code is open').waitFor();
+  await page.getByText('No active join codes').waitFor();
 });
 
-test('a person signs in by the form, and changes the password, knowing the old one', async () => {
+test('a user signs in with a password and must enter it to change it', async () => {
   await tab('Users').click();
-  await page.getByRole('button', { name: 'Add a user' }).click();
+  await page.getByRole('button', { name: 'Add user' }).click();
   await page.getByLabel('Name').fill('dave');
   await page.getByLabel('Password').fill('a long password');
   await button('Add').click();
@@ -143,40 +144,40 @@ test('a person signs in by the form, and changes the password, knowing the old o
     await other.getByRole('button', { name: 'Sign in' }).click();
   };
   await signIn('a long password');
-  await other.getByRole('button', { name: 'Change the password…' }).click();
-  await other.getByLabel('Password now').fill('not this one');
+  await other.getByRole('button', { name: 'Change password…' }).click();
+  await other.getByLabel('Current password').fill('not this one');
   await other.getByLabel('New password').fill('another long one');
-  await other.getByRole('button', { name: 'Set it' }).click();
+  await other.getByRole('button', { name: 'Save' }).click();
   await other.getByText('the current password is incorrect').waitFor();
-  await other.getByLabel('Password now').fill('a long password');
-  await other.getByRole('button', { name: 'Set it' }).click();
+  await other.getByLabel('Current password').fill('a long password');
+  await other.getByRole('button', { name: 'Save' }).click();
   await other.getByRole('dialog').waitFor({ state: 'detached' });
   await other.goto(`${muster.origin}/signin?next=/settings`);
   await signIn('another long one');
-  await other.getByRole('button', { name: 'Change the password…' }).waitFor();
+  await other.getByRole('button', { name: 'Change password…' }).waitFor();
   await other.context().close();
 });
 
-test('who may not manage accounts is told so, and sees their own session', async () => {
-  const ask = `fetch('/api/v1/signin-links', {
+test('a viewer cannot manage users but sees their own session', async () => {
+  const createLink = `fetch('/api/v1/signin-links', {
     method: 'POST',
     headers: { 'content-type': 'application/json' },
     body: '{"role":"viewer"}',
-  }).then((answer) => answer.json())`;
-  const { data } = await page.evaluate<{ data: { url: string } }>(ask);
+  }).then((response) => response.json())`;
+  const { data } = await page.evaluate<{ data: { url: string } }>(createLink);
   const viewer = await openPage(browser, data.url, troubles);
   await viewer.goto(`${muster.origin}/settings/users`);
-  await viewer.getByText('You may not do this').waitFor();
+  await viewer.getByText('Permission denied').waitFor();
   await viewer.getByRole('link', { name: 'Sessions' }).click();
   await viewer.getByText('this browser').waitFor();
   assert.equal(await viewer.getByRole('row').count(), 2);
   await viewer.context().close();
 });
 
-test('a view is named, stands in the address, and is forgotten', async () => {
+test('saves, opens and deletes a view', async () => {
   await page.goto(`${muster.origin}/nodes?q=state%3Aonline&sort=-cpus`);
   await page.getByText('Views').click();
-  await page.getByLabel('Name of the view').fill('<b>big</b>');
+  await page.getByLabel('View name').fill('<b>big</b>');
   await page.getByRole('button', { name: 'Save', exact: true }).click();
   await page.goto(`${muster.origin}/nodes?sort=name`);
   await page.getByText('Views').click();
@@ -184,17 +185,19 @@ test('a view is named, stands in the address, and is forgotten', async () => {
   await page.waitForURL(/q=state%3Aonline&sort=-cpus&columns=name/);
   assert.equal(await page.getByLabel(/^Filter/).inputValue(), 'state:online');
   await page.getByText('Views').click();
-  await page.getByRole('button', { name: /^Forget the view/ }).click();
-  await page.getByText('Name what you see now').waitFor();
+  await page.getByRole('button', { name: /^Delete view/ }).click();
+  await page.getByText('Save the current filter').waitFor();
   await page.getByRole('heading', { name: 'Nodes' }).click();
-  assert.equal(await page.getByLabel('Name of the view').isVisible(), false);
+  assert.equal(await page.getByLabel('View name').isVisible(), false);
 });
 
-test('the files of a task are downloaded, whatever they are called', async () => {
+test('downloads task files with special characters in their names', async () => {
   const name = '<b>a b#1?.txt';
-  const wanted = ['--output', '*.txt'];
+  const outputFlags = ['--output', '*.txt'];
   const make = `echo made > '${name}'`;
-  const id = (await muster.muster('run', '--detach', ...wanted, '--', 'sh', '-c', make)).trim();
+  const id = (
+    await muster.muster('run', '--detach', ...outputFlags, '--', 'sh', '-c', make)
+  ).trim();
   await page.goto(`${muster.origin}/tasks/${id}`);
   await page.getByRole('link', { name: 'Files' }).click();
   const [download] = await Promise.all([
@@ -203,39 +206,39 @@ test('the files of a task are downloaded, whatever they are called', async () =>
   ]);
   assert.equal(await readFile(await download.path(), 'utf8'), 'made\n');
   await page.getByRole('link', { name: 'Details' }).click();
-  await page.getByText('of processor').waitFor();
+  await page.getByText('CPU time').waitFor();
 });
 
-test('a node shows its last 15 minutes in the list', async () => {
+test('the node list shows a 15-minute CPU sparkline', async () => {
   await page.goto(`${muster.origin}/nodes`);
   await page.getByRole('img', { name: /^CPU, last 15 minutes: now \d+ %/ }).waitFor();
 });
 
-test('the members of gossip are shown with what they say of themselves', async () => {
+test('the Members page lists gossip members with their tags', async () => {
   await page.keyboard.press('g');
   await page.keyboard.press('m');
-  await page.getByText('1 member of gossip').waitFor();
+  await page.getByText('1 gossip member').waitFor();
   await row('alive').getByText('roles=controller').waitFor();
-  await page.getByText(/Beacons: heard on/).waitFor();
+  await page.getByText(/Beacons: listening on/).waitFor();
   assert.equal(await page.title(), 'Members · Muster');
 });
 
-test('who is not signed in sees the certificate, and that the browser does not trust it', async () => {
-  const stranger = await openPage(browser, `${muster.origin}/trust`, troubles);
+test('the trust page works without sign-in and detects an untrusted CA', async () => {
+  const anonymous = await openPage(browser, `${muster.origin}/trust`, troubles);
   const { fingerprint } = JSON.parse(await muster.muster('ca', 'show', '--format', 'json'));
-  const shown = stranger.getByText(/^([0-9A-F]{2}:){31}[0-9A-F]{2}$/);
+  const shown = anonymous.getByText(/^([0-9A-F]{2}:){31}[0-9A-F]{2}$/);
   assert.equal((await shown.textContent())?.replaceAll(':', '').toLowerCase(), fingerprint);
-  await stranger.getByText('does not trust the cluster yet').waitFor();
-  await stranger.getByRole('img', { name: /QR code/ }).waitFor();
+  await anonymous.getByText('does not trust the cluster CA yet').waitFor();
+  await anonymous.getByRole('img', { name: /QR code/ }).waitFor();
   const [download] = await Promise.all([
-    stranger.waitForEvent('download'),
-    stranger.getByRole('link', { name: 'Download the certificate' }).click(),
+    anonymous.waitForEvent('download'),
+    anonymous.getByRole('link', { name: 'Download certificate' }).click(),
   ]);
   assert.equal(download.suggestedFilename(), 'muster-ca.crt');
-  await stranger.context().close();
+  await anonymous.context().close();
 });
 
-test('a browser that has learned to trust it, as the page says, opens it without a warning, says so, and can install it', async (t) => {
+test('a browser that trusts the CA opens the console without a warning and can install it as an app', async (t) => {
   const home = await mkdtemp(join(tmpdir(), 'muster-trusting-'));
   t.after(() => rm(home, { recursive: true, force: true }));
   const directory = join(home, '.pki', 'nssdb');
@@ -260,32 +263,32 @@ test('a browser that has learned to trust it, as the page says, opens it without
   });
   await later.getByText('This browser trusts the cluster').waitFor();
   await page.goto(`${muster.origin}/settings/certificate`);
-  await page.getByText('The certificate authority was replaced').waitFor();
-  await page.getByText('1 of 1 nodes use it').waitFor();
+  await page.getByText('The certificate authority (CA) was rotated').waitFor();
+  await page.getByText('1 of 1 nodes use the current CA').waitFor();
 });
 
 async function checkInstallable(opened: Page): Promise<void> {
-  const browserSide = await opened.context().newCDPSession(opened);
-  const { url, data, errors } = await browserSide.send('Page.getAppManifest');
+  const cdp = await opened.context().newCDPSession(opened);
+  const { url, data, errors } = await cdp.send('Page.getAppManifest');
   assert.match(url, /\/console\/manifest-\w+\.webmanifest$/);
   assert.deepEqual(errors, []);
   for (const { src } of JSON.parse(data ?? '').icons) {
     const icon = await page.request.get(new URL(src, muster.origin).href);
     assert.match(icon.headers()['content-type'] ?? '', /^image\//);
   }
-  const { installabilityErrors } = await browserSide.send('Page.getInstallabilityErrors');
-  // So are the pages of tests.
+  const { installabilityErrors } = await cdp.send('Page.getInstallabilityErrors');
+  // Test pages always run in an incognito context.
   const others = installabilityErrors.filter(({ errorId }) => errorId !== 'in-incognito');
   assert.deepEqual(others, []);
 }
 
-test('settings fit a phone, and nothing broke the content security policy', async () => {
+test('settings pages fit a phone screen, with no content security policy violations', async () => {
   await page.setViewportSize({ width: 360, height: 740 });
-  for (const part of ['account', 'users', 'keys', 'sessions', 'join', 'certificate']) {
-    await page.goto(`${muster.origin}/settings/${part}`);
+  for (const section of ['account', 'users', 'keys', 'sessions', 'join', 'certificate']) {
+    await page.goto(`${muster.origin}/settings/${section}`);
     await page.locator('section').first().waitFor();
     const width = await page.evaluate<number>('document.documentElement.scrollWidth');
-    assert.ok(width <= 360, `${part} is ${width} wide`);
+    assert.ok(width <= 360, `${section} is ${width} wide`);
   }
   assert.deepEqual(troubles, []);
 });

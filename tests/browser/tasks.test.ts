@@ -1,3 +1,4 @@
+/** Browser tests for submitting, listing and managing tasks. */
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { test } from 'node:test';
@@ -8,14 +9,14 @@ const { muster, page } = await openConsole('127.0.6.5');
 const filter = () => page.getByLabel(/^Filter/);
 
 async function tasksNamed(name: string): Promise<number> {
-  const answer = await muster.muster('tasks', 'list', '--name', name, '--format', 'json');
-  return JSON.parse(answer).length;
+  const output = await muster.muster('tasks', 'list', '--name', name, '--format', 'json');
+  return JSON.parse(output).length;
 }
 
-/** The next call of this address is obeyed, and its answer never comes. */
-async function loseOneAnswer(address: RegExp): Promise<void> {
+/** Lets the next matching request reach the server but drops its response. */
+async function dropNextResponse(pattern: RegExp): Promise<void> {
   await page.route(
-    address,
+    pattern,
     async (route) => {
       await route.fetch();
       await route.abort();
@@ -24,28 +25,28 @@ async function loseOneAnswer(address: RegExp): Promise<void> {
   );
 }
 
-test('a submission whose answer is lost is sent again, and is one task', async () => {
+test('resubmitting after a lost response creates only one task', async () => {
   await page.goto(`${muster.origin}/tasks/new`);
   await page.getByLabel('Command').fill('true');
-  await page.getByPlaceholder('a label for people').fill('once');
-  await loseOneAnswer(/\/api\/v1\/tasks$/);
+  await page.getByPlaceholder('optional').fill('once');
+  await dropNextResponse(/\/api\/v1\/tasks$/);
   const submit = page.getByRole('button', { name: 'Submit', exact: true });
   await submit.click();
-  await page.getByText('it may have been done all the same').waitFor();
+  await page.getByText('the request may have succeeded').waitFor();
   await submit.click();
-  const again = page.getByRole('button', { name: 'Run it again' });
+  const again = page.getByRole('button', { name: 'Run again' });
   await again.waitFor();
   assert.equal(await tasksNamed('once'), 1);
-  await loseOneAnswer(/\/retry$/);
+  await dropNextResponse(/\/retry$/);
   await again.click();
-  await page.getByText('it may have been done all the same').waitFor();
+  await page.getByText('the request may have succeeded').waitFor();
   const first = page.url();
   await again.click();
   await page.waitForURL((url) => url.href !== first);
   assert.equal(await tasksNamed('once'), 2);
 });
 
-test('what was typed into the form is still there after a look elsewhere, until it is submitted', async () => {
+test("the form's draft survives navigation until it is submitted", async () => {
   await page.goto(`${muster.origin}/tasks/new`);
   const command = page.getByLabel('Command');
   await command.fill('echo a long one');
@@ -54,21 +55,21 @@ test('what was typed into the form is still there after a look elsewhere, until 
   await page.goBack();
   assert.equal(await command.inputValue(), 'echo a long one');
   await command.press('Control+Enter');
-  await page.getByRole('button', { name: 'Run it again' }).waitFor();
-  await page.getByRole('link', { name: 'Submit a task' }).click();
+  await page.getByRole('button', { name: 'Run again' }).waitFor();
+  await page.getByRole('link', { name: 'Submit task' }).click();
   assert.equal(await command.inputValue(), '');
 });
 
-test('a filter begins at its first page, and a page beyond the end leads to the last', async () => {
-  const jobs = Array.from({ length: 101 }, (_, at) => ({
+test('changing the filter returns to page 1, and an out-of-range page shows the last', async () => {
+  const jobs = Array.from({ length: 101 }, (_, index) => ({
     command: ['true'],
-    name: at === 0 ? 'single' : 'many',
+    name: index === 0 ? 'single' : 'many',
   }));
   const submit = `fetch('/api/v1/tasks/batch', {
     method: 'POST',
     headers: { 'content-type': 'application/json' },
     body: '${JSON.stringify({ tasks: jobs })}',
-  }).then((answer) => answer.status)`;
+  }).then((response) => response.status)`;
   assert.equal(await page.evaluate(submit), 201);
   await page.goto(`${muster.origin}/tasks?page=2`);
   await page.getByText('Page 2 of 3').waitFor();
@@ -78,29 +79,29 @@ test('a filter begins at its first page, and a page beyond the end leads to the 
   await page.getByText('Page 2 of 2').waitFor();
 });
 
-test('on a phone the pager stands below the list', async () => {
+test('on a phone, the pagination is below the list', async () => {
   await page.setViewportSize({ width: 390, height: 844 });
   await page.goto(`${muster.origin}/tasks`);
   await page.getByText('Page 1 of 3').waitFor();
-  // At once, since rows grow while tasks end.
+  // Measure both in one expression, because rows grow as tasks end.
   const gap = `document.querySelector('.pages').getBoundingClientRect().top -
     document.querySelector('tbody tr:last-child').getBoundingClientRect().bottom`;
   assert.ok((await page.evaluate<number>(gap)) >= 0);
   await page.setViewportSize({ width: 1440, height: 900 });
 });
 
-test('while a word of the filter is not typed to its end, the list stays', async () => {
+test('the list stays while a filter term is incomplete', async () => {
   await page.goto(`${muster.origin}/tasks?q=name:single`);
   const rows = page.getByRole('row', { name: /single/ });
   await rows.waitFor();
   await filter().fill('name:single state:wai');
-  await page.getByText('no task is in such a state').waitFor();
+  await page.getByText('no state matches').waitFor();
   assert.equal(await rows.count(), 1);
   await filter().fill('name:single state:waiting');
-  await page.getByText('No task is like this').waitFor();
+  await page.getByText('No tasks match the filter').waitFor();
 });
 
-test('how far a task is stands in the list, its bar moves in the log, and how the task ended stands below what it printed', async () => {
+test('shows progress in the list, redraws progress bars in the log and ends with the final state', async () => {
   const steps = 'i=10; while printf "step $i\\r"; do i=$((i+1)); sleep 0.2; done';
   const script = `echo "40% epoch 3" >>"$MUSTER_PROGRESS"; ${steps}`;
   const id = (await muster.muster('run', '--detach', '--', 'sh', '-c', script)).trim();
@@ -117,30 +118,30 @@ test('how far a task is stands in the list, its bar moves in the log, and how th
   assert.match((await log.locator('.line').last().textContent()) ?? '', /^cancelled/);
 });
 
-test('a question about a running task stays the same when the task ends, and deletes nothing', async () => {
+test('the cancel dialog does not turn into a delete dialog when the task ends', async () => {
   const id = (await muster.muster('run', '--detach', '--', 'sleep', '600')).trim();
   await page.goto(`${muster.origin}/tasks/${id}`);
   await page.getByRole('button', { name: 'Cancel…' }).click();
-  const cancel = page.getByRole('button', { name: 'Cancel it' });
+  const cancel = page.getByRole('button', { name: 'Cancel task' });
   await cancel.waitFor();
   await muster.muster('tasks', 'cancel', id);
-  // Behind the dialog, where nobody can click.
+  // This button is behind the modal dialog.
   await page.getByText('Delete…').waitFor();
   await cancel.click();
   await page.getByText('the task is already cancelled').waitFor();
-  await page.getByRole('button', { name: 'Keep as it is' }).click();
+  await page.getByRole('button', { name: 'Keep task' }).click();
   await page.getByRole('button', { name: 'Delete…' }).click();
-  await page.getByRole('button', { name: 'Delete it' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Delete' }).click();
   await page.waitForURL(/\/tasks$/);
   await assert.rejects(muster.muster('tasks', 'show', id), /no such task/);
 });
 
-test('what a task left on its node is downloaded from its panel', async () => {
+test('downloads retained files from the task panel', async () => {
   const make = 'mkdir out; echo precious >"out/100% #1.txt"; seq 9 >b';
   const run = muster.muster('run', '--output', 'result', '--', 'sh', '-c', make);
   const [, id = ''] = /muster fetch (\w+)/.exec(await run.catch(String)) ?? [];
   await page.goto(`${muster.origin}/tasks/${id}?tab=files`);
-  await page.getByText('keeps 2 files that the task left, for a day').waitFor();
+  await page.getByText('retains 2 files from this task for one day').waitFor();
   const download = async (name: string) => {
     const [file] = await Promise.all([
       page.waitForEvent('download'),
@@ -150,12 +151,12 @@ test('what a task left on its node is downloaded from its panel', async () => {
   };
   const one = await download('↓ out/100% #1.txt');
   assert.deepEqual(one, { name: '100% #1.txt', text: 'precious\n' });
-  const all = await download('↓ all as an archive');
+  const all = await download('↓ Download all');
   assert.equal(all.name, `${id}.tar`);
   assert.match(all.text, /^b\0[^]*out\/100% #1\.txt\0[^]*precious\n/);
 });
 
-test('several tasks are selected, cancelled and run again at once', async () => {
+test('cancels and reruns several selected tasks', async () => {
   const run = (...more: readonly string[]) =>
     muster.muster('run', '--detach', '--name', 'bulk', ...more);
   await run('--cpus', '0.1', '--', 'sleep', '600');
@@ -163,7 +164,7 @@ test('several tasks are selected, cancelled and run again at once', async () => 
   await page.goto(`${muster.origin}/tasks?q=name:bulk`);
   await page.getByRole('row', { name: /bulk/ }).nth(1).waitFor();
   await page.getByLabel('Select all').check();
-  const bulk = page.getByRole('group', { name: 'With the selected tasks' });
+  const bulk = page.getByRole('group', { name: 'Bulk actions' });
   await bulk.getByText('2 tasks selected').waitFor();
   await bulk.getByRole('button', { name: 'Cancel' }).click();
   await page.getByRole('dialog').getByRole('button', { name: 'Cancel', exact: true }).click();
@@ -172,7 +173,7 @@ test('several tasks are selected, cancelled and run again at once', async () => 
     .nth(1)
     .waitFor();
   await bulk.waitFor({ state: 'detached' });
-  // By keyboard, as lists are used.
+  // Select a row with the keyboard.
   await page.keyboard.press('j');
   await page.keyboard.press('x');
   await bulk.getByText('1 task selected').waitFor();
@@ -182,13 +183,13 @@ test('several tasks are selected, cancelled and run again at once', async () => 
   assert.equal(await tasksNamed('bulk'), 3);
 });
 
-test('a task takes files and variables, keeps its results, and is run again with changes', async () => {
+test('submits a task with input files, variables and outputs, then edits and reruns it', async () => {
   await page.goto(`${muster.origin}/tasks/new`);
   await page.getByLabel('Command').fill('sort <names.txt >sorted.txt; echo "$GREETING"');
   const names = { name: 'names.txt', mimeType: 'text/plain', buffer: Buffer.from('b\na\n') };
-  await page.getByLabel('Files that it needs').setInputFiles(names);
-  await page.getByLabel('Results: files to keep').fill('sorted.txt');
-  await page.getByRole('textbox', { name: 'Variables' }).fill('GREETING=hello there');
+  await page.getByLabel('Input files').setInputFiles(names);
+  await page.getByLabel('Output files').fill('sorted.txt');
+  await page.getByRole('textbox', { name: 'Environment variables' }).fill('GREETING=hello there');
   await page.keyboard.press('Tab');
   await page.getByRole('button', { name: 'Submit', exact: true }).click();
   await page.getByRole('log').getByText('hello there').waitFor();
@@ -198,14 +199,14 @@ test('a task takes files and variables, keeps its results, and is run again with
     page.getByRole('link', { name: '↓ sorted.txt' }).click(),
   ]);
   assert.equal(await readFile(await file.path(), 'utf8'), 'a\nb\n');
-  await page.getByRole('button', { name: 'Change and run…' }).click();
+  await page.getByRole('button', { name: 'Edit and run…' }).click();
   await page.getByText('names.txt 4 B').waitFor();
-  assert.equal(await page.getByLabel('Results: files to keep').inputValue(), 'sorted.txt');
-  await page.getByRole('textbox', { name: 'Variables' }).fill('GREETING=good bye');
-  await page.getByLabel('How often').fill('3');
+  assert.equal(await page.getByLabel('Output files').inputValue(), 'sorted.txt');
+  await page.getByRole('textbox', { name: 'Environment variables' }).fill('GREETING=good bye');
+  await page.getByLabel('Number of tasks').fill('3');
   await page.getByRole('button', { name: 'Submit', exact: true }).click();
   await page.waitForURL(/q=group%3Ag\d+$/);
-  const group = page.getByRole('region', { name: 'Groups of tasks' });
+  const group = page.getByRole('region', { name: 'Job arrays' });
   await group.getByText('3 of 3').waitFor();
   await page
     .getByRole('row', { name: /completed/ })
@@ -215,6 +216,6 @@ test('a task takes files and variables, keeps its results, and is run again with
   await group.getByText('good bye').nth(2).waitFor();
   assert.equal(await group.getByRole('link', { name: '↓ sorted.txt' }).count(), 3);
   const saving = page.waitForEvent('download');
-  await group.getByRole('link', { name: '↓ all as an archive' }).click();
+  await group.getByRole('link', { name: '↓ Download all' }).click();
   assert.match((await saving).suggestedFilename(), /^g\d+\.zip$/);
 });

@@ -1,3 +1,4 @@
+/** Browser tests for the web terminal: the CLI, remote shells and their security. */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
@@ -9,13 +10,14 @@ let muster: MusterHome;
 let browser: Browser;
 let page: Page;
 let taskId: string;
-/** What the page said that it should not have. */
+/** Uncaught page errors, content security policy violations and unexpected dialogs. */
 const troubles: string[] = [];
 
 before(async () => {
   process.env['MUSTER_WORKER_SHELL'] = 'on';
   muster = await startMuster('127.0.14.2');
-  // What it prints would change the title, fill the clipboard, ask the terminal, and show a false link.
+  // This output tries to set the title, write to the clipboard, query the terminal and show a fake
+  // link.
   const evil =
     'printf "\\033]0;hacked\\007\\033]52;c;ZXZpbA==\\007\\033[c\\033]8;;javascript:alert(1)\\007link\\033]8;;\\007\\033[?1049h\\033[?25l\\n"; sleep 600';
   taskId = (await muster.muster('run', '--detach', '-q', '--', 'sh', '-c', evil)).trim();
@@ -42,12 +44,12 @@ after(async () => {
   await muster?.stop();
 });
 
-/** Resolves when the terminal shows something like it. */
+/** Waits until the terminal shows text that matches the pattern. */
 async function see(pattern: RegExp): Promise<void> {
   await page.locator('.xterm-rows').filter({ hasText: pattern }).first().waitFor();
 }
 
-/** Playwright's own wait for an expression evaluates it where the page's policy forbids that. */
+/** Polls an expression. The content security policy blocks Playwright's `waitForFunction`. */
 async function untilTrue(expression: string): Promise<void> {
   await until(expression, async () => Boolean(await page.evaluate(expression)));
 }
@@ -57,7 +59,7 @@ async function open(path: string): Promise<void> {
   await page.locator('.xterm-rows').waitFor();
 }
 
-test('the command line of the cluster answers in the browser, in colours and without complaints', async () => {
+test('runs CLI commands in the browser without page errors', async () => {
   await open('/terminal');
   await see(/muster> /);
   await page.keyboard.type('nodes list');
@@ -69,7 +71,7 @@ test('the command line of the cluster answers in the browser, in colours and wit
   assert.deepEqual(troubles, []);
 });
 
-test('Tab completes, the arrows and Ctrl-R find what was typed before, also after a reload', async () => {
+test('Tab completes, and the arrow keys and Ctrl-R recall history after a reload', async () => {
   await open('/terminal');
   await see(/muster> /);
   await page.keyboard.type('nod');
@@ -85,7 +87,7 @@ test('Tab completes, the arrows and Ctrl-R find what was typed before, also afte
   await page.keyboard.press('Control+c');
 });
 
-test('the cursor blinks, and the page is not drawn all the time for it', async () => {
+test('the cursor blinks without a running CSS animation', async () => {
   await open('/terminal');
   await page.locator('.xterm-helper-textarea').focus();
   const colour = `getComputedStyle(document.querySelector('.xterm-rows .xterm-cursor')).backgroundColor`;
@@ -95,7 +97,7 @@ test('the cursor blinks, and the page is not drawn all the time for it', async (
   assert.equal(await page.evaluate(running), 0);
 });
 
-test('Ctrl-C interrupts a command that runs', async () => {
+test('Ctrl-C interrupts a running command', async () => {
   await open('/terminal');
   await see(/muster> /);
   await page.keyboard.type('events --follow');
@@ -105,7 +107,7 @@ test('Ctrl-C interrupts a command that runs', async () => {
   await see(/\^C[^]*muster> /);
 });
 
-test('what a task prints does nothing to the terminal or the page', async () => {
+test('escape sequences in task output affect neither the terminal nor the page', async () => {
   await open('/terminal');
   await see(/muster> /);
   await page.keyboard.type(`tasks logs ${taskId}`);
@@ -118,7 +120,7 @@ test('what a task prints does nothing to the terminal or the page', async () => 
   assert.deepEqual(troubles, []);
 });
 
-test('a shell in a running task, and on a node whose owner allows it', async () => {
+test('opens a shell in a running task and on a node that allows it', async () => {
   await open(`/terminal?task=${taskId}`);
   await page.locator('.xterm-helper-textarea').focus();
   await page.keyboard.type(`printf '\\033[38;2;200;30;0mfine\\033[0m'; echo in$((1+1)); pwd`);
@@ -128,8 +130,8 @@ test('a shell in a running task, and on a node whose owner allows it', async () 
   await untilTrue(fine);
   await page.keyboard.type('exit 4');
   await page.keyboard.press('Enter');
-  await see(/ended with 4/);
-  await page.getByRole('button', { name: 'Open again' }).waitFor();
+  await see(/exited with code 4/);
+  await page.getByRole('button', { name: 'Reconnect' }).waitFor();
   const { name } = JSON.parse(await muster.muster('status', '--format', 'json')).node;
   await open(`/terminal?node=${name}`);
   await page.locator('.xterm-helper-textarea').focus();
@@ -139,7 +141,7 @@ test('a shell in a running task, and on a node whose owner allows it', async () 
   assert.deepEqual(troubles, []);
 });
 
-test('what runs goes on while its person looks at other pages, and is there again in the drawer and on Back', async () => {
+test('a command keeps running during navigation and reappears in the drawer and on Back', async () => {
   await open('/terminal');
   await see(/muster> /);
   await page.keyboard.type('events --follow');
@@ -159,12 +161,12 @@ test('what runs goes on while its person looks at other pages, and is there agai
   await see(/\^C[^]*muster> /);
 });
 
-test('a shell that was left is there again on Back', async () => {
+test('a shell session is restored on Back', async () => {
   await open(`/terminal?task=${taskId}`);
   await page.keyboard.type('word=kept; echo in$((1+1))');
   await page.keyboard.press('Enter');
   await see(/in2/);
-  await page.getByRole('link', { name: 'To the command line' }).click();
+  await page.getByRole('link', { name: 'Back to the CLI' }).click();
   await see(/muster> /);
   await page.goBack();
   await see(/in2/);
@@ -174,7 +176,7 @@ test('a shell that was left is there again on Back', async () => {
   assert.deepEqual(troubles, []);
 });
 
-test('a theme is chosen and stays', async () => {
+test('the selected theme persists', async () => {
   await open('/terminal');
   await page.getByLabel('Theme').selectOption('matrix');
   const isGreen = `getComputedStyle(document.querySelector('.xterm-rows')).color === 'rgb(51, 255, 102)'`;
@@ -184,19 +186,19 @@ test('a theme is chosen and stays', async () => {
   await page.getByLabel('Theme').selectOption('dark');
 });
 
-test('colours that programs choose for a dark screen can be read on a light one', async () => {
+test('colours meant for dark backgrounds are readable in the light theme', async () => {
   await open(`/terminal?task=${taskId}`);
   await page.getByLabel('Theme').selectOption('light');
   await page.locator('.xterm-helper-textarea').focus();
   await page.keyboard.type(`printf '\\033[93mpale\\033[0m\\n'`);
   await page.keyboard.press('Enter');
-  // The yellow of the palette is (252, 233, 79).
+  // The palette's unadjusted bright yellow is (252, 233, 79).
   await untilTrue(`[...document.querySelectorAll('.xterm-rows span')].some((span) =>
     span.textContent === 'pale' && Number(getComputedStyle(span).color.match(/\\d+/)[0]) < 160)`);
   await page.getByLabel('Theme').selectOption('dark');
 });
 
-test('Ctrl-V pastes at the command line', async () => {
+test('Ctrl-V pastes at the prompt', async () => {
   await page.context().grantPermissions(['clipboard-read', 'clipboard-write']);
   await open('/terminal');
   await see(/muster> /);
@@ -206,7 +208,7 @@ test('Ctrl-V pastes at the command line', async () => {
   await page.keyboard.press('Control+c');
 });
 
-test('the terminal opens over any page with ` and leaves with Ctrl-D', async () => {
+test('the backtick key opens the terminal drawer and Ctrl-D closes it', async () => {
   await page.goto(`${muster.origin}/fleet`);
   await page.getByRole('heading', { name: 'Fleet' }).waitFor();
   await page.keyboard.press('`');
@@ -220,7 +222,7 @@ test('the terminal opens over any page with ` and leaves with Ctrl-D', async () 
   assert.deepEqual(troubles, []);
 });
 
-test('another site’s page cannot open a terminal with the cookie of the browser', async () => {
+test('a cross-origin page cannot open a terminal with the session cookie', async () => {
   const other = await page.context().newPage();
   await other.goto('data:text/html,<title>other</title>');
   const outcome = await other.evaluate(

@@ -1,3 +1,4 @@
+/** Launches Chromium and opens the console for the browser tests. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { after } from 'node:test';
@@ -6,16 +7,19 @@ import { builtExecutable } from '../support/muster-program.ts';
 import { timeoutMs } from '../support/until.ts';
 import { type MusterHome, startMuster } from './muster-home.ts';
 
-/** A node, and its console with an admin signed in. */
+/** A node, and a console page that is signed in as an admin. */
 export interface OpenConsole {
   readonly muster: MusterHome;
   readonly browser: Browser;
   readonly page: Page;
-  /** What pages said that they should not have. */
+  /** Uncaught page errors and content security policy violations. */
   readonly troubles: string[];
 }
 
-/** For all tests of a file; it ends with them. @param bind an address that no other file uses */
+/**
+ * Starts a node and a browser that are shared by the tests of one file and stopped after them.
+ * @param bind A loopback address that no other test file uses.
+ */
 export async function openConsole(bind: string): Promise<OpenConsole> {
   const muster = await startMuster(bind);
   after(() => muster.stop());
@@ -26,38 +30,40 @@ export async function openConsole(bind: string): Promise<OpenConsole> {
   return { muster, browser, page, troubles };
 }
 
-/** Chromium with its window and all that is in there: to start it takes three times as long. */
-const wholeBrowser = process.env.CHROMIUM ?? '/usr/bin/chromium';
-/** The same engine without a window. */
+/** The full Chromium, which takes three times as long to start as the headless shell. */
+const fullBrowser = process.env.CHROMIUM ?? '/usr/bin/chromium';
+/** The headless shell: the same engine without the browser UI. */
 const headlessBrowser = '/usr/bin/chromium-headless-shell';
 
 /**
- * The real Chromium, and the console for it.
- * @param env e.g. a home whose certificate store it uses
- * @param program the whole one for what its window knows, such as whether a page can be installed
+ * Builds the console if necessary and launches Chromium.
+ * @param env Extra environment variables, such as a HOME with its own certificate store.
+ * @param program `whole` selects the full browser, for features such as app installability.
  */
 export async function launchBrowser(
   env: Readonly<Record<string, string>> = {},
   program: 'whole' | 'headless' = 'headless',
 ): Promise<Browser> {
-  // With its program, `npm test` has built it once for all.
+  // `npm test` builds the console once, together with the executable.
   if (builtExecutable === undefined) {
     const { buildConsole } = await import('../../tools/console/build-console.ts');
     await buildConsole(join(import.meta.dirname, '..', '..', 'dist', 'console'));
   }
   const isHeadless = program === 'headless' && existsSync(headlessBrowser);
   return await chromium.launch({
-    executablePath: isHeadless ? headlessBrowser : wholeBrowser,
+    executablePath: isHeadless ? headlessBrowser : fullBrowser,
     chromiumSandbox: false,
     args: ['--disable-gpu', '--disable-quic', '--no-first-run', '--disable-background-networking'],
     env: { ...process.env, ...env },
   });
 }
 
-/** A page of a browser window of its own. What it says that it should not is added to `troubles`. */
+/**
+ * Opens a page in a new browser context. Page errors and CSP violations are appended to `troubles`.
+ */
 export async function openPage(
   browser: Browser,
-  address: string,
+  url: string,
   troubles: string[],
   options: BrowserContextOptions = {},
 ): Promise<Page> {
@@ -72,6 +78,6 @@ export async function openPage(
   page.on('console', (message) => {
     if (/Content.Security.Policy/i.test(message.text())) troubles.push(message.text());
   });
-  await page.goto(address);
+  await page.goto(url);
   return page;
 }

@@ -1,3 +1,4 @@
+/** The "Join codes" tab of the Settings page. */
 import { useSignal } from '@preact/signals';
 import type { ActiveJoinCodeView, JoinCodeView } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
@@ -14,42 +15,43 @@ import { type LocalRoleOption, localRoleOptions } from './role-text.ts';
 const columns: readonly PlainColumn<ActiveJoinCodeView>[] = [
   { title: 'Code', cell: ({ id }) => <code>{id}</code> },
   { title: 'Roles', cell: ({ roles }) => roles.join(', ') },
-  { title: 'Its users are', cell: ({ local_role: role }) => (role === 'none' ? 'nobody' : role) },
-  { title: 'Made', cell: (code) => ago(code.created_at, Date.now()) },
-  { title: 'Ends', cell: (code) => until(code.expires_at, Date.now()) },
+  { title: 'Local role', cell: ({ local_role: role }) => role },
+  { title: 'Created', cell: (code) => ago(code.created_at, Date.now()) },
+  { title: 'Expires', cell: (code) => until(code.expires_at, Date.now()) },
 ];
 
-/** Codes that still let a machine in, and how to make one. */
+/** Lists, creates and revokes join codes. */
 export function JoinCodes() {
   const { data, error, refresh } = useEndpoint('GET /join/codes');
   if (data.value === null) return <Meanwhile error={error.value} />;
   return (
     <section aria-label="Join codes">
       <p class="muted">
-        A code lets one machine in without a question. Without one, a machine on this network types{' '}
-        <code>muster join</code>, and is let in under <a href="/nodes">Nodes</a>.
+        A join code lets one machine join without approval. Without a code, run{' '}
+        <code>muster join</code> on a machine on this network and approve it under{' '}
+        <a href="/nodes">Nodes</a>.
       </p>
       <div class="buttons">
-        <Opener label="Make a join code" class="primary" onClosed={refresh}>
+        <Opener label="Create join code" class="primary" onClosed={refresh}>
           {(onClose) => <NewJoinCode onClose={onClose} />}
         </Opener>
       </div>
       <PlainTable
-        empty={<Empty title="No code is open" />}
+        empty={<Empty title="No active join codes" />}
         label="Join codes"
         columns={columns}
         rows={data.value}
         keyOf={({ id }) => id}
         actions={({ id }) => (
           <Asking
-            label="End it…"
+            label="Revoke…"
             class="dangerous"
-            title={`End the join code ${id}?`}
-            action="End it"
+            title={`Revoke join code ${id}?`}
+            action="Revoke"
             onClosed={refresh}
             onConfirm={() => request('DELETE /join/codes/:id', { id })}
           >
-            <p>Nobody joins with it any more. Machines that have joined stay.</p>
+            <p>The code can no longer be used. Nodes that have already joined are not affected.</p>
           </Asking>
         )}
       />
@@ -57,54 +59,58 @@ export function JoinCodes() {
   );
 }
 
-const lives = [
+const lifetimes = [
   ['10', '10 minutes'],
-  ['60', 'an hour'],
-  ['1440', 'a day'],
+  ['60', '1 hour'],
+  ['1440', '1 day'],
 ] as const;
 const kinds = [
-  ['both', 'runs tasks and lends memory'],
-  ['worker', 'runs tasks'],
-  ['memory', 'lends memory'],
+  ['both', 'worker and memory'],
+  ['worker', 'worker: runs tasks'],
+  ['memory', 'memory: provides remote memory'],
 ] as const;
 const rolesOf = { both: ['worker', 'memory'], worker: ['worker'], memory: ['memory'] } as const;
 
-/** Asks for whom a new code is, makes it, and shows it. */
+/** The dialog that creates a join code and then shows it. */
 function NewJoinCode({ onClose }: { readonly onClose: () => void }) {
-  const life = useSignal<(typeof lives)[number][0]>('10');
+  const lifetime = useSignal<(typeof lifetimes)[number][0]>('10');
   const kind = useSignal<(typeof kinds)[number][0]>('both');
   const localRole = useSignal<LocalRoleOption>('submitter');
   const created = useSignal<JoinCodeView | null>(null);
   if (created.value !== null) {
     return (
-      <Dialog title="Let one machine in" done="Done" onClose={onClose}>
+      <Dialog title="Join code created" done="Done" onClose={onClose}>
         <JoinCommands code={created.value} />
         <p class="muted">
-          Or scan the first with a phone, and paste it into Termux. It is shown this once, and ends{' '}
-          {until(created.value.expires_at, Date.now())}.
+          On a phone, scan the QR code and paste the command into Termux. This code is shown only
+          once and expires {until(created.value.expires_at, Date.now())}.
         </p>
-        <QrCode text={created.value.install_command} label="The command as a QR code" />
+        <QrCode text={created.value.install_command} label="QR code of the install command" />
       </Dialog>
     );
   }
   return (
     <Confirm
-      title="Make a join code"
-      action="Make it"
+      title="Create join code"
+      action="Create"
       cancel="Cancel"
       onClose={() => (created.value === null ? onClose() : undefined)}
       onConfirm={async () => {
-        const wanted = {
-          ttl_ms: Number(life.value) * 60_000,
+        const input = {
+          ttl_ms: Number(lifetime.value) * 60_000,
           roles: rolesOf[kind.value],
           local_role: localRole.value,
         };
-        created.value = await request('POST /join/codes', wanted);
+        created.value = await request('POST /join/codes', input);
       }}
     >
-      <Choice label="The machine that joins" value={kind} options={kinds} />
-      <Choice label="People at its command line may" value={localRole} options={localRoleOptions} />
-      <Choice label="The code is good for" value={life} options={lives} />
+      <Choice label="Node roles" value={kind} options={kinds} />
+      <Choice
+        label="Local role (for users of the node’s CLI)"
+        value={localRole}
+        options={localRoleOptions}
+      />
+      <Choice label="Valid for" value={lifetime} options={lifetimes} />
     </Confirm>
   );
 }

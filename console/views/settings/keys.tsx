@@ -1,3 +1,4 @@
+/** The "API keys" tab of the Settings page. */
 import { useSignal } from '@preact/signals';
 import type { ApiRole, CreatedKeyView, KeyView } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
@@ -13,27 +14,27 @@ import { roleOptions } from './role-text.ts';
 const columns: readonly PlainColumn<KeyView>[] = [
   { title: 'Name', cell: ({ name }) => <b>{visible(name)}</b> },
   { title: 'Role', cell: ({ role }) => role },
-  { title: 'For', cell: ({ scopes }) => scopes?.join(', ') ?? 'all of the API' },
-  { title: 'Made by', cell: ({ user }) => (user === null ? '–' : visible(user)) },
-  { title: 'Made', cell: (key) => new Date(key.created_at).toLocaleDateString() },
+  { title: 'Scopes', cell: ({ scopes }) => scopes?.join(', ') ?? 'all' },
+  { title: 'Created by', cell: ({ user }) => (user === null ? '–' : visible(user)) },
+  { title: 'Created', cell: (key) => new Date(key.created_at).toLocaleDateString() },
   {
-    title: 'Ends',
+    title: 'Expires',
     cell: (key) => (key.expires_at === null ? 'never' : until(key.expires_at, Date.now())),
   },
 ];
 
-/** What programs and other machines call the API with. */
+/** Lists, creates and revokes API keys. */
 export function Keys() {
   const { data, error, refresh } = useEndpoint('GET /keys');
   if (data.value === null) return <Meanwhile error={error.value} />;
   return (
     <section aria-label="API keys">
       <p class="muted">
-        Programs send a key as <code>Authorization: Bearer KEY</code>, the command line as{' '}
-        <code>MUSTER_API_KEY</code>. Give each the least it needs, and an end.
+        Send a key as <code>Authorization: Bearer KEY</code>, or set <code>MUSTER_API_KEY</code> for
+        the CLI. Give each key only the access it needs, and an expiry date.
       </p>
       <div class="buttons">
-        <Opener label="Make a key" class="primary" onClosed={refresh}>
+        <Opener label="Create API key" class="primary" onClosed={refresh}>
           {(onClose) => <NewKey onClose={onClose} />}
         </Opener>
       </div>
@@ -48,11 +49,11 @@ export function Keys() {
             label="Revoke…"
             class="dangerous"
             title={`Revoke ${visible(name)}?`}
-            action="Revoke it"
+            action="Revoke"
             onClosed={refresh}
             onConfirm={() => request('DELETE /keys/:id', { id })}
           >
-            <p>Programs that use it are refused at once. This cannot be undone.</p>
+            <p>Requests with this key will be rejected immediately. This cannot be undone.</p>
           </Asking>
         )}
       />
@@ -61,80 +62,74 @@ export function Keys() {
 }
 
 const dayMs = 24 * 3600_000;
-const lives = [
+const lifetimes = [
   ['30', 'in 30 days'],
   ['90', 'in 90 days'],
-  ['365', 'in a year'],
+  ['365', 'in 1 year'],
   ['', 'never'],
 ] as const;
-/** As `core/trust/roles.ts` has them, with what is behind each. */
+/** The API's scopes, each with a description. */
 const scopes = [
   ['tasks', 'tasks, their files and logs'],
-  ['nodes', 'nodes, GPUs, metrics of a node'],
+  ['nodes', 'nodes, GPUs, node metrics'],
   ['cluster', 'status, events'],
-  ['metrics', 'Prometheus'],
-  ['text', 'text for shells'],
-  ['audit', 'the audit log'],
+  ['metrics', 'Prometheus metrics'],
+  ['text', 'plain-text API for shell scripts'],
+  ['audit', 'audit log'],
 ] as const;
 
 type Scope = (typeof scopes)[number][0];
 
-/** Asks what a new key is for, makes it, and shows it. */
+/** The dialog that creates an API key and then shows it. */
 function NewKey({ onClose }: { readonly onClose: () => void }) {
   const name = useSignal('');
   const role = useSignal<ApiRole>('viewer');
-  const life = useSignal<(typeof lives)[number][0]>('90');
-  const chosen = useSignal<readonly Scope[]>([]);
+  const lifetime = useSignal<(typeof lifetimes)[number][0]>('90');
+  const selectedScopes = useSignal<readonly Scope[]>([]);
   const created = useSignal<CreatedKeyView | null>(null);
   if (created.value !== null) {
     return (
-      <Dialog title={`The key ${visible(name.value)}`} done="I have it" onClose={onClose}>
-        <p>It is shown this once: keep it in a safe place now.</p>
+      <Dialog title={`API key ${visible(name.value)} created`} done="Done" onClose={onClose}>
+        <p>Copy the key now and store it securely. It will not be shown again.</p>
         <CopyText text={created.value.key} />
       </Dialog>
     );
   }
   return (
     <Confirm
-      title="Make an API key"
-      action="Make it"
+      title="Create API key"
+      action="Create"
       cancel="Cancel"
       onClose={() => (created.value === null ? onClose() : undefined)}
       onConfirm={async () => {
-        const wanted = {
+        const input = {
           name: name.value,
           role: role.value,
-          ...(chosen.value.length > 0 && { scopes: chosen.value }),
-          ...(life.value !== '' && { expires_in_ms: Number(life.value) * dayMs }),
+          ...(selectedScopes.value.length > 0 && { scopes: selectedScopes.value }),
+          ...(lifetime.value !== '' && { expires_in_ms: Number(lifetime.value) * dayMs }),
         };
-        created.value = await request('POST /keys', wanted);
+        created.value = await request('POST /keys', input);
       }}
     >
-      <TextField
-        label="Name"
-        name="name"
-        value={name}
-        maxLength={64}
-        hint="What it is for, e.g. ci, grafana"
-      />
+      <TextField label="Name" name="name" value={name} maxLength={64} hint="e.g. ci or grafana" />
       <Choice label="Role" value={role} options={roleOptions} />
       <fieldset class="field">
-        <legend>Only for (none: all of the API)</legend>
-        {scopes.map(([scope, meaning]) => (
+        <legend>Scopes (select none to allow all)</legend>
+        {scopes.map(([scope, description]) => (
           <label class="check" key={scope}>
             <input
               type="checkbox"
-              checked={chosen.value.includes(scope)}
+              checked={selectedScopes.value.includes(scope)}
               onChange={(event) => {
-                const others = chosen.value.filter((other) => other !== scope);
-                chosen.value = event.currentTarget.checked ? [...others, scope] : others;
+                const others = selectedScopes.value.filter((other) => other !== scope);
+                selectedScopes.value = event.currentTarget.checked ? [...others, scope] : others;
               }}
             />{' '}
-            {scope} <span class="muted">{meaning}</span>
+            {scope} <span class="muted">{description}</span>
           </label>
         ))}
       </fieldset>
-      <Choice label="Ends" value={life} options={lives} />
+      <Choice label="Expires" value={lifetime} options={lifetimes} />
     </Confirm>
   );
 }

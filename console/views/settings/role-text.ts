@@ -1,19 +1,20 @@
+/** Options for the role drop-down lists. */
 import type { ApiRole } from '../../../src/client/client.ts';
 
-/** Roles with what each may do. */
+/** User and API key roles, with descriptions. */
 export const roleOptions: readonly (readonly [ApiRole, string])[] = [
-  ['viewer', 'viewer: sees everything'],
-  ['submitter', 'submitter: runs tasks, and handles their own'],
-  ['operator', 'operator: handles the tasks of everybody, too'],
-  ['admin', 'admin: everything'],
+  ['viewer', 'viewer: read-only access'],
+  ['submitter', 'submitter: submit tasks and manage their own'],
+  ['operator', 'operator: manage all users’ tasks'],
+  ['admin', 'admin: full access'],
 ];
 
-/** What people at the command line of a machine that joins may do. */
+/** Roles for the local CLI users of a joining node. */
 export const localRoleOptions = [
-  ['submitter', 'run tasks, and handle their own'],
-  ['operator', 'handle the tasks of everybody'],
-  ['viewer', 'look'],
-  ['none', 'nothing'],
-  ['admin', 'everything'],
+  ['submitter', 'submitter: submit tasks and manage their own'],
+  ['operator', 'operator: manage all users’ tasks'],
+  ['viewer', 'viewer: read-only access'],
+  ['none', 'none: no access'],
+  ['admin', 'admin: full access'],
 ] as const;
 export type LocalRoleOption = (typeof localRoleOptions)[number][0];

@@ -1,3 +1,4 @@
+/** The Sessions tab of the Settings page. */
 import type { SessionView } from '../../../src/client/client.ts';
 import { isSignedOut, request } from '../../api/api.ts';
 import { useEndpoint } from '../../api/live.ts';
@@ -9,7 +10,7 @@ import { browserName } from '../../pure/trust-steps.ts';
 
 const columns: readonly PlainColumn<SessionView>[] = [
   {
-    title: 'Who',
+    title: 'User',
     cell: (session) => (
       <>
         <b>{visible(session.name)}</b>{' '}
@@ -18,46 +19,46 @@ const columns: readonly PlainColumn<SessionView>[] = [
     ),
   },
   { title: 'Role', cell: ({ role }) => role },
-  { title: 'From', cell: ({ source }) => visible(source) },
+  { title: 'Source', cell: ({ source }) => visible(source) },
   {
     title: 'Browser',
     cell: ({ agent }) => (
       <span title={agent === null ? '' : visible(agent)}>{visible(browserName(agent))}</span>
     ),
   },
-  { title: 'Since', cell: (session) => ago(session.created_at, Date.now()) },
-  { title: 'Ends', cell: (session) => until(session.expires_at, Date.now()) },
+  { title: 'Signed in', cell: (session) => ago(session.created_at, Date.now()) },
+  { title: 'Expires', cell: (session) => until(session.expires_at, Date.now()) },
 ];
 
-/** Browsers that are signed in: an admin sees all, others their own. */
+/** Lists browser sessions. Admins see all sessions; other users see only their own. */
 export function Sessions() {
   const { data, error, refresh } = useEndpoint('GET /sessions');
   if (data.value === null) return <Meanwhile error={error.value} />;
   return (
     <section aria-label="Sessions">
       <p class="muted">
-        A session lasts 8 hours, or 30 days where the browser is to remember it. One that you do not
-        know: end it, and change the password.
+        Sessions last 8 hours, or 30 days if the user chose to stay signed in. If you do not
+        recognise a session, sign it out and change the password.
       </p>
       <PlainTable
-        empty={<Empty title="Nobody is signed in with a browser" />}
+        empty={<Empty title="No active sessions" />}
         label="Sessions"
         columns={columns}
         rows={data.value}
         keyOf={({ id }) => id}
-        actions={({ id, name, agent, source, is_current: isOwn }) => (
+        actions={({ id, name, agent, source, is_current: isCurrent }) => (
           <Asking
             label="Sign out…"
-            title={isOwn ? 'Sign out here?' : `Sign ${visible(name)} out there?`}
+            title={isCurrent ? 'Sign out of this browser?' : `Sign out ${visible(name)}?`}
             action="Sign out"
             onClosed={refresh}
             onConfirm={async () => {
               await request('DELETE /sessions/:id', { id });
-              if (isOwn) isSignedOut.value = true;
+              if (isCurrent) isSignedOut.value = true;
             }}
           >
             <p>
-              {visible(browserName(agent))} at {visible(source)} must sign in again.
+              {visible(browserName(agent))} at {visible(source)} will need to sign in again.
             </p>
           </Asking>
         )}

@@ -1,3 +1,4 @@
+/** The Users tab of the Settings page, and the password dialog. */
 import { type Signal, useSignal } from '@preact/signals';
 import type { ApiRole, UserView } from '../../../src/client/client.ts';
 import { useAct } from '../../api/act.ts';
@@ -11,31 +12,33 @@ import { State } from '../../parts/state.tsx';
 import { ago, count, visible } from '../../pure/format.ts';
 import { roleOptions } from './role-text.ts';
 
-/** The accounts of people. */
+/** Lists and manages user accounts. */
 export function Users() {
-  const { data, error: unread, refresh } = useEndpoint('GET /users');
-  const who = useEndpoint('GET /session', {}, 60_000).data.value;
+  const { data, error: loadError, refresh } = useEndpoint('GET /users');
+  const identity = useEndpoint('GET /session', {}, 60_000).data.value;
   const { error, run } = useAct();
   const setRole = ({ name }: UserView, role: ApiRole) =>
     run(() => request('POST /users/:name/role', { name, role })).then(refresh);
-  if (data.value === null) return <Meanwhile error={unread.value} />;
+  if (data.value === null) return <Meanwhile error={loadError.value} />;
   return (
     <section aria-label="Users">
       <p class="muted">
-        People sign in at <code>/signin</code> with name and password. An account that is removed
-        takes its sessions and API keys with it; its tasks go on. Accounts of the controller’s
-        machine can sign in too, where its <code>muster.toml</code> says so (PAM).
+        Users sign in at <code>/signin</code> with a name and password. Removing a user revokes
+        their sessions and API keys, but their tasks keep running. System accounts on the controller
+        can also sign in if PAM is enabled in its <code>muster.toml</code>.
       </p>
       <div class="buttons">
-        <Opener label="Add a user" class="primary" onClosed={refresh}>
+        <Opener label="Add user" class="primary" onClosed={refresh}>
           {(onClose) => <NewUser onClose={onClose} />}
         </Opener>
       </div>
       <Problem error={error} />
       <PlainTable
         empty={
-          <Empty title="No accounts yet">
-            <p>Without one, people sign in with a link: muster signin-link</p>
+          <Empty title="No users yet">
+            <p>
+              To sign in without an account, create a link with <code>muster signin-link</code>.
+            </p>
           </Empty>
         }
         label="Users"
@@ -43,7 +46,7 @@ export function Users() {
         rows={data.value}
         keyOf={({ name }) => name}
         actions={(user) => (
-          <UserActions user={user} isOwn={who?.user === user.name} onClosed={refresh} />
+          <UserActions user={user} isOwn={identity?.user === user.name} onClosed={refresh} />
         )}
       />
     </section>
@@ -62,7 +65,7 @@ function columnsFor(
         <select
           aria-label={`Role of ${visible(user.name)}`}
           value={user.role}
-          // The options are the roles.
+          // Every option of this select is a role.
           onChange={(event) => setRole(user, event.currentTarget.value as ApiRole)}
         >
           {roleOptions.map(([role]) => (
@@ -76,13 +79,13 @@ function columnsFor(
       cell: ({ disabled }) => <State state={disabled ? 'disabled' : 'enabled'} />,
     },
     {
-      title: 'Share',
+      title: 'Fair share',
       cell: (user) => (
         <Opener
           label={
-            <span title="Change how much of the cluster it is due">
+            <span title="Edit fair-share weight and task limit">
               × {user.weight}
-              {user.max_running === null ? '' : `, ${count(user.max_running)} at once`}
+              {user.max_running === null ? '' : `, max ${count(user.max_running)} running`}
             </span>
           }
           class="small"
@@ -92,9 +95,9 @@ function columnsFor(
         </Opener>
       ),
     },
-    { title: 'Signed in', cell: ({ sessions }) => (sessions === 0 ? '–' : count(sessions)) },
-    { title: 'Password set', cell: (user) => ago(user.password_changed_at, Date.now()) },
-    { title: 'Made', cell: (user) => new Date(user.created_at).toLocaleDateString() },
+    { title: 'Sessions', cell: ({ sessions }) => (sessions === 0 ? '–' : count(sessions)) },
+    { title: 'Password changed', cell: (user) => ago(user.password_changed_at, Date.now()) },
+    { title: 'Created', cell: (user) => new Date(user.created_at).toLocaleDateString() },
   ];
 }
 
@@ -107,46 +110,46 @@ function UserActions({
   readonly isOwn: boolean;
   readonly onClosed: () => void;
 }) {
-  const shown = visible(name);
+  const displayName = visible(name);
   return (
     <>
-      <Opener label="Password…" onClosed={onClosed}>
+      <Opener label="Set password…" onClosed={onClosed}>
         {(onClose) => <SetPassword {...{ name, isOwn, onClose }} />}
       </Opener>
       {isOwn ? null : (
         <Asking
           label={disabled ? 'Enable' : 'Disable'}
-          title={`${disabled ? 'Enable' : 'Disable'} ${shown}?`}
-          action={disabled ? 'Enable it' : 'Disable it'}
+          title={`${disabled ? 'Enable' : 'Disable'} ${displayName}?`}
+          action={disabled ? 'Enable' : 'Disable'}
           onClosed={onClosed}
           onConfirm={() => request('POST /users/:name/disabled', { name, disabled: !disabled })}
         >
           <p>
             {disabled
-              ? 'The account can sign in again with its password, and its API keys work again.'
-              : 'Its sessions end, nobody can sign in with it, and its API keys do not work until it is enabled again.'}
+              ? 'The user will be able to sign in again, and their API keys will work again.'
+              : 'The user is signed out and cannot sign in or use their API keys until you enable the account again.'}
           </p>
         </Asking>
       )}
       <Asking
         label="Remove…"
         class="dangerous"
-        title={`Remove ${shown}?`}
-        action="Remove the account"
-        name={shown}
+        title={`Remove ${displayName}?`}
+        action="Remove user"
+        name={displayName}
         onClosed={onClosed}
         onConfirm={() => request('DELETE /users/:name', { name })}
       >
         <p>
-          Its sessions, sign-in links and API keys end at once; its tasks go on. This cannot be
-          undone.
+          The user’s sessions, sign-in links and API keys are revoked immediately. Their tasks keep
+          running. This cannot be undone.
         </p>
       </Asking>
     </>
   );
 }
 
-/** The field for a password that is chosen now. */
+/** The input for a new password. */
 function NewPassword({ label, value }: { readonly label: string; readonly value: Signal<string> }) {
   return (
     <TextField
@@ -157,19 +160,19 @@ function NewPassword({ label, value }: { readonly label: string; readonly value:
       minLength={10}
       maxLength={256}
       value={value}
-      hint="Ten characters or more; a few words in a row are easy to remember."
+      hint="At least 10 characters. A passphrase of several words is easy to remember."
     />
   );
 }
 
-/** Makes an account. */
+/** The dialog that creates a user. */
 function NewUser({ onClose }: { readonly onClose: () => void }) {
   const name = useSignal('');
   const password = useSignal('');
   const role = useSignal<ApiRole>('operator');
   return (
     <Confirm
-      title="Add a user"
+      title="Add user"
       action="Add"
       cancel="Cancel"
       onClose={onClose}
@@ -190,52 +193,52 @@ function NewUser({ onClose }: { readonly onClose: () => void }) {
   );
 }
 
-/** How much of the cluster an account is due. */
+/** The dialog that edits a user's fair-share weight and concurrent task limit. */
 function SetLimits({
-  user: { name, weight, max_running: most },
+  user: { name, weight, max_running: maxRunning },
   onClose,
 }: {
   readonly user: UserView;
   readonly onClose: () => void;
 }) {
   const share = useSignal(String(weight));
-  const running = useSignal(most === null ? '' : String(most));
+  const running = useSignal(maxRunning === null ? '' : String(maxRunning));
   return (
     <Confirm
-      title={`Share of ${visible(name)}`}
-      action="Set it"
+      title={`Limits for ${visible(name)}`}
+      action="Save"
       cancel="Cancel"
       onClose={onClose}
       onConfirm={async () => {
         const text = running.value.trim();
-        const wanted = {
+        const input = {
           weight: Number(share.value),
           max_running: text === '' ? null : Number(text),
         };
-        await request('POST /users/:name/limits', { name, ...wanted });
+        await request('POST /users/:name/limits', { name, ...input });
       }}
     >
       <TextField
-        label="Weight"
+        label="Fair-share weight"
         name="weight"
         value={share}
         inputMode="decimal"
         pattern="[0-9]+([.][0-9]+)?"
-        hint="2 is due twice as much as 1 when there is not enough for all"
+        hint="When the cluster is full, weight 2 gets twice the resources of weight 1."
       />
       <TextField
-        label="Tasks at once"
+        label="Max. running tasks"
         name="max_running"
         value={running}
         required={false}
         pattern="[0-9]*"
-        hint="empty: as many as fit"
+        hint="Leave empty for no limit."
       />
     </Confirm>
   );
 }
 
-/** Sets a new password; who changes their own says what it is now. */
+/** The dialog that sets a password. Users who change their own must enter the current one. */
 export function SetPassword({
   name,
   isOwn,
@@ -249,22 +252,22 @@ export function SetPassword({
   const password = useSignal('');
   return (
     <Confirm
-      title={isOwn ? 'Change your password' : `New password for ${visible(name)}`}
-      action="Set it"
+      title={isOwn ? 'Change your password' : `Set password for ${visible(name)}`}
+      action="Save"
       cancel="Cancel"
       onClose={onClose}
       onConfirm={async () => {
-        const wanted = {
+        const input = {
           name,
           password: password.value,
           ...(isOwn && { current_password: current.value }),
         };
-        await request('POST /users/:name/password', wanted, { hasPassword: isOwn });
+        await request('POST /users/:name/password', input, { hasPassword: isOwn });
       }}
     >
       {isOwn ? (
         <TextField
-          label="Password now"
+          label="Current password"
           name="current_password"
           type="password"
           autocomplete="current-password"
@@ -272,7 +275,9 @@ export function SetPassword({
         />
       ) : null}
       <NewPassword label="New password" value={password} />
-      <p class="muted">{isOwn ? 'Your other browsers are' : 'Their browsers are'} signed out.</p>
+      <p class="muted">
+        {isOwn ? 'Your other sessions' : 'The user’s sessions'} will be signed out.
+      </p>
     </Confirm>
   );
 }

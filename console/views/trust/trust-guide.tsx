@@ -1,3 +1,4 @@
+/** The guide to trusting the cluster's CA, shown at `/trust` and in Settings. */
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import { useAct } from '../../api/act.ts';
@@ -5,44 +6,45 @@ import { Problem } from '../../parts/notice.tsx';
 import { CopyText, QrCode } from '../../parts/take-along.tsx';
 import { stepsFor, trustSteps } from '../../pure/trust-steps.ts';
 
-const verdicts: Readonly<Record<Trust, readonly [level: string, text: string]>> = {
-  trusted: ['ok', '✓ This browser trusts the cluster.'],
+const trustMessages: Readonly<Record<Trust, readonly [level: string, text: string]>> = {
+  trusted: ['ok', '✓ This browser trusts the cluster CA.'],
   untrusted: [
     'warning',
-    '▲ This browser does not trust the cluster yet: its warning was waved through. If you have done the steps, close the browser and open it again.',
+    '▲ This browser does not trust the cluster CA yet; its certificate warning was bypassed. If you have completed the steps below, restart the browser.',
   ],
   unknown: [
     'muted',
-    '? This browser does not tell pages. Open this address in a new private window: no warning means that it is trusted.',
+    '? Trust cannot be detected in this browser. Open this page in a new private window. If there is no warning, the CA is trusted.',
   ],
-  unreachable: ['warning', '▲ The node did not answer. Try again.'],
+  unreachable: ['warning', '▲ The node did not respond. Try again.'],
 };
 
-/** How to trust the cluster's CA, whether it is the right one, and whether it is trusted. */
+/** The browser's trust status, the CA download and fingerprint, and installation steps. */
 export function TrustGuide() {
   return (
     <div class="guide">
-      <Verdict />
+      <TrustStatus />
       <p>
-        The nodes of a cluster prove who they are with certificates of the cluster’s own authority.
-        Browsers warn until they know it. Once a device trusts it, all nodes open without a warning.
+        Nodes use TLS certificates issued by the cluster’s own certificate authority (CA). Browsers
+        show a warning until they trust this CA. Install it once on each device to open any node
+        without a warning.
       </p>
       <p>
-        It can vouch for names of this cluster, for names that only a local network has (those in{' '}
-        <code>.local</code>, <code>.lan</code> and <code>.home.arpa</code>, and in the domain of
-        this network, if that is a private one) and for private addresses: also for those of a
-        printer or a router. It can vouch for no site on the internet.
+        The CA can issue certificates only for this cluster’s names, local network names (
+        <code>.local</code>, <code>.lan</code>, <code>.home.arpa</code>, and this network’s domain
+        if it is private) and private IP addresses. That includes other devices on your network,
+        such as printers and routers. It cannot issue certificates for public websites.
       </p>
       <div class="buttons">
         <a class="button primary" href="/ca.crt" download="muster-ca.crt">
-          Download the certificate
+          Download certificate
         </a>
         <a class="button" href="/ca.pem" download="muster-ca.pem">
-          As PEM, for programs
+          Download as PEM
         </a>
       </div>
       <Fingerprint />
-      <h3>2. Trust it</h3>
+      <h3>2. Install the certificate</h3>
       {trustSteps.map(({ key, title, steps, command }) => (
         <details class="box" key={key} open={key === stepsFor(navigator.userAgent)}>
           <summary>
@@ -57,22 +59,22 @@ export function TrustGuide() {
         </details>
       ))}
       <h3>On a phone</h3>
-      <p>Scan this to open this page there:</p>
-      <QrCode text={`${location.origin}/trust`} label="The address of this page as a QR code" />
+      <p>Scan the QR code to open this page on your phone:</p>
+      <QrCode text={`${location.origin}/trust`} label="QR code of this page’s URL" />
     </div>
   );
 }
 
-function Verdict() {
+function TrustStatus() {
   const trust = useSignal<Trust | null>(null);
   const check = () => {
     trust.value = null;
-    void checkTrust().then((found) => {
-      trust.value = found;
+    void checkTrust().then((result) => {
+      trust.value = result;
     });
   };
   useEffect(check, []);
-  const [level, text] = trust.value === null ? ['muted', 'Looking…'] : verdicts[trust.value];
+  const [level, text] = trust.value === null ? ['muted', 'Checking…'] : trustMessages[trust.value];
   return (
     <div class="notice verdict">
       <span class={level} role="status">
@@ -95,25 +97,25 @@ function Fingerprint() {
   }, []);
   return (
     <>
-      <h3>1. Is it the right one?</h3>
+      <h3>1. Verify the fingerprint</h3>
       <Problem error={error} />
       <p>
-        Compare its SHA-256 fingerprint with what <code>muster ca show</code> prints on a machine of
-        the cluster. If they differ, somebody stands between you and the node: do not trust it.
+        Compare this SHA-256 fingerprint with the output of <code>muster ca show</code> on a cluster
+        node. If they differ, the connection may be intercepted; do not install the certificate.
       </p>
       <pre class="fingerprint">{authority.value?.fingerprint ?? '…'}</pre>
     </>
   );
 }
 
-/** For devices that do not trust the cluster yet: open to everybody, and without data. */
+/** The standalone trust page. It requires no sign-in and shows no cluster data. */
 export function TrustPage() {
   return (
     <main class="trust">
       <div class="title">
         <h1>Trust this cluster</h1>
         <a class="button" href="/">
-          To the console
+          Open console
         </a>
       </div>
       <TrustGuide />
@@ -121,13 +123,16 @@ export function TrustPage() {
   );
 }
 
-/** `unknown`: this browser does not tell pages. `unreachable`: the node did not answer. */
+/**
+ * `unknown`: the browser offers no way to detect trust. `unreachable`: the node did not respond.
+ */
 export type Trust = 'trusted' | 'untrusted' | 'unknown' | 'unreachable';
 
 /**
- * Does this browser trust the certificate of this node by itself, or did somebody wave its warning through?
- * Browsers made of Chromium register a service worker in the first case only; others do in both, and so
- * say nothing. The worker does nothing, and is gone when this resolves.
+ * Detects whether the browser trusts this node's certificate or the user has only bypassed the
+ * warning. Chromium-based browsers register a service worker only over a trusted certificate. Other
+ * browsers register it in both cases, so their result is `unknown`. The worker is unregistered
+ * before this function resolves.
  */
 async function checkTrust(): Promise<Trust> {
   if (!/Chrom(e|ium)\/\d/.test(navigator.userAgent)) return 'unknown';
@@ -139,22 +144,22 @@ async function checkTrust(): Promise<Trust> {
     return 'trusted';
   } catch (error) {
     if (!(error instanceof DOMException) || error.name !== 'SecurityError') return 'unreachable';
-    // Who lets no page keep anything refuses workers, too.
+    // Browsers that block site data also throw a SecurityError.
     return /certificate/i.test(error.message) ? 'untrusted' : 'unknown';
   }
 }
 
-/** What is known of the cluster's certificate authority: it is open to everybody. */
+/** The cluster's CA certificate, which is public. */
 interface Authority {
   readonly pem: string;
-  /** SHA-256 of the certificate, as systems show it: `AB:CD:…`. */
+  /** SHA-256 fingerprint in the format that operating systems show: `AB:CD:…`. */
   readonly fingerprint: string;
 }
 
-/** Reads the certificate of the CA from this node. */
+/** Fetches the CA certificate from this node. */
 async function readAuthority(): Promise<Authority> {
   const response = await fetch('/ca.pem');
-  if (!response.ok) throw new Error(`/ca.pem was answered with ${response.status}`);
+  if (!response.ok) throw new Error(`GET /ca.pem failed with HTTP status ${response.status}`);
   const pem = await response.text();
   const base64 = pem.replace(/-----[^-]+-----|\s/g, '');
   const der = Uint8Array.from(atob(base64), (character) => character.charCodeAt(0));
