@@ -2,12 +2,12 @@
 import { render } from 'preact';
 import { closeMenus } from './api/keyboard.ts';
 import { followLinks } from './api/location.ts';
-import { showTheme } from './api/theme.ts';
+import { applyTheme } from './api/theme.ts';
 import { Shell } from './views/shell.tsx';
 
 const root = document.querySelector('#app');
 if (root !== null) {
-  showTheme();
+  applyTheme();
   followLinks();
   closeMenus();
   render(<Shell />, root);

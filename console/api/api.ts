@@ -5,7 +5,7 @@
 import { signal } from '@preact/signals';
 import type { ErrorEnvelope, OutputOf, Route, SuccessEnvelope } from '../../src/client/client.ts';
 import { type Arguments, buildApiRequest } from '../../src/client/request-builder.ts';
-import type { FormFault } from '../pure/task-form.ts';
+import type { FormError } from '../model/task-form.ts';
 
 /** A failed request, with the code, message, details and suggestion of the API's error envelope. */
 export class ApiError extends Error {
@@ -26,7 +26,9 @@ export class ApiError extends Error {
 }
 
 /** Returns a successfully parsed form, or throws its validation error in the API's format. */
-export function checked<Parsed extends { readonly ok: true }>(result: Parsed | FormFault): Parsed {
+export function unwrapForm<Parsed extends { readonly ok: true }>(
+  result: Parsed | FormError,
+): Parsed {
   if (result.ok) return result;
   throw new ApiError({
     error_code: 'INVALID_ARGUMENT',
@@ -112,7 +114,7 @@ async function envelope<Data>(
  * Fetches `path` to find out why a stream was rejected, which EventSource does not expose. Returns
  * null if the request now succeeds.
  */
-export async function whyRefused(path: string): Promise<ApiError | null> {
+export async function probeStreamError(path: string): Promise<ApiError | null> {
   try {
     const response = await fetchOrThrow(path, {});
     if (response.ok) return null;

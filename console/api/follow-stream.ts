@@ -1,6 +1,6 @@
 /** Subscribes to server-sent event streams, such as task logs, and reconnects after failures. */
 import type { LogEventView, StateEventView } from '../../src/client/client.ts';
-import { type ApiError, toApiError, whyRefused } from './api.ts';
+import { type ApiError, probeStreamError, toApiError } from './api.ts';
 
 const retryMs = 2000;
 /** Permanent errors, which are not retried. */
@@ -8,7 +8,7 @@ const finalCodes: readonly string[] = ['NOT_FOUND', 'PERMISSION_DENIED', 'UNAUTH
 
 interface StreamFollower {
   /** Returns the stream's URL. Called each time the stream is opened. */
-  address(abort: AbortSignal): string | Promise<string>;
+  url(abort: AbortSignal): string | Promise<string>;
   /**
    * Path of a plain request that fails for the same reasons as the stream, but with a readable
    * error.
@@ -19,9 +19,9 @@ interface StreamFollower {
    * Called when the stream is interrupted and will be retried. `error` is null if the cause is
    * unknown.
    */
-  lost(error: ApiError | null): void;
+  onInterrupted(error: ApiError | null): void;
   /** Called on a permanent error. The stream is not retried. */
-  failed(error: ApiError): void;
+  onFailed(error: ApiError): void;
 }
 
 /**
@@ -35,20 +35,20 @@ export function followStream(follower: StreamFollower): () => void {
   const abortController = new AbortController();
   const onRejected = (error: ApiError | null) => {
     if (abortController.signal.aborted) return;
-    if (error !== null && finalCodes.includes(error.code)) return follower.failed(error);
-    follower.lost(error);
+    if (error !== null && finalCodes.includes(error.code)) return follower.onFailed(error);
+    follower.onInterrupted(error);
     timer = window.setTimeout(() => void open(), retryMs);
   };
   const open = async () => {
     try {
-      const address = await follower.address(abortController.signal);
+      const address = await follower.url(abortController.signal);
       if (abortController.signal.aborted) return;
       const opened = new EventSource(address);
       source = opened;
       opened.addEventListener('error', () => {
         if (opened.readyState === EventSource.CLOSED)
-          void whyRefused(follower.probe).then(onRejected);
-        else follower.lost(null);
+          void probeStreamError(follower.probe).then(onRejected);
+        else follower.onInterrupted(null);
       });
       follower.listen(opened);
     } catch (thrown) {
@@ -65,17 +65,17 @@ export function followStream(follower: StreamFollower): () => void {
 
 interface LogFollower {
   /** The log restarts from the beginning, so earlier output must be discarded. */
-  begun(): void;
-  output(event: LogEventView, text: string): void;
-  state(event: StateEventView): void;
+  onReset(): void;
+  onOutput(event: LogEventView, text: string): void;
+  onState(event: StateEventView): void;
   /** The task has ended and all of its output has been received. */
-  ended(): void;
+  onEnd(): void;
   /** The connection was lost and is being re-established. */
-  lost(): void;
+  onInterrupted(): void;
   /** The connection was established or restored. */
-  connected(): void;
+  onConnected(): void;
   /** The log cannot be read; there will be no retry. */
-  failed(): void;
+  onFailed(): void;
 }
 
 /** Only this many bytes at the end of a log are streamed. The full log can be downloaded. */
@@ -98,34 +98,34 @@ export function followLog(
   });
   const task = `/api/v1/tasks/${encodeURIComponent(taskId)}`;
   return followStream({
-    address: () => `${task}/logs?${query}`,
+    url: () => `${task}/logs?${query}`,
     probe: task,
     listen: (source) => listen(source, follower),
-    lost: () => follower.lost(),
-    failed: () => follower.failed(),
+    onInterrupted: () => follower.onInterrupted(),
+    onFailed: () => follower.onFailed(),
   });
 }
 
 function listen(source: EventSource, follower: LogFollower): void {
-  source.addEventListener('open', () => follower.begun(), { once: true });
-  source.addEventListener('open', () => follower.connected());
+  source.addEventListener('open', () => follower.onReset(), { once: true });
+  source.addEventListener('open', () => follower.onConnected());
   source.addEventListener('log', ({ data }) => {
     // Event payloads follow the API schema.
     const event = JSON.parse(String(data)) as LogEventView;
-    follower.output(event, event.text ?? decoded(event.base64 ?? ''));
+    follower.onOutput(event, event.text ?? decodeBase64(event.base64 ?? ''));
   });
   source.addEventListener('state', ({ data }) => {
     // Event payloads follow the API schema.
-    follower.state(JSON.parse(String(data)) as StateEventView);
+    follower.onState(JSON.parse(String(data)) as StateEventView);
   });
   source.addEventListener('end', () => {
     source.close();
-    follower.ended();
+    follower.onEnd();
   });
 }
 
 /** Decodes base64 as UTF-8. Invalid bytes become replacement characters. */
-export function decoded(base64: string): string {
+export function decodeBase64(base64: string): string {
   const bytes = Uint8Array.from(atob(base64), (character) => character.charCodeAt(0));
   return new TextDecoder().decode(bytes);
 }

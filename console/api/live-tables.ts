@@ -17,7 +17,7 @@ import type {
   TrendView,
 } from '../../src/client/client.ts';
 import { TableMirror } from '../../src/client/table-mirror.ts';
-import { type ApiError, isSignedOut, lostSince, request, whyRefused } from './api.ts';
+import { type ApiError, isSignedOut, lostSince, probeStreamError, request } from './api.ts';
 import { useLive } from './live.ts';
 
 /** The current rows of a stream's tables, by table name. */
@@ -178,7 +178,7 @@ class LiveStream implements FollowedTables {
   async #onRejected(): Promise<void> {
     this.#close();
     const separator = this.#path.includes('?') ? '&' : '?';
-    this.error.value = await whyRefused(`${this.#path}${separator}limit=0`);
+    this.error.value = await probeStreamError(`${this.#path}${separator}limit=0`);
     if (this.#subscribers === 0 || isSignedOut.value || document.hidden) return;
     this.#timer = window.setTimeout(this.#reconnect, retryMs);
   }

@@ -1,6 +1,6 @@
 /** Switching between the light and the dark theme. */
 import { signal } from '@preact/signals';
-import { readSaved, save } from './saved.ts';
+import { readPreference, savePreference } from './preferences.ts';
 
 const setting = 'theme';
 const light = window.matchMedia('(prefers-color-scheme: light)');
@@ -9,8 +9,8 @@ const light = window.matchMedia('(prefers-color-scheme: light)');
 export const isLight = signal(light.matches);
 
 /** Applies the saved theme, or the OS theme if none is saved. */
-export function showTheme(): void {
-  const savedTheme = readSaved(setting);
+export function applyTheme(): void {
+  const savedTheme = readPreference(setting);
   isLight.value = savedTheme === null ? light.matches : savedTheme === 'light';
   if (savedTheme === null) delete document.documentElement.dataset['theme'];
   else document.documentElement.dataset['theme'] = savedTheme;
@@ -20,10 +20,10 @@ export function showTheme(): void {
  * Toggles the theme. A choice that matches the OS is not saved, because the OS theme may change
  * with the time of day.
  */
-export function switchTheme(): void {
+export function toggleTheme(): void {
   const isNowLight = !isLight.value;
-  save(setting, isNowLight === light.matches ? '' : isNowLight ? 'light' : 'dark');
-  showTheme();
+  savePreference(setting, isNowLight === light.matches ? '' : isNowLight ? 'light' : 'dark');
+  applyTheme();
 }
 
-light.addEventListener('change', showTheme);
+light.addEventListener('change', applyTheme);

@@ -1,7 +1,7 @@
 /** A wrapper around xterm.js that works under the console's content security policy. */
 import { FitAddon } from '@xterm/addon-fit';
 import { Terminal } from '@xterm/xterm';
-import { type ThemeName, terminalThemes } from '../pure/terminal-themes.ts';
+import { type ThemeName, terminalThemes } from '../model/terminal-themes.ts';
 import '@xterm/xterm/css/xterm.css';
 
 const scrollbackLines = 5000;

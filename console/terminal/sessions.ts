@@ -3,9 +3,9 @@ import { signal } from '@preact/signals';
 import { readSse } from '../../src/client/sse.ts';
 import { splitWords } from '../../src/lib/command-text.ts';
 import { ApiError, call, isSignedOut, toApiError } from '../api/api.ts';
-import { readSaved, save } from '../api/saved.ts';
-import { afterSubmit, insertText, type Line, newLine, pressKey } from '../pure/line-editor.ts';
-import type { ThemeName } from '../pure/terminal-themes.ts';
+import { readPreference, savePreference } from '../api/preferences.ts';
+import { afterSubmit, insertText, type Line, newLine, pressKey } from '../model/line-editor.ts';
+import type { ThemeName } from '../model/terminal-themes.ts';
 import { Screen } from './screen.ts';
 
 /**
@@ -16,10 +16,10 @@ const shellsMax = 4;
 const cliKey = JSON.stringify(null);
 
 /** A screen and its session. Both stay alive while the user is on other pages. */
-export class KeptTerminal {
+export class TerminalSession {
   readonly screen: Screen;
   /** Whether the shell has exited. */
-  readonly isOver = signal(false);
+  readonly hasExited = signal(false);
   /** Called when the user exits the CLI with Ctrl-D, so that the view can close. */
   onLeave: () => void = () => {};
   readonly #session: CommandSession | ShellSession;
@@ -31,7 +31,7 @@ export class KeptTerminal {
       target === null
         ? new CommandSession(screen, () => this.onLeave())
         : new ShellSession(screen, target, () => {
-            this.isOver.value = true;
+            this.hasExited.value = true;
           });
   }
 
@@ -42,24 +42,24 @@ export class KeptTerminal {
 }
 
 /** Open terminals by target, least recently viewed first. */
-const terminals = new Map<string, KeptTerminal>();
+const terminals = new Map<string, TerminalSession>();
 
 /** Shows the target's existing terminal in `container`, or opens a new one if none is running. */
 export function openTerminal(
   container: HTMLElement,
   target: ShellTarget | null,
   { title, theme }: { readonly title: string; readonly theme: ThemeName },
-): KeptTerminal {
+): TerminalSession {
   const key = JSON.stringify(target);
   const existing = terminals.get(key);
-  if (existing?.isOver.value === false) {
+  if (existing?.hasExited.value === false) {
     existing.screen.showIn(container);
     terminals.delete(key);
     terminals.set(key, existing);
     return existing;
   }
   closeTerminal(key);
-  const opened = new KeptTerminal(new Screen(container, theme, title), target);
+  const opened = new TerminalSession(new Screen(container, theme, title), target);
   terminals.set(key, opened);
   const shells = [...terminals.keys()].filter((one) => one !== cliKey);
   for (const evicted of shells.slice(0, -shellsMax)) closeTerminal(evicted);
@@ -232,7 +232,7 @@ class CommandSession {
 
   async #submit(text: string): Promise<void> {
     this.#line = afterSubmit(this.#line, text);
-    save(historyName, JSON.stringify(this.#line.history));
+    savePreference(historyName, JSON.stringify(this.#line.history));
     await this.#screen.write('\r\n');
     this.#rowsAbove = 0;
     const split = splitWords(text);
@@ -293,9 +293,9 @@ class CommandSession {
     // Terminals defer wrapping at the last column, so print one more character to force it.
     const drawn = `\r${up}\x1b[J${prefix}${text}${end % columns === 0 ? ' \r' : ''}`;
     const back = rowOf(end) - rowOf(at);
-    const container = `${back > 0 ? `\x1b[${back}A` : ''}\r${at % columns > 0 ? `\x1b[${at % columns}C` : ''}`;
+    const move = `${back > 0 ? `\x1b[${back}A` : ''}\r${at % columns > 0 ? `\x1b[${at % columns}C` : ''}`;
     this.#rowsAbove = rowOf(at);
-    await this.#screen.write(drawn + container);
+    await this.#screen.write(drawn + move);
   }
 }
 
@@ -310,7 +310,7 @@ function commonPrefix(words: readonly string[]): string {
 
 function savedHistory(): readonly string[] {
   try {
-    const lines: unknown = JSON.parse(readSaved(historyName) ?? '[]');
+    const lines: unknown = JSON.parse(readPreference(historyName) ?? '[]');
     return Array.isArray(lines) ? lines.filter((line) => typeof line === 'string') : [];
   } catch {
     return [];

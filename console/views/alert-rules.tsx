@@ -1,14 +1,14 @@
 /** The list of alert rules and the dialog that edits one. */
 import { useSignal } from '@preact/signals';
 import type { AlertRuleView } from '../../src/client/client.ts';
-import { checked, request } from '../api/api.ts';
+import { request, unwrapForm } from '../api/api.ts';
 import { type Live, useEndpoint } from '../api/live.ts';
-import { Asking, Confirm, Opener } from '../parts/dialog.tsx';
-import { Choice, TextField } from '../parts/form.tsx';
-import { type PlainColumn, PlainTable } from '../parts/plain-table.tsx';
-import { State } from '../parts/state.tsx';
-import { durationOf, timeUnits, withUnit } from '../pure/amounts.ts';
-import { duration } from '../pure/format.ts';
+import { Confirm, ConfirmButton, DialogButton } from '../components/dialog.tsx';
+import { SelectField, TextField } from '../components/form.tsx';
+import { type PlainColumn, PlainTable } from '../components/plain-table.tsx';
+import { State } from '../components/state.tsx';
+import { durationOf, timeUnits, withUnit } from '../model/amounts.ts';
+import { duration } from '../model/format.ts';
 
 const columns: readonly PlainColumn<AlertRuleView>[] = [
   { title: 'Rule', cell: ({ name }) => <b>{name}</b> },
@@ -45,7 +45,7 @@ export function AlertRules() {
         actions={(rule) => (
           <>
             {rule.is_modified ? (
-              <Asking
+              <ConfirmButton
                 label="Reset…"
                 title={`Reset ${rule.name}?`}
                 action="Reset"
@@ -53,11 +53,11 @@ export function AlertRules() {
                 onConfirm={() => request('DELETE /alerts/rules/:name', { name: rule.name })}
               >
                 <p>This discards your changes and restores the rule’s default settings.</p>
-              </Asking>
+              </ConfirmButton>
             ) : null}
-            <Opener label="Edit…" onClosed={refresh}>
+            <DialogButton label="Edit…" onClosed={refresh}>
               {(onClose) => <EditRuleDialog rule={rule} onClose={onClose} />}
-            </Opener>
+            </DialogButton>
           </>
         )}
       />
@@ -84,7 +84,7 @@ function EditRuleDialog({
       onClose={onClose}
       onConfirm={async () => {
         const newHoldMs = durationOf(hold.value);
-        if (newHoldMs === null) return void checked(invalidDuration);
+        if (newHoldMs === null) return void unwrapForm(invalidDuration);
         const input = {
           name,
           enabled: state.value === 'on',
@@ -95,7 +95,7 @@ function EditRuleDialog({
       }}
     >
       <p>Condition: {description}.</p>
-      <Choice label="State" value={state} options={onOff} />
+      <SelectField label="State" value={state} options={onOff} />
       {threshold === null ? null : (
         <TextField
           label={unit === null ? 'Threshold' : `Threshold (${unit})`}

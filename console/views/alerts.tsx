@@ -7,14 +7,14 @@ import type {
   AlertView,
   SilenceView,
 } from '../../src/client/client.ts';
-import { useAct } from '../api/act.ts';
 import { request } from '../api/api.ts';
 import { type Live, useEndpoint } from '../api/live.ts';
-import { Confirm, Opener } from '../parts/dialog.tsx';
-import { Choice, TextField } from '../parts/form.tsx';
-import { Empty, Loading, Problem } from '../parts/notice.tsx';
-import { State } from '../parts/state.tsx';
-import { ago, visible } from '../pure/format.ts';
+import { useAction } from '../api/use-action.ts';
+import { Confirm, DialogButton } from '../components/dialog.tsx';
+import { Empty, ErrorMessage, Loading } from '../components/feedback.tsx';
+import { SelectField, TextField } from '../components/form.tsx';
+import { State } from '../components/state.tsx';
+import { ago, sanitise } from '../model/format.ts';
 import { AlertRules, useAlertRules } from './alert-rules.tsx';
 
 const resolvedMax = 50;
@@ -38,7 +38,7 @@ export function Alerts() {
       <div class="title">
         <h1>Alerts</h1>
       </div>
-      <Problem error={alerts.error.value} />
+      <ErrorMessage error={alerts.error.value} />
       {all === null && alerts.error.value === null ? <Loading /> : null}
       {all !== null && inState('firing').length + inState('pending').length === 0 ? (
         <Empty title="No active alerts">
@@ -88,16 +88,16 @@ function Alert({ alert }: { readonly alert: AlertView }) {
       <b>
         <State state={state} />
       </b>{' '}
-      {node === null ? null : <a href={`/nodes/${alert.node_id ?? ''}`}>{visible(node)}</a>}{' '}
-      {visible(node !== null && text.startsWith(`${node} `) ? text.slice(node.length + 1) : text)}
+      {node === null ? null : <a href={`/nodes/${alert.node_id ?? ''}`}>{sanitise(node)}</a>}{' '}
+      {sanitise(node !== null && text.startsWith(`${node} `) ? text.slice(node.length + 1) : text)}
       <div class="muted">
         {rule}, <time dateTime={since}>{ago(since, nowMs)}</time>
         {resolution === null
           ? ''
-          : `; resolved ${ago(alert.resolved_at, nowMs)}: ${visible(resolution)}`}
+          : `; resolved ${ago(alert.resolved_at, nowMs)}: ${sanitise(resolution)}`}
         {alert.acknowledged_by === null
           ? ''
-          : `; acknowledged by ${visible(alert.acknowledged_by)}${noteText(alert.note)}`}
+          : `; acknowledged by ${sanitise(alert.acknowledged_by)}${noteText(alert.note)}`}
         {alert.is_silenced ? '; silenced' : ''}
       </div>
     </>
@@ -105,7 +105,7 @@ function Alert({ alert }: { readonly alert: AlertView }) {
 }
 
 function noteText(note: string | null): string {
-  return note === null ? '' : `: ${visible(note)}`;
+  return note === null ? '' : `: ${sanitise(note)}`;
 }
 
 /** Poll interval for the notification channels. */
@@ -113,7 +113,7 @@ const channelsPollMs = 10_000;
 
 /** The active silences. */
 function Silences({ silences }: { readonly silences: Live<readonly SilenceView[]> }) {
-  const { error, isBusy, run } = useAct();
+  const { error, isBusy, run } = useAction();
   const end = (id: string) =>
     run(() => request('DELETE /alerts/silences/:id', { id })).then(silences.refresh);
   const all = silences.data.value ?? [];
@@ -121,19 +121,19 @@ function Silences({ silences }: { readonly silences: Live<readonly SilenceView[]
     <section aria-label="Silences">
       <div class="title">
         <h2>Silences</h2>
-        <Opener label="Create silence…" onClosed={silences.refresh}>
+        <DialogButton label="Create silence…" onClosed={silences.refresh}>
           {(onClose) => <SilenceForm onClose={onClose} />}
-        </Opener>
+        </DialogButton>
       </div>
-      <Problem error={error} />
+      <ErrorMessage error={error} />
       {all.length === 0 ? <p class="muted">No active silences.</p> : null}
       <ul class="plain">
         {all.map(({ id, rule, node, until, by, note }) => (
           <li key={id} class="request">
             <span>
-              {rule ?? 'All rules'} on {node === null ? 'all nodes' : visible(node)} until{' '}
-              {new Date(until).toLocaleString()}, by {visible(by)}
-              {note === null ? '' : `: ${visible(note)}`}
+              {rule ?? 'All rules'} on {node === null ? 'all nodes' : sanitise(node)} until{' '}
+              {new Date(until).toLocaleString()}, by {sanitise(by)}
+              {note === null ? '' : `: ${sanitise(note)}`}
             </span>
             <button type="button" disabled={isBusy} onClick={() => void end(id)}>
               Remove silence
@@ -177,17 +177,17 @@ function Channel({ channel }: { readonly channel: AlertChannelView }) {
   const { name, target, state, waiting, error } = channel;
   return (
     <li>
-      <State state={state} /> {name} to {visible(target)},{' '}
+      <State state={state} /> {name} to {sanitise(target)},{' '}
       <span class="muted">last sent {ago(channel.last_sent_at, Date.now())}</span>
       {waiting === 0 ? '' : `, ${waiting} queued`}
-      {error === null ? null : <div class="danger">{visible(error)}</div>}
+      {error === null ? null : <div class="danger">{sanitise(error)}</div>}
     </li>
   );
 }
 
 function TestButton({ onDone }: { readonly onDone: () => void }) {
   const results = useSignal<readonly AlertTestResultView[] | null>(null);
-  const { error, isBusy, run } = useAct();
+  const { error, isBusy, run } = useAction();
   const send = () =>
     run(async () => {
       results.value = await request('POST /alerts/test', {});
@@ -203,11 +203,11 @@ function TestButton({ onDone }: { readonly onDone: () => void }) {
         {(results.value ?? [])
           .map(
             ({ channel, ok, error: reason }) =>
-              `${channel}: ${ok ? 'sent' : visible(reason ?? '')}`,
+              `${channel}: ${ok ? 'sent' : sanitise(reason ?? '')}`,
           )
           .join('; ')}
       </p>
-      <Problem error={error} />
+      <ErrorMessage error={error} />
     </>
   );
 }
@@ -223,14 +223,14 @@ function AlertActions({
   return (
     <div class="buttons">
       {alert.acknowledged_by === null ? (
-        <Opener label="Acknowledge…" onClosed={onChanged}>
+        <DialogButton label="Acknowledge…" onClosed={onChanged}>
           {(onClose) => <Acknowledge {...{ alert, onClose }} />}
-        </Opener>
+        </DialogButton>
       ) : null}
       {alert.is_silenced ? null : (
-        <Opener label="Silence…" onClosed={onChanged}>
+        <DialogButton label="Silence…" onClosed={onChanged}>
           {(onClose) => <SilenceForm rule={alert.rule} node={alert.node ?? ''} onClose={onClose} />}
-        </Opener>
+        </DialogButton>
       )}
     </div>
   );
@@ -254,7 +254,7 @@ function Acknowledge({
         await request('POST /alerts/:id/acknowledge', { id: alert.id, ...noteField });
       }}
     >
-      <p>{visible(alert.text)}</p>
+      <p>{sanitise(alert.text)}</p>
       <p class="muted">No more notifications are sent for this alert until it resolves.</p>
       <TextField
         label="Note (optional)"
@@ -314,7 +314,7 @@ function SilenceForm({
         Matching alerts send no notifications until the silence ends. Alerts that are still firing
         then are sent.
       </p>
-      <Choice
+      <SelectField
         label="Rule"
         value={selectedRule}
         options={[['', 'All rules'], ...names.map((name) => [name, name] as const)]}
@@ -326,7 +326,7 @@ function SilenceForm({
         required={false}
         hint="Node name. Leave empty for all nodes."
       />
-      <Choice label="Duration" value={forMs} options={durations} />
+      <SelectField label="Duration" value={forMs} options={durations} />
       <TextField
         label="Reason (optional)"
         name="note"

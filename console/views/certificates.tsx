@@ -2,10 +2,10 @@
 import { type Signal, useSignal } from '@preact/signals';
 import { request } from '../api/api.ts';
 import { useEndpoint } from '../api/live.ts';
-import { Confirm, Opener, Remove } from '../parts/dialog.tsx';
-import { Field, TextField } from '../parts/form.tsx';
-import { PlainTable } from '../parts/plain-table.tsx';
-import { until, visible } from '../pure/format.ts';
+import { Confirm, DialogButton, RemoveButton } from '../components/dialog.tsx';
+import { Field, TextField } from '../components/form.tsx';
+import { PlainTable } from '../components/plain-table.tsx';
+import { sanitise, until } from '../model/format.ts';
 
 /** TLS certificates that gateways serve for custom domains, as in `muster certificates`. */
 export function Certificates() {
@@ -15,9 +15,9 @@ export function Certificates() {
     <>
       <div class="title second">
         <h2>Certificates</h2>
-        <Opener label="Upload certificate…" onClosed={refresh}>
+        <DialogButton label="Upload certificate…" onClosed={refresh}>
           {(onClose) => <NewCertificate onClose={onClose} />}
-        </Opener>
+        </DialogButton>
       </div>
       <PlainTable
         label="Certificates"
@@ -25,17 +25,17 @@ export function Certificates() {
         keyOf={({ name }) => name}
         columns={[
           { title: 'Name', cell: ({ name }) => name },
-          { title: 'Hostnames', cell: ({ hosts }) => visible(hosts.join(', ')) },
+          { title: 'Hostnames', cell: ({ hosts }) => sanitise(hosts.join(', ')) },
           { title: 'Expires', cell: (row) => until(row.valid_until, Date.now()) },
-          { title: 'Issuer', cell: ({ issuer }) => visible(issuer) },
+          { title: 'Issuer', cell: ({ issuer }) => sanitise(issuer) },
         ]}
         actions={({ name }) => (
-          <Remove
+          <RemoveButton
             name={name}
             remove={() => request('DELETE /certificates/:id', { id: name }).then(refresh)}
           >
             <p>New connections to its hostnames will use certificates from the cluster CA.</p>
-          </Remove>
+          </RemoveButton>
         )}
         empty={
           <p class="muted">

@@ -5,9 +5,9 @@ import type { EventView } from '../../src/client/client.ts';
 import { foldedEvents } from '../../src/observability/events/model/notable-events.ts';
 import { type ApiError, request } from '../api/api.ts';
 import { followStream } from '../api/follow-stream.ts';
-import { Empty, Loading, Problem } from '../parts/notice.tsx';
-import { State } from '../parts/state.tsx';
-import { count, moment, visible } from '../pure/format.ts';
+import { Empty, ErrorMessage, Loading } from '../components/feedback.tsx';
+import { State } from '../components/state.tsx';
+import { count, sanitise, timestamp } from '../model/format.ts';
 
 /** Number of events retained per kind. */
 const perKindMax = 200;
@@ -44,30 +44,30 @@ export function Events() {
           ))}
         </nav>
       </div>
-      <Problem error={error.value} />
+      <ErrorMessage error={error.value} />
       {events.value === null && error.value === null ? <Loading /> : null}
       {events.value?.length === 0 ? <Empty title="No events since the controller started" /> : null}
       <ol class="events">
         {foldedEvents(events.value ?? []).map(({ event, times }) => (
           <li key={event.id}>
             <time dateTime={event.at} title={new Date(event.at).toLocaleString()}>
-              {moment(event.at, Date.now())}
+              {timestamp(event.at, Date.now())}
             </time>{' '}
             <b>
-              {event.task_id === null ? visible(event.type.split('.')[0] ?? '') : null}{' '}
+              {event.task_id === null ? sanitise(event.type.split('.')[0] ?? '') : null}{' '}
               <State state={event.type.split('.').slice(1).join('.')} />
             </b>{' '}
             {event.task_id === null ? null : (
               <a href={`/tasks/${event.task_id}`}>
-                task {visible(event.task_name ?? event.task_id.slice(0, 8))}
+                task {sanitise(event.task_name ?? event.task_id.slice(0, 8))}
               </a>
             )}{' '}
             {times === 1 ? null : <span class="muted">{count(times)} times</span>}
             {times === 1 && event.task_id !== null && event.node !== null ? 'on ' : null}
             {event.node === null || times > 1 ? null : (
-              <a href={`/nodes/${event.node_id ?? ''}`}>{visible(event.node)}</a>
+              <a href={`/nodes/${event.node_id ?? ''}`}>{sanitise(event.node)}</a>
             )}{' '}
-            <span class="muted">{event.cause === null ? '' : visible(event.cause)}</span>
+            <span class="muted">{event.cause === null ? '' : sanitise(event.cause)}</span>
           </li>
         ))}
       </ol>
@@ -114,7 +114,7 @@ function useEvents(kind: Kind) {
       error.value = cause;
     };
     return followStream({
-      address: async (abort) => {
+      url: async (abort) => {
         if (events.value === null) {
           const [last] = await request('GET /events', { ...ofKind, limit: 1 }, { signal: abort });
           since = last?.id;
@@ -135,8 +135,8 @@ function useEvents(kind: Kind) {
           events.value = limitPerKind([event, ...(events.value ?? [])]);
         });
       },
-      lost: showError,
-      failed: showError,
+      onInterrupted: showError,
+      onFailed: showError,
     });
   }, [kind]);
   return { events, error };

@@ -1,23 +1,23 @@
 /** The columns and cells of the Fleet table. */
 import { trends } from '../api/live-tables.ts';
 import { search } from '../api/location.ts';
-import { Sparkline } from '../parts/chart.tsx';
-import { NodeState } from '../parts/state.tsx';
-import type { Column } from '../parts/table.tsx';
-import { ago, gibibytes, kilobits, linkSpeed, visible } from '../pure/format.ts';
-import { meanOf } from '../pure/sparkline.ts';
+import { Sparkline } from '../components/chart.tsx';
+import { NodeState } from '../components/state.tsx';
+import type { Column } from '../components/table.tsx';
+import { ago, gibibytes, kilobits, linkSpeed, sanitise } from '../model/format.ts';
+import { meanOf } from '../model/sparkline.ts';
 import {
   driftLevel,
   type FleetRow,
-  heatLevel,
+  freeCapacityOf,
+  freeCapacityText,
+  gpuStatusOf,
   linkLevel,
   memoryShare,
-  roomOf,
-  roomText,
-  troublesOf,
-  useOf,
+  temperatureLevel,
   usersText,
   userText,
+  warningsOf,
 } from './fleet-row.ts';
 
 /**
@@ -38,15 +38,15 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     tip: 'Node state, with any clock or network warnings. A suspect node has a closed or silent control link and gets no new tasks.',
     isOfGroup: true,
     value: ({ node }) => node.state,
-    cell: ({ node }) => <MachineState node={node} />,
+    cell: ({ node }) => <NodeStateWithWarnings node={node} />,
   },
   {
     key: 'room',
     title: 'Available',
     tip: 'CPUs, memory and GPUs that are free for new tasks. To filter by free CPUs, use room>4.',
     isOfGroup: true,
-    value: ({ node }) => roomOf(node)?.cpus ?? null,
-    cell: ({ node }) => roomText(node),
+    value: ({ node }) => freeCapacityOf(node)?.cpus ?? null,
+    cell: ({ node }) => freeCapacityText(node),
   },
   {
     key: 'model',
@@ -61,7 +61,7 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     title: 'Used by',
     tip: 'Tasks that use the GPU, with their owners, and processes that Muster did not start. For nodes without a GPU, the number of running tasks.',
     value: usersText,
-    cell: (row) => <Users {...row} />,
+    cell: (row) => <GpuUsers {...row} />,
   },
   {
     key: 'memory',
@@ -88,7 +88,7 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     isNumber: true,
     value: ({ gpu, node }) => (gpu === null ? node.temperature : gpu.temperature),
     cell: ({ gpu, node }) => integer(gpu === null ? node.temperature : gpu.temperature),
-    level: ({ gpu, node }) => heatLevel(gpu === null ? node.temperature : gpu.temperature),
+    level: ({ gpu, node }) => temperatureLevel(gpu === null ? node.temperature : gpu.temperature),
   },
   {
     key: 'disk',
@@ -114,7 +114,7 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     title: 'GPU status',
     tip: 'Free: available to tasks. Used: a task or another process is using it.',
     isExtra: true,
-    value: useOf,
+    value: gpuStatusOf,
   },
   {
     key: 'gpu',
@@ -202,11 +202,11 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
 ];
 
 /** A node's state, followed by any warnings. */
-export function MachineState({ node }: Pick<FleetRow, 'node'>) {
+export function NodeStateWithWarnings({ node }: Pick<FleetRow, 'node'>) {
   return (
     <>
       <NodeState node={node} />
-      {troublesOf(node).map((warning) => (
+      {warningsOf(node).map((warning) => (
         <span key={warning} class="warning">
           {' '}
           ▲ {warning}
@@ -219,7 +219,7 @@ export function MachineState({ node }: Pick<FleetRow, 'node'>) {
 /**
  * A GPU's users, with links to their tasks. For a node without GPUs, the number of running tasks.
  */
-export function Users({ node, gpu }: FleetRow) {
+export function GpuUsers({ node, gpu }: FleetRow) {
   if (gpu === null) {
     const text = usersText({ node, gpu });
     if (text === null) return <span class="muted">–</span>;
@@ -228,7 +228,7 @@ export function Users({ node, gpu }: FleetRow) {
     );
   }
   if (gpu.used_by.length === 0) {
-    const use = useOf({ node, gpu });
+    const use = gpuStatusOf({ node, gpu });
     if (use === 'free') return <span class="ok">free</span>;
     return <span class="muted">{use === 'used' ? 'other processes' : '–'}</span>;
   }
@@ -260,7 +260,7 @@ export function memoryText({ node, gpu }: FleetRow): string {
 export function modelOf(gpu: FleetRow['gpu']): string {
   if (gpu === null) return '–';
   const problem = gpu.state === 'ok' ? '' : ` (${gpu.state})`;
-  return visible(gpu.model.replace(/^NVIDIA /, '') + problem);
+  return sanitise(gpu.model.replace(/^NVIDIA /, '') + problem);
 }
 
 function trendOf(nodeId: string): readonly (number | null)[] {
@@ -280,4 +280,4 @@ function drift(seconds: number | null | undefined): string {
 
 /** Columns that are hidden when the cluster has no GPUs. */
 const gpuColumnKeys = new Set(['model', 'use', 'gpu', 'bottleneck', 'power', 'uuid']);
-export const machineColumns = fleetColumns.filter(({ key }) => !gpuColumnKeys.has(key));
+export const columnsWithoutGpus = fleetColumns.filter(({ key }) => !gpuColumnKeys.has(key));

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { LiveGpuView, NodeView } from '../../src/client/client.ts';
 import { parseFilter } from '../../src/lib/filter.ts';
-import { fleetFields, fleetQuestions, fleetRows } from './fleet-row.ts';
+import { fleetFields, fleetQuickFilters, fleetRows } from './fleet-row.ts';
 
 const machine = {
   os: 'linux debian Debian GNU/Linux 13',
@@ -57,7 +57,7 @@ test('quick filters count available nodes, free and used GPUs, and nodes that ar
   }));
   assert.ok(rig && nas && used && free);
   const counts = (rows: ReturnType<typeof fleetRows>) =>
-    fleetQuestions(rows).map(({ label, found }) => `${label} ${found}`);
+    fleetQuickFilters(rows).map(({ label, found }) => `${label} ${found}`);
   assert.deepEqual(counts(fleetRows([rig, nas], [used, free])), [
     'All 2',
     'Available 2',

@@ -6,9 +6,9 @@ import {
   type SelectableNode,
   selectorFields,
 } from '../../src/tasks/model/placement/selector.ts';
-import type { QuickFilter } from '../parts/list-bar.tsx';
-import type { Level } from '../parts/state.tsx';
-import { linkSpeed, person, plural, size, visible } from '../pure/format.ts';
+import type { QuickFilter } from '../components/list-bar.tsx';
+import type { Level } from '../components/state.tsx';
+import { linkSpeed, ownerName, plural, sanitise, size } from '../model/format.ts';
 
 /** A GPU and its node. A node without GPUs has one row with a null `gpu`. */
 export interface FleetRow {
@@ -59,7 +59,9 @@ export function memoryShare(gpu: LiveGpuView | null): number | null {
 }
 
 /** Returns a node's unreserved capacity, or null if it is not accepting tasks. */
-export function roomOf(node: NodeView): { readonly cpus: number; readonly bytes: number } | null {
+export function freeCapacityOf(
+  node: NodeView,
+): { readonly cpus: number; readonly bytes: number } | null {
   const isOpen = node.state === 'online' && !node.draining && node.lending?.is_open !== false;
   if (!isOpen) return null;
   const bytes = Math.max(0, node.memory_bytes - node.memory_reserved_bytes);
@@ -72,19 +74,23 @@ const busyPercent = 50;
 /**
  * Returns whether a GPU is free or used. Null if there is no GPU, or if it is idle but unavailable.
  */
-export function useOf({ node, gpu }: FleetRow): 'free' | 'used' | null {
+export function gpuStatusOf({ node, gpu }: FleetRow): 'free' | 'used' | null {
   if (gpu === null) return null;
   // Also check the utilisation, because the driver lists no processes from inside a container.
   if (gpu.used_by.length > 0 || (gpu.utilization ?? 0) >= busyPercent) return 'used';
-  return gpu.state === 'ok' && roomOf(node) !== null ? 'free' : null;
+  return gpu.state === 'ok' && freeCapacityOf(node) !== null ? 'free' : null;
 }
 
 /** Returns the Fleet page's quick filters, omitting those with no matches. */
-export function fleetQuestions(rows: readonly FleetRow[]): readonly QuickFilter[] {
+export function fleetQuickFilters(rows: readonly FleetRow[]): readonly QuickFilter[] {
   const machines = [...new Set(rows.map(({ node }) => node))];
-  const gpus = Map.groupBy(rows, useOf);
+  const gpus = Map.groupBy(rows, gpuStatusOf);
   const filters = [
-    ['Available', 'room>0', machines.filter((node) => (roomOf(node)?.cpus ?? 0) > 0).length],
+    [
+      'Available',
+      'room>0',
+      machines.filter((node) => (freeCapacityOf(node)?.cpus ?? 0) > 0).length,
+    ],
     ['GPUs free', 'use:free', gpus.get('free')?.length ?? 0],
     ['GPUs in use', 'use:used', gpus.get('used')?.length ?? 0],
     ['Not online', '-state=online', machines.filter(({ state }) => state !== 'online').length],
@@ -98,8 +104,8 @@ export function fleetQuestions(rows: readonly FleetRow[]): readonly QuickFilter[
 }
 
 /** Formats free capacity, such as `18 CPUs, 51 GiB, 1 GPU`. A node with no free CPU is `full`. */
-export function roomText(node: NodeView): string {
-  const free = roomOf(node);
+export function freeCapacityText(node: NodeView): string {
+  const free = freeCapacityOf(node);
   if (free === null) return '–';
   if (free.cpus === 0) return 'full';
   const gpus = node.gpu_count - node.gpus_reserved;
@@ -108,7 +114,7 @@ export function roomText(node: NodeView): string {
 }
 
 /** Returns warnings about a node's clock and network link. */
-export function troublesOf(node: NodeView): readonly string[] {
+export function warningsOf(node: NodeView): readonly string[] {
   const { clock_drift_s: drift, nic_mbps: speed, nic_max_mbps: speedMax } = node;
   const isSlow = speed !== null && speedMax !== null && speed > 0 && speed < speedMax;
   return [
@@ -128,7 +134,7 @@ export function usersText({ node, gpu }: FleetRow): string | null {
 
 /** Formats one GPU user, such as `train llama (anna)`. */
 export function userText({ name, owner }: LiveGpuView['used_by'][number]): string {
-  return visible(owner === null ? name : `${name} (${person(owner)})`);
+  return sanitise(owner === null ? name : `${name} (${ownerName(owner)})`);
 }
 
 /**
@@ -153,7 +159,7 @@ export function driftLevel(driftS: number | null | undefined): Level | undefined
 }
 
 /** Rates a temperature: warning from 80 °C, danger from 90 °C. */
-export function heatLevel(temperature: number | null | undefined): Level | undefined {
+export function temperatureLevel(temperature: number | null | undefined): Level | undefined {
   if (temperature === null || temperature === undefined || temperature < 80) return undefined;
   return temperature < 90 ? 'warning' : 'danger';
 }

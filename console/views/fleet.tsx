@@ -3,17 +3,17 @@ import { request } from '../api/api.ts';
 import { useLive } from '../api/live.ts';
 import { useFleet, useTaskPage, useTrends } from '../api/live-tables.ts';
 import { search } from '../api/location.ts';
-import { ListBar, QuickFilters } from '../parts/list-bar.tsx';
-import { Empty, Meanwhile } from '../parts/notice.tsx';
-import { State } from '../parts/state.tsx';
-import { isNarrow, Table } from '../parts/table.tsx';
-import { shownRows, viewState } from '../parts/view-state.ts';
-import { count, duration, person, plural, visible } from '../pure/format.ts';
-import { fleetColumns, machineColumns } from './fleet-columns.tsx';
-import { type FleetRow, fleetFields, fleetQuestions, fleetRows } from './fleet-row.ts';
-import { Done, groupHref } from './groups.tsx';
-import { AddMachine } from './invite.tsx';
-import { MachineCards } from './machine-cards.tsx';
+import { Empty, LoadingOrError } from '../components/feedback.tsx';
+import { ListBar, QuickFilters } from '../components/list-bar.tsx';
+import { State } from '../components/state.tsx';
+import { isNarrow, Table } from '../components/table.tsx';
+import { shownRows, viewState } from '../components/view-state.ts';
+import { count, duration, ownerName, plural, sanitise } from '../model/format.ts';
+import { columnsWithoutGpus, fleetColumns } from './fleet-columns.tsx';
+import { type FleetRow, fleetFields, fleetQuickFilters, fleetRows } from './fleet-row.ts';
+import { GroupProgress, groupHref } from './groups.tsx';
+import { AddNodeButton } from './invite.tsx';
+import { NodeCards } from './node-cards.tsx';
 import { NodePanel } from './node-panel.tsx';
 import { runtimeMs, titleOf } from './task-columns.tsx';
 
@@ -28,17 +28,17 @@ const quickFiltersMinNodes = 10;
 export function Fleet({ nodeId }: { readonly nodeId: string | undefined }) {
   const { fleet, error } = useFleet();
   useTrends();
-  const columns = fleet?.gpus.length === 0 ? machineColumns : fleetColumns;
+  const columns = fleet?.gpus.length === 0 ? columnsWithoutGpus : fleetColumns;
   const view = viewState('fleet', columns);
-  if (fleet === null) return <Meanwhile error={error} />;
+  if (fleet === null) return <LoadingOrError error={error} />;
   const rows = fleetRows(fleet.nodes, fleet.gpus);
   const shown = shownRows(rows, columns, view, {
     fieldsWith: fleetFields,
     groupOf,
-    usualSort: 'pc',
+    defaultSort: 'pc',
   });
   const nodeCount = new Set(shown.rows.map(groupOf)).size;
-  const quickFilters = fleet.nodes.length < quickFiltersMinNodes ? [] : fleetQuestions(rows);
+  const quickFilters = fleet.nodes.length < quickFiltersMinNodes ? [] : fleetQuickFilters(rows);
   const isSingleNode = fleet.nodes.length <= 1;
   const selected = nodeId === undefined ? undefined : shown.rows.find(isRowOfNode(nodeId));
   return (
@@ -56,7 +56,7 @@ export function Fleet({ nodeId }: { readonly nodeId: string | undefined }) {
           example="vram>8g state:online model:4090"
           {...{ view, ...shown }}
         >
-          {isSingleNode ? null : <AddMachine />}
+          {isSingleNode ? null : <AddNodeButton />}
         </ListBar>
         {quickFilters.length === 0 ? null : (
           <QuickFilters
@@ -72,7 +72,7 @@ export function Fleet({ nodeId }: { readonly nodeId: string | undefined }) {
         {shown.rows.length === 0 && view.filter !== '' ? (
           <Empty title="No nodes match the filter" />
         ) : isNarrow.value ? (
-          <MachineCards rows={shown.rows} hrefOf={hrefOf} />
+          <NodeCards rows={shown.rows} hrefOf={hrefOf} />
         ) : (
           <Table
             label="Fleet"
@@ -98,7 +98,7 @@ function AddNodePrompt() {
         <b>This cluster has only one node.</b> To add another machine, run one command on it to
         install Muster and join.
       </span>
-      <AddMachine isPrimary />
+      <AddNodeButton isPrimary />
     </section>
   );
 }
@@ -132,9 +132,9 @@ function RunningNow({ rowsMax }: { readonly rowsMax: number }) {
       <ul>
         {shownGroups.map((group) => (
           <li key={group.id}>
-            <a href={groupHref(group.id)}>{visible(group.name ?? group.id)}</a>
+            <a href={groupHref(group.id)}>{sanitise(group.name ?? group.id)}</a>
             <span>
-              <Done group={group} />
+              <GroupProgress group={group} />
             </span>
             <span class="muted">
               {group.remaining_ms === null ? '' : `${duration(group.remaining_ms)} left`}
@@ -146,9 +146,9 @@ function RunningNow({ rowsMax }: { readonly rowsMax: number }) {
             <a href={`/tasks/${task.id}`}>{titleOf(task)}</a>
             <span>
               {task.state === 'running' ? null : <State state={task.state} />}{' '}
-              {task.node === null ? null : visible(task.node)}{' '}
-              <span class="muted">{visible(person(task.owner))}</span>{' '}
-              {task.reason === null ? null : visible(task.reason)}
+              {task.node === null ? null : sanitise(task.node)}{' '}
+              <span class="muted">{sanitise(ownerName(task.owner))}</span>{' '}
+              {task.reason === null ? null : sanitise(task.reason)}
             </span>
             <span class="muted">{duration(runtimeMs(task))}</span>
           </li>

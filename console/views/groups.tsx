@@ -3,14 +3,14 @@ import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import type { GroupResultView, GroupView } from '../../src/client/client.ts';
 import { commandText } from '../../src/lib/command-text.ts';
-import { useAct } from '../api/act.ts';
 import { request } from '../api/api.ts';
-import { decoded } from '../api/follow-stream.ts';
+import { decodeBase64 } from '../api/follow-stream.ts';
 import { useLive } from '../api/live.ts';
 import { search } from '../api/location.ts';
-import { Problem } from '../parts/notice.tsx';
-import { State } from '../parts/state.tsx';
-import { count, duration, plural, visible, writtenOut } from '../pure/format.ts';
+import { useAction } from '../api/use-action.ts';
+import { ErrorMessage } from '../components/feedback.tsx';
+import { State } from '../components/state.tsx';
+import { count, duration, escapeInvisible, plural, sanitise } from '../model/format.ts';
 import { FileList } from './task-files.tsx';
 
 /** Number of recent job arrays to load. */
@@ -31,7 +31,7 @@ export function Groups({
       ? (await request('GET /groups', { page_size: newestMax }, { signal: abort })).items
       : [await request('GET /groups/:id', { id: only }, { signal: abort })],
   );
-  const { error, run } = useAct();
+  const { error, run } = useAction();
   const isExpanded = useSignal(false);
   // Sort unfinished arrays first.
   const groups = (data.value ?? [])
@@ -43,7 +43,7 @@ export function Groups({
     run(() => request(`POST /groups/:id/${endpoint}`, { id })).then(refresh);
   return (
     <section class="rows groups" aria-label="Job arrays">
-      <Problem error={error} />
+      <ErrorMessage error={error} />
       <ul>
         {groups.slice(0, groups.length - hidden).map((group) => (
           <GroupLine key={group.id} group={group} act={act} />
@@ -84,10 +84,10 @@ function GroupLine({
   return (
     <li>
       <a href={groupHref(id)} title={commandText(command)}>
-        {visible(name ?? commandText(command))} <span class="muted">{id}</span>
+        {sanitise(name ?? commandText(command))} <span class="muted">{id}</span>
       </a>
       <span>
-        <Done group={group} />
+        <GroupProgress group={group} />
         {failed === 0 ? null : <span class="danger"> ✗ {count(failed)} failed</span>}
       </span>
       <span>
@@ -112,7 +112,7 @@ export function groupHref(id: string): string {
 }
 
 /** A job array's progress bar. */
-export function Done({ group: { done, count: all } }: { readonly group: GroupView }) {
+export function GroupProgress({ group: { done, count: all } }: { readonly group: GroupView }) {
   return (
     <>
       <progress value={done} max={all} aria-label="Progress" /> {count(done)} of {count(all)}
@@ -124,7 +124,7 @@ export function Done({ group: { done, count: all } }: { readonly group: GroupVie
 function GroupResults({ id, ended }: { readonly id: string; readonly ended: number }) {
   const isOpen = useSignal(false);
   const results = useSignal<readonly GroupResultView[]>([]);
-  const { error, isBusy, run } = useAct();
+  const { error, isBusy, run } = useAction();
   const loadMore = () =>
     run(async () => {
       const last = results.value.at(-1);
@@ -149,13 +149,13 @@ function GroupResults({ id, ended }: { readonly id: string; readonly ended: numb
           ↓ Download all
         </a>
       </p>
-      <Problem error={error} />
+      <ErrorMessage error={error} />
       <ol class="plain">
         {results.value.map(({ rank, task, stdout, stderr }) => (
           <li key={rank}>
             <a href={`/tasks/${task.id}`}>#{task.index}</a> <State state={task.state} />
-            <Output text={decoded(stdout.tail_base64)} />
-            {task.state === 'completed' ? null : <Output text={decoded(stderr.tail_base64)} />}
+            <Output text={decodeBase64(stdout.tail_base64)} />
+            {task.state === 'completed' ? null : <Output text={decodeBase64(stderr.tail_base64)} />}
             <FileList base={`/api/v1/tasks/${task.id}/outputs/`} files={task.outputs} />
           </li>
         ))}
@@ -170,5 +170,5 @@ function GroupResults({ id, ended }: { readonly id: string; readonly ended: numb
 }
 
 function Output({ text }: { readonly text: string }) {
-  return text === '' ? null : <pre>{writtenOut(text)}</pre>;
+  return text === '' ? null : <pre>{escapeInvisible(text)}</pre>;
 }

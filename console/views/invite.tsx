@@ -2,25 +2,25 @@
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import type { JoinCodeView } from '../../src/client/client.ts';
-import { useAct } from '../api/act.ts';
 import { request } from '../api/api.ts';
-import { Dialog, Opener } from '../parts/dialog.tsx';
-import { Loading, Problem } from '../parts/notice.tsx';
-import { CopyText } from '../parts/take-along.tsx';
+import { useAction } from '../api/use-action.ts';
+import { Dialog, DialogButton } from '../components/dialog.tsx';
+import { ErrorMessage, Loading } from '../components/feedback.tsx';
+import { CopyText } from '../components/share.tsx';
 
 /** A button that shows the command to run on a new machine. */
-export function AddMachine({ isPrimary = false }: { readonly isPrimary?: boolean }) {
+export function AddNodeButton({ isPrimary = false }: { readonly isPrimary?: boolean }) {
   return (
-    <Opener label="Add node" class={isPrimary ? 'primary' : ''}>
+    <DialogButton label="Add node" class={isPrimary ? 'primary' : ''}>
       {(onClose) => <AddNodeDialog onClose={onClose} />}
-    </Opener>
+    </DialogButton>
   );
 }
 
 /** Creates a join code and shows the commands that use it. */
 function AddNodeDialog({ onClose }: { readonly onClose: () => void }) {
   const code = useSignal<JoinCodeView | null>(null);
-  const { error, run } = useAct();
+  const { error, run } = useAction();
   useEffect(() => {
     void run(async () => {
       code.value = await request('POST /join/codes', {});
@@ -28,7 +28,7 @@ function AddNodeDialog({ onClose }: { readonly onClose: () => void }) {
   }, []);
   return (
     <Dialog title="Add node" done="Close" onClose={onClose}>
-      <Problem error={error} />
+      <ErrorMessage error={error} />
       {code.value === null && error === null ? <Loading /> : null}
       {code.value === null ? null : (
         <>

@@ -1,20 +1,20 @@
 /** The Members page: gossip members and other machines discovered on the LAN. */
 import type { MemberView, NetworkView, UnknownPeerView } from '../../src/client/client.ts';
 import { useEndpoint } from '../api/live.ts';
-import { ListBar } from '../parts/list-bar.tsx';
-import { Empty, Meanwhile, Problem } from '../parts/notice.tsx';
-import { type PlainColumn, PlainTable } from '../parts/plain-table.tsx';
-import { State } from '../parts/state.tsx';
-import { type Column, Table } from '../parts/table.tsx';
-import { shownRows, viewState } from '../parts/view-state.ts';
-import { count, duration, plural, visible } from '../pure/format.ts';
+import { Empty, ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
+import { ListBar } from '../components/list-bar.tsx';
+import { type PlainColumn, PlainTable } from '../components/plain-table.tsx';
+import { State } from '../components/state.tsx';
+import { type Column, Table } from '../components/table.tsx';
+import { shownRows, viewState } from '../components/view-state.ts';
+import { count, duration, plural, sanitise } from '../model/format.ts';
 
 /** Lists gossip members as seen by the responding node, followed by discovered non-members. */
 export function Members() {
   const { data, error } = useEndpoint('GET /members');
   const view = viewState('members', memberColumns);
-  if (data.value === null) return <Meanwhile error={error.value} />;
-  const shown = shownRows(data.value, memberColumns, view, { usualSort: 'name' });
+  if (data.value === null) return <LoadingOrError error={error.value} />;
+  const shown = shownRows(data.value, memberColumns, view, { defaultSort: 'name' });
   return (
     <main>
       <div class="title">
@@ -87,7 +87,7 @@ const memberColumns: readonly Column<MemberView>[] = [
     title: 'Tags',
     tip: 'Tags that the member advertises.',
     value: tagsText,
-    cell: (member) => visible(tagsText(member)),
+    cell: (member) => sanitise(tagsText(member)),
   },
   {
     key: 'protocol',
@@ -124,14 +124,14 @@ const kindLabels: Readonly<Record<UnknownPeerView['kind'], string>> = {
 };
 
 const columns: readonly PlainColumn<UnknownPeerView>[] = [
-  { title: 'Name', cell: ({ name }) => <b>{visible(name)}</b> },
+  { title: 'Name', cell: ({ name }) => <b>{sanitise(name)}</b> },
   {
     title: 'Type',
     cell: ({ kind }) =>
       kind === 'unproven' ? <span class="danger">✗ {kindLabels[kind]}</span> : kindLabels[kind],
   },
-  { title: 'Cluster', cell: ({ cluster }) => (cluster === null ? '–' : visible(cluster)) },
-  { title: 'Address', cell: ({ address }) => visible(address) },
+  { title: 'Cluster', cell: ({ cluster }) => (cluster === null ? '–' : sanitise(cluster)) },
+  { title: 'Address', cell: ({ address }) => sanitise(address) },
   { title: 'GPUs', cell: ({ gpus }) => (gpus === 0 ? '–' : count(gpus)) },
   {
     title: 'Last seen',
@@ -143,13 +143,13 @@ const columns: readonly PlainColumn<UnknownPeerView>[] = [
 function UnknownPeers() {
   const { data, error } = useEndpoint('GET /network', {}, pollMs);
   const network = data.value;
-  if (network === null) return <Problem error={error.value} />;
+  if (network === null) return <ErrorMessage error={error.value} />;
   return (
     <section aria-label="Discovered machines">
       <h2 class="second">Other machines on this network</h2>
       {network.duplicate_address === null ? null : (
         <p class="notice danger-edge" role="alert">
-          ✗ Another machine is using this node’s identity: {visible(network.duplicate_address)}
+          ✗ Another machine is using this node’s identity: {sanitise(network.duplicate_address)}
         </p>
       )}
       {network.unknown_peers.length === 0 ? (
@@ -171,10 +171,10 @@ function UnknownPeers() {
 
 /** Summarises the beacon interfaces, such as `listening on eth0; skipping docker0 (a bridge)`. */
 function beaconsText({ interfaces }: NetworkView): string {
-  const used = interfaces.filter((nic) => nic.used).map(({ name }) => visible(name));
+  const used = interfaces.filter((nic) => nic.used).map(({ name }) => sanitise(name));
   const others = interfaces
     .filter((nic) => !nic.used)
-    .map(({ name, reason }) => `skipping ${visible(name)} (${visible(reason ?? 'not used')})`);
+    .map(({ name, reason }) => `skipping ${sanitise(name)} (${sanitise(reason ?? 'not used')})`);
   return [used.length === 0 ? 'not listening' : `listening on ${used.join(', ')}`, ...others].join(
     '; ',
   );

@@ -2,9 +2,9 @@
 import { useSignal } from '@preact/signals';
 import type { NodeMemoryView } from '../../src/client/client.ts';
 import { useEndpoint } from '../api/live.ts';
-import { Empty, Meanwhile } from '../parts/notice.tsx';
-import { duration, person, plural, size, visible } from '../pure/format.ts';
-import { type Holding, holdingsOf, ownersOf } from '../pure/memory-map.ts';
+import { Empty, LoadingOrError } from '../components/feedback.tsx';
+import { duration, ownerName, plural, sanitise, size } from '../model/format.ts';
+import { type Allocation, allocationsOf, ownersOf } from '../model/memory-map.ts';
 
 /** Remote memory usage by node and owner. */
 export function Memory() {
@@ -12,7 +12,7 @@ export function Memory() {
   /** The highlighted owner. Null means local processes; undefined means no selection. */
   const selected = useSignal<string | null | undefined>(undefined);
   const nodes = data.value;
-  if (nodes === null) return <Meanwhile error={error.value} />;
+  if (nodes === null) return <LoadingOrError error={error.value} />;
   const used = nodes.reduce((sum, node) => sum + node.used_bytes, 0);
   const lent = nodes.reduce((sum, node) => sum + node.lent_bytes, 0);
   const nodeCount = new Set(nodes.map(({ node }) => node)).size;
@@ -76,11 +76,11 @@ function OwnerAllocations({
   return (
     <ul class="box plain" aria-label={`Memory allocated by ${nameOf(owner)}`}>
       {nodes.flatMap((node) =>
-        holdingsOf(node)
-          .filter((holding) => holding.owner === owner)
-          .map((holding) => (
-            <li key={`${node.node} ${node.is_gpu} ${holding.label}`}>
-              <b>{locationOf(node)}</b> {describe(holding)}
+        allocationsOf(node)
+          .filter((allocation) => allocation.owner === owner)
+          .map((allocation) => (
+            <li key={`${node.node} ${node.is_gpu} ${allocation.label}`}>
+              <b>{locationOf(node)}</b> {describe(allocation)}
             </li>
           )),
       )}
@@ -104,14 +104,14 @@ function NodeMemory({
         {size(used)} of {size(lent)}
       </span>
       <ul>
-        {holdingsOf(node).map((holding) => (
+        {allocationsOf(node).map((allocation) => (
           <li
-            key={`${holding.owner} ${holding.label}`}
-            class={holding.owner === selected ? 'chosen' : ''}
-            style={{ width: `${(100 * holding.bytes) / Math.max(lent, used)}%` }}
-            title={textOf(holding)}
+            key={`${allocation.owner} ${allocation.label}`}
+            class={allocation.owner === selected ? 'chosen' : ''}
+            style={{ width: `${(100 * allocation.bytes) / Math.max(lent, used)}%` }}
+            title={textOf(allocation)}
           >
-            {textOf(holding)}
+            {textOf(allocation)}
           </li>
         ))}
       </ul>
@@ -120,29 +120,29 @@ function NodeMemory({
 }
 
 function locationOf({ node, is_gpu: isGpu }: NodeMemoryView): string {
-  return `${visible(node)}${isGpu ? ', GPU' : ''}`;
+  return `${sanitise(node)}${isGpu ? ', GPU' : ''}`;
 }
 
-function textOf(holding: Holding): string {
-  return `${nameOf(holding.owner)}: ${describe(holding)}`;
+function textOf(allocation: Allocation): string {
+  return `${nameOf(allocation.owner)}: ${describe(allocation)}`;
 }
 
 /** Describes an allocation, such as `model weights, 6.4 GiB, 3 regions, expires in 50m`. */
-function describe(holding: Holding): string {
-  const { label, bytes, regions, persistent, replicated, alone, endsInSeconds } = holding;
+function describe(allocation: Allocation): string {
+  const { label, bytes, regions, persistent, replicated, degraded, endsInSeconds } = allocation;
   const countPrefix = (count: number) => (count === regions ? '' : `${count} `);
   const details = [
-    ...(label === '' ? [] : [visible(label)]),
+    ...(label === '' ? [] : [sanitise(label)]),
     size(bytes),
     ...(regions === 1 ? [] : [plural(regions, 'region')]),
     ...(persistent === 0 ? [] : [`${countPrefix(persistent)}persistent`]),
     ...(replicated === 0 ? [] : [`${countPrefix(replicated)}replicated`]),
-    ...(alone === 0 ? [] : [`${countPrefix(alone)}degraded`]),
+    ...(degraded === 0 ? [] : [`${countPrefix(degraded)}degraded`]),
     ...(endsInSeconds === null ? [] : [`expires in ${duration(endsInSeconds * 1000)}`]),
   ];
   return details.join(', ');
 }
 
 function nameOf(owner: string | null): string {
-  return owner === null ? 'local process' : visible(person(owner));
+  return owner === null ? 'local process' : sanitise(ownerName(owner));
 }

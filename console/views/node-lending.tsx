@@ -1,11 +1,11 @@
 /** The Lending section of the node panel. */
 import { useSignal } from '@preact/signals';
 import type { LendingChange, LendingView, NodeView } from '../../src/client/client.ts';
-import { checked, request } from '../api/api.ts';
-import { Asking, Confirm, Opener } from '../parts/dialog.tsx';
-import { Check, Choice, partOf, TextField } from '../parts/form.tsx';
-import { until, visible } from '../pure/format.ts';
-import { lendingChangeOf, lendingFormOf, lendingWords } from '../pure/lending-form.ts';
+import { request, unwrapForm } from '../api/api.ts';
+import { Confirm, ConfirmButton, DialogButton } from '../components/dialog.tsx';
+import { bindField, Checkbox, SelectField, TextField } from '../components/form.tsx';
+import { sanitise, until } from '../model/format.ts';
+import { lendingChangeOf, lendingFormOf, lendingSummary } from '../model/lending-form.ts';
 
 interface LendingProps {
   readonly node: NodeView;
@@ -23,32 +23,32 @@ export function NodeLending({
   onChanged,
 }: LendingProps & { onChanged: () => void }) {
   const { rules } = lending;
-  const summary = lendingWords(rules);
+  const summary = lendingSummary(rules);
   return (
     <section class="lending" aria-label="Lending">
       <h3>Lending</h3>
       <LendingLine lending={lending} />
-      {summary.length === 0 ? null : <p class="muted">Rules: {visible(summary.join(' · '))}</p>}
+      {summary.length === 0 ? null : <p class="muted">Rules: {sanitise(summary.join(' · '))}</p>}
       {rules.admins ? (
         <div class="buttons">
           {rules.is_on ? (
-            <Opener label="Stop lending…" onClosed={onChanged}>
+            <DialogButton label="Stop lending…" onClosed={onChanged}>
               {(onClose) => <StopLendingDialog {...{ node, onClose }} />}
-            </Opener>
+            </DialogButton>
           ) : (
-            <Asking
+            <ConfirmButton
               label="Resume lending"
-              title={`Resume lending on ${visible(node.name)}?`}
+              title={`Resume lending on ${sanitise(node.name)}?`}
               action="Resume lending"
               onClosed={onChanged}
               onConfirm={() => change(node, { is_on: true })}
             >
               <p>The node will accept tasks whenever its lending rules allow.</p>
-            </Asking>
+            </ConfirmButton>
           )}
-          <Opener label="Edit rules…" onClosed={onChanged}>
+          <DialogButton label="Edit rules…" onClosed={onChanged}>
             {(onClose) => <LendingRulesDialog {...{ node, lending, onClose }} />}
-          </Opener>
+          </DialogButton>
         </div>
       ) : (
         <p class="muted">
@@ -68,7 +68,7 @@ function LendingLine({ lending }: { readonly lending: LendingView }) {
       <span class={`state ${isOpen ? 'ok' : 'warning'}`}>
         <span aria-hidden="true">{isOpen ? '●' : '▲'}</span> {isOpen ? 'Lending' : 'Not lending'}
       </span>
-      {isOpen ? null : `: ${visible(reasons.join('; '))}`}
+      {isOpen ? null : `: ${sanitise(reasons.join('; '))}`}
       {timeLeft === '' ? null : (
         <span class="muted"> {isOpen ? `(ends ${timeLeft})` : `(resumes ${timeLeft})`}</span>
       )}
@@ -88,7 +88,7 @@ function StopLendingDialog({ node, onClose }: DialogProps) {
   const forMs = useSignal<(typeof durations)[number][0]>(durations[0][0]);
   return (
     <Confirm
-      title={`Stop lending on ${visible(node.name)}?`}
+      title={`Stop lending on ${sanitise(node.name)}?`}
       action="Stop lending"
       onClose={onClose}
       onConfirm={() => {
@@ -96,7 +96,7 @@ function StopLendingDialog({ node, onClose }: DialogProps) {
         return change(node, { is_on: false, ...(ms > 0 && { off_for_ms: ms }) });
       }}
     >
-      <Choice label="Duration" value={forMs} options={durations} />
+      <SelectField label="Duration" value={forMs} options={durations} />
     </Confirm>
   );
 }
@@ -121,13 +121,13 @@ function LendingRulesDialog({ node, lending: { rules }, onClose }: LendingProps 
   const whenClosed = useSignal(rules.when_closed);
   return (
     <Confirm
-      title={`Lending rules for ${visible(node.name)}`}
+      title={`Lending rules for ${sanitise(node.name)}`}
       action="Save"
       cancel="Cancel"
       onClose={onClose}
       onConfirm={async () => {
         const values = { ...form.value, whenClosed: whenClosed.value };
-        await change(node, checked(lendingChangeOf(values, rules)).change);
+        await change(node, unwrapForm(lendingChangeOf(values, rules)).change);
       }}
     >
       <p class="muted">
@@ -139,19 +139,19 @@ function LendingRulesDialog({ node, lending: { rules }, onClose }: LendingProps 
             key={key}
             class={key === 'hours' ? 'wide' : ''}
             required={false}
-            value={partOf(form, key)}
+            value={bindField(form, key)}
             {...{ name, label, placeholder }}
           />
         ))}
       </div>
-      <Check
+      <Checkbox
         label="Only on mains power"
         isOn={form.value.isMainsOnly}
         onChange={(isMainsOnly) => {
           form.value = { ...form.value, isMainsOnly };
         }}
       />
-      <Choice
+      <SelectField
         label="Running tasks when lending stops"
         value={whenClosed}
         options={whenClosedOptions}

@@ -11,12 +11,12 @@ import { request } from '../api/api.ts';
 import { closePanel } from '../api/keyboard.ts';
 import { useEndpoint, useLive } from '../api/live.ts';
 import { useFleet } from '../api/live-tables.ts';
-import { Chart } from '../parts/chart.tsx';
-import { Asking, Confirm, Opener } from '../parts/dialog.tsx';
-import { TextField } from '../parts/form.tsx';
-import { Meanwhile, Problem } from '../parts/notice.tsx';
-import { Facts, Panel } from '../parts/panel.tsx';
-import { State } from '../parts/state.tsx';
+import { Chart } from '../components/chart.tsx';
+import { Confirm, ConfirmButton, DialogButton } from '../components/dialog.tsx';
+import { ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
+import { TextField } from '../components/form.tsx';
+import { Panel, PropertyList } from '../components/panel.tsx';
+import { State } from '../components/state.tsx';
 import {
   ago,
   celsius,
@@ -24,9 +24,9 @@ import {
   labelsText,
   linkSpeed,
   percent,
+  sanitise,
   size,
-  visible,
-} from '../pure/format.ts';
+} from '../model/format.ts';
 import { userText } from './fleet-row.ts';
 import { groupHref } from './groups.tsx';
 import { NodeLending } from './node-lending.tsx';
@@ -39,15 +39,15 @@ export function NodePanel({ nodeId }: { readonly nodeId: string }) {
   if (node === null) {
     return (
       <Panel title="Node">
-        <Meanwhile error={error.value} />
+        <LoadingOrError error={error.value} />
       </Panel>
     );
   }
   const cause = node.state === 'online' ? null : node.cause;
   const notes = [cause, labelsText(node.labels)].filter(Boolean);
   return (
-    <Panel title={visible(node.name)} subtitle={<State state={node.state} />}>
-      {notes.length === 0 ? null : <p class="muted">{visible(notes.join(' · '))}</p>}
+    <Panel title={sanitise(node.name)} subtitle={<State state={node.state} />}>
+      {notes.length === 0 ? null : <p class="muted">{sanitise(notes.join(' · '))}</p>}
       <NodeActions node={node} onChanged={refresh} />
       <NodeGpus gpus={node.gpus} />
       <NodeTasks nodeId={node.id} loads={node.loads} />
@@ -56,7 +56,7 @@ export function NodePanel({ nodeId }: { readonly nodeId: string }) {
         <NodeLending node={node} lending={node.lending} onChanged={refresh} />
       )}
       <h3>System information</h3>
-      <Facts facts={machineFacts(node)} />
+      <PropertyList facts={machineFacts(node)} />
     </Panel>
   );
 }
@@ -115,7 +115,7 @@ function machineFacts(node: NodeDetailView): readonly (readonly [string, string]
     ['ID', node.id],
   ];
   return facts.flatMap(([name, value]) =>
-    value === null || value === undefined || value === '' ? [] : [[name, visible(value)] as const],
+    value === null || value === undefined || value === '' ? [] : [[name, sanitise(value)] as const],
   );
 }
 
@@ -179,17 +179,17 @@ function NodeGpus({ gpus }: { readonly gpus: readonly GpuView[] }) {
       {gpus.map((gpu) => (
         <div class="box" key={gpu.id}>
           <b>
-            {gpu.id} · {visible(gpu.model)}
+            {gpu.id} · {sanitise(gpu.model)}
           </b>{' '}
           <span class="muted">
             {size(gpu.memory_used_bytes)} of {size(gpu.memory_total_bytes)}
             {gpu.temperature === undefined ? '' : ` · ${celsius(gpu.temperature)}`}
-            {gpu.pcie === undefined ? '' : ` · PCIe ${visible(gpu.pcie.bottleneck)}`}
+            {gpu.pcie === undefined ? '' : ` · PCIe ${sanitise(gpu.pcie.bottleneck)}`}
             {gpu.pcie?.limited_by === undefined
               ? ''
-              : ` (limited by ${visible(gpu.pcie.limited_by)})`}
+              : ` (limited by ${sanitise(gpu.pcie.limited_by)})`}
           </span>
-          {gpu.problem === undefined ? null : <div class="danger">✗ {visible(gpu.problem)}</div>}
+          {gpu.problem === undefined ? null : <div class="danger">✗ {sanitise(gpu.problem)}</div>}
           <ul class="plain">
             {gpu.reserved_by.map(({ task_id: id, memory_bytes: bytes }) => (
               <li key={id}>
@@ -201,7 +201,7 @@ function NodeGpus({ gpus }: { readonly gpus: readonly GpuView[] }) {
             ))}
             {(gpu.processes ?? []).map((process) => (
               <li key={process.pid}>
-                {visible(process.name)} <span class="muted">pid {process.pid}</span>{' '}
+                {sanitise(process.name)} <span class="muted">pid {process.pid}</span>{' '}
                 {size(process.memory_bytes)}{' '}
                 {process.task_id === undefined ? (
                   <span class="muted">not managed by Muster</span>
@@ -228,10 +228,10 @@ function NodeActions({
   readonly onChanged: () => void;
 }) {
   const { id, draining } = node;
-  const name = visible(node.name);
+  const name = sanitise(node.name);
   return (
     <div class="buttons">
-      <Asking
+      <ConfirmButton
         label={draining ? 'Undrain' : 'Drain'}
         title={draining ? `Undrain ${name}?` : `Drain ${name}?`}
         action={draining ? 'Undrain' : 'Drain'}
@@ -243,11 +243,11 @@ function NodeActions({
             ? 'New tasks will be scheduled on this node again.'
             : 'No new tasks will be scheduled on this node. Running tasks continue. You can undrain it at any time.'}
         </p>
-      </Asking>
-      <Opener label="Rename…" onClosed={onChanged}>
+      </ConfirmButton>
+      <DialogButton label="Rename…" onClosed={onChanged}>
         {(onClose) => <Rename {...{ node, onClose }} />}
-      </Opener>
-      <Asking
+      </DialogButton>
+      <ConfirmButton
         label="Remove…"
         class="dangerous"
         title={`Remove ${name} from the cluster?`}
@@ -263,7 +263,7 @@ function NodeActions({
           The node’s certificate is revoked immediately and its tasks are rescheduled. To return, it
           must join the cluster again. This cannot be undone.
         </p>
-      </Asking>
+      </ConfirmButton>
       <a class="button" href={`/terminal?node=${encodeURIComponent(node.name)}`}>
         Shell
       </a>
@@ -275,7 +275,7 @@ function Rename({ node, onClose }: { readonly node: NodeView; readonly onClose: 
   const name = useSignal(node.name);
   return (
     <Confirm
-      title={`Rename ${visible(node.name)}`}
+      title={`Rename ${sanitise(node.name)}`}
       action="Rename"
       onClose={onClose}
       onConfirm={() => request('POST /nodes/:id/name', { id: node.id, name: name.value })}
@@ -343,7 +343,7 @@ const charts: readonly ChartSpec[] = [
 /** Charts of the node's metrics over the last 15 minutes. */
 function NodeCharts({ nodeId }: { readonly nodeId: string }) {
   const { data, error } = useEndpoint('GET /nodes/:id/metrics', { id: nodeId });
-  if (data.value === null) return <Problem error={error.value} />;
+  if (data.value === null) return <ErrorMessage error={error.value} />;
   const { at_ms: atMs, series } = data.value.recent;
   const shown = charts.filter(({ lines }) => lines.some(([name]) => series[name] !== undefined));
   if (shown.length === 0) return <p class="muted">No metrics yet.</p>;

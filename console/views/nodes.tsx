@@ -5,31 +5,31 @@ import { request as apiRequest } from '../api/api.ts';
 import { useEndpoint } from '../api/live.ts';
 import { trends, useFleet, useTrends } from '../api/live-tables.ts';
 import { search } from '../api/location.ts';
-import { Sparkline } from '../parts/chart.tsx';
-import { Confirm } from '../parts/dialog.tsx';
-import { Choice } from '../parts/form.tsx';
-import { ListBar } from '../parts/list-bar.tsx';
-import { Empty, Meanwhile } from '../parts/notice.tsx';
-import { NodeState } from '../parts/state.tsx';
-import { type Column, isNarrow, Table } from '../parts/table.tsx';
-import { shownRows, viewState } from '../parts/view-state.ts';
-import { ago, gibibytes, labelsText, plural, visible } from '../pure/format.ts';
-import { meanOf } from '../pure/sparkline.ts';
+import { Sparkline } from '../components/chart.tsx';
+import { Confirm } from '../components/dialog.tsx';
+import { Empty, LoadingOrError } from '../components/feedback.tsx';
+import { SelectField } from '../components/form.tsx';
+import { ListBar } from '../components/list-bar.tsx';
+import { NodeState } from '../components/state.tsx';
+import { type Column, isNarrow, Table } from '../components/table.tsx';
+import { shownRows, viewState } from '../components/view-state.ts';
+import { ago, gibibytes, labelsText, plural, sanitise } from '../model/format.ts';
+import { meanOf } from '../model/sparkline.ts';
 import { type FleetRow, fleetFields, fleetRows } from './fleet-row.ts';
-import { AddMachine } from './invite.tsx';
-import { MachineCards } from './machine-cards.tsx';
+import { AddNodeButton } from './invite.tsx';
+import { NodeCards } from './node-cards.tsx';
 import { NodePanel } from './node-panel.tsx';
-import { type LocalRoleOption, localRoleOptions } from './settings/role-text.ts';
+import { type LocalRoleOption, localRoleOptions } from './settings/role-options.ts';
 
 /** The node list, pending join requests and the button that adds a node. */
 export function Nodes({ nodeId }: { readonly nodeId: string | undefined }) {
   const { fleet, error } = useFleet();
   useTrends();
   const view = viewState('nodes', nodeColumns);
-  if (fleet === null) return <Meanwhile error={error} />;
+  if (fleet === null) return <LoadingOrError error={error} />;
   const matching = shownRows(fleetRows(fleet.nodes, fleet.gpus), filterColumns, view, {
     fieldsWith: fleetFields,
-    usualSort: 'name',
+    defaultSort: 'name',
   });
   // The filter matches one row per GPU, so remove duplicate nodes.
   const shown = { ...matching, rows: [...new Set(matching.rows.map(({ node }) => node))] };
@@ -53,16 +53,13 @@ export function Nodes({ nodeId }: { readonly nodeId: string | undefined }) {
           example="state:online vram>8g os:debian -rack:2"
           {...{ view, ...shown }}
         >
-          <AddMachine />
+          <AddNodeButton />
         </ListBar>
         <JoinRequests />
         {shown.rows.length === 0 ? (
           <Empty title="No nodes match the filter" />
         ) : isNarrow.value ? (
-          <MachineCards
-            rows={matching.rows}
-            hrefOf={({ node }) => `/nodes/${node.id}${search()}`}
-          />
+          <NodeCards rows={matching.rows} hrefOf={({ node }) => `/nodes/${node.id}${search()}`} />
         ) : (
           <Table
             label="Nodes"
@@ -99,7 +96,7 @@ function JoinRequests() {
       {waiting.map((request) => (
         <div class="request" key={request.id}>
           <div>
-            <b>{visible(request.name)}</b> at {visible(request.address)} is requesting to join
+            <b>{sanitise(request.name)}</b> at {sanitise(request.address)} is requesting to join
             <div class="digits">{request.digits ?? '······'}</div>
           </div>
           <div class="buttons">
@@ -143,7 +140,7 @@ function DecisionDialog({
   const localRole = useSignal<LocalRoleOption>('submitter');
   return (
     <Confirm
-      title={`${isApproval ? 'Approve' : 'Deny'} ${visible(request.name)}?`}
+      title={`${isApproval ? 'Approve' : 'Deny'} ${sanitise(request.name)}?`}
       action={isApproval ? 'Approve' : 'Deny'}
       onClose={onClose}
       onConfirm={async () => {
@@ -160,7 +157,7 @@ function DecisionDialog({
             Check that the machine shows the same verification digits:{' '}
             <b class="digits">{request.digits}</b>. It will join as a worker node.
           </p>
-          <Choice
+          <SelectField
             label="Local role (for users of the node’s CLI)"
             value={localRole}
             options={localRoleOptions}
@@ -189,7 +186,7 @@ const nodeColumns: readonly Column<NodeView>[] = [
     isExtra: true,
     value: ({ lending }) => (lending?.is_open === false ? 'no' : 'yes'),
     cell: ({ lending }) =>
-      lending?.is_open === false ? visible(`no: ${lending.reasons.join('; ')}`) : 'yes',
+      lending?.is_open === false ? sanitise(`no: ${lending.reasons.join('; ')}`) : 'yes',
   },
   {
     key: 'roles',
@@ -290,7 +287,7 @@ const nodeColumns: readonly Column<NodeView>[] = [
     tip: 'Capabilities that tasks can require.',
     isExtra: true,
     value: ({ tags }) => tags.join(' '),
-    cell: ({ tags }) => visible(tags.join(' ')),
+    cell: ({ tags }) => sanitise(tags.join(' ')),
   },
   {
     key: 'version',

@@ -1,13 +1,13 @@
 /** The schedules on the Tasks page. */
 import type { ScheduleView } from '../../src/client/client.ts';
 import { commandText } from '../../src/lib/command-text.ts';
-import { useAct } from '../api/act.ts';
 import { request } from '../api/api.ts';
 import { useLive } from '../api/live.ts';
-import { Problem } from '../parts/notice.tsx';
-import { PlainTable } from '../parts/plain-table.tsx';
-import { State } from '../parts/state.tsx';
-import { plural, until, visible } from '../pure/format.ts';
+import { useAction } from '../api/use-action.ts';
+import { ErrorMessage } from '../components/feedback.tsx';
+import { PlainTable } from '../components/plain-table.tsx';
+import { State } from '../components/state.tsx';
+import { plural, sanitise, until } from '../model/format.ts';
 
 /** A collapsible list of schedules, shown above the task table. */
 export function Schedules() {
@@ -15,7 +15,7 @@ export function Schedules() {
     'schedules',
     async (abort) => (await request('GET /schedules', {}, { signal: abort })).items,
   );
-  const { error, isBusy, run } = useAct();
+  const { error, isBusy, run } = useAction();
   if (data.value === null || data.value.length === 0) return null;
   const change: Change = (action, { id }) =>
     void run(() => request(`POST /schedules/:id/${action}`, { id })).then(refresh);
@@ -32,7 +32,7 @@ export function Schedules() {
             : `next: ${titleOf(next)}, ${until(next.next_at ?? '', Date.now())}`}
         </span>
       </summary>
-      <Problem error={error} />
+      <ErrorMessage error={error} />
       <PlainTable
         label="Schedules"
         rows={data.value}
@@ -48,7 +48,7 @@ export function Schedules() {
             title: 'Cron',
             cell: ({ cron, zone }) => (
               <>
-                <code>{visible(cron)}</code> <span class="muted">{visible(zone)}</span>
+                <code>{sanitise(cron)}</code> <span class="muted">{sanitise(zone)}</span>
               </>
             ),
           },
@@ -105,5 +105,5 @@ function Actions({
 
 /** Returns the schedule's name, or its command if the name is only the default ID. */
 function titleOf({ id, name, command }: ScheduleView): string {
-  return visible(name === null || name === id ? commandText(command) : name);
+  return sanitise(name === null || name === id ? commandText(command) : name);
 }

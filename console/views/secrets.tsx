@@ -3,10 +3,10 @@ import { useSignal } from '@preact/signals';
 import type { SecretView, VolumeView } from '../../src/client/client.ts';
 import { request } from '../api/api.ts';
 import { useLive } from '../api/live.ts';
-import { Confirm, Opener, Remove } from '../parts/dialog.tsx';
-import { TextField } from '../parts/form.tsx';
-import { PlainTable } from '../parts/plain-table.tsx';
-import { visible } from '../pure/format.ts';
+import { Confirm, DialogButton, RemoveButton } from '../components/dialog.tsx';
+import { TextField } from '../components/form.tsx';
+import { PlainTable } from '../components/plain-table.tsx';
+import { sanitise } from '../model/format.ts';
 
 const usedBy = {
   title: 'Used by',
@@ -25,9 +25,9 @@ export function SecretsAndVolumes() {
     <>
       <div class="title second">
         <h2>Secrets</h2>
-        <Opener label="Set secret…" onClosed={refresh}>
+        <DialogButton label="Set secret…" onClosed={refresh}>
           {(onClose) => <NewSecret onClose={onClose} />}
-        </Opener>
+        </DialogButton>
       </div>
       <PlainTable
         label="Secrets"
@@ -36,15 +36,15 @@ export function SecretsAndVolumes() {
         columns={[
           { title: 'Name', cell: ({ name }) => name },
           usedBy,
-          { title: 'Owner', cell: ({ owner }) => visible(owner) },
+          { title: 'Owner', cell: ({ owner }) => sanitise(owner) },
         ]}
         actions={({ name }) => (
-          <Remove
+          <RemoveButton
             name={name}
             remove={() => request('DELETE /secrets/:id', { id: name }).then(refresh)}
           >
             <p>The secret is permanently deleted. This cannot be undone.</p>
-          </Remove>
+          </RemoveButton>
         )}
         empty={
           <p class="muted">
@@ -67,12 +67,12 @@ export function SecretsAndVolumes() {
           usedBy,
         ]}
         actions={({ name }) => (
-          <Remove
+          <RemoveButton
             name={name}
             remove={() => request('DELETE /volumes/:id', { id: name }).then(refresh)}
           >
             <p>All of its files are permanently deleted. This cannot be undone.</p>
-          </Remove>
+          </RemoveButton>
         )}
         empty={
           <p class="muted">

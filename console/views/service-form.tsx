@@ -1,20 +1,24 @@
 /** The form that deploys a service. */
 import { signal } from '@preact/signals';
-import { checked, request } from '../api/api.ts';
+import { request, unwrapForm } from '../api/api.ts';
 import { closePanel } from '../api/keyboard.ts';
 import { navigate } from '../api/location.ts';
-import { Form, partOf, TextField } from '../parts/form.tsx';
-import { Panel } from '../parts/panel.tsx';
-import { emptyService, type Recipe, recipes } from '../pure/recipes.ts';
-import { portsOf } from '../pure/service-ports.ts';
-import { emptyForm, specOf } from '../pure/task-form.ts';
+import { bindField, Form, TextField } from '../components/form.tsx';
+import { Panel } from '../components/panel.tsx';
+import { portsOf } from '../model/service-ports.ts';
+import {
+  emptyService,
+  type ServiceTemplate,
+  serviceTemplates,
+} from '../model/service-templates.ts';
+import { emptyForm, specOf } from '../model/task-form.ts';
 
 /**
  * The form's values. They are module state so that they survive navigation until the service is
  * deployed.
  */
 const draft = signal(emptyService);
-const field = (key: keyof typeof emptyService) => partOf(draft, key);
+const field = (key: keyof typeof emptyService) => bindField(draft, key);
 
 /** The optional fields: form key, API field name, label and hint. */
 const optionalFields = [
@@ -33,9 +37,9 @@ const optionalFields = [
 ] as const;
 
 /** The most recently selected template. */
-const selectedTemplate = signal<Recipe | null>(null);
+const selectedTemplate = signal<ServiceTemplate | null>(null);
 
-function applyTemplate(template: Recipe): void {
+function applyTemplate(template: ServiceTemplate): void {
   selectedTemplate.value = template;
   const { replicas, node } = draft.value;
   draft.value = { ...emptyService, replicas, node, ...template.form };
@@ -47,7 +51,7 @@ async function deploy(): Promise<void> {
   const parsed = specOf({ ...emptyForm, ...task, isShell: task.image === '' });
   const ports = portsOf(port, expose);
   const spec = {
-    ...checked(parsed).spec,
+    ...unwrapForm(parsed).spec,
     ...(selectedTemplate.value?.form.image === task.image && selectedTemplate.value.more),
     ...(Object.keys(ports).length > 0 && { ports }),
     ...(secrets !== '' && { secrets: secretsOf(secrets) }),
@@ -64,7 +68,7 @@ async function deploy(): Promise<void> {
 export function DeployPanel() {
   return (
     <Panel title="Deploy service">
-      <Form action="Deploy" cancel="Close" onCancel={closePanel} onSend={deploy}>
+      <Form action="Deploy" cancel="Close" onCancel={closePanel} onSubmit={deploy}>
         <Templates />
         <TextField
           label="Name"
@@ -110,7 +114,7 @@ function Templates() {
     <>
       <p class="muted">Start from a template, or fill in the form:</p>
       <div class="buttons">
-        {recipes.map((option) => (
+        {serviceTemplates.map((option) => (
           <button type="button" key={option.title} onClick={() => applyTemplate(option)}>
             {option.title}
           </button>

@@ -1,19 +1,19 @@
 /** The detail panel of a service. */
 import { useSignal } from '@preact/signals';
 import type { ServiceView } from '../../src/client/client.ts';
-import { useAct } from '../api/act.ts';
-import { checked, request } from '../api/api.ts';
+import { request, unwrapForm } from '../api/api.ts';
 import { closePanel } from '../api/keyboard.ts';
 import { useEndpoint, useLive } from '../api/live.ts';
 import { navigate, query, search } from '../api/location.ts';
-import { Remove } from '../parts/dialog.tsx';
-import { Form, TextField } from '../parts/form.tsx';
-import { Meanwhile, Problem } from '../parts/notice.tsx';
-import { Facts, Panel } from '../parts/panel.tsx';
-import { PlainTable } from '../parts/plain-table.tsx';
-import { State } from '../parts/state.tsx';
-import { duration, moment, size, visible } from '../pure/format.ts';
-import { emptyForm, specOf } from '../pure/task-form.ts';
+import { useAction } from '../api/use-action.ts';
+import { RemoveButton } from '../components/dialog.tsx';
+import { ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
+import { Form, TextField } from '../components/form.tsx';
+import { Panel, PropertyList } from '../components/panel.tsx';
+import { PlainTable } from '../components/plain-table.tsx';
+import { State } from '../components/state.tsx';
+import { duration, sanitise, size, timestamp } from '../model/format.ts';
+import { emptyForm, specOf } from '../model/task-form.ts';
 import { TaskLog } from './task-log.tsx';
 
 /** A service's actions and properties, with tabs for replicas, logs, requests and updates. */
@@ -23,7 +23,7 @@ export function ServicePanel({ name }: { readonly name: string }) {
   if (service === null) {
     return (
       <Panel title="Service">
-        <Meanwhile error={error.value} />
+        <LoadingOrError error={error.value} />
       </Panel>
     );
   }
@@ -31,7 +31,7 @@ export function ServicePanel({ name }: { readonly name: string }) {
   const tab = query.value.get('tab') ?? 'replicas';
   return (
     <Panel title={service.name} subtitle={<State state={state} />}>
-      {reason === null ? null : <p class="muted">{visible(reason)}</p>}
+      {reason === null ? null : <p class="muted">{sanitise(reason)}</p>}
       {url === null ? null : (
         <p>
           <a href={url} target="_blank" rel="noreferrer">
@@ -42,22 +42,22 @@ export function ServicePanel({ name }: { readonly name: string }) {
       <ServiceActions service={service} onChanged={refresh} />
       {failure === null ? null : (
         <div class="notice">
-          Version {failure.version} failed and was rolled back: {visible(failure.reason)}
+          Version {failure.version} failed and was rolled back: {sanitise(failure.reason)}
         </div>
       )}
-      <Facts
+      <PropertyList
         facts={[
           ['Replicas', `${ready} of ${replicas} ready`],
           ['Version', String(version)],
           ...(image === null
             ? []
-            : [['Image', <code key="image">{visible(image)}</code>] as const]),
-          ['Command', <code key="command">{visible(service.command.join(' ') || '–')}</code>],
+            : [['Image', <code key="image">{sanitise(image)}</code>] as const]),
+          ['Command', <code key="command">{sanitise(service.command.join(' ') || '–')}</code>],
           ...(service.private_ports.length === 0
             ? []
             : [['Private ports', service.private_ports.join(', ')] as const]),
           ...(service.project === null ? [] : [['Compose project', service.project] as const]),
-          ['Owner', visible(service.owner)],
+          ['Owner', sanitise(service.owner)],
         ]}
       />
       <nav class="tabs" aria-label="Service details">
@@ -108,10 +108,10 @@ function Replicas({ tasks }: { readonly tasks: Replicas }) {
             </a>
           ),
         },
-        { title: 'Node', cell: ({ node }) => visible(node ?? '–') },
+        { title: 'Node', cell: ({ node }) => sanitise(node ?? '–') },
         { title: 'Version', cell: (row) => row.version },
         { title: 'Restarts', cell: ({ restarts }) => restarts },
-        { title: 'Reason', cell: (row) => visible(row.reason ?? '') },
+        { title: 'Reason', cell: (row) => sanitise(row.reason ?? '') },
       ]}
       empty={<p class="muted">No replicas.</p>}
     />
@@ -135,7 +135,7 @@ function ServiceLog({ tasks }: { readonly tasks: Replicas }) {
               aria-pressed={id === shown.id}
               onClick={() => (selectedId.value = id)}
             >
-              {index + 1} {visible(node ?? '')}
+              {index + 1} {sanitise(node ?? '')}
             </button>
           ))}
         </div>
@@ -160,13 +160,13 @@ function UpdateServiceForm({ service: { name, image } }: { readonly service: Ser
       command: commandText || 'unchanged',
       memory: form.memory.value,
     });
-    const { command, ...others } = checked(parsed).spec;
+    const { command, ...others } = unwrapForm(parsed).spec;
     const change = { ...others, ...(commandText !== '' && { command }) };
     await request('POST /services/:id/update', { id: name, change });
     toReplicas();
   };
   return (
-    <Form action="Update service" cancel="Cancel" onCancel={toReplicas} onSend={send}>
+    <Form action="Update service" cancel="Cancel" onCancel={toReplicas} onSubmit={send}>
       {image === null ? null : (
         <TextField label="Container image" name="image" value={form.image} />
       )}
@@ -200,13 +200,13 @@ function PreviousVersions({
   readonly service: ServiceView;
   readonly onChanged: () => void;
 }) {
-  const { error, isBusy, run } = useAct();
+  const { error, isBusy, run } = useAction();
   const rollBack = (version: number) =>
     run(() => request('POST /services/:id/rollback', { id: name, version })).then(onChanged);
   if (versions.length === 0) return null;
   return (
     <>
-      {error === null ? null : <Problem error={error} />}
+      {error === null ? null : <ErrorMessage error={error} />}
       <PlainTable
         label="Previous versions"
         rows={versions}
@@ -215,12 +215,12 @@ function PreviousVersions({
           { title: 'Version', cell: ({ version }) => version },
           {
             title: 'First ready',
-            cell: (row) => (row.ready_at === null ? '–' : moment(row.ready_at, Date.now())),
+            cell: (row) => (row.ready_at === null ? '–' : timestamp(row.ready_at, Date.now())),
           },
           {
             title: 'Image and command',
             cell: ({ image, command }) => (
-              <code>{visible([image ?? '', ...command].join(' ').trim())}</code>
+              <code>{sanitise([image ?? '', ...command].join(' ').trim())}</code>
             ),
           },
           {
@@ -250,20 +250,20 @@ function AccessLog({ service }: { readonly service: string }) {
     );
     return entries.toReversed();
   });
-  if (data.value === null) return <Meanwhile error={error.value} />;
+  if (data.value === null) return <LoadingOrError error={error.value} />;
   return (
     <PlainTable
       label="Requests"
       rows={data.value}
       keyOf={({ id }) => id}
       columns={[
-        { title: 'Request', cell: ({ method, path }) => visible(`${method} ${path}`) },
+        { title: 'Request', cell: ({ method, path }) => sanitise(`${method} ${path}`) },
         { title: 'Status', cell: ({ status }) => (status === 0 ? 'no response' : status) },
-        { title: 'Time', cell: ({ time }) => moment(time, Date.now()) },
-        { title: 'Client', cell: ({ address }) => visible(address) },
+        { title: 'Time', cell: ({ time }) => timestamp(time, Date.now()) },
+        { title: 'Client', cell: ({ address }) => sanitise(address) },
         { title: 'Size', cell: ({ bytes }) => size(bytes) },
         { title: 'Duration', cell: (row) => duration(row.duration_ms) },
-        { title: 'Gateway', cell: ({ node }) => visible(node) },
+        { title: 'Gateway', cell: ({ node }) => sanitise(node) },
       ]}
       empty={<p class="muted">No requests yet.</p>}
     />
@@ -282,7 +282,7 @@ function ServiceActions({
   readonly service: ServiceView;
   readonly onChanged: () => void;
 }) {
-  const { error, isBusy, run } = useAct();
+  const { error, isBusy, run } = useAction();
   const act = (change: () => Promise<unknown>) => () => run(change).then(onChanged);
   const scale = (count: number) =>
     act(() => request('POST /services/:id/scale', { id: name, replicas: count }));
@@ -308,14 +308,14 @@ function ServiceActions({
             {label}
           </button>
         ))}
-        <Remove
+        <RemoveButton
           name={name}
           remove={() => request('DELETE /services/:id', { id: name }).then(closePanel)}
         >
           <p>This stops all replicas and deletes the service. This cannot be undone.</p>
-        </Remove>
+        </RemoveButton>
       </div>
-      <Problem error={error} />
+      <ErrorMessage error={error} />
     </>
   );
 }

@@ -2,12 +2,12 @@
 import type { ServiceView } from '../../src/client/client.ts';
 import { request } from '../api/api.ts';
 import { useLive } from '../api/live.ts';
-import { ListBar } from '../parts/list-bar.tsx';
-import { Empty, Meanwhile } from '../parts/notice.tsx';
-import { State } from '../parts/state.tsx';
-import { type Column, Table } from '../parts/table.tsx';
-import { shownRows, viewState } from '../parts/view-state.ts';
-import { visible } from '../pure/format.ts';
+import { Empty, LoadingOrError } from '../components/feedback.tsx';
+import { ListBar } from '../components/list-bar.tsx';
+import { State } from '../components/state.tsx';
+import { type Column, Table } from '../components/table.tsx';
+import { shownRows, viewState } from '../components/view-state.ts';
+import { sanitise } from '../model/format.ts';
 import { Certificates } from './certificates.tsx';
 import { SecretsAndVolumes } from './secrets.tsx';
 import { DeployPanel } from './service-form.tsx';
@@ -54,7 +54,7 @@ const columns: readonly Column<ServiceView>[] = [
     title: 'Reason',
     tip: 'Why the service is not running as expected.',
     value: ({ reason }) => reason,
-    cell: ({ reason }) => visible(reason ?? ''),
+    cell: ({ reason }) => sanitise(reason ?? ''),
   },
   {
     key: 'version',
@@ -107,7 +107,7 @@ function ServiceList({ name }: { readonly name: string | undefined }) {
     return (await request('GET /services', {}, { signal: abort })).items;
   });
   const view = viewState('services', columns);
-  if (data.value === null) return <Meanwhile error={error.value} />;
+  if (data.value === null) return <LoadingOrError error={error.value} />;
   if (data.value.length === 0) {
     return (
       <Empty title="No services yet">
@@ -118,7 +118,7 @@ function ServiceList({ name }: { readonly name: string | undefined }) {
       </Empty>
     );
   }
-  const shown = shownRows(data.value, columns, view, { usualSort: 'name' });
+  const shown = shownRows(data.value, columns, view, { defaultSort: 'name' });
   return (
     <>
       <ListBar name="services" example="state:failing name:web" {...{ columns, view, ...shown }} />

@@ -4,10 +4,10 @@ import type { ComponentType } from 'preact';
 import type { AuditView } from '../../src/client/client.ts';
 import { call, isSignedOut } from '../api/api.ts';
 import { useEndpoint } from '../api/live.ts';
-import { Empty, Meanwhile, Problem } from '../parts/notice.tsx';
-import { Facts } from '../parts/panel.tsx';
-import { type PlainColumn, PlainTable } from '../parts/plain-table.tsx';
-import { ago, person, until, visible, writtenOut } from '../pure/format.ts';
+import { Empty, ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
+import { PropertyList } from '../components/panel.tsx';
+import { type PlainColumn, PlainTable } from '../components/plain-table.tsx';
+import { ago, escapeInvisible, ownerName, sanitise, until } from '../model/format.ts';
 import { JoinCodes } from './settings/join-codes.tsx';
 import { Keys } from './settings/keys.tsx';
 import { Sessions } from './settings/sessions.tsx';
@@ -49,7 +49,7 @@ function AccountSettings() {
   const { data, error } = useEndpoint('GET /session');
   const isDialogOpen = useSignal(false);
   const identity = data.value;
-  if (identity === null) return <Meanwhile error={error.value} />;
+  if (identity === null) return <LoadingOrError error={error.value} />;
   const signOut = async () => {
     await call('DELETE', '/session').catch(() => undefined);
     isSignedOut.value = true;
@@ -60,9 +60,9 @@ function AccountSettings() {
   const hasPassword = identity.user !== null && !identity.user.includes('@');
   return (
     <section aria-label="Account">
-      <Facts
+      <PropertyList
         facts={[
-          ['Name', visible(identity.user ?? person(identity.actor))],
+          ['Name', sanitise(identity.user ?? ownerName(identity.actor))],
           ['Role', identity.role ?? 'none'],
           ['Signed in', session === null ? '–' : ago(session.created_at, Date.now())],
           ['Session expires', session === null ? '–' : until(session.expires_at, Date.now())],
@@ -108,10 +108,10 @@ function CaSettings() {
 function CaStatus() {
   const { data, error } = useEndpoint('GET /ca');
   const ca = data.value;
-  if (ca === null) return <Problem error={error.value} />;
+  if (ca === null) return <ErrorMessage error={error.value} />;
   const migrated = ca.nodes_total - ca.nodes_pending.length;
   const pendingNodes = ca.nodes_pending
-    .map(({ name, state }) => `${visible(name)} (${state})`)
+    .map(({ name, state }) => `${sanitise(name)} (${state})`)
     .join(', ');
   return (
     <div class="guide box">
@@ -130,7 +130,7 @@ function CaStatus() {
       {ca.next_steps.length === 0 ? null : (
         <ul>
           {ca.next_steps.map((line) => (
-            <li key={line}>{writtenOut(line)}</li>
+            <li key={line}>{escapeInvisible(line)}</li>
           ))}
         </ul>
       )}
@@ -148,10 +148,10 @@ const columns: readonly PlainColumn<AuditView>[] = [
     title: 'Time',
     cell: ({ at }) => <time title={new Date(at).toLocaleString()}>{ago(at, Date.now())}</time>,
   },
-  { title: 'Actor', cell: ({ actor }) => <b>{visible(person(actor))}</b> },
-  { title: 'Action', cell: ({ action }) => visible(action) },
-  { title: 'Target', cell: ({ subject }) => visible(subject) },
-  { title: 'Source', cell: ({ source }) => visible(source) },
+  { title: 'Actor', cell: ({ actor }) => <b>{sanitise(ownerName(actor))}</b> },
+  { title: 'Action', cell: ({ action }) => sanitise(action) },
+  { title: 'Target', cell: ({ subject }) => sanitise(subject) },
+  { title: 'Source', cell: ({ source }) => sanitise(source) },
   {
     title: 'Result',
     cell: ({ result, details }) => (
@@ -159,7 +159,7 @@ const columns: readonly PlainColumn<AuditView>[] = [
       // children.
       <span>
         {result === 'ok' ? 'ok' : <span class="danger">✗ {result}</span>}{' '}
-        <span class="muted">{details === null ? '' : visible(details)}</span>
+        <span class="muted">{details === null ? '' : sanitise(details)}</span>
       </span>
     ),
   },
@@ -169,7 +169,7 @@ const columns: readonly PlainColumn<AuditView>[] = [
 export function AuditLog() {
   const { data, error } = useEndpoint('GET /audit', { page_size: linesMax });
   const lines = data.value?.items ?? null;
-  if (lines === null) return <Meanwhile error={error.value} />;
+  if (lines === null) return <LoadingOrError error={error.value} />;
   return (
     <section aria-label="Audit log">
       <p class="muted">

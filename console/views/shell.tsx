@@ -7,11 +7,16 @@ import { ApiError, call, isSignedOut, lostSince, request } from '../api/api.ts';
 import { isDrawerOpen, listenToKeys, shortcuts } from '../api/keyboard.ts';
 import { type LiveFleet, status as liveStatus, useFleet, useStatus } from '../api/live-tables.ts';
 import { segments } from '../api/location.ts';
-import { canTell, isTelling, switchNotices, tellNotices } from '../api/notices.ts';
-import { isLight, switchTheme } from '../api/theme.ts';
-import { Dialog } from '../parts/dialog.tsx';
-import { Empty, Loading, Problem } from '../parts/notice.tsx';
-import { count, percent, person, plural, visible } from '../pure/format.ts';
+import {
+  areNotificationsOn,
+  canNotify,
+  subscribeToNotifications,
+  toggleNotifications,
+} from '../api/notifications.ts';
+import { isLight, toggleTheme } from '../api/theme.ts';
+import { Dialog } from '../components/dialog.tsx';
+import { Empty, ErrorMessage, Loading } from '../components/feedback.tsx';
+import { count, ownerName, percent, plural, sanitise } from '../model/format.ts';
 import { Alerts } from './alerts.tsx';
 import { Events } from './events.tsx';
 import { Fleet } from './fleet.tsx';
@@ -174,7 +179,7 @@ function ConnectionBanner() {
     <div class="lost" role="alert">
       {knownBy === null
         ? `▲ Connection lost at ${since}. Showing the last known data. Reconnecting…`
-        : `▲ Controller unreachable since ${since}. Nodes are shown as seen by ${visible(knownBy)}; ` +
+        : `▲ Controller unreachable since ${since}. Nodes are shown as seen by ${sanitise(knownBy)}; ` +
           'other data may be out of date. Reconnecting…'}
     </div>
   );
@@ -218,10 +223,11 @@ function ClusterSummary() {
   useStatus();
   const status = liveStatus.value;
   const { fleet } = useFleet();
-  if (fleet === null && status === null) return <div class="fleet-line muted">Connecting…</div>;
+  if (fleet === null && status === null)
+    return <div class="cluster-summary muted">Connecting…</div>;
   return (
-    <div class="fleet-line" aria-label="Cluster summary">
-      {status === null ? null : <b class="cluster wide">{visible(status.cluster.name)}</b>}
+    <div class="cluster-summary" aria-label="Cluster summary">
+      {status === null ? null : <b class="cluster wide">{sanitise(status.cluster.name)}</b>}
       {fleet === null ? null : <NodeSummary fleet={fleet} />}
       {status === null ? null : <TaskSummary status={status} />}
     </div>
@@ -271,7 +277,7 @@ function TaskSummary({ status: { tasks, alerts, store } }: { readonly status: St
         </a>
       )}
       {store.healthy ? null : (
-        <span class="danger">✗ {visible(store.message ?? 'the database is not writable')}</span>
+        <span class="danger">✗ {sanitise(store.message ?? 'the database is not writable')}</span>
       )}
     </>
   );
@@ -309,7 +315,10 @@ function Account() {
       .catch(() => undefined);
     return () => abortController.abort();
   }, []);
-  useEffect(() => (isTelling.value ? tellNotices() : undefined), [isTelling.value]);
+  useEffect(
+    () => (areNotificationsOn.value ? subscribeToNotifications() : undefined),
+    [areNotificationsOn.value],
+  );
   if (identity.value === null) return null;
   const { actor, user, role } = identity.value;
   const signOut = async () => {
@@ -319,24 +328,24 @@ function Account() {
   return (
     <div class="account">
       <span class="wide">
-        {visible(user ?? person(actor))} <span class="muted">{role}</span>
+        {sanitise(user ?? ownerName(actor))} <span class="muted">{role}</span>
       </span>
-      {canTell ? (
+      {canNotify ? (
         <button
           type="button"
           title="Show a notification when a task run with --notify browser finishes"
           aria-label="Task notifications"
-          aria-pressed={isTelling.value}
-          onClick={() => void switchNotices()}
+          aria-pressed={areNotificationsOn.value}
+          onClick={() => void toggleNotifications()}
         >
-          <span aria-hidden="true">{isTelling.value ? '◉' : '○'}</span>
+          <span aria-hidden="true">{areNotificationsOn.value ? '◉' : '○'}</span>
         </button>
       ) : null}
       <button
         type="button"
         title={isLight.value ? 'Dark theme' : 'Light theme'}
         aria-label={isLight.value ? 'Switch to dark theme' : 'Switch to light theme'}
-        onClick={switchTheme}
+        onClick={toggleTheme}
       >
         <span aria-hidden="true">{isLight.value ? '☾' : '☀'}</span>
       </button>
@@ -376,6 +385,6 @@ function lazy<Props extends object>(
     }, []);
     const Page = page.value;
     if (Page !== null) return <Page {...props} />;
-    return isFailed.value ? <Problem error={loadError} /> : <Loading />;
+    return isFailed.value ? <ErrorMessage error={loadError} /> : <Loading />;
   };
 }

@@ -2,16 +2,23 @@
 import { signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import type { TaskSpec, TaskView } from '../../src/client/client.ts';
-import { call, checked, request } from '../api/api.ts';
+import { call, request, unwrapForm } from '../api/api.ts';
 import { type InputFile, upload } from '../api/files.ts';
 import { closePanel } from '../api/keyboard.ts';
 import { useFleet } from '../api/live-tables.ts';
 import { navigate } from '../api/location.ts';
-import { canTell, isTelling, switchNotices } from '../api/notices.ts';
-import { Check, Choice, Field, Form, TextField, type Typed } from '../parts/form.tsx';
-import { Panel } from '../parts/panel.tsx';
-import { size, visible } from '../pure/format.ts';
-import { emptyForm, formOf, specOf, type TaskForm, timesOf } from '../pure/task-form.ts';
+import { areNotificationsOn, canNotify, toggleNotifications } from '../api/notifications.ts';
+import {
+  Checkbox,
+  Field,
+  type FieldValue,
+  Form,
+  SelectField,
+  TextField,
+} from '../components/form.tsx';
+import { Panel } from '../components/panel.tsx';
+import { sanitise, size } from '../model/format.ts';
+import { emptyForm, formOf, specOf, type TaskForm, taskCountOf } from '../model/task-form.ts';
 import { groupHref } from './groups.tsx';
 
 /** The main text fields: form key, API field name, label and placeholder. */
@@ -52,7 +59,7 @@ const draftOf = (form: TaskForm, files: readonly File[] = []) => ({
 const draft = signal(draftOf(emptyForm));
 
 /** Opens the form, prefilled from an existing task's spec. */
-export function changeAndRun(spec: NonNullable<TaskView['spec']>): void {
+export function editAndRun(spec: NonNullable<TaskView['spec']>): void {
   // The two types differ only in being readonly, and the clone is mutable.
   draft.value = draftOf(formOf(structuredClone(spec) as TaskSpec));
   navigate('/tasks/new');
@@ -63,7 +70,7 @@ function set(change: Partial<TaskForm>): void {
 }
 
 /** Binds an input to one of the draft's text fields. */
-const field = (key: StringKeys<TaskForm>): Typed => ({
+const field = (key: StringKeys<TaskForm>): FieldValue => ({
   get value() {
     return draft.value.form[key];
   },
@@ -76,11 +83,11 @@ type StringKeys<Form> = { [Key in keyof Form]: Form[Key] extends string ? Key : 
 /** Uploads the input files, submits the draft, and opens the new task or job array. */
 async function submit(): Promise<void> {
   const { form, files, idempotencyKey } = draft.value;
-  const { spec } = checked(specOf(form));
-  const inputs: InputFile[] = [...(form.kept.inputs ?? [])];
+  const { spec } = unwrapForm(specOf(form));
+  const inputs: InputFile[] = [...(form.extraSpec.inputs ?? [])];
   for (const file of files) inputs.push(await upload(file));
   const fullSpec = { ...spec, ...(inputs.length > 0 && { inputs }) };
-  const times = timesOf(form);
+  const times = taskCountOf(form);
   let href: string;
   if (times === 1) {
     const task = await call<TaskView>('POST', '/tasks', { body: fullSpec, idempotencyKey });
@@ -100,7 +107,7 @@ export function SubmitPanel() {
   const nodes = useFleet().fleet?.nodes ?? [];
   return (
     <Panel title="Submit task">
-      <Form action="Submit" cancel="Close" onCancel={closePanel} onSend={submit}>
+      <Form action="Submit" cancel="Close" onCancel={closePanel} onSubmit={submit}>
         <TextField
           label="Command"
           name="command"
@@ -109,23 +116,23 @@ export function SubmitPanel() {
           rows={4}
           placeholder="uname -a"
         />
-        <Check
+        <Checkbox
           label="Run in a shell (pipes, variables, &&)"
           isOn={form.isShell}
           onChange={(isShell) => set({ isShell })}
         />
-        <Check
+        <Checkbox
           label="Allow network access"
           isOn={form.hasNetwork}
           onChange={(hasNetwork) => set({ hasNetwork })}
         />
-        {canTell ? (
-          <Check
+        {canNotify ? (
+          <Checkbox
             label="Notify me in this browser when it finishes"
-            isOn={form.isTold}
-            onChange={(isTold) => {
-              set({ isTold });
-              if (isTold && !isTelling.value) void switchNotices();
+            isOn={form.shouldNotify}
+            onChange={(shouldNotify) => {
+              set({ shouldNotify });
+              if (shouldNotify && !areNotificationsOn.value) void toggleNotifications();
             }}
           />
         ) : null}
@@ -147,15 +154,15 @@ export function SubmitPanel() {
         />
         <datalist id="node-names">
           {nodes.map(({ id, name }) => (
-            <option key={id}>{visible(name)}</option>
+            <option key={id}>{sanitise(name)}</option>
           ))}
         </datalist>
         <Fields fields={fields} />
         <details class="more" open={advancedFields.some(([key]) => form[key] !== '')}>
           <summary>Advanced options</summary>
           <Fields fields={advancedFields}>
-            <Choice label="Priority" value={field('priority')} options={priorities} />
-            <Choice label="Placement" value={field('placement')} options={placements} />
+            <SelectField label="Priority" value={field('priority')} options={priorities} />
+            <SelectField label="Placement" value={field('placement')} options={placements} />
           </Fields>
         </details>
         <CopiedSettings form={form} />
@@ -190,12 +197,12 @@ function Fields({
 
 /** The input files, which are copied to the task's working directory. */
 function Files({ form, files }: { readonly form: TaskForm; readonly files: readonly File[] }) {
-  const inputs = form.kept.inputs ?? [];
+  const inputs = form.extraSpec.inputs ?? [];
   const choose = (selected: readonly File[]) => {
     const names = new Set(selected.map(({ name }) => name));
     const others = inputs.filter(({ path }) => !names.has(path));
-    const kept = { ...form.kept, inputs: others };
-    draft.value = draftOf({ ...form, kept }, [
+    const extraSpec = { ...form.extraSpec, inputs: others };
+    draft.value = draftOf({ ...form, extraSpec }, [
       ...files.filter(({ name }) => !names.has(name)),
       ...selected,
     ]);
@@ -223,7 +230,9 @@ function Files({ form, files }: { readonly form: TaskForm; readonly files: reado
             name={file.path}
             bytes={file.size_bytes}
             onRemove={() =>
-              set({ kept: { ...form.kept, inputs: inputs.filter((other) => other !== file) } })
+              set({
+                extraSpec: { ...form.extraSpec, inputs: inputs.filter((other) => other !== file) },
+              })
             }
           />
         ))}
@@ -256,8 +265,13 @@ function FileLine({
 }) {
   return (
     <li>
-      {visible(name)} <span class="muted">{size(bytes)}</span>{' '}
-      <button type="button" class="small" aria-label={`Remove ${visible(name)}`} onClick={onRemove}>
+      {sanitise(name)} <span class="muted">{size(bytes)}</span>{' '}
+      <button
+        type="button"
+        class="small"
+        aria-label={`Remove ${sanitise(name)}`}
+        onClick={onRemove}
+      >
         ✕
       </button>
     </li>
@@ -265,14 +279,14 @@ function FileLine({
 }
 
 /** Lists the settings that are copied from the original task but have no field in the form. */
-function CopiedSettings({ form: { kept } }: { readonly form: TaskForm }) {
-  const { inputs = [], ...others } = kept;
+function CopiedSettings({ form: { extraSpec } }: { readonly form: TaskForm }) {
+  const { inputs = [], ...others } = extraSpec;
   const names = Object.keys(others).map((name) => name.replaceAll('_', ' '));
   if (names.length === 0) return null;
   return (
     <p class="muted">
       Also copied from the original task: {names.join(', ')}.{' '}
-      <button type="button" class="small" onClick={() => set({ kept: { inputs } })}>
+      <button type="button" class="small" onClick={() => set({ extraSpec: { inputs } })}>
         Clear
       </button>
     </p>

@@ -1,13 +1,13 @@
 /** The columns of the task table. */
 import type { LiveTaskView, TaskView } from '../../src/client/client.ts';
 import { commandText } from '../../src/lib/command-text.ts';
-import { State } from '../parts/state.tsx';
-import type { Column } from '../parts/table.tsx';
-import { ago, duration, visible } from '../pure/format.ts';
+import { State } from '../components/state.tsx';
+import type { Column } from '../components/table.tsx';
+import { ago, duration, sanitise } from '../model/format.ts';
 
 /** Returns a task's display name: its name, or else its command without the `sh -c` wrapper. */
 export function titleOf({ name, command }: Pick<TaskView, 'name' | 'command'>): string {
-  return visible(name ?? commandText(command));
+  return sanitise(name ?? commandText(command));
 }
 
 export const taskColumns: readonly Column<LiveTaskView>[] = [
@@ -86,7 +86,7 @@ export const taskColumns: readonly Column<LiveTaskView>[] = [
 
 /** Returns a running task's progress message as the note for its state badge. */
 function progressNote(state: string, reason: string | null): { readonly note?: string } {
-  return state === 'running' && reason !== null ? { note: visible(reason) } : {};
+  return state === 'running' && reason !== null ? { note: sanitise(reason) } : {};
 }
 
 /** Returns the run time of the latest attempt, so far if it is still running. Null if unknown. */

@@ -2,8 +2,8 @@
 import type { TaskView } from '../../src/client/client.ts';
 import { request } from '../api/api.ts';
 import { useLive } from '../api/live.ts';
-import { Meanwhile } from '../parts/notice.tsx';
-import { plural, size, visible } from '../pure/format.ts';
+import { LoadingOrError } from '../components/feedback.tsx';
+import { plural, sanitise, size } from '../model/format.ts';
 
 /** Poll interval. Retained files do not change; they only expire after a day. */
 const pollMs = 60_000;
@@ -32,13 +32,13 @@ function RetainedFiles({ taskId }: { readonly taskId: string }) {
   const load = (signal: AbortSignal) =>
     request('GET /tasks/:id/retained-files', { id: taskId }, { signal });
   const { data, error } = useLive(`retained files ${taskId}`, load, pollMs);
-  if (data.value === null) return <Meanwhile error={error.value} />;
+  if (data.value === null) return <LoadingOrError error={error.value} />;
   const { node, files, files_total: total } = data.value;
   const base = `/api/v1/tasks/${taskId}/retained-files/`;
   return (
     <>
       <p>
-        {visible(node)} retains {plural(total, 'file')} from this task for one day:{' '}
+        {sanitise(node)} retains {plural(total, 'file')} from this task for one day:{' '}
         <a download="" href={`${base}*?archive=true`}>
           ↓ Download all
         </a>
@@ -63,7 +63,7 @@ export function FileList({
       {files.map(({ path, size_bytes: bytes }) => (
         <li key={path}>
           <a download="" href={base + path.split('/').map(encodeURIComponent).join('/')}>
-            ↓ {visible(path)}
+            ↓ {sanitise(path)}
           </a>{' '}
           <span class="muted">{size(bytes)}</span>
         </li>

@@ -2,9 +2,9 @@
 import { type Signal, useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import { followLog } from '../api/follow-stream.ts';
-import { readSaved, save } from '../api/saved.ts';
-import { LogView } from '../parts/log-view.tsx';
-import { type LogLines, Transcript } from '../pure/log-lines.ts';
+import { readPreference, savePreference } from '../api/preferences.ts';
+import { LogView } from '../components/log-view.tsx';
+import { type LogLines, Transcript } from '../model/log-lines.ts';
 
 const progressTexts: Readonly<Record<LogProgress, string>> = {
   connecting: 'connecting…',
@@ -25,12 +25,12 @@ export function TaskLog({
 }) {
   const { log, version, progress } = useTaskLog(taskId, attempt);
   const search = useSignal('');
-  const isWrapped = useSignal(readSaved('log.wrap') === 'yes');
+  const isWrapped = useSignal(readPreference('log.wrap') === 'yes');
   // Reading `version` subscribes this component to new output.
   const lines = version.value >= 0 ? log.withOpen() : [];
   const toggleWrap = () => {
     isWrapped.value = !isWrapped.value;
-    save('log.wrap', isWrapped.value ? 'yes' : '');
+    savePreference('log.wrap', isWrapped.value ? 'yes' : '');
   };
   return (
     <section class="log" aria-label="Log">
@@ -94,29 +94,29 @@ function useTaskLog(
       });
     };
     const stop = followLog(taskId, attemptNumber, {
-      begun: () => {
+      onReset: () => {
         transcript.current = new Transcript();
       },
-      output: (event, text) => {
+      onOutput: (event, text) => {
         transcript.current.output(event, text);
         scheduleRender();
       },
-      state: (event) => {
+      onState: (event) => {
         transcript.current.state(event);
         scheduleRender();
       },
-      ended: () => {
+      onEnd: () => {
         transcript.current.end();
         progress.value = 'ended';
         scheduleRender();
       },
-      lost: () => {
+      onInterrupted: () => {
         progress.value = 'lost';
       },
-      connected: () => {
+      onConnected: () => {
         progress.value = 'live';
       },
-      failed: () => {
+      onFailed: () => {
         progress.value = 'failed';
       },
     });

@@ -2,17 +2,17 @@
 import { useMemo } from 'preact/hooks';
 import type { TaskView } from '../../src/client/client.ts';
 import { shellWords } from '../../src/lib/command-text.ts';
-import { useAct } from '../api/act.ts';
 import { call, request } from '../api/api.ts';
 import { useEndpoint } from '../api/live.ts';
 import { navigate, query, search } from '../api/location.ts';
-import { Asking } from '../parts/dialog.tsx';
-import { Meanwhile, Problem } from '../parts/notice.tsx';
-import { Facts, Panel } from '../parts/panel.tsx';
-import { State } from '../parts/state.tsx';
-import { duration, size, visible, writtenOut } from '../pure/format.ts';
-import { endStates } from '../pure/task-query.ts';
-import { changeAndRun } from './submit-panel.tsx';
+import { useAction } from '../api/use-action.ts';
+import { ConfirmButton } from '../components/dialog.tsx';
+import { ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
+import { Panel, PropertyList } from '../components/panel.tsx';
+import { State } from '../components/state.tsx';
+import { duration, escapeInvisible, sanitise, size } from '../model/format.ts';
+import { endStates } from '../model/task-query.ts';
+import { editAndRun } from './submit-panel.tsx';
 import { titleOf } from './task-columns.tsx';
 import { TaskFiles } from './task-files.tsx';
 import { TaskLog } from './task-log.tsx';
@@ -31,7 +31,7 @@ export function TaskPanel({ taskId }: { readonly taskId: string }) {
   if (task === null) {
     return (
       <Panel title="Task">
-        <Meanwhile error={error.value} />
+        <LoadingOrError error={error.value} />
       </Panel>
     );
   }
@@ -41,8 +41,8 @@ export function TaskPanel({ taskId }: { readonly taskId: string }) {
   return (
     <Panel title={titleOf(task)} subtitle={<State state={task.state} />}>
       <p class="muted">
-        {task.reason === null ? '' : `${visible(task.reason)} · `}
-        {task.node === null ? '' : `on ${visible(task.node)} · `}
+        {task.reason === null ? '' : `${sanitise(task.reason)} · `}
+        {task.node === null ? '' : `on ${sanitise(task.node)} · `}
         {task.execution_ms === null ? '' : `ran for ${duration(task.execution_ms)} · `}
         {task.exit_code === null ? '' : `exit code ${task.exit_code} · `}
         {task.id.slice(0, 8)}
@@ -85,7 +85,7 @@ function TaskActions({
   readonly onChanged: () => void;
 }) {
   const isEnded = endStates.includes(task.state);
-  const { error, isBusy, run } = useAct();
+  const { error, isBusy, run } = useAction();
   // Use one key while the panel is open, so that a lost response or a double click creates one
   // task.
   const idempotencyKey = useMemo(() => crypto.randomUUID(), []);
@@ -102,11 +102,11 @@ function TaskActions({
         </button>
       ) : null}
       {task.spec === undefined ? null : (
-        <button type="button" onClick={() => task.spec && changeAndRun(task.spec)}>
+        <button type="button" onClick={() => task.spec && editAndRun(task.spec)}>
           Edit and run…
         </button>
       )}
-      <Asking
+      <ConfirmButton
         {...(isEnded ? deletionOf(task) : cancellationOf(task))}
         class="dangerous"
         onClosed={onChanged}
@@ -116,7 +116,7 @@ function TaskActions({
           Shell
         </a>
       ) : null}
-      <Problem error={error} />
+      <ErrorMessage error={error} />
     </div>
   );
 }
@@ -152,21 +152,21 @@ function cancellationOf(task: TaskView) {
 /** Explains why a task is waiting: the result of each placement rule on each node. */
 function TaskPlacement({ taskId }: { readonly taskId: string }) {
   const { data, error } = useEndpoint('GET /tasks/:id/why', { id: taskId });
-  if (data.value === null) return <Meanwhile error={error.value} />;
+  if (data.value === null) return <LoadingOrError error={error.value} />;
   return (
     <>
-      <p>{visible(data.value.summary)}</p>
+      <p>{sanitise(data.value.summary)}</p>
       {data.value.nodes.map((node) => (
         <details class="box" key={node.node}>
           <summary>
             <span class={node.fits ? 'ok' : 'danger'}>
               {node.fits ? '✓ eligible' : '✗ ineligible'}
             </span>{' '}
-            <b>{visible(node.node)}</b>{' '}
+            <b>{sanitise(node.node)}</b>{' '}
             <span class="muted">
               {node.rules
                 .filter(({ pass }) => !pass)
-                .map(({ detail }) => visible(detail))
+                .map(({ detail }) => sanitise(detail))
                 .join('; ')}
             </span>
           </summary>
@@ -174,7 +174,7 @@ function TaskPlacement({ taskId }: { readonly taskId: string }) {
             {node.rules.map((rule) => (
               <li key={rule.rule}>
                 <span class={rule.pass ? 'ok' : 'danger'}>{rule.pass ? '✓' : '✗'}</span> {rule.rule}{' '}
-                <span class="muted">{visible(rule.detail)}</span>
+                <span class="muted">{sanitise(rule.detail)}</span>
               </li>
             ))}
           </ul>
@@ -188,11 +188,11 @@ function TaskPlacement({ taskId }: { readonly taskId: string }) {
 function TaskDetails({ task }: { readonly task: TaskView }) {
   return (
     <>
-      <pre>{writtenOut(shellWords(task.command))}</pre>
-      <Facts
+      <pre>{escapeInvisible(shellWords(task.command))}</pre>
+      <PropertyList
         facts={[
           ['ID', <code>{task.id}</code>],
-          ['Owner', visible(task.owner)],
+          ['Owner', sanitise(task.owner)],
           ['Priority', task.priority],
           ['Submitted', new Date(task.created_at).toLocaleString()],
           ['Isolation', task.isolation_level === null ? '–' : `level ${task.isolation_level}`],
@@ -207,19 +207,19 @@ function TaskDetails({ task }: { readonly task: TaskView }) {
             <a href={`/tasks/${task.id}?tab=log&attempt=${attempt.attempt}`}>
               Attempt {attempt.attempt}
             </a>{' '}
-            <State state={attempt.state} /> on {visible(attempt.node ?? attempt.node_id)}{' '}
+            <State state={attempt.state} /> on {sanitise(attempt.node ?? attempt.node_id)}{' '}
             <span class="muted">
               {attempt.started_at !== null && attempt.ended_at !== null
                 ? duration(Date.parse(attempt.ended_at) - Date.parse(attempt.started_at))
                 : ''}{' '}
-              {attempt.reason === null ? '' : visible(attempt.reason)}
+              {attempt.reason === null ? '' : sanitise(attempt.reason)}
             </span>
           </li>
         ))}
         {(task.attempts ?? []).length === 0 ? <li class="muted">No attempts yet.</li> : null}
       </ul>
       <h3>Spec</h3>
-      <pre>{writtenOut(JSON.stringify(task.spec ?? {}, null, 2))}</pre>
+      <pre>{escapeInvisible(JSON.stringify(task.spec ?? {}, null, 2))}</pre>
     </>
   );
 }

@@ -5,13 +5,13 @@ import type { GroupView, LiveTaskView, PaginationView, TaskView } from '../../sr
 import { type ApiError, call, request, toApiError } from '../api/api.ts';
 import { status, useTaskPage } from '../api/live-tables.ts';
 import { query, search, setQuery } from '../api/location.ts';
-import { Confirm } from '../parts/dialog.tsx';
-import { ListBar, QuickFilters } from '../parts/list-bar.tsx';
-import { Empty, Meanwhile } from '../parts/notice.tsx';
-import { Table } from '../parts/table.tsx';
-import { viewState } from '../parts/view-state.ts';
-import { plural } from '../pure/format.ts';
-import { endStates, taskQuery, taskStates } from '../pure/task-query.ts';
+import { Confirm } from '../components/dialog.tsx';
+import { Empty, LoadingOrError } from '../components/feedback.tsx';
+import { ListBar, QuickFilters } from '../components/list-bar.tsx';
+import { Table } from '../components/table.tsx';
+import { viewState } from '../components/view-state.ts';
+import { plural } from '../model/format.ts';
+import { endStates, taskQuery, taskStates } from '../model/task-query.ts';
 import { Groups } from './groups.tsx';
 import { Schedules } from './schedules.tsx';
 import { SubmitPanel } from './submit-panel.tsx';
@@ -66,7 +66,7 @@ export function Tasks({ taskId }: { readonly taskId: string | undefined }) {
   if (parsed.ok) lastQuery.current = parsed.query;
   const { data, error } = useTaskPage(lastQuery.current, { page, pageSize });
   const rows = data?.items ?? [];
-  const picked = useSignal<ReadonlySet<string>>(new Set());
+  const checkedKeys = useSignal<ReadonlySet<string>>(new Set());
   const tab = tabs.find(({ filter }) => filter === view.filter);
   const { group: groupFilter = 'none' } = lastQuery.current;
   const group = groupFilter === 'none' ? undefined : groupFilter;
@@ -106,12 +106,16 @@ export function Tasks({ taskId }: { readonly taskId: string | undefined }) {
           <Groups only={group} fits={tab?.fits ?? (() => true)} />
         )}
         <BulkActions
-          tasks={rows.filter(({ id }) => picked.value.has(id))}
+          tasks={rows.filter(({ id }) => checkedKeys.value.has(id))}
           onDone={() => {
-            picked.value = new Set();
+            checkedKeys.value = new Set();
           }}
         />
-        <TaskList rows={rows} pagination={data?.pagination} {...{ error, view, taskId, picked }} />
+        <TaskList
+          rows={rows}
+          pagination={data?.pagination}
+          {...{ error, view, taskId, checkedKeys }}
+        />
       </main>
       {taskId === 'new' ? <SubmitPanel /> : null}
       {taskId === undefined || taskId === 'new' ? null : <TaskPanel key={taskId} taskId={taskId} />}
@@ -125,16 +129,16 @@ function TaskList({
   error,
   view,
   taskId,
-  picked,
+  checkedKeys,
 }: {
   readonly rows: readonly LiveTaskView[];
   readonly pagination: PaginationView | undefined;
   readonly error: ApiError | null;
   readonly view: ReturnType<typeof viewState>;
   readonly taskId: string | undefined;
-  readonly picked: Signal<ReadonlySet<string>>;
+  readonly checkedKeys: Signal<ReadonlySet<string>>;
 }) {
-  if (pagination === undefined) return <Meanwhile error={error} />;
+  if (pagination === undefined) return <LoadingOrError error={error} />;
   if (rows.length === 0 && view.filter !== '') {
     return (
       <Empty title="No tasks match the filter">
@@ -160,7 +164,7 @@ function TaskList({
         hrefOf={({ id }) => `/tasks/${id}${search({ tab: null })}`}
         selected={rows.find(({ id }) => taskId !== undefined && id.startsWith(taskId))?.id}
         isOrdered
-        {...{ rows, view, picked }}
+        {...{ rows, view, checkedKeys }}
       />
       {pagination.total_pages <= 1 ? null : <Pagination pagination={pagination} />}
     </>

@@ -3,11 +3,11 @@ import { type Signal, useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import { isDrawerOpen } from '../api/keyboard.ts';
 import { query } from '../api/location.ts';
-import { readSaved, save } from '../api/saved.ts';
+import { readPreference, savePreference } from '../api/preferences.ts';
 import { isLight } from '../api/theme.ts';
-import { visible } from '../pure/format.ts';
-import { isThemeName, type ThemeName, terminalThemes } from '../pure/terminal-themes.ts';
-import { type KeptTerminal, openTerminal, type ShellTarget } from '../terminal/sessions.ts';
+import { sanitise } from '../model/format.ts';
+import { isThemeName, type ThemeName, terminalThemes } from '../model/terminal-themes.ts';
+import { openTerminal, type ShellTarget, type TerminalSession } from '../terminal/sessions.ts';
 
 const themeSetting = 'terminal.theme';
 
@@ -36,7 +36,7 @@ export function TerminalPane({
 }) {
   const theme = useSignal<ThemeName>(savedTheme());
   const container = useRef<HTMLDivElement>(null);
-  const terminal = useSignal<KeptTerminal | null>(null);
+  const terminal = useSignal<TerminalSession | null>(null);
   const open = () => {
     if (container.current === null) return;
     const opened = openTerminal(container.current, target, { title, theme: theme.value });
@@ -51,7 +51,7 @@ export function TerminalPane({
       <header class="terminal-bar">
         <h1>{title}</h1>
         {target === null ? null : <a href="/terminal">Back to the CLI</a>}
-        {terminal.value?.isOver.value === true ? (
+        {terminal.value?.hasExited.value === true ? (
           <button type="button" onClick={open}>
             Reconnect
           </button>
@@ -59,7 +59,7 @@ export function TerminalPane({
         <ThemeChoice theme={theme} />
       </header>
       <div
-        class="terminal-place"
+        class="terminal-container"
         style={{ background: terminalThemes[theme.value].background }}
         ref={container}
       />
@@ -76,7 +76,7 @@ function ThemeChoice({ theme }: { readonly theme: Signal<ThemeName> }) {
         onChange={({ currentTarget: { value } }) => {
           if (!isThemeName(value)) return;
           theme.value = value;
-          save(themeSetting, value);
+          savePreference(themeSetting, value);
         }}
       >
         {Object.entries(terminalThemes).map(([name, { label }]) => (
@@ -97,11 +97,11 @@ function targetOf(search: URLSearchParams): ShellTarget | null {
 }
 
 function describe(target: ShellTarget): string {
-  return 'task' in target ? `task ${visible(target.task.slice(0, 8))}` : visible(target.node);
+  return 'task' in target ? `task ${sanitise(target.task.slice(0, 8))}` : sanitise(target.node);
 }
 
 function savedTheme(): ThemeName {
-  const saved = readSaved(themeSetting);
+  const saved = readPreference(themeSetting);
   if (isThemeName(saved)) return saved;
   return isLight.value ? 'light' : 'dark';
 }

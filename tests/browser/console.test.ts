@@ -10,11 +10,11 @@ import { openConsole, openPage } from './test-browser.ts';
 const evil =
   '<img src=x onerror="document.title=\'hacked\'"><script>document.title=1</script>\u202egpj';
 
-const { muster, browser, page, troubles } = await openConsole('127.0.6.2');
+const { muster, browser, page, pageErrors } = await openConsole('127.0.6.2');
 let second: MusterHome | undefined;
 after(() => second?.stop());
 
-const newPage = (href: string) => openPage(browser, href, troubles);
+const newPage = (href: string) => openPage(browser, href, pageErrors);
 
 test('a sign-in link opens the Fleet page, which lists every node', async () => {
   await page.getByRole('heading', { name: 'Fleet' }).waitFor();
@@ -339,6 +339,6 @@ test('the first load is at most 150 kB, with no content security policy violatio
   const bytes = sizes.reduce((sum, size) => sum + size, 0);
   console.log(`first load: ${bytes} bytes compressed`);
   assert.ok(bytes > 0 && bytes <= 150_000, `${bytes}`);
-  assert.deepEqual(troubles, []);
+  assert.deepEqual(pageErrors, []);
   await context.close();
 });

@@ -12,7 +12,7 @@ let cluster: TestCluster;
 let client: TestClient;
 let browser: Browser;
 let page: Page;
-const troubles: string[] = [];
+const pageErrors: string[] = [];
 
 const gibibyte = 2 ** 30;
 const gpuOf = (id: number) => ({
@@ -49,7 +49,7 @@ before(async () => {
   const holder = { name: 'anna', user: null, role: 'admin' } as const;
   const { secret } = await cluster.sessions.createLink(holder, audit);
   const url = `https://127.0.0.1:${cluster.door.port}/signin?token=${secret}`;
-  page = await openPage(browser, url, troubles);
+  page = await openPage(browser, url, pageErrors);
 });
 after(async () => {
   await browser?.close();
@@ -88,7 +88,7 @@ test('on a phone, each node is a card with one line per GPU, below the running t
   assert.equal(await page.evaluate('document.documentElement.scrollWidth'), 390);
   await rig.getByRole('link', { name: 'rig' }).click();
   await page.getByRole('heading', { name: 'Running tasks' }).waitFor();
-  assert.deepEqual(troubles, []);
+  assert.deepEqual(pageErrors, []);
 });
 
 test('on a phone, more node cards load as the user scrolls', async () => {

@@ -10,7 +10,7 @@ import { testCertificates } from '../../src/gateway/testing/gateways.ts';
 import { until } from '../support/until.ts';
 import { openConsole } from './test-browser.ts';
 
-const { muster, page, troubles } = await openConsole('127.0.6.9');
+const { muster, page, pageErrors } = await openConsole('127.0.6.9');
 
 test('deploys, scales and removes a service', async () => {
   await page.goto(`${muster.origin}/services`);
@@ -26,7 +26,7 @@ test('deploys, scales and removes a service', async () => {
   await page.getByLabel(/Type web/).fill('web');
   await page.getByRole('dialog').getByRole('button', { name: 'Remove', exact: true }).click();
   await page.getByText('No services yet').waitFor();
-  assert.deepEqual(troubles, []);
+  assert.deepEqual(pageErrors, []);
 });
 
 test('deploys a service with a secret and a volume', async () => {
@@ -49,7 +49,7 @@ test('deploys a service with a secret and a volume', async () => {
     .getByText('keeper')
     .first()
     .waitFor();
-  assert.deepEqual(troubles, []);
+  assert.deepEqual(pageErrors, []);
 });
 
 test('the service panel shows logs and the access log', async () => {
@@ -86,7 +86,7 @@ test('the service panel shows logs and the access log', async () => {
   await page.getByRole('link', { name: 'Requests' }).click();
   const requests = page.getByRole('table', { name: 'Requests' });
   await requests.getByRole('row', { name: /GET \/not-there 404/ }).waitFor();
-  assert.deepEqual(troubles, []);
+  assert.deepEqual(pageErrors, []);
 });
 
 test('updating a service keeps the fields that are left empty', async () => {
@@ -97,7 +97,7 @@ test('updating a service keeps the fields that are left empty', async () => {
   const { spec } = JSON.parse(await muster.muster('services', 'show', 'app', '--format', 'json'));
   assert.equal(spec.resources.memory_bytes, 300 * 2 ** 20);
   assert.deepEqual(spec.command, ['python3', '-m', 'http.server', '$PORT']);
-  assert.deepEqual(troubles, []);
+  assert.deepEqual(pageErrors, []);
 });
 
 test('rolls a service back with the button and from the version list', async () => {
@@ -111,7 +111,7 @@ test('rolls a service back with the button and from the version list', async () 
   ) => {
     await press();
     await until('the service is rolled back', async () => isExpected(await memory()));
-    assert.deepEqual(troubles, []);
+    assert.deepEqual(pageErrors, []);
   };
   // Only a version that has been ready can be a rollback target.
   await until('the previous update is running', async () => {
@@ -159,7 +159,7 @@ test('uploads and removes a custom certificate', async (t) => {
   await page.getByLabel(/Type home/).fill('home');
   await page.getByRole('dialog').getByRole('button', { name: 'Remove', exact: true }).click();
   await row.waitFor({ state: 'detached' });
-  assert.deepEqual(troubles, []);
+  assert.deepEqual(pageErrors, []);
 });
 
 test('a template prefills the form and deploys successfully', async () => {
@@ -171,7 +171,7 @@ test('a template prefills the form and deploys successfully', async () => {
   assert.equal(await image.inputValue(), '');
   await page.getByRole('button', { name: 'Deploy', exact: true }).click();
   await page.getByText('1 of 1 ready').waitFor();
-  assert.deepEqual(troubles, []);
+  assert.deepEqual(pageErrors, []);
 });
 
 test('a rejected deployment shows the error and keeps the input', async () => {

@@ -12,7 +12,7 @@ import { launchBrowser, openConsole, openPage } from './test-browser.ts';
 const execute = promisify(execFile);
 const evilAgent = `<img src=x onerror="document.title='hacked'">\u00e9${'A'.repeat(5000)}`;
 
-const { muster, browser, page, troubles } = await openConsole('127.0.6.4');
+const { muster, browser, page, pageErrors } = await openConsole('127.0.6.4');
 
 const row = (name: string) => page.getByRole('row').filter({ hasText: name });
 const tab = (name: string) =>
@@ -92,7 +92,7 @@ test('an API key is shown once, is limited to its scopes and can be revoked', as
 });
 
 test('signs out another session and renders its user agent as text', async () => {
-  const other = await openPage(browser, await muster.signinLink(), troubles, {
+  const other = await openPage(browser, await muster.signinLink(), pageErrors, {
     userAgent: evilAgent,
   });
   await other.getByRole('heading', { name: 'Fleet' }).waitFor();
@@ -137,7 +137,7 @@ test('a user signs in with a password and must enter it to change it', async () 
   await page.getByLabel('Password').fill('a long password');
   await button('Add').click();
   await row('dave').waitFor();
-  const other = await openPage(browser, `${muster.origin}/signin?next=/settings`, troubles);
+  const other = await openPage(browser, `${muster.origin}/signin?next=/settings`, pageErrors);
   const signIn = async (password: string) => {
     await other.getByLabel('Name').fill('dave');
     await other.getByLabel('Password').fill(password);
@@ -165,7 +165,7 @@ test('a viewer cannot manage users but sees their own session', async () => {
     body: '{"role":"viewer"}',
   }).then((response) => response.json())`;
   const { data } = await page.evaluate<{ data: { url: string } }>(createLink);
-  const viewer = await openPage(browser, data.url, troubles);
+  const viewer = await openPage(browser, data.url, pageErrors);
   await viewer.goto(`${muster.origin}/settings/users`);
   await viewer.getByText('Permission denied').waitFor();
   await viewer.getByRole('link', { name: 'Sessions' }).click();
@@ -224,7 +224,7 @@ test('the Members page lists gossip members with their tags', async () => {
 });
 
 test('the trust page works without sign-in and detects an untrusted CA', async () => {
-  const anonymous = await openPage(browser, `${muster.origin}/trust`, troubles);
+  const anonymous = await openPage(browser, `${muster.origin}/trust`, pageErrors);
   const { fingerprint } = JSON.parse(await muster.muster('ca', 'show', '--format', 'json'));
   const shown = anonymous.getByText(/^([0-9A-F]{2}:){31}[0-9A-F]{2}$/);
   assert.equal((await shown.textContent())?.replaceAll(':', '').toLowerCase(), fingerprint);
@@ -238,7 +238,7 @@ test('the trust page works without sign-in and detects an untrusted CA', async (
   await anonymous.context().close();
 });
 
-test('a browser that trusts the CA opens the console without a warning and can install it as an app', async (t) => {
+test('a browser that trusts the CA shows no warning and can install the console as an app', async (t) => {
   const home = await mkdtemp(join(tmpdir(), 'muster-trusting-'));
   t.after(() => rm(home, { recursive: true, force: true }));
   const directory = join(home, '.pki', 'nssdb');
@@ -251,14 +251,14 @@ test('a browser that trusts the CA opens the console without a warning and can i
   await execute('certutil', [...database, ...add]);
   const trusting = await launchBrowser({ HOME: home }, 'whole');
   t.after(() => trusting.close());
-  const opened = await openPage(trusting, `${muster.origin}/trust`, troubles, {
+  const opened = await openPage(trusting, `${muster.origin}/trust`, pageErrors, {
     ignoreHTTPSErrors: false,
   });
   await opened.getByText('This browser trusts the cluster').waitFor();
   await checkInstallable(opened);
 
   await muster.muster('ca', 'regen', '--yes');
-  const later = await openPage(trusting, `${muster.origin}/trust`, troubles, {
+  const later = await openPage(trusting, `${muster.origin}/trust`, pageErrors, {
     ignoreHTTPSErrors: false,
   });
   await later.getByText('This browser trusts the cluster').waitFor();
@@ -290,5 +290,5 @@ test('settings pages fit a phone screen, with no content security policy violati
     const width = await page.evaluate<number>('document.documentElement.scrollWidth');
     assert.ok(width <= 360, `${section} is ${width} wide`);
   }
-  assert.deepEqual(troubles, []);
+  assert.deepEqual(pageErrors, []);
 });

@@ -101,7 +101,7 @@ test('the list stays while a filter term is incomplete', async () => {
   await page.getByText('No tasks match the filter').waitFor();
 });
 
-test('shows progress in the list, redraws progress bars in the log and ends with the final state', async () => {
+test('shows progress in the list and the log, followed by the final state', async () => {
   const steps = 'i=10; while printf "step $i\\r"; do i=$((i+1)); sleep 0.2; done';
   const script = `echo "40% epoch 3" >>"$MUSTER_PROGRESS"; ${steps}`;
   const id = (await muster.muster('run', '--detach', '--', 'sh', '-c', script)).trim();

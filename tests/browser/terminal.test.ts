@@ -11,7 +11,7 @@ let browser: Browser;
 let page: Page;
 let taskId: string;
 /** Uncaught page errors, content security policy violations and unexpected dialogs. */
-const troubles: string[] = [];
+const pageErrors: string[] = [];
 
 before(async () => {
   process.env['MUSTER_WORKER_SHELL'] = 'on';
@@ -28,12 +28,12 @@ before(async () => {
   });
   context.setDefaultTimeout(timeoutMs);
   page = await context.newPage();
-  page.on('pageerror', (error) => troubles.push(error.message));
+  page.on('pageerror', (error) => pageErrors.push(error.message));
   page.on('console', (message) => {
-    if (/Content.Security.Policy/i.test(message.text())) troubles.push(message.text());
+    if (/Content.Security.Policy/i.test(message.text())) pageErrors.push(message.text());
   });
   page.on('dialog', (dialog) => {
-    troubles.push(dialog.message());
+    pageErrors.push(dialog.message());
     void dialog.dismiss();
   });
   await page.goto(await muster.signinLink());
@@ -68,7 +68,7 @@ test('runs CLI commands in the browser without page errors', async () => {
   await page.keyboard.type('nonsense');
   await page.keyboard.press('Enter');
   await see(/unknown command[^]*exit code 2/);
-  assert.deepEqual(troubles, []);
+  assert.deepEqual(pageErrors, []);
 });
 
 test('Tab completes, and the arrow keys and Ctrl-R recall history after a reload', async () => {
@@ -117,7 +117,7 @@ test('escape sequences in task output affect neither the terminal nor the page',
   await page.keyboard.press('Enter');
   await see(/muster> gpus[^]*muster> /);
   assert.equal(await page.title(), 'Terminal · Muster');
-  assert.deepEqual(troubles, []);
+  assert.deepEqual(pageErrors, []);
 });
 
 test('opens a shell in a running task and on a node that allows it', async () => {
@@ -138,7 +138,7 @@ test('opens a shell in a running task and on a node that allows it', async () =>
   await page.keyboard.type('stty size; echo on$((1+1))');
   await page.keyboard.press('Enter');
   await see(/\d\d+ \d\d+[^]*on2/);
-  assert.deepEqual(troubles, []);
+  assert.deepEqual(pageErrors, []);
 });
 
 test('a command keeps running during navigation and reappears in the drawer and on Back', async () => {
@@ -173,7 +173,7 @@ test('a shell session is restored on Back', async () => {
   await page.keyboard.type('echo still-$word');
   await page.keyboard.press('Enter');
   await see(/still-kept/);
-  assert.deepEqual(troubles, []);
+  assert.deepEqual(pageErrors, []);
 });
 
 test('the selected theme persists', async () => {
@@ -219,7 +219,7 @@ test('the backtick key opens the terminal drawer and Ctrl-D closes it', async ()
   await see(/muster> gpus[^]*muster> /);
   await page.keyboard.press('Control+d');
   await page.getByRole('region', { name: 'Terminal' }).waitFor({ state: 'detached' });
-  assert.deepEqual(troubles, []);
+  assert.deepEqual(pageErrors, []);
 });
 
 test('a cross-origin page cannot open a terminal with the session cookie', async () => {

@@ -13,7 +13,7 @@ export interface OpenConsole {
   readonly browser: Browser;
   readonly page: Page;
   /** Uncaught page errors and content security policy violations. */
-  readonly troubles: string[];
+  readonly pageErrors: string[];
 }
 
 /**
@@ -25,9 +25,9 @@ export async function openConsole(bind: string): Promise<OpenConsole> {
   after(() => muster.stop());
   const browser = await launchBrowser();
   after(() => browser.close());
-  const troubles: string[] = [];
-  const page = await openPage(browser, await muster.signinLink(), troubles);
-  return { muster, browser, page, troubles };
+  const pageErrors: string[] = [];
+  const page = await openPage(browser, await muster.signinLink(), pageErrors);
+  return { muster, browser, page, pageErrors };
 }
 
 /** The full Chromium, which takes three times as long to start as the headless shell. */
@@ -59,12 +59,12 @@ export async function launchBrowser(
 }
 
 /**
- * Opens a page in a new browser context. Page errors and CSP violations are appended to `troubles`.
+ * Opens a page in a new browser context. Page errors and CSP violations are appended to `pageErrors`.
  */
 export async function openPage(
   browser: Browser,
   url: string,
-  troubles: string[],
+  pageErrors: string[],
   options: BrowserContextOptions = {},
 ): Promise<Page> {
   const context = await browser.newContext({
@@ -74,9 +74,9 @@ export async function openPage(
   });
   context.setDefaultTimeout(timeoutMs);
   const page = await context.newPage();
-  page.on('pageerror', (error) => troubles.push(error.message));
+  page.on('pageerror', (error) => pageErrors.push(error.message));
   page.on('console', (message) => {
-    if (/Content.Security.Policy/i.test(message.text())) troubles.push(message.text());
+    if (/Content.Security.Policy/i.test(message.text())) pageErrors.push(message.text());
   });
   await page.goto(url);
   return page;

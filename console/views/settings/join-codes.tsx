@@ -3,14 +3,14 @@ import { useSignal } from '@preact/signals';
 import type { ActiveJoinCodeView, JoinCodeView } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
 import { useEndpoint } from '../../api/live.ts';
-import { Asking, Confirm, Dialog, Opener } from '../../parts/dialog.tsx';
-import { Choice } from '../../parts/form.tsx';
-import { Empty, Meanwhile } from '../../parts/notice.tsx';
-import { type PlainColumn, PlainTable } from '../../parts/plain-table.tsx';
-import { QrCode } from '../../parts/take-along.tsx';
-import { ago, until } from '../../pure/format.ts';
+import { Confirm, ConfirmButton, Dialog, DialogButton } from '../../components/dialog.tsx';
+import { Empty, LoadingOrError } from '../../components/feedback.tsx';
+import { SelectField } from '../../components/form.tsx';
+import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
+import { QrCode } from '../../components/share.tsx';
+import { ago, until } from '../../model/format.ts';
 import { JoinCommands } from '../invite.tsx';
-import { type LocalRoleOption, localRoleOptions } from './role-text.ts';
+import { type LocalRoleOption, localRoleOptions } from './role-options.ts';
 
 const columns: readonly PlainColumn<ActiveJoinCodeView>[] = [
   { title: 'Code', cell: ({ id }) => <code>{id}</code> },
@@ -23,7 +23,7 @@ const columns: readonly PlainColumn<ActiveJoinCodeView>[] = [
 /** Lists, creates and revokes join codes. */
 export function JoinCodes() {
   const { data, error, refresh } = useEndpoint('GET /join/codes');
-  if (data.value === null) return <Meanwhile error={error.value} />;
+  if (data.value === null) return <LoadingOrError error={error.value} />;
   return (
     <section aria-label="Join codes">
       <p class="muted">
@@ -32,9 +32,9 @@ export function JoinCodes() {
         <a href="/nodes">Nodes</a>.
       </p>
       <div class="buttons">
-        <Opener label="Create join code" class="primary" onClosed={refresh}>
+        <DialogButton label="Create join code" class="primary" onClosed={refresh}>
           {(onClose) => <NewJoinCode onClose={onClose} />}
-        </Opener>
+        </DialogButton>
       </div>
       <PlainTable
         empty={<Empty title="No active join codes" />}
@@ -43,7 +43,7 @@ export function JoinCodes() {
         rows={data.value}
         keyOf={({ id }) => id}
         actions={({ id }) => (
-          <Asking
+          <ConfirmButton
             label="Revoke…"
             class="dangerous"
             title={`Revoke join code ${id}?`}
@@ -52,7 +52,7 @@ export function JoinCodes() {
             onConfirm={() => request('DELETE /join/codes/:id', { id })}
           >
             <p>The code can no longer be used. Nodes that have already joined are not affected.</p>
-          </Asking>
+          </ConfirmButton>
         )}
       />
     </section>
@@ -104,13 +104,13 @@ function NewJoinCode({ onClose }: { readonly onClose: () => void }) {
         created.value = await request('POST /join/codes', input);
       }}
     >
-      <Choice label="Node roles" value={kind} options={kinds} />
-      <Choice
+      <SelectField label="Node roles" value={kind} options={kinds} />
+      <SelectField
         label="Local role (for users of the node’s CLI)"
         value={localRole}
         options={localRoleOptions}
       />
-      <Choice label="Valid for" value={lifetime} options={lifetimes} />
+      <SelectField label="Valid for" value={lifetime} options={lifetimes} />
     </Confirm>
   );
 }

@@ -3,19 +3,19 @@ import { useSignal } from '@preact/signals';
 import type { ApiRole, CreatedKeyView, KeyView } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
 import { useEndpoint } from '../../api/live.ts';
-import { Asking, Confirm, Dialog, Opener } from '../../parts/dialog.tsx';
-import { Choice, TextField } from '../../parts/form.tsx';
-import { Empty, Meanwhile } from '../../parts/notice.tsx';
-import { type PlainColumn, PlainTable } from '../../parts/plain-table.tsx';
-import { CopyText } from '../../parts/take-along.tsx';
-import { until, visible } from '../../pure/format.ts';
-import { roleOptions } from './role-text.ts';
+import { Confirm, ConfirmButton, Dialog, DialogButton } from '../../components/dialog.tsx';
+import { Empty, LoadingOrError } from '../../components/feedback.tsx';
+import { SelectField, TextField } from '../../components/form.tsx';
+import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
+import { CopyText } from '../../components/share.tsx';
+import { sanitise, until } from '../../model/format.ts';
+import { roleOptions } from './role-options.ts';
 
 const columns: readonly PlainColumn<KeyView>[] = [
-  { title: 'Name', cell: ({ name }) => <b>{visible(name)}</b> },
+  { title: 'Name', cell: ({ name }) => <b>{sanitise(name)}</b> },
   { title: 'Role', cell: ({ role }) => role },
   { title: 'Scopes', cell: ({ scopes }) => scopes?.join(', ') ?? 'all' },
-  { title: 'Created by', cell: ({ user }) => (user === null ? '–' : visible(user)) },
+  { title: 'Created by', cell: ({ user }) => (user === null ? '–' : sanitise(user)) },
   { title: 'Created', cell: (key) => new Date(key.created_at).toLocaleDateString() },
   {
     title: 'Expires',
@@ -26,7 +26,7 @@ const columns: readonly PlainColumn<KeyView>[] = [
 /** Lists, creates and revokes API keys. */
 export function Keys() {
   const { data, error, refresh } = useEndpoint('GET /keys');
-  if (data.value === null) return <Meanwhile error={error.value} />;
+  if (data.value === null) return <LoadingOrError error={error.value} />;
   return (
     <section aria-label="API keys">
       <p class="muted">
@@ -34,9 +34,9 @@ export function Keys() {
         the CLI. Give each key only the access it needs, and an expiry date.
       </p>
       <div class="buttons">
-        <Opener label="Create API key" class="primary" onClosed={refresh}>
+        <DialogButton label="Create API key" class="primary" onClosed={refresh}>
           {(onClose) => <NewKey onClose={onClose} />}
-        </Opener>
+        </DialogButton>
       </div>
       <PlainTable
         empty={<Empty title="No API keys" />}
@@ -45,16 +45,16 @@ export function Keys() {
         rows={data.value}
         keyOf={({ id }) => id}
         actions={({ id, name }) => (
-          <Asking
+          <ConfirmButton
             label="Revoke…"
             class="dangerous"
-            title={`Revoke ${visible(name)}?`}
+            title={`Revoke ${sanitise(name)}?`}
             action="Revoke"
             onClosed={refresh}
             onConfirm={() => request('DELETE /keys/:id', { id })}
           >
             <p>Requests with this key will be rejected immediately. This cannot be undone.</p>
-          </Asking>
+          </ConfirmButton>
         )}
       />
     </section>
@@ -89,7 +89,7 @@ function NewKey({ onClose }: { readonly onClose: () => void }) {
   const created = useSignal<CreatedKeyView | null>(null);
   if (created.value !== null) {
     return (
-      <Dialog title={`API key ${visible(name.value)} created`} done="Done" onClose={onClose}>
+      <Dialog title={`API key ${sanitise(name.value)} created`} done="Done" onClose={onClose}>
         <p>Copy the key now and store it securely. It will not be shown again.</p>
         <CopyText text={created.value.key} />
       </Dialog>
@@ -112,7 +112,7 @@ function NewKey({ onClose }: { readonly onClose: () => void }) {
       }}
     >
       <TextField label="Name" name="name" value={name} maxLength={64} hint="e.g. ci or grafana" />
-      <Choice label="Role" value={role} options={roleOptions} />
+      <SelectField label="Role" value={role} options={roleOptions} />
       <fieldset class="field">
         <legend>Scopes (select none to allow all)</legend>
         {scopes.map(([scope, description]) => (
@@ -129,7 +129,7 @@ function NewKey({ onClose }: { readonly onClose: () => void }) {
           </label>
         ))}
       </fieldset>
-      <Choice label="Expires" value={lifetime} options={lifetimes} />
+      <SelectField label="Expires" value={lifetime} options={lifetimes} />
     </Confirm>
   );
 }

@@ -2,28 +2,28 @@
 import type { SessionView } from '../../../src/client/client.ts';
 import { isSignedOut, request } from '../../api/api.ts';
 import { useEndpoint } from '../../api/live.ts';
-import { Asking } from '../../parts/dialog.tsx';
-import { Empty, Meanwhile } from '../../parts/notice.tsx';
-import { type PlainColumn, PlainTable } from '../../parts/plain-table.tsx';
-import { ago, until, visible } from '../../pure/format.ts';
-import { browserName } from '../../pure/trust-steps.ts';
+import { ConfirmButton } from '../../components/dialog.tsx';
+import { Empty, LoadingOrError } from '../../components/feedback.tsx';
+import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
+import { ago, sanitise, until } from '../../model/format.ts';
+import { browserName } from '../../model/trust-steps.ts';
 
 const columns: readonly PlainColumn<SessionView>[] = [
   {
     title: 'User',
     cell: (session) => (
       <>
-        <b>{visible(session.name)}</b>{' '}
+        <b>{sanitise(session.name)}</b>{' '}
         {session.is_current ? <span class="ok">● this browser</span> : null}
       </>
     ),
   },
   { title: 'Role', cell: ({ role }) => role },
-  { title: 'Source', cell: ({ source }) => visible(source) },
+  { title: 'Source', cell: ({ source }) => sanitise(source) },
   {
     title: 'Browser',
     cell: ({ agent }) => (
-      <span title={agent === null ? '' : visible(agent)}>{visible(browserName(agent))}</span>
+      <span title={agent === null ? '' : sanitise(agent)}>{sanitise(browserName(agent))}</span>
     ),
   },
   { title: 'Signed in', cell: (session) => ago(session.created_at, Date.now()) },
@@ -33,7 +33,7 @@ const columns: readonly PlainColumn<SessionView>[] = [
 /** Lists browser sessions. Admins see all sessions; other users see only their own. */
 export function Sessions() {
   const { data, error, refresh } = useEndpoint('GET /sessions');
-  if (data.value === null) return <Meanwhile error={error.value} />;
+  if (data.value === null) return <LoadingOrError error={error.value} />;
   return (
     <section aria-label="Sessions">
       <p class="muted">
@@ -47,9 +47,9 @@ export function Sessions() {
         rows={data.value}
         keyOf={({ id }) => id}
         actions={({ id, name, agent, source, is_current: isCurrent }) => (
-          <Asking
+          <ConfirmButton
             label="Sign out…"
-            title={isCurrent ? 'Sign out of this browser?' : `Sign out ${visible(name)}?`}
+            title={isCurrent ? 'Sign out of this browser?' : `Sign out ${sanitise(name)}?`}
             action="Sign out"
             onClosed={refresh}
             onConfirm={async () => {
@@ -58,9 +58,9 @@ export function Sessions() {
             }}
           >
             <p>
-              {visible(browserName(agent))} at {visible(source)} will need to sign in again.
+              {sanitise(browserName(agent))} at {sanitise(source)} will need to sign in again.
             </p>
-          </Asking>
+          </ConfirmButton>
         )}
       />
     </section>

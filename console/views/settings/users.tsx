@@ -1,25 +1,25 @@
 /** The Users tab of the Settings page, and the password dialog. */
 import { type Signal, useSignal } from '@preact/signals';
 import type { ApiRole, UserView } from '../../../src/client/client.ts';
-import { useAct } from '../../api/act.ts';
 import { request } from '../../api/api.ts';
 import { useEndpoint } from '../../api/live.ts';
-import { Asking, Confirm, Opener } from '../../parts/dialog.tsx';
-import { Choice, TextField } from '../../parts/form.tsx';
-import { Empty, Meanwhile, Problem } from '../../parts/notice.tsx';
-import { type PlainColumn, PlainTable } from '../../parts/plain-table.tsx';
-import { State } from '../../parts/state.tsx';
-import { ago, count, visible } from '../../pure/format.ts';
-import { roleOptions } from './role-text.ts';
+import { useAction } from '../../api/use-action.ts';
+import { Confirm, ConfirmButton, DialogButton } from '../../components/dialog.tsx';
+import { Empty, ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
+import { SelectField, TextField } from '../../components/form.tsx';
+import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
+import { State } from '../../components/state.tsx';
+import { ago, count, sanitise } from '../../model/format.ts';
+import { roleOptions } from './role-options.ts';
 
 /** Lists and manages user accounts. */
 export function Users() {
   const { data, error: loadError, refresh } = useEndpoint('GET /users');
   const identity = useEndpoint('GET /session', {}, 60_000).data.value;
-  const { error, run } = useAct();
+  const { error, run } = useAction();
   const setRole = ({ name }: UserView, role: ApiRole) =>
     run(() => request('POST /users/:name/role', { name, role })).then(refresh);
-  if (data.value === null) return <Meanwhile error={loadError.value} />;
+  if (data.value === null) return <LoadingOrError error={loadError.value} />;
   return (
     <section aria-label="Users">
       <p class="muted">
@@ -28,11 +28,11 @@ export function Users() {
         can also sign in if PAM is enabled in its <code>muster.toml</code>.
       </p>
       <div class="buttons">
-        <Opener label="Add user" class="primary" onClosed={refresh}>
+        <DialogButton label="Add user" class="primary" onClosed={refresh}>
           {(onClose) => <NewUser onClose={onClose} />}
-        </Opener>
+        </DialogButton>
       </div>
-      <Problem error={error} />
+      <ErrorMessage error={error} />
       <PlainTable
         empty={
           <Empty title="No users yet">
@@ -58,12 +58,12 @@ function columnsFor(
   onClosed: () => void,
 ): readonly PlainColumn<UserView>[] {
   return [
-    { title: 'Name', cell: ({ name }) => <b>{visible(name)}</b> },
+    { title: 'Name', cell: ({ name }) => <b>{sanitise(name)}</b> },
     {
       title: 'Role',
       cell: (user) => (
         <select
-          aria-label={`Role of ${visible(user.name)}`}
+          aria-label={`Role of ${sanitise(user.name)}`}
           value={user.role}
           // Every option of this select is a role.
           onChange={(event) => setRole(user, event.currentTarget.value as ApiRole)}
@@ -81,7 +81,7 @@ function columnsFor(
     {
       title: 'Fair share',
       cell: (user) => (
-        <Opener
+        <DialogButton
           label={
             <span title="Edit fair-share weight and task limit">
               × {user.weight}
@@ -92,7 +92,7 @@ function columnsFor(
           onClosed={onClosed}
         >
           {(onClose) => <SetLimits user={user} onClose={onClose} />}
-        </Opener>
+        </DialogButton>
       ),
     },
     { title: 'Sessions', cell: ({ sessions }) => (sessions === 0 ? '–' : count(sessions)) },
@@ -110,14 +110,14 @@ function UserActions({
   readonly isOwn: boolean;
   readonly onClosed: () => void;
 }) {
-  const displayName = visible(name);
+  const displayName = sanitise(name);
   return (
     <>
-      <Opener label="Set password…" onClosed={onClosed}>
+      <DialogButton label="Set password…" onClosed={onClosed}>
         {(onClose) => <SetPassword {...{ name, isOwn, onClose }} />}
-      </Opener>
+      </DialogButton>
       {isOwn ? null : (
-        <Asking
+        <ConfirmButton
           label={disabled ? 'Enable' : 'Disable'}
           title={`${disabled ? 'Enable' : 'Disable'} ${displayName}?`}
           action={disabled ? 'Enable' : 'Disable'}
@@ -129,9 +129,9 @@ function UserActions({
               ? 'The user will be able to sign in again, and their API keys will work again.'
               : 'The user is signed out and cannot sign in or use their API keys until you enable the account again.'}
           </p>
-        </Asking>
+        </ConfirmButton>
       )}
-      <Asking
+      <ConfirmButton
         label="Remove…"
         class="dangerous"
         title={`Remove ${displayName}?`}
@@ -144,7 +144,7 @@ function UserActions({
           The user’s sessions, sign-in links and API keys are revoked immediately. Their tasks keep
           running. This cannot be undone.
         </p>
-      </Asking>
+      </ConfirmButton>
     </>
   );
 }
@@ -187,7 +187,7 @@ function NewUser({ onClose }: { readonly onClose: () => void }) {
         maxLength={32}
         hint="Lower-case letters, digits, . _ -"
       />
-      <Choice label="Role" value={role} options={roleOptions} />
+      <SelectField label="Role" value={role} options={roleOptions} />
       <NewPassword label="Password" value={password} />
     </Confirm>
   );
@@ -205,7 +205,7 @@ function SetLimits({
   const running = useSignal(maxRunning === null ? '' : String(maxRunning));
   return (
     <Confirm
-      title={`Limits for ${visible(name)}`}
+      title={`Limits for ${sanitise(name)}`}
       action="Save"
       cancel="Cancel"
       onClose={onClose}
@@ -252,7 +252,7 @@ export function SetPassword({
   const password = useSignal('');
   return (
     <Confirm
-      title={isOwn ? 'Change your password' : `Set password for ${visible(name)}`}
+      title={isOwn ? 'Change your password' : `Set password for ${sanitise(name)}`}
       action="Save"
       cancel="Cancel"
       onClose={onClose}

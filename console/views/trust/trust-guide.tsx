@@ -1,10 +1,10 @@
 /** The guide to trusting the cluster's CA, shown at `/trust` and in Settings. */
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
-import { useAct } from '../../api/act.ts';
-import { Problem } from '../../parts/notice.tsx';
-import { CopyText, QrCode } from '../../parts/take-along.tsx';
-import { stepsFor, trustSteps } from '../../pure/trust-steps.ts';
+import { useAction } from '../../api/use-action.ts';
+import { ErrorMessage } from '../../components/feedback.tsx';
+import { CopyText, QrCode } from '../../components/share.tsx';
+import { stepsFor, trustSteps } from '../../model/trust-steps.ts';
 
 const trustMessages: Readonly<Record<Trust, readonly [level: string, text: string]>> = {
   trusted: ['ok', '✓ This browser trusts the cluster CA.'],
@@ -89,7 +89,7 @@ function TrustStatus() {
 
 function Fingerprint() {
   const authority = useSignal<Authority | null>(null);
-  const { error, run } = useAct();
+  const { error, run } = useAction();
   useEffect(() => {
     void run(async () => {
       authority.value = await readAuthority();
@@ -98,7 +98,7 @@ function Fingerprint() {
   return (
     <>
       <h3>1. Verify the fingerprint</h3>
-      <Problem error={error} />
+      <ErrorMessage error={error} />
       <p>
         Compare this SHA-256 fingerprint with the output of <code>muster ca show</code> on a cluster
         node. If they differ, the connection may be intercepted; do not install the certificate.

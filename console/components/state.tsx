@@ -1,6 +1,6 @@
 /** Status badges for nodes, tasks, services and other resources. */
 import type { NodeView } from '../../src/client/client.ts';
-import { visible } from '../pure/format.ts';
+import { sanitise } from '../model/format.ts';
 
 export type Level = 'ok' | 'warning' | 'danger' | 'off';
 
@@ -50,7 +50,7 @@ export function State({ state, note }: { readonly state: string; readonly note?:
   const [level, symbol] = badges[state] ?? ['off', '○'];
   return (
     <span class={`state ${level}`}>
-      <span aria-hidden="true">{symbol}</span> {visible(state)}
+      <span aria-hidden="true">{symbol}</span> {sanitise(state)}
       {note === undefined ? null : <span class="muted"> {note}</span>}
     </span>
   );

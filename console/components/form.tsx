@@ -2,10 +2,10 @@
 import { type Signal, useSignal } from '@preact/signals';
 import { type ComponentChildren, createContext, type JSX } from 'preact';
 import { useContext, useEffect, useId, useRef } from 'preact/hooks';
-import { useAct } from '../api/act.ts';
 import { toApiError } from '../api/api.ts';
-import { visible } from '../pure/format.ts';
-import { Problem } from './notice.tsx';
+import { useAction } from '../api/use-action.ts';
+import { sanitise } from '../model/format.ts';
+import { ErrorMessage } from './feedback.tsx';
 
 /** A validation error for the named field. */
 interface FieldError {
@@ -24,7 +24,7 @@ export function Form({
   isDangerous = false,
   isLocked = false,
   children,
-  onSend,
+  onSubmit,
   onCancel,
 }: {
   /** Label of the submit button; a verb. */
@@ -39,10 +39,10 @@ export function Form({
    * Submits the form. It must close the form on success, because that is the only confirmation
    * shown.
    */
-  readonly onSend: () => Promise<unknown>;
+  readonly onSubmit: () => Promise<unknown>;
   readonly onCancel: () => void;
 }) {
-  const { place: formRef, wrong: fieldError, isBusy, error, send } = useSubmit(onSend);
+  const { place: formRef, wrong: fieldError, isBusy, error, send } = useSubmit(onSubmit);
   return (
     <form
       ref={formRef}
@@ -61,7 +61,7 @@ export function Form({
       }}
     >
       <FieldErrorContext.Provider value={fieldError.value}>{children}</FieldErrorContext.Provider>
-      <Problem error={error} />
+      <ErrorMessage error={error} />
       <div class="buttons">
         <button type="button" onClick={onCancel}>
           {cancel}
@@ -79,10 +79,10 @@ export function Form({
 }
 
 /** Validates and submits a form, and maps errors to its fields. */
-function useSubmit(onSend: () => Promise<unknown>) {
+function useSubmit(onSubmit: () => Promise<unknown>) {
   const formRef = useRef<HTMLFormElement>(null);
   const fieldError = useSignal<FieldError | null>(null);
-  const { isBusy, error, run } = useAct();
+  const { isBusy, error, run } = useAction();
   useEffect(() => controlsOf(formRef.current)[0]?.focus({ preventScroll: true }), []);
   const show = (control: Control, text: string) => {
     fieldError.value = { name: control.name, text };
@@ -96,7 +96,7 @@ function useSubmit(onSend: () => Promise<unknown>) {
       const invalid = controls.find(({ validity }) => !validity.valid);
       if (invalid !== undefined) return show(invalid, invalid.validationMessage);
       try {
-        await onSend();
+        await onSubmit();
       } catch (thrown) {
         const apiError = toApiError(thrown);
         const target = controls.find(({ name }) => apiError.field.includes(name));
@@ -149,7 +149,7 @@ export function Field({
       {children(control)}
       {control['aria-invalid'] ? (
         <small class="danger" role="alert">
-          ✗ {visible(fieldError?.text ?? '')}
+          ✗ {sanitise(fieldError?.text ?? '')}
         </small>
       ) : null}
       {hint === undefined ? null : <small class="muted">{hint}</small>}
@@ -157,16 +157,16 @@ export function Field({
   );
 }
 
-/** A writable field value: a signal, or one property of a signal (see `partOf`). */
-export interface Typed<Text extends string = string> {
+/** A writable field value: a signal, or one property of a signal (see `bindField`). */
+export interface FieldValue<Text extends string = string> {
   value: Text;
 }
 
 /** Binds a field to one property of an object-valued signal. */
-export function partOf<Key extends string, State extends Readonly<Record<Key, string>>>(
+export function bindField<Key extends string, State extends Readonly<Record<Key, string>>>(
   state: Signal<State>,
   key: Key,
-): Typed {
+): FieldValue {
   return {
     get value() {
       return state.value[key];
@@ -189,7 +189,7 @@ export function TextField({
   ...input
 }: {
   readonly label: ComponentChildren;
-  readonly value: Typed;
+  readonly value: FieldValue;
   readonly hint?: string;
   /** The API's name for the field. */
   readonly name?: string;
@@ -214,7 +214,7 @@ export function TextField({
     autocapitalize: 'none' as const,
     ...input,
     value: value.value,
-    onInput: ({ currentTarget }: { readonly currentTarget: Typed }) => {
+    onInput: ({ currentTarget }: { readonly currentTarget: FieldValue }) => {
       value.value = currentTarget.value;
     },
   };
@@ -231,13 +231,13 @@ export function TextField({
 }
 
 /** A drop-down list. */
-export function Choice<Value extends string>({
+export function SelectField<Value extends string>({
   label,
   value,
   options,
 }: {
   readonly label: string;
-  readonly value: Typed<Value>;
+  readonly value: FieldValue<Value>;
   readonly options: readonly (readonly [value: Value, text: ComponentChildren])[];
 }) {
   return (
@@ -263,7 +263,7 @@ export function Choice<Value extends string>({
 }
 
 /** A checkbox with a label. */
-export function Check({
+export function Checkbox({
   label,
   isOn,
   onChange,

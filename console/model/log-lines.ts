@@ -1,7 +1,7 @@
 /** Assembles streamed task output into a bounded, searchable list of styled lines. */
 import type { LogEventView, StateEventView } from '../../src/client/client.ts';
 import { lastDrawn, parseLine, plain, type Segment, type Style } from './ansi.ts';
-import { size, visible } from './format.ts';
+import { sanitise, size } from './format.ts';
 import { endStates } from './task-query.ts';
 
 export interface LogLine {
@@ -157,8 +157,8 @@ export class Transcript {
   }
 
   state({ state, node, reason }: StateEventView): void {
-    const where = node === null ? '' : ` on ${visible(node)}`;
-    const text = `${state}${where}${reason === null ? '' : `: ${visible(reason)}`}`;
+    const where = node === null ? '' : ` on ${sanitise(node)}`;
+    const text = `${state}${where}${reason === null ? '' : `: ${sanitise(reason)}`}`;
     // The final state arrives before the last output, so hold it back until `end`.
     if (endStates.includes(state)) this.#finalState = text;
     else this.lines.note(text);

@@ -11,7 +11,7 @@ const invisible = /[\u0000-\u001f\u007f-\u009f\u200b-\u200f\u2028-\u202e\u2060-\
 /**
  * Sanitises untrusted text for display on one line: truncates it and replaces invisible characters.
  */
-export function visible(text: string): string {
+export function sanitise(text: string): string {
   const truncated = text.length > textLengthMax ? `${text.slice(0, textLengthMax)}…` : text;
   return truncated.replace(invisible, '\ufffd');
 }
@@ -20,7 +20,7 @@ export function visible(text: string): string {
  * Escapes invisible characters, for example as `\u202e`. Keeps newlines and tabs, and does not
  * truncate.
  */
-export function writtenOut(text: string): string {
+export function escapeInvisible(text: string): string {
   return text.replace(invisible, (character) =>
     character === '\n' || character === '\t'
       ? character
@@ -32,7 +32,7 @@ export function writtenOut(text: string): string {
  * Returns an owner's display name: `user:anna` becomes `anna`. API keys keep their prefix
  * (`key:ci`).
  */
-export function person(owner: string): string {
+export function ownerName(owner: string): string {
   return owner.replace(/^(user|session):/, '');
 }
 
@@ -130,7 +130,7 @@ function rounded(value: number): string {
 }
 
 /** Formats a timestamp in the local time zone. The date is omitted if it is today. */
-export function moment(iso: string, nowMs: number): string {
+export function timestamp(iso: string, nowMs: number): string {
   const at = new Date(iso);
   const isToday = at.toDateString() === new Date(nowMs).toDateString();
   return isToday ? at.toLocaleTimeString() : at.toLocaleString();

@@ -2,7 +2,7 @@
 import type { LendingChange, LendingView } from '../../src/client/client.ts';
 import { durationOf, numberOf, sizeOf, sizeUnits, timeUnits, withUnit } from './amounts.ts';
 import { duration, plural, size } from './format.ts';
-import type { FormFault } from './task-form.ts';
+import type { FormError } from './task-form.ts';
 
 type Rules = LendingView['rules'];
 
@@ -32,12 +32,12 @@ export function lendingFormOf(rules: Rules): LendingForm {
   };
 }
 
-export type ChangeOf = { readonly ok: true; readonly change: LendingChange } | FormFault;
+export type LendingChangeResult = { readonly ok: true; readonly change: LendingChange } | FormError;
 
 /**
  * Returns the fields that differ from `rules`, or a syntax error. The node validates the values.
  */
-export function lendingChangeOf(form: LendingForm, rules: Rules): ChangeOf {
+export function lendingChangeOf(form: LendingForm, rules: Rules): LendingChangeResult {
   const change: Record<string, unknown> = {};
   for (const [field, rule, parse] of numericFields) {
     const text = form[field].trim();
@@ -69,7 +69,7 @@ const whenClosedLabels: Readonly<Record<Rules['when_closed'], string>> = {
 };
 
 /** Summarises the rules as short phrases. Empty if the whole node is always available. */
-export function lendingWords(rules: Rules): readonly string[] {
+export function lendingSummary(rules: Rules): readonly string[] {
   const conditions = [
     rules.hours,
     rules.idle_ms !== null && `after ${duration(rules.idle_ms)} idle`,

@@ -2,8 +2,8 @@
 import { type Signal, useSignal } from '@preact/signals';
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useLayoutEffect, useRef } from 'preact/hooks';
-import type { Style } from '../pure/ansi.ts';
-import { countHits, type LogLine, markHits } from '../pure/log-lines.ts';
+import type { Style } from '../model/ansi.ts';
+import { countHits, type LogLine, markHits } from '../model/log-lines.ts';
 
 /**
  * Lines per block. Blocks are cached, and the browser skips layout for those that are off screen.
@@ -105,10 +105,10 @@ function Hits({
     <>
       <span role="status">{hits === 0 ? 'No matches' : `${at} of ${hits} matches`}</span>
       <button type="button" disabled={hits === 0} onClick={() => onStep(-1)}>
-        ↑ <span class="unseen">Previous match</span>
+        ↑ <span class="visually-hidden">Previous match</span>
       </button>
       <button type="button" disabled={hits === 0} onClick={() => onStep(1)}>
-        ↓ <span class="unseen">Next match</span>
+        ↓ <span class="visually-hidden">Next match</span>
       </button>
     </>
   );

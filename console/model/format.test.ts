@@ -5,14 +5,14 @@ import * as fc from '../../tests/support/properties.ts';
 import {
   ago,
   duration,
+  escapeInvisible,
   kilobits,
   linkSpeed,
-  moment,
   plural,
+  sanitise,
   size,
+  timestamp,
   until,
-  visible,
-  writtenOut,
 } from './format.ts';
 
 test('link speeds use the same labels as CoreLink', () => {
@@ -43,14 +43,14 @@ test('formats past times and clamps future times to now', () => {
 
 test('a timestamp includes the date unless it is today', () => {
   const now = new Date(2026, 0, 2, 12).getTime();
-  const at = (day: number) => moment(new Date(2026, 0, day, 9, 30).toISOString(), now);
+  const at = (day: number) => timestamp(new Date(2026, 0, day, 9, 30).toISOString(), now);
   assert.match(at(1), /2026/);
   assert.doesNotMatch(at(2), /2026/);
   assert.match(at(2), /30/);
 });
 
 test('escapes invisible characters and keeps newlines and tabs', () => {
-  assert.equal(writtenOut('a\n\tb\u202egpj\u0007'), 'a\n\tb\\u202egpj\\u0007');
+  assert.equal(escapeInvisible('a\n\tb\u202egpj\u0007'), 'a\n\tb\\u202egpj\\u0007');
 });
 
 test('formats future times as the time remaining', () => {
@@ -63,7 +63,7 @@ test('formats future times as the time remaining', () => {
 test('sanitised text is bounded and has no invisible characters', () => {
   fc.assert(
     fc.property(fc.string({ unit: 'binary', maxLength: 2000 }), (text) => {
-      const shown = visible(text);
+      const shown = sanitise(text);
       assert.ok(shown.length <= 201);
       assert.doesNotMatch(shown, /[\p{Cc}\u200b-\u200f\u202a-\u202e\u2066-\u2069]/u);
     }),

@@ -17,7 +17,7 @@ export const emptyService = {
 };
 
 /** A template for the deploy form. */
-export interface Recipe {
+export interface ServiceTemplate {
   readonly title: string;
   /** Setup notes, shown in the form. */
   readonly about: string;
@@ -29,7 +29,7 @@ export interface Recipe {
 }
 
 /** The built-in templates. Keep each one in line with its `source`. */
-export const recipes: readonly Recipe[] = [
+export const serviceTemplates: readonly ServiceTemplate[] = [
   {
     title: 'Static site',
     about:

@@ -1,8 +1,8 @@
 /** The filter, sort order and visible columns of a table. */
 import { type Fields, parseFilter } from '../../src/lib/filter.ts';
 import { query, setQuery } from '../api/location.ts';
-import { readSaved, save } from '../api/saved.ts';
-import { sortRows } from '../pure/rows.ts';
+import { readPreference, savePreference } from '../api/preferences.ts';
+import { sortRows } from '../model/rows.ts';
 
 /**
  * A table's view settings. They are stored in the URL; sort order and columns are also saved in
@@ -31,9 +31,9 @@ interface ViewColumn<Row> {
 
 export function viewState<Row>(name: string, all: readonly ViewColumn<Row>[]): ViewState {
   const getSetting = (setting: string) =>
-    query.value.get(setting) ?? readSaved(`${name}.${setting}`);
+    query.value.get(setting) ?? readPreference(`${name}.${setting}`);
   const setSetting = (setting: string, value: string) => {
-    save(`${name}.${setting}`, value);
+    savePreference(`${name}.${setting}`, value);
     setQuery({ [setting]: value });
   };
   const defaultColumns = all.filter(({ isExtra }) => isExtra !== true).map(({ key }) => key);
@@ -78,13 +78,13 @@ export function shownRows<Row>(
     readonly fieldsWith?: (columns: Fields<Row>, filter: string) => Fields<Row>;
     readonly groupOf?: (row: Row) => string;
     /** Key of the default sort column. */
-    readonly usualSort: string;
+    readonly defaultSort: string;
   },
 ): { readonly rows: readonly Row[]; readonly problem: string | null } {
   const fields = Object.fromEntries(columns.map((column) => [column.key, column.value]));
   const filter = parseFilter(view.filter, options.fieldsWith?.(fields, view.filter) ?? fields);
   const matching = filter.ok ? rows.filter(filter.matches) : rows;
-  const sort = view.sort ?? options.usualSort;
+  const sort = view.sort ?? options.defaultSort;
   const column = columns.find(({ key }) => key === sort);
   const sorted =
     column === undefined

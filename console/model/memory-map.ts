@@ -2,7 +2,7 @@
 import type { NodeMemoryView } from '../../src/client/client.ts';
 
 /** The total of the regions that share an owner and a label. */
-export interface Holding {
+export interface Allocation {
   /** Null for a local process on the node. */
   readonly owner: string | null;
   /** Empty for unlabelled regions and for the aggregate of small entries. */
@@ -11,50 +11,50 @@ export interface Holding {
   readonly regions: number;
   /** Number of regions that survive a reboot. */
   readonly persistent: number;
-  /** Number of replicated regions. `alone` counts those with only one replica in sync. */
+  /** Number of replicated regions. `degraded` counts those with only one replica in sync. */
   readonly replicated: number;
-  readonly alone: number;
+  readonly degraded: number;
   /** Seconds until the first lease expires; null if no region has a timed lease. */
   readonly endsInSeconds: number | null;
 }
 
 /** More segments than this are unreadable in one bar. */
-const holdingsMax = 12;
+const allocationsMax = 12;
 
 /**
  * Returns a node's usage by owner and label, largest first. Entries after the 12th are merged by
  * owner.
  */
-export function holdingsOf({ regions }: Pick<NodeMemoryView, 'regions'>): readonly Holding[] {
-  const named = merged(regions.map(holdingOf));
-  const shown = named.slice(0, holdingsMax);
-  const rest = named.slice(holdingsMax).map((holding) => ({ ...holding, label: '' }));
+export function allocationsOf({ regions }: Pick<NodeMemoryView, 'regions'>): readonly Allocation[] {
+  const named = merged(regions.map(allocationOf));
+  const shown = named.slice(0, allocationsMax);
+  const rest = named.slice(allocationsMax).map((allocation) => ({ ...allocation, label: '' }));
   return rest.length === 0 ? shown : merged([...shown, ...rest]);
 }
 
 /** Returns each owner's usage across all nodes, largest first. */
-export function ownersOf(nodes: readonly NodeMemoryView[]): readonly Holding[] {
+export function ownersOf(nodes: readonly NodeMemoryView[]): readonly Allocation[] {
   const regions = nodes.flatMap((node) => node.regions);
-  return merged(regions.map((region) => ({ ...holdingOf(region), label: '' })));
+  return merged(regions.map((region) => ({ ...allocationOf(region), label: '' })));
 }
 
-function holdingOf(region: NodeMemoryView['regions'][number]): Holding {
+function allocationOf(region: NodeMemoryView['regions'][number]): Allocation {
   const { owner, label, size_bytes: bytes, lease, seconds } = region;
   const endsInSeconds = lease === 'time' ? seconds : null;
   const persistent = region.is_persistent ? 1 : 0;
   const replicated = region.replicas > 1 ? 1 : 0;
-  const alone = region.replicas_in_sync < region.replicas ? 1 : 0;
-  return { owner, label, bytes, regions: 1, persistent, replicated, alone, endsInSeconds };
+  const degraded = region.replicas_in_sync < region.replicas ? 1 : 0;
+  return { owner, label, bytes, regions: 1, persistent, replicated, degraded, endsInSeconds };
 }
 
-function merged(holdings: readonly Holding[]): readonly Holding[] {
-  const groups = Map.groupBy(holdings, ({ owner, label }) => JSON.stringify([owner, label]));
+function merged(allocations: readonly Allocation[]): readonly Allocation[] {
+  const groups = Map.groupBy(allocations, ({ owner, label }) => JSON.stringify([owner, label]));
   return [...groups.values()]
     .map((group) => group.reduce(sumOf))
     .toSorted((a, b) => b.bytes - a.bytes);
 }
 
-function sumOf(left: Holding, right: Holding): Holding {
+function sumOf(left: Allocation, right: Allocation): Allocation {
   const ends = [left.endsInSeconds, right.endsInSeconds].filter((seconds) => seconds !== null);
   return {
     ...left,
@@ -62,7 +62,7 @@ function sumOf(left: Holding, right: Holding): Holding {
     regions: left.regions + right.regions,
     persistent: left.persistent + right.persistent,
     replicated: left.replicated + right.replicated,
-    alone: left.alone + right.alone,
+    degraded: left.degraded + right.degraded,
     endsInSeconds: ends.length === 0 ? null : Math.min(...ends),
   };
 }

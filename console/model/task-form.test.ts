@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TaskSpec } from '../../src/client/client.ts';
-import { emptyForm, formOf, specOf, timesOf } from './task-form.ts';
+import { emptyForm, formOf, specOf, taskCountOf } from './task-form.ts';
 
 test('empty fields are omitted from the spec', () => {
   assert.deepEqual(specOf({ ...emptyForm, command: 'uname -a | cat' }), {
@@ -35,7 +35,7 @@ test('converts each form field to its spec field', () => {
     placement: 'pack',
     node: 'rig',
     hasNetwork: true,
-    isTold: true,
+    shouldNotify: true,
   };
   assert.deepEqual(specOf(form), {
     ok: true,
@@ -77,7 +77,7 @@ test('parses environment variables, output files and the number of tasks', () =>
   assert.ok(result.ok);
   assert.deepEqual(result.spec.env, { RATE: '0.1', NOTE: 'a = b' });
   assert.deepEqual(result.spec.outputs, ['model.bin', 'out/my file*']);
-  assert.equal(timesOf(form), 20);
+  assert.equal(taskCountOf(form), 20);
   for (const change of [{ variables: '1=2' }, { results: `'` }, { times: '0' }, { times: '1.5' }]) {
     assert.equal(specOf({ ...form, ...change }).ok, false, JSON.stringify(change));
   }

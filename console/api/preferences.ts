@@ -1,6 +1,6 @@
 /** User preferences in localStorage. The console also works if storage is unavailable. */
 
-export function readSaved(name: string): string | null {
+export function readPreference(name: string): string | null {
   try {
     return localStorage.getItem(`muster.${name}`);
   } catch {
@@ -9,7 +9,7 @@ export function readSaved(name: string): string | null {
 }
 
 /** Stores a preference. An empty string removes it. */
-export function save(name: string, value: string): void {
+export function savePreference(name: string, value: string): void {
   try {
     if (value === '') localStorage.removeItem(`muster.${name}`);
     else localStorage.setItem(`muster.${name}`, value);

@@ -3,32 +3,33 @@ import { signal } from '@preact/signals';
 import type { EventView } from '../../src/client/client.ts';
 import { request } from './api.ts';
 import { followStream } from './follow-stream.ts';
-import { readSaved, save } from './saved.ts';
+import { readPreference, savePreference } from './preferences.ts';
 
 const setting = 'notices';
 /** Whether the Notification API is available. It requires a secure context. */
-export const canTell = 'Notification' in window && window.isSecureContext;
+export const canNotify = 'Notification' in window && window.isSecureContext;
 
 /** Whether the user has enabled notifications in this browser. */
-export const isTelling = signal(
-  canTell && Notification.permission === 'granted' && readSaved(setting) === 'on',
+export const areNotificationsOn = signal(
+  canNotify && Notification.permission === 'granted' && readPreference(setting) === 'on',
 );
 
 /** Toggles notifications. The browser prompts for permission the first time. */
-export async function switchNotices(): Promise<void> {
-  const isEnabled = !isTelling.value && (await Notification.requestPermission()) === 'granted';
-  save(setting, isEnabled ? 'on' : '');
-  isTelling.value = isEnabled;
+export async function toggleNotifications(): Promise<void> {
+  const isEnabled =
+    !areNotificationsOn.value && (await Notification.requestPermission()) === 'granted';
+  savePreference(setting, isEnabled ? 'on' : '');
+  areNotificationsOn.value = isEnabled;
 }
 
 /**
  * Shows a notification for each future `cluster.notice` event. Returns a function that
  * unsubscribes.
  */
-export function tellNotices(): () => void {
+export function subscribeToNotifications(): () => void {
   let since: string | undefined;
   return followStream({
-    address: async (abort) => {
+    url: async (abort) => {
       since ??= (await request('GET /events', { limit: 1 }, { signal: abort }))[0]?.id;
       return `/stream/events?${new URLSearchParams({ kind: 'cluster', ...(since && { since }) })}`;
     },
@@ -41,8 +42,8 @@ export function tellNotices(): () => void {
         if (type === 'cluster.notice') show(cause ?? '', id);
       }),
     // The shell already shows a banner when the connection is lost.
-    lost: () => {},
-    failed: () => {},
+    onInterrupted: () => {},
+    onFailed: () => {},
   });
 }
 

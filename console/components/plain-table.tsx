@@ -1,6 +1,6 @@
 /** A simple table for short lists, without sorting or virtual scrolling. */
 import type { ComponentChildren, JSX } from 'preact';
-import { count } from '../pure/format.ts';
+import { count } from '../model/format.ts';
 
 /** Maximum number of rows shown. The CLI and the API return the full list. */
 const rowsMax = 500;
@@ -42,7 +42,7 @@ export function PlainTable<Row>({
             ))}
             {actions === undefined ? null : (
               <th scope="col">
-                <span class="unseen">Actions</span>
+                <span class="visually-hidden">Actions</span>
               </th>
             )}
           </tr>

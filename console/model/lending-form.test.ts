@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { unrestrictedLending } from '../../src/cluster/lending/model/rules.ts';
-import { lendingChangeOf, lendingFormOf, lendingWords } from './lending-form.ts';
+import { lendingChangeOf, lendingFormOf, lendingSummary } from './lending-form.ts';
 
 const rules = {
   ...unrestrictedLending,
@@ -52,8 +52,8 @@ test('an invalid number is reported before submission', () => {
 });
 
 test('summarises the rules as short phrases', () => {
-  assert.deepEqual(lendingWords({ ...unrestrictedLending, off_until: null }), []);
-  assert.deepEqual(lendingWords(rules), [
+  assert.deepEqual(lendingSummary({ ...unrestrictedLending, off_until: null }), []);
+  assert.deepEqual(lendingSummary(rules), [
     '19:00-07:00',
     'after 10m idle',
     '1.5 GiB of memory',

@@ -1,20 +1,20 @@
 /** Error, empty and loading states. */
 import type { ComponentChildren } from 'preact';
 import type { ApiError } from '../api/api.ts';
-import { visible } from '../pure/format.ts';
+import { sanitise } from '../model/format.ts';
 
 /** Shows an error with its details and suggestion. Renders nothing for null. */
-export function Problem({ error }: { readonly error: ApiError | null }) {
+export function ErrorMessage({ error }: { readonly error: ApiError | null }) {
   if (error === null) return null;
   const isForbidden = error.code === 'PERMISSION_DENIED';
   return (
     <div class="notice danger-edge" role="alert">
       <b>
         {isForbidden ? 'Permission denied: ' : ''}
-        {visible(error.message)}
+        {sanitise(error.message)}
       </b>
-      {error.details === null ? null : <div class="muted">{visible(error.details)}</div>}
-      {error.suggestion === null ? null : <div>{visible(error.suggestion)}</div>}
+      {error.details === null ? null : <div class="muted">{sanitise(error.details)}</div>}
+      {error.suggestion === null ? null : <div>{sanitise(error.suggestion)}</div>}
     </div>
   );
 }
@@ -44,6 +44,6 @@ export function Loading() {
 }
 
 /** Placeholder for data that has not arrived: a loading indicator, or the error. */
-export function Meanwhile({ error }: { readonly error: ApiError | null }) {
-  return error === null ? <Loading /> : <Problem error={error} />;
+export function LoadingOrError({ error }: { readonly error: ApiError | null }) {
+  return error === null ? <Loading /> : <ErrorMessage error={error} />;
 }

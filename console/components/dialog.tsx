@@ -73,7 +73,7 @@ export function Confirm({
         isDangerous={name !== undefined}
         isLocked={name !== undefined && typed.value !== name}
         onCancel={onClose}
-        onSend={() => onConfirm().then(onClose)}
+        onSubmit={() => onConfirm().then(onClose)}
       >
         {children}
         {name === undefined ? null : (
@@ -102,7 +102,7 @@ interface DialogButtonProps {
  * A button that opens a dialog. The dialog's content is captured at the click, so that "Cancel
  * task" cannot turn into "Delete task" under the pointer when the task ends.
  */
-export function Opener({
+export function DialogButton({
   label,
   class: className = '',
   onClosed,
@@ -124,21 +124,21 @@ export function Opener({
 }
 
 /** A button that asks for confirmation before it acts. */
-export function Asking({
+export function ConfirmButton({
   label,
   class: className = '',
   onClosed,
   ...confirmProps
 }: DialogButtonProps & ConfirmProps) {
   return (
-    <Opener {...{ label, class: className, ...(onClosed && { onClosed }) }}>
+    <DialogButton {...{ label, class: className, ...(onClosed && { onClosed }) }}>
       {(onClose) => <Confirm {...confirmProps} onClose={onClose} />}
-    </Opener>
+    </DialogButton>
   );
 }
 
 /** A remove button that requires the user to type the resource's name. */
-export function Remove({
+export function RemoveButton({
   name,
   remove,
   children,
@@ -148,7 +148,7 @@ export function Remove({
   readonly children: JSX.Element;
 }) {
   return (
-    <Asking
+    <ConfirmButton
       label="Remove…"
       class="dangerous"
       title={`Remove ${name}?`}
@@ -157,6 +157,6 @@ export function Remove({
       onConfirm={remove}
     >
       {children}
-    </Asking>
+    </ConfirmButton>
   );
 }

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { NodeMemoryView } from '../../src/client/client.ts';
-import { holdingsOf, ownersOf } from './memory-map.ts';
+import { allocationsOf, ownersOf } from './memory-map.ts';
 
 type Region = NodeMemoryView['regions'][number];
 
@@ -20,7 +20,7 @@ function region(owner: string | null, label: string, bytes: number, seconds = 0)
 
 test('merges regions with the same owner and label and reports the earliest expiry', () => {
   const regions = [region('anna', 'a', 1), region(null, 'a', 5), region('anna', 'a', 9, 60)];
-  assert.deepEqual(holdingsOf({ regions }), [
+  assert.deepEqual(allocationsOf({ regions }), [
     {
       owner: 'anna',
       label: 'a',
@@ -28,7 +28,7 @@ test('merges regions with the same owner and label and reports the earliest expi
       regions: 2,
       persistent: 1,
       replicated: 2,
-      alone: 1,
+      degraded: 1,
       endsInSeconds: 60,
     },
     {
@@ -38,7 +38,7 @@ test('merges regions with the same owner and label and reports the earliest expi
       regions: 1,
       persistent: 0,
       replicated: 1,
-      alone: 1,
+      degraded: 1,
       endsInSeconds: null,
     },
   ]);
@@ -48,9 +48,9 @@ test('merges small regions by owner without losing any', () => {
   const regions = Array.from({ length: 1000 }, (_, index) =>
     region(index % 2 ? 'anna' : 'ben', `${index}`, index),
   );
-  const holdings = holdingsOf({ regions });
-  assert.equal(holdings.length, 14);
-  const sum = (of: 'bytes' | 'regions') => holdings.reduce((total, each) => total + each[of], 0);
+  const allocations = allocationsOf({ regions });
+  assert.equal(allocations.length, 14);
+  const sum = (of: 'bytes' | 'regions') => allocations.reduce((total, each) => total + each[of], 0);
   assert.deepEqual([sum('bytes'), sum('regions')], [499_500, 1000]);
   const node = { node: 'n', is_gpu: false, lent_bytes: 1e6, used_bytes: 499_500, regions };
   assert.deepEqual(

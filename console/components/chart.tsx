@@ -1,7 +1,7 @@
 /** Time-series charts and sparklines. */
 import { useEffect, useRef } from 'preact/hooks';
 import { isLight } from '../api/theme.ts';
-import { sparklinePath } from '../pure/sparkline.ts';
+import { sparklinePath } from '../model/sparkline.ts';
 import type { ChartLine } from './plot.ts';
 
 const chartHeight = 110;
@@ -85,7 +85,7 @@ export function Sparkline({
       role="img"
       aria-label={`${label}, last 15 minutes: now ${measured.at(-1)} %, peak ${peak} %`}
     >
-      <path class="ground" d={`M0 ${height}H${width}`} />
+      <path class="baseline" d={`M0 ${height}H${width}`} />
       <path d={sparklinePath(values, { width, height, max: 100 })} />
     </svg>
   );

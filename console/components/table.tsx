@@ -3,7 +3,7 @@ import { type Signal, signal, useSignal } from '@preact/signals';
 import type { ComponentChildren, RefObject } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import { navigate } from '../api/location.ts';
-import { visible } from '../pure/format.ts';
+import { sanitise } from '../model/format.ts';
 import type { Level } from './state.tsx';
 import type { ViewState } from './view-state.ts';
 
@@ -29,7 +29,7 @@ interface TableProps<Row> {
   /** The server determines the order, so clicking a header does not sort. */
   readonly isOrdered?: boolean;
   /** Keys of the checked rows. Omit it if the table has no bulk actions. */
-  readonly picked?: Signal<ReadonlySet<string>>;
+  readonly checkedKeys?: Signal<ReadonlySet<string>>;
 }
 
 /** A dense table that renders only the visible rows. On a phone, rows are shown as cards. */
@@ -51,8 +51,8 @@ export function Table<Row>(props: TableProps<Row>) {
           <tr>
             {shown.map((column, position) => (
               <Header key={column.key} column={column} view={view} isFixed={props.isOrdered}>
-                {position > 0 || props.picked === undefined ? null : (
-                  <SelectAllCheckbox keys={rows.map(props.keyOf)} picked={props.picked} />
+                {position > 0 || props.checkedKeys === undefined ? null : (
+                  <SelectAllCheckbox keys={rows.map(props.keyOf)} checkedKeys={props.checkedKeys} />
                 )}
               </Header>
             ))}
@@ -86,12 +86,12 @@ export function Table<Row>(props: TableProps<Row>) {
 
 function SelectAllCheckbox({
   keys,
-  picked,
+  checkedKeys,
 }: {
   readonly keys: readonly string[];
-  readonly picked: Signal<ReadonlySet<string>>;
+  readonly checkedKeys: Signal<ReadonlySet<string>>;
 }) {
-  const isAll = keys.every((key) => picked.value.has(key));
+  const isAll = keys.every((key) => checkedKeys.value.has(key));
   return (
     <input
       type="checkbox"
@@ -99,7 +99,7 @@ function SelectAllCheckbox({
       aria-label="Select all"
       checked={isAll}
       onChange={() => {
-        picked.value = new Set(isAll ? [] : keys);
+        checkedKeys.value = new Set(isAll ? [] : keys);
       }}
     />
   );
@@ -108,22 +108,22 @@ function SelectAllCheckbox({
 function RowCheckbox({
   of,
   label,
-  picked,
+  checkedKeys,
 }: {
   readonly of: string;
   readonly label: string;
-  readonly picked: Signal<ReadonlySet<string>>;
+  readonly checkedKeys: Signal<ReadonlySet<string>>;
 }) {
   return (
     <input
       type="checkbox"
       class="pick"
       aria-label={`Select ${label}`}
-      checked={picked.value.has(of)}
+      checked={checkedKeys.value.has(of)}
       onChange={() => {
-        const next = new Set(picked.value);
+        const next = new Set(checkedKeys.value);
         if (!next.delete(of)) next.add(of);
-        picked.value = next;
+        checkedKeys.value = next;
       }}
     />
   );
@@ -178,7 +178,7 @@ function Row<Row>({
   isFirst,
   shown,
   index,
-  props: { hrefOf, keyOf, classOf, selected, picked },
+  props: { hrefOf, keyOf, classOf, selected, checkedKeys },
 }: {
   readonly row: Row;
   readonly isFirst: boolean;
@@ -207,11 +207,11 @@ function Row<Row>({
           isRepeated={column.isOfGroup === true && !isFirst}
           href={position === 0 ? hrefOf(row) : undefined}
         >
-          {position > 0 || picked === undefined ? null : (
+          {position > 0 || checkedKeys === undefined ? null : (
             <RowCheckbox
               of={keyOf(row)}
-              label={visible(String(column.value(row)))}
-              picked={picked}
+              label={sanitise(String(column.value(row)))}
+              checkedKeys={checkedKeys}
             />
           )}
         </Cell>
@@ -235,7 +235,7 @@ function Cell<Row>({
   readonly children?: ComponentChildren;
 }) {
   const value = column.value(row);
-  const content = column.cell?.(row) ?? (value === null ? '–' : visible(String(value)));
+  const content = column.cell?.(row) ?? (value === null ? '–' : sanitise(String(value)));
   const share = isRepeated ? null : (column.share?.(row) ?? null);
   const classes = [
     column.isNumber ? 'number' : '',

@@ -3,10 +3,10 @@ import { useSignal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import { download } from '../api/files.ts';
 import { search } from '../api/location.ts';
-import { readSaved, save } from '../api/saved.ts';
-import { count, visible } from '../pure/format.ts';
-import { toCsv } from '../pure/rows.ts';
-import { parseViews, type SavedView, withView } from '../pure/saved-views.ts';
+import { readPreference, savePreference } from '../api/preferences.ts';
+import { count, sanitise } from '../model/format.ts';
+import { toCsv } from '../model/rows.ts';
+import { parseViews, type SavedView, withView } from '../model/saved-views.ts';
 import type { Column } from './table.tsx';
 import type { ViewState } from './view-state.ts';
 
@@ -109,11 +109,11 @@ function exportCsv<Row>(
 /** Menu of saved views. A view is a named query string, stored in this browser. */
 function ViewsMenu({ list, view }: { readonly list: string; readonly view: ViewState }) {
   const storageKey = `${list}.views`;
-  const views = useSignal(parseViews(readSaved(storageKey)));
+  const views = useSignal(parseViews(readPreference(storageKey)));
   const name = useSignal('');
   const store = (next: readonly SavedView[]) => {
     views.value = next;
-    save(storageKey, next.length === 0 ? '' : JSON.stringify(next));
+    savePreference(storageKey, next.length === 0 ? '' : JSON.stringify(next));
   };
   const add = (event: Event) => {
     event.preventDefault();
@@ -130,11 +130,11 @@ function ViewsMenu({ list, view }: { readonly list: string; readonly view: ViewS
           <ul class="plain saved">
             {views.value.map((saved) => (
               <li key={saved.name}>
-                <a href={`/${list}?${saved.query}`}>{visible(saved.name)}</a>
+                <a href={`/${list}?${saved.query}`}>{sanitise(saved.name)}</a>
                 <button
                   type="button"
                   class="close"
-                  aria-label={`Delete view ${visible(saved.name)}`}
+                  aria-label={`Delete view ${sanitise(saved.name)}`}
                   onClick={() => store(views.value.filter((other) => other.name !== saved.name))}
                 >
                   ✕

@@ -3,7 +3,7 @@ import { useSignal } from '@preact/signals';
 import { type ApiError, toApiError } from './api.ts';
 
 /** An asynchronous action, such as a button click. At most one run is in flight. */
-export interface Act {
+export interface AsyncAction {
   readonly isBusy: boolean;
   /** Error of the last run; null if it succeeded or there has been no run. */
   readonly error: ApiError | null;
@@ -11,7 +11,7 @@ export interface Act {
   run(work: () => Promise<unknown>): Promise<void>;
 }
 
-export function useAct(): Act {
+export function useAction(): AsyncAction {
   const isBusy = useSignal(false);
   const error = useSignal<ApiError | null>(null);
   return {

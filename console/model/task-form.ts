@@ -24,7 +24,7 @@ export interface TaskForm {
   readonly node: string;
   readonly hasNetwork: boolean;
   /** Show a browser notification when the task ends. */
-  readonly isTold: boolean;
+  readonly shouldNotify: boolean;
   /** Environment variables, one `NAME=value` per line. */
   readonly variables: string;
   /** Output files: space-separated names and glob patterns. */
@@ -32,7 +32,7 @@ export interface TaskForm {
   /** Number of tasks. Each gets a different `MUSTER_INDEX`. */
   readonly times: string;
   /** Spec fields that the form does not expose, preserved when a task is edited and rerun. */
-  readonly kept: Partial<TaskSpec>;
+  readonly extraSpec: Partial<TaskSpec>;
 }
 
 export const emptyForm: TaskForm = {
@@ -51,26 +51,26 @@ export const emptyForm: TaskForm = {
   placement: '',
   node: '',
   hasNetwork: false,
-  isTold: false,
+  shouldNotify: false,
   variables: '',
   results: '',
   times: '',
-  kept: {},
+  extraSpec: {},
 };
 
 /** A validation error. `field` is the API's name for the field. */
-export interface FormFault {
+export interface FormError {
   readonly ok: false;
   readonly field: string;
   readonly problem: string;
 }
 
-export type SpecOf = { readonly ok: true; readonly spec: TaskSpec } | FormFault;
+export type SpecResult = { readonly ok: true; readonly spec: TaskSpec } | FormError;
 
 const variableLine = /^\s*([A-Za-z_]\w*)=(.*)$/;
 
 /** Returns the number of tasks, or NaN if the field is not a whole number. */
-export function timesOf({ times }: TaskForm): number {
+export function taskCountOf({ times }: TaskForm): number {
   const text = times.trim();
   return text === '' ? 1 : /^\d+$/.test(text) ? Number(text) : Number.NaN;
 }
@@ -79,8 +79,8 @@ export function timesOf({ times }: TaskForm): number {
  * Builds a task spec from the form, or returns a validation error. The controller validates it
  * further.
  */
-export function specOf(form: TaskForm): SpecOf {
-  const invalid = (field: string, problem: string): SpecOf => ({ ok: false, field, problem });
+export function specOf(form: TaskForm): SpecResult {
+  const invalid = (field: string, problem: string): SpecResult => ({ ok: false, field, problem });
   const split = splitWords(form.command);
   const image = form.image.trim();
   const usesImageCommand = image !== '' && form.command.trim() === '';
@@ -97,12 +97,12 @@ export function specOf(form: TaskForm): SpecOf {
     amounts[field] = amount;
   }
   const { cpus, memory, gpus, gpuMemory, timeout, grace, retries } = amounts;
-  if (!(timesOf(form) >= 1)) return invalid('array', 'must be a whole number of at least 1');
+  if (!(taskCountOf(form) >= 1)) return invalid('array', 'must be a whole number of at least 1');
   const lines = form.variables.split('\n').filter((line) => line.trim() !== '');
   const invalidLine = lines.find((line) => !variableLine.test(line));
   if (invalidLine !== undefined)
     return invalid('env', `expected NAME=value, got ${JSON.stringify(invalidLine)}`);
-  const env: Record<string, string> = { ...form.kept.env };
+  const env: Record<string, string> = { ...form.extraSpec.env };
   for (const line of lines) {
     const [, variable = '', value = ''] = variableLine.exec(line) ?? [];
     env[variable] = value;
@@ -110,15 +110,15 @@ export function specOf(form: TaskForm): SpecOf {
   const outputs = splitWords(form.results);
   if (outputs === null) return invalid('outputs', 'unterminated quote');
   const resources = {
-    ...form.kept.resources,
+    ...form.extraSpec.resources,
     ...(cpus !== undefined && { cpus }),
     ...(memory !== undefined && { memory_bytes: memory }),
     ...(gpus !== undefined && { gpus }),
     ...(gpuMemory !== undefined && { gpu_memory_bytes: gpuMemory }),
   };
   const notifyChannels = [
-    ...(form.kept.notify ?? []),
-    ...(form.isTold ? (['browser'] as const) : []),
+    ...(form.extraSpec.notify ?? []),
+    ...(form.shouldNotify ? (['browser'] as const) : []),
   ];
   const name = form.name.trim();
   const node = form.node.trim();
@@ -127,13 +127,13 @@ export function specOf(form: TaskForm): SpecOf {
   return {
     ok: true,
     spec: {
-      ...form.kept,
+      ...form.extraSpec,
       command: usesImageCommand ? [] : [...argv],
       ...(image !== '' && { image }),
       ...(name !== '' && { name }),
       ...(Object.keys(resources).length > 0 && { resources }),
-      ...((node !== '' || form.kept.requirements) && {
-        requirements: { ...form.kept.requirements, ...(node !== '' && { node }) },
+      ...((node !== '' || form.extraSpec.requirements) && {
+        requirements: { ...form.extraSpec.requirements, ...(node !== '' && { node }) },
       }),
       ...(Object.keys(env).length > 0 && { env }),
       ...(outputs.length > 0 && { outputs: [...outputs] }),
@@ -201,14 +201,14 @@ export function formOf(spec: TaskSpec): TaskForm {
     placement,
     node,
     hasNetwork,
-    isTold: channels.length < notify.length,
+    shouldNotify: channels.length < notify.length,
     variables: variables
       .filter(([, value]) => !value.includes('\n'))
       .map((pair) => pair.join('='))
       .join('\n'),
     results: shellWords(outputs),
     times: '',
-    kept: {
+    extraSpec: {
       ...rest,
       ...(channels.length > 0 && { notify: channels }),
       ...(multilineVariables.length > 0 && { env: Object.fromEntries(multilineVariables) }),

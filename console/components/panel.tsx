@@ -36,7 +36,7 @@ export function Panel({
 }
 
 /** A list of label and value pairs. */
-export function Facts({
+export function PropertyList({
   facts,
 }: {
   readonly facts: readonly (readonly [name: string, value: ComponentChildren])[];

@@ -2,9 +2,9 @@
 import { useSignal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
-import { celsius, percent, visible } from '../pure/format.ts';
-import { MachineState, memoryText, modelOf, Users } from './fleet-columns.tsx';
-import { type FleetRow, heatLevel, memoryShare, roomText } from './fleet-row.ts';
+import { celsius, percent, sanitise } from '../model/format.ts';
+import { GpuUsers, memoryText, modelOf, NodeStateWithWarnings } from './fleet-columns.tsx';
+import { type FleetRow, freeCapacityText, memoryShare, temperatureLevel } from './fleet-row.ts';
 
 /**
  * Cards rendered per scroll step. Cards update every second, so rendering all of them would be
@@ -13,7 +13,7 @@ import { type FleetRow, heatLevel, memoryShare, roomText } from './fleet-row.ts'
 const step = 40;
 
 /** One card per node, with a line for each GPU. */
-export function MachineCards({
+export function NodeCards({
   rows,
   hrefOf,
 }: {
@@ -32,12 +32,12 @@ export function MachineCards({
           <li key={node.id} class={`edge-${node.state}`}>
             <h2>
               <a href={hrefOf(first)} data-row>
-                {visible(node.name)}
+                {sanitise(node.name)}
               </a>{' '}
-              <MachineState node={node} />
+              <NodeStateWithWarnings node={node} />
             </h2>
             <p class="muted">
-              Available: {roomText(node)}
+              Available: {freeCapacityText(node)}
               {(node.disk_usage ?? 0) < 90 ? null : (
                 <span class="warning"> ▲ disk {percent(node.disk_usage)} full</span>
               )}
@@ -90,7 +90,7 @@ function Device({ row }: { readonly row: FleetRow }) {
     return (
       <div class="device">
         <Line left={modelOf(gpu)}>
-          <Users {...row} />
+          <GpuUsers {...row} />
         </Line>
       </div>
     );
@@ -100,11 +100,11 @@ function Device({ row }: { readonly row: FleetRow }) {
       <Line left={gpu === null ? 'Memory' : modelOf(gpu)}>
         {memoryText(row)} GiB
         {temperature === null ? null : (
-          <span class={heatLevel(temperature) ?? ''}> · {celsius(temperature)}</span>
+          <span class={temperatureLevel(temperature) ?? ''}> · {celsius(temperature)}</span>
         )}
       </Line>
       <meter min={0} max={100} value={share ?? 0} aria-label="Memory usage" />
-      {gpu === null && node.tasks_running === 0 ? null : <Users {...row} />}
+      {gpu === null && node.tasks_running === 0 ? null : <GpuUsers {...row} />}
     </div>
   );
 }
