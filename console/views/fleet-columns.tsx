@@ -65,7 +65,7 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
   },
   {
     key: 'memory',
-    title: 'Memory (GiB)',
+    title: 'Memory GiB',
     tip: 'Used and total GPU memory, or system memory for nodes without a GPU. To filter, use vram>8g for GPU memory and memory>8g for system memory.',
     isNumber: true,
     value: ({ gpu, node }) => (gpu === null ? node.memory_bytes : gpu.memory_total_bytes),
@@ -74,7 +74,7 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
   },
   {
     key: 'util',
-    title: 'Usage (%)',
+    title: 'Usage %',
     tip: 'GPU utilisation, or CPU usage for nodes without a GPU.',
     isNumber: true,
     value: ({ gpu, node }) => (gpu === null ? node.cpu_usage : gpu.utilization),
@@ -83,7 +83,7 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
   },
   {
     key: 'temp',
-    title: 'Temp (°C)',
+    title: 'Temp °C',
     tip: 'GPU temperature, or CPU temperature for nodes without a GPU. Yellow from 80 °C, red from 90 °C.',
     isNumber: true,
     value: ({ gpu, node }) => (gpu === null ? node.temperature : gpu.temperature),
@@ -92,7 +92,7 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
   },
   {
     key: 'disk',
-    title: 'Disk (%)',
+    title: 'Disk %',
     tip: 'Usage of the disk that holds task data. Yellow from 90 %.',
     isNumber: true,
     isOfGroup: true,
@@ -126,7 +126,7 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
   },
   {
     key: 'cpu',
-    title: 'CPU (%)',
+    title: 'CPU %',
     tip: 'Usage across all CPUs of the node.',
     isNumber: true,
     isExtra: true,

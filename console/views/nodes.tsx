@@ -218,7 +218,7 @@ const nodeColumns: readonly Column<NodeView>[] = [
   },
   {
     key: 'memory',
-    title: 'Reserved (GiB)',
+    title: 'Reserved GiB',
     tip: 'Memory reserved by tasks, and total memory.',
     isNumber: true,
     value: (node) => node.memory_bytes,
@@ -236,7 +236,7 @@ const nodeColumns: readonly Column<NodeView>[] = [
   },
   {
     key: 'cpu',
-    title: 'CPU (%)',
+    title: 'CPU %',
     tip: 'Latest usage across all CPUs.',
     isNumber: true,
     value: (node) => node.cpu_usage,
@@ -252,7 +252,7 @@ const nodeColumns: readonly Column<NodeView>[] = [
   },
   {
     key: 'used',
-    title: 'Memory (%)',
+    title: 'Memory %',
     tip: 'Latest memory usage.',
     isNumber: true,
     value: (node) => node.memory_usage,

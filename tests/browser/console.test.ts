@@ -70,7 +70,7 @@ test('filters the list and opens and closes rows by keyboard', async () => {
   await page.keyboard.press('Enter');
   await page.waitForURL(/\/tasks\/\w+\?q=state%3Acancelled/);
   await page.getByRole('log').waitFor();
-  await page.getByText('Columns').click();
+  await page.getByText('Columns', { exact: true }).click();
   await page.keyboard.press('Escape');
   await page.getByLabel('Owner', { exact: true }).waitFor({ state: 'hidden' });
   await page.getByRole('log').waitFor();
@@ -144,7 +144,7 @@ test('shows and edits lending rules, and rejects invalid ones in the form', asyn
 
 test('columns and sort order are stored in the URL and apply to the CSV export', async () => {
   await page.goto(`${muster.origin}/fleet`);
-  await page.getByText('Columns').click();
+  await page.getByText('Columns', { exact: true }).click();
   await page.getByLabel('Available', { exact: true }).uncheck();
   await page.getByRole('columnheader', { name: /^Node/ }).getByRole('button').click();
   await page.waitForURL(/sort=pc/);

@@ -178,24 +178,24 @@ test('a shell session is restored on Back', async () => {
 
 test('the selected theme persists', async () => {
   await open('/terminal');
-  await page.getByLabel('Theme').selectOption('matrix');
+  await page.getByLabel(/^Theme/).selectOption('matrix');
   const isGreen = `getComputedStyle(document.querySelector('.xterm-rows')).color === 'rgb(51, 255, 102)'`;
   await untilTrue(isGreen);
   await open('/terminal');
   await untilTrue(isGreen);
-  await page.getByLabel('Theme').selectOption('dark');
+  await page.getByLabel(/^Theme/).selectOption('dark');
 });
 
 test('colours meant for dark backgrounds are readable in the light theme', async () => {
   await open(`/terminal?task=${taskId}`);
-  await page.getByLabel('Theme').selectOption('light');
+  await page.getByLabel(/^Theme/).selectOption('light');
   await page.locator('.xterm-helper-textarea').focus();
   await page.keyboard.type(`printf '\\033[93mpale\\033[0m\\n'`);
   await page.keyboard.press('Enter');
   // The palette's unadjusted bright yellow is (252, 233, 79).
   await untilTrue(`[...document.querySelectorAll('.xterm-rows span')].some((span) =>
     span.textContent === 'pale' && Number(getComputedStyle(span).color.match(/\\d+/)[0]) < 160)`);
-  await page.getByLabel('Theme').selectOption('dark');
+  await page.getByLabel(/^Theme/).selectOption('dark');
 });
 
 test('Ctrl-V pastes at the prompt', async () => {
