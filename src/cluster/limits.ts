@@ -41,7 +41,7 @@ export const clusterLimits = {
    * Removed nodes in the list that is sent to every node so that its endpoints reject them. The
    * earliest removals are dropped from the list first.
    */
-  removedNodesToldMax: 4096,
+  removedNodesSentMax: 4096,
   /**
    * Previous CAs that the cluster still recognises. API keys that refer to an older CA must be
    * recreated.
@@ -81,21 +81,21 @@ export const clusterLimits = {
    * Beacons accepted per second, in total, from senders that are not live cluster members. Further
    * beacons are dropped and counted.
    */
-  beaconsFromStrangersMax: 1000,
+  beaconsFromUnknownPeersMax: 1000,
   /** Source addresses with their own beacon rate limit. All other addresses share one limit. */
   beaconSourcesMax: 1024,
   /**
    * Signature checks per second for beacons from non-members. Further beacons are dropped and
    * counted.
    */
-  beaconStrangerChecksMax: 50,
+  beaconUnknownPeerChecksMax: 50,
   /**
    * Discovered machines that are not cluster members. At the limit, the oldest entry from the
    * network with the most entries is evicted.
    */
-  beaconStrangersMax: 256,
+  beaconUnknownPeersMax: 256,
   /** Discovered non-member machines per address. */
-  beaconStrangersPerAddressMax: 8,
+  beaconUnknownPeersPerAddressMax: 8,
   /** Size of a node descriptor as JSON. A larger descriptor is not sent. */
   beaconCardBytesMax: 16 << 10,
   /** GPUs listed in one beacon. The node descriptor lists all of them. */

@@ -83,8 +83,8 @@ export function commandTests(subject: DriverSubject, level: number): void {
     const env: Record<string, string> = {
       PATH: '/usr/bin:/bin',
       HOME: '/nowhere',
-      USER: 'somebody',
-      LOGNAME: 'somebody',
+      USER: 'alice',
+      LOGNAME: 'alice',
       TMPDIR: '/elsewhere',
     };
     for (const [index, text] of awkwardTexts.entries()) env[`TEXT_${index}`] = text;

@@ -177,7 +177,7 @@ export function symlinkAttackTests(subject: DriverSubject, level: number): void 
         stdin start sandbox-options runner/status runner/expired runner/failed runner/sandbox; do
         rm -f $name; ln -s '${safe}/victim' $name
       done)
-      echo mine >mine; ln -s '${safe}' folder; ln -s '${safe}/victim' link; ln '${safe}/victim' hard
+      echo mine >mine; ln -s '${safe}' dir; ln -s '${safe}/victim' link; ln '${safe}/victim' hard
       until [ -e go ]; do sleep 0.1; done`;
     const launch = { ...atLevel, stdin: true, leased: true, leaseMs: 600_000 };
     const { key, directory, exited } = await world.launch(['sh', '-c', script], launch);
@@ -198,7 +198,7 @@ export function symlinkAttackTests(subject: DriverSubject, level: number): void 
     await exited;
     for (const follower of followers) await follower.toArray();
     await directories.tail(directory, 'stdout');
-    const collected = await directories.collect(directory, ['*', 'victim', 'folder/victim']);
+    const collected = await directories.collect(directory, ['*', 'victim', 'dir/victim']);
     const stored = collected.filter(({ problem }) => problem === undefined);
     assert.deepEqual(
       stored.map(({ path }) => path),

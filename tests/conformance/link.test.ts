@@ -244,7 +244,7 @@ test('a node reports a graceful shutdown', async () => {
 
 test('certificates from another CA and of non-members are rejected', async () => {
   const foreign = await (await createThrowawayAuthority()).certify('node');
-  const outsider = await authority.certify('stranger');
+  const outsider = await authority.certify('outsider');
   for (const identity of [foreign, outsider]) {
     const socket = await rawPeer(identity).catch(() => null);
     if (socket && !socket.closed) await once(socket, 'close');

@@ -151,7 +151,7 @@ test('a missing program exits with status 127', async (t) => {
 });
 
 test('failing to open a terminal reports the cause and leaves no helper process', async () => {
-  const command = { argv: ['/bin/sh'] as const, env: {}, directory: '/no/such/folder' };
+  const command = { argv: ['/bin/sh'] as const, env: {}, directory: '/no/such/directory' };
   await assert.rejects(ptys.open(command, { columns: 80, rows: 24 }), {
     code: 'UNAVAILABLE',
     details: /ENOENT/,

@@ -32,7 +32,7 @@ describe('alerts and daemon logs', () => {
 
   useTestBed(async (testBed) => {
     bed = testBed;
-    const directory = await bed.sharedDirectory('told');
+    const directory = await bed.sharedDirectory('notifications');
     posted = join(directory, 'posted');
     piped = join(directory, 'piped');
     // The configuration is read when the node starts.

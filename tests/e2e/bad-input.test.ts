@@ -46,7 +46,7 @@ describe('a node under attack from unauthenticated clients and hostile members',
     await worker.powerOff();
     await removed.powerOff();
     await controller.expect('nodes', 'remove', 'removed', '--yes');
-    const outsider = await bed.machine('stranger');
+    const outsider = await bed.machine('outsider');
     const address = bed.lan.addressOf(controller.machine);
     https = await Tunnel.open(outsider, address, 7443);
     link = await Tunnel.open(outsider, address, 7947);

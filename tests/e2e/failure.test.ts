@@ -341,11 +341,11 @@ describe('a controller with a full disk', () => {
     const [self] = await node.nodes();
     assert.equal(self?.state, 'online');
     // The disk reserve lets the daemon stop, start and delete records.
-    await node.expect('keys', 'create', '--name', 'visitor', '--role', 'viewer');
+    await node.expect('keys', 'create', '--name', 'temporary', '--role', 'viewer');
     await node.down();
     await node.machine.execute('dd', ['if=/dev/zero', `of=${fill}-more`, 'bs=1k']);
     await node.up();
-    await node.expect('keys', 'remove', 'visitor');
+    await node.expect('keys', 'remove', 'temporary');
     await node.machine.expect('rm', fill, `${fill}-more`);
     const again = await until('submissions succeed again', async () => {
       const ended = await node.muster(['run', '--', 'echo', 'after']);

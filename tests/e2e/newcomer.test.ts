@@ -143,11 +143,11 @@ describe('a new user with a fresh clone', () => {
     const bytes = randomBytes(100_000);
     await writeFile(join(files, 'with space.bin'), bytes);
     await writeFile(join(files, 'in', 'deep', 'ü.txt'), 'umlaut\n');
-    const script = 'mkdir out; cp "with space.bin" "out/copy of it"; cp -r folder/deep out/';
+    const script = 'mkdir out; cp "with space.bin" "out/copy of it"; cp -r tree/deep out/';
     const { exitCode, stderr } = await muster(
       [
         'run',
-        ...['--input', `${files}/with space.bin`, '--input', `${files}/in:folder`],
+        ...['--input', `${files}/with space.bin`, '--input', `${files}/in:tree`],
         ...['--output', 'out', '--output-dir', `${files}/back`],
         ...['--', 'sh', '-c', script],
       ],

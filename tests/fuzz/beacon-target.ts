@@ -27,7 +27,7 @@ const seal: BeaconSigner = {
 };
 const cluster = 'c'.repeat(32);
 const wallNow = Date.UTC(2026, 1, 20);
-const openOptions = { ...seal, cluster, mayVerifyStranger: () => true };
+const openOptions = { ...seal, cluster, mayVerifyUnknownPeer: () => true };
 
 const publicKey = new Uint8Array(32).fill(5);
 const from = {

@@ -188,7 +188,7 @@ export async function startNode(options: NodeOptions): Promise<ClusterNode> {
           port: defaultRpcPort,
           ...agentRpc,
         });
-  const node = toClusterNode(serf, { name, port, keyRing, door: rpcServer });
+  const node = toClusterNode(serf, { name, port, keyRing, rpcServer });
   await serf.start();
   try {
     await rpcServer?.start();
@@ -228,8 +228,8 @@ function toClusterNode(
     name,
     port,
     keyRing,
-    door: rpcServer,
-  }: { name: string; port: number; keyRing: KeyRing | null; door: AgentRpcServer | null },
+    rpcServer,
+  }: { name: string; port: number; keyRing: KeyRing | null; rpcServer: AgentRpcServer | null },
 ): ClusterNode {
   const stop = async (): Promise<void> => {
     await Promise.all([rpcServer?.stop(), serf.stop()]);

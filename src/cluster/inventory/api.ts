@@ -1,12 +1,11 @@
-import { nullable, Type, type Wire } from '../../lib/schema.ts';
-import { named } from '../../platform/http/api/endpoint.ts';
-import { Node } from '../nodes/api.ts';
-import { Gpu } from './model/schemas.ts';
-
 /**
  * Schemas for the live view of nodes and GPUs. Values are rounded to display precision, so that
  * small fluctuations do not cause updates. `NodeGpu` has the full data.
  */
+import { nullable, Type, type Wire } from '../../lib/schema.ts';
+import { named } from '../../platform/http/api/endpoint.ts';
+import { Node } from '../nodes/api.ts';
+import { Gpu } from './model/schemas.ts';
 
 /** A task or process that uses a GPU. */
 const GpuUser = Type.Object({

@@ -30,7 +30,7 @@ export function lendingModule(
     log,
     file: adapters.lendingFile,
     presence: adapters.presence,
-    folders: adapters.sharedDirectories,
+    sharedDirectories: adapters.sharedDirectories,
     zone: (wallMs) => -new Date(wallMs).getTimezoneOffset(),
     machine: { milliCpus: Math.floor(cpus * 1000), memoryBytes },
     defaults: defaultRules(config, membership().node.roles.includes('controller')),

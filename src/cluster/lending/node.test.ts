@@ -29,7 +29,7 @@ function setUp(deps: Partial<LendingDeps> = {}) {
       read: async () => written.at(-1) ?? {},
       write: async (rules) => void written.push(rules),
     },
-    folders: { shareable: async (path) => path },
+    sharedDirectories: { shareable: async (path) => path },
     presence: { idleMs: async () => conditions.idleMs },
     machine: { milliCpus: 4000, memoryBytes: 2 ** 33 },
     defaults: unrestrictedLending,
@@ -39,7 +39,7 @@ function setUp(deps: Partial<LendingDeps> = {}) {
     ...deps,
   });
   stopping.push(lending);
-  return { lending, clock, kept: written, told: reported, around: conditions };
+  return { lending, clock, kept: written, reported, around: conditions };
 }
 
 test('only overrides are stored, so that other rules follow the defaults', async () => {
@@ -57,7 +57,7 @@ test('a change that cannot be written is not applied', async () => {
     read: async () => ({}),
     write: () => Promise.reject(new MusterError('STORAGE_FULL', 'the disk is full')),
   };
-  const { lending, told: reported } = setUp({ file });
+  const { lending, reported } = setUp({ file });
   await lending.start();
   await assert.rejects(lending.change({ is_on: false }, owner), { code: 'STORAGE_FULL' });
   assert.equal(lending.state.is_open, true);

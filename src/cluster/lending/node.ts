@@ -27,7 +27,7 @@ export interface LendingDeps {
   readonly zone: ZoneOffset;
   readonly file: LendingFile;
   readonly presence: Presence;
-  readonly folders: Pick<SharedDirectories, 'shareable'>;
+  readonly sharedDirectories: Pick<SharedDirectories, 'shareable'>;
   /** The machine's total resources. */
   readonly machine: Resources;
   /** Values for the rules that the owner has not set. */
@@ -118,7 +118,7 @@ export class Lending {
   async #shareable(paths: readonly string[]): Promise<string[]> {
     const { directories = [] } = this.#rules;
     const found = paths.map(async (path) =>
-      directories.includes(path) ? path : await this.#deps.folders.shareable(path),
+      directories.includes(path) ? path : await this.#deps.sharedDirectories.shareable(path),
     );
     return [...new Set(await Promise.all(found))].toSorted();
   }

@@ -45,9 +45,10 @@ export class JsonLendingFile implements LendingFile {
   }
 }
 
-/** Earlier versions stored `directories` under the name `folders`. */
+/** Earlier versions stored `directories` under the legacy name `folders`. */
 function migrate(stored: unknown): unknown {
-  if (typeof stored !== 'object' || stored === null || !('folders' in stored)) return stored;
-  const { folders, ...rest } = stored;
-  return { directories: folders, ...rest };
+  if (typeof stored !== 'object' || stored === null) return stored;
+  if (!('folders' in stored)) return stored; // legacy name: in old files
+  const { folders: directories, ...rest } = stored; // legacy name: in old files
+  return { directories, ...rest };
 }

@@ -13,7 +13,7 @@ let directories = new HostDirectories([]);
 const at = (path: string) => join(root, path);
 
 before(async () => {
-  root = await realpath(await mkdtemp(join(tmpdir(), 'host-folders-')));
+  root = await realpath(await mkdtemp(join(tmpdir(), 'host-directories-')));
   await chmod(root, 0o755);
   for (const path of ['models/llama', 'private', 'home/keys']) {
     await mkdir(at(path), { recursive: true });

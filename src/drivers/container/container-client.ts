@@ -11,7 +11,7 @@ const statusFile = 'client-status';
  * Records the client's exit status, which is either the container's status or the client's own
  * error code.
  */
-const script = `folder=$1; shift; "$@"; echo $? >"$folder/${statusFile}"`;
+const script = `directory=$1; shift; "$@"; echo $? >"$directory/${statusFile}"`;
 
 /**
  * Starts an engine client that copies a container's output into the attempt directory. The client

@@ -55,7 +55,7 @@ export async function enterAttempt(
   const isSandboxed = attempt.facts.record.isolationLevel >= 2;
   // A sandbox with its own process count limits everything that enters it. On the host, that limit
   // would be too low.
-  const hasOwnProcessCount = isSandboxed && host.sandbox?.countedAnew !== undefined;
+  const hasOwnProcessCount = isSandboxed && host.sandbox?.processCountWrapper !== undefined;
   const rlimits = {
     ...(await rlimitsOf(pid)),
     ...(hasOwnProcessCount && { processes: undefined }),

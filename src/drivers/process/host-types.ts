@@ -23,7 +23,7 @@ export interface SandboxHost {
    * so that RLIMIT_NPROC limits only the sandbox. Undefined if attempts have their own uids or the
    * host does not support it.
    */
-  readonly countedAnew: readonly string[] | undefined;
+  readonly processCountWrapper: readonly string[] | undefined;
   /** Whether bwrap can limit the size of a tmpfs. */
   readonly hasSizes: boolean;
 }

@@ -210,12 +210,12 @@ async function prepareSandbox(
   await replaceFile(join(driverDirectory, 'resolv.conf'), `nameserver ${egressResolver}\n`);
   const system = await prepareSystemView(join(driverDirectory, 'etc'));
   const visibleDriverDirectory = join(visibleDirectory, driverDirectoryName);
-  const countedAnew = await findProcessCountWrapper(programs);
+  const processCountWrapper = await findProcessCountWrapper(programs);
   const hasSizes = await run(bwrap, ['--help']).then(
     ({ stdout }) => stdout.includes('--size '),
     () => false,
   );
-  const isUncounted = countedAnew === undefined && process.getuid?.() !== 0;
+  const isUncounted = processCountWrapper === undefined && process.getuid?.() !== 0;
   return {
     sandbox: {
       bwrap,
@@ -224,7 +224,7 @@ async function prepareSandbox(
       resolverFile: join(visibleDriverDirectory, 'resolv.conf'),
       hiddenDirectories: [...hiddenDirectories, attemptsDirectory],
       hasEmptyNetworks: await canMakeNetworks(programs),
-      countedAnew,
+      processCountWrapper,
       hasSizes,
     },
     notes: [

@@ -232,7 +232,7 @@ async function processLimits(
   const { memoryBytes, pids, fileSizeBytes, leased, isolationLevel } = launch;
   const size = fileSizeBytes === undefined ? {} : { fileSizeBytes };
   const memory = hasGroup || memoryBytes === undefined ? {} : { dataBytes: memoryBytes };
-  const hasOwnProcessCount = isolationLevel >= 2 && sandbox?.countedAnew !== undefined;
+  const hasOwnProcessCount = isolationLevel >= 2 && sandbox?.processCountWrapper !== undefined;
   const isCounted = pids === undefined ? ownUid !== undefined || hasOwnProcessCount : !hasGroup;
   if (!isCounted) return { ...size, ...memory };
   const overhead = isolationLevel >= 2 ? sandboxProcesses : 0;

@@ -96,7 +96,7 @@ for (const shell of testShells) {
       { command: ['no-such-program'] },
       { command: ['/etc/services'] },
       { joinFiles: ['/no/such/group/cgroup.procs'] },
-      { directory: '/no/such/folder' },
+      { directory: '/no/such/directory' },
     ];
     for (const extra of attempts) {
       const directory = makeDirectory(t);
@@ -153,7 +153,7 @@ test('a sandboxed command’s variables appear on no command line', () => {
     settingsOf('/x', {
       env: { TOKEN: 'secret' },
       command: ['a b', "it's"],
-      sandbox: { bwrap: '/usr/bin/bwrap', seccompFile: '/s', countedAnew: undefined },
+      sandbox: { bwrap: '/usr/bin/bwrap', seccompFile: '/s', processCountWrapper: undefined },
     }),
   );
   assert.doesNotMatch(script, /secret/);

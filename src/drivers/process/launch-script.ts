@@ -28,7 +28,7 @@ export interface LaunchSettings {
   readonly taskset?: string | undefined;
   /** A command prefix through which the command is executed, such as setsid. */
   readonly wrapper: readonly string[];
-  readonly sandbox?: Pick<SandboxHost, 'bwrap' | 'seccompFile' | 'countedAnew'>;
+  readonly sandbox?: Pick<SandboxHost, 'bwrap' | 'seccompFile' | 'processCountWrapper'>;
 }
 
 /** Per-process limits, for resources that no cgroup limits. */
@@ -117,7 +117,7 @@ export function renderLaunchScript(settings: LaunchSettings): string {
     ...pinned(settings),
     `exec 3>&- 2>>${shellQuote(stderr)}`,
     ...settings.joinFiles.map((path) => `echo 0 >${shellQuote(path)} || exit`),
-    ...renderUlimits(sandbox?.countedAnew ? { ...rlimits, processes: undefined } : rlimits),
+    ...renderUlimits(sandbox?.processCountWrapper ? { ...rlimits, processes: undefined } : rlimits),
     `cd ${file('work')} || exit`,
     ...(record.leased ? checkLease(file) : []),
     'unset PWD OLDPWD SHLVL',
@@ -170,11 +170,11 @@ function executed({ sandbox, command, wrapper, record, rlimits }: LaunchSettings
   const secrets = record.secretsFolder === undefined ? [] : [sandboxFds.secrets];
   const options = [sandboxFds.options, ...secrets].flatMap((fd) => ['--args', String(fd)]);
   if (!sandbox) return [...wrapper, ...command];
-  const { bwrap, countedAnew } = sandbox;
+  const { bwrap, processCountWrapper } = sandbox;
   const { processes } = rlimits;
   const counted =
-    countedAnew && processes !== undefined
-      ? [...countedAnew, [...renderUlimits({ processes }), 'exec "$@"'].join('\n'), 'sh']
+    processCountWrapper && processes !== undefined
+      ? [...processCountWrapper, [...renderUlimits({ processes }), 'exec "$@"'].join('\n'), 'sh']
       : [];
   return [...counted, bwrap, ...options, '--', ...inside];
 }

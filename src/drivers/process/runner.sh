@@ -136,6 +136,6 @@ blank='          '
 blank=$blank$blank$blank$blank
 blank=$blank$blank$blank$blank
 echo ready
-while read -r folder flags marker; do
-  execute "$folder" "$flags" "$marker"
+while read -r directory flags marker; do
+  execute "$directory" "$flags" "$marker"
 done

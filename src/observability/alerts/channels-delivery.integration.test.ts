@@ -155,7 +155,7 @@ test('sending to an SMTP server that never finishes its response can be aborted'
 test('a command receives the message on stdin, unmodified arguments and a minimal environment', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'alerts-command-'));
   t.after(() => rm(directory, { recursive: true }));
-  const path = join(directory, 'told');
+  const path = join(directory, 'received');
   const script = 'cat > "$1"; printf "%s|" "$2" "$MUSTER_SECRET" >> "$1"';
   const args = ['/bin/sh', '-c', script, 'sh', path, 'a, $(b) "c"'];
   await createCommandChannel({ command: args, env }).send(message, never);

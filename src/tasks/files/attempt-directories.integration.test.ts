@@ -357,7 +357,7 @@ test('absolute symlinks under /work resolve as in the sandbox and cannot escape'
     latest: '/work/runs/./100/',
     other: '/work/latest/../100/w.pt',
     out: '/work/../../assignment.json',
-    else: '/workshop/runs',
+    else: '/workspace/runs',
     round: '/work/round',
     gone: '/work/gone/w.pt',
   };

@@ -40,19 +40,19 @@ test('running attempts keep their resources when the capacity shrinks', () => {
 
 test('in return mode, running attempts are stopped gracefully when lending closes', () => {
   const worker = running();
-  worker.lend('somebody uses it', 'return');
+  worker.lend('in use', 'return');
   assert.deepEqual(worker.done(), ['SIGTERM t/1']);
-  worker.lend('somebody uses it', 'return');
+  worker.lend('in use', 'return');
   assert.deepEqual(worker.done(), []);
   worker.advance(10_000);
   assert.deepEqual(worker.done(), ['SIGKILL t/1']);
   worker.end('t', 1, { ...failure, exit_code: null, signal: 'SIGKILL' });
-  assert.deepEqual(worker.done(), ['returned t/1: somebody uses it']);
+  assert.deepEqual(worker.done(), ['returned t/1: in use']);
 });
 
 test('a task that exits with 0 while it is being returned is reported as completed', () => {
   const worker = running();
-  worker.lend('somebody uses it', 'return');
+  worker.lend('in use', 'return');
   worker.done();
   worker.end('t', 1, success);
   assert.deepEqual(worker.done(), ['completed t/1']);
@@ -61,7 +61,7 @@ test('a task that exits with 0 while it is being returned is reported as complet
 test('time spent paused does not count towards the timeout', () => {
   const worker = running({ timeout_ms: 10_000 });
   worker.advance(6000);
-  worker.lend('somebody uses it', 'pause');
+  worker.lend('in use', 'pause');
   assert.deepEqual(worker.done(), ['pause t/1']);
   worker.advance(3_600_000);
   assert.deepEqual(worker.done(), []);
@@ -75,18 +75,18 @@ test('time spent paused does not count towards the timeout', () => {
 
 test('cancelling a paused task resumes it so that it receives the signal', () => {
   const worker = running();
-  worker.lend('somebody uses it', 'pause');
+  worker.lend('in use', 'pause');
   worker.done();
   worker.cancel('t');
   assert.deepEqual(worker.done(), ['SIGTERM t/1', 'resume t/1']);
-  worker.lend('somebody else uses it', 'pause');
+  worker.lend('on battery', 'pause');
   assert.deepEqual(worker.done(), []);
 });
 
 test('an attempt that starts while lending is closed is paused immediately', () => {
   const worker = new TestWorker();
   worker.assign('t');
-  worker.lend('somebody uses it', 'pause');
+  worker.lend('in use', 'pause');
   worker.done();
   worker.start('t');
   assert.deepEqual(worker.done(), ['started t/1 at 5', 'pause t/1'].toSorted());
@@ -94,7 +94,7 @@ test('an attempt that starts while lending is closed is paused immediately', () 
 
 test('an adopted paused task stays paused while lending is closed', () => {
   const worker = new TestWorker();
-  worker.lend('somebody uses it', 'pause');
+  worker.lend('in use', 'pause');
   worker.adopt('t', 1, { timeout_ms: 10_000 });
   const started = { type: 'started', taskId: 't', attempt: 1, startedAtWallMs: 5 } as const;
   worker.handle({ ...started, runningForMs: 4000, isPaused: true });

@@ -1,12 +1,11 @@
-import { optional, type Static, Type } from '../../lib/schema.ts';
-import { memoryLimits } from '../../memory/limits.ts';
-import { taskLimits } from '../limits.ts';
-
 /**
  * The schema of a task spec. It is the body of `POST /api/v1/tasks`, the stored spec and, with
  * inputs resolved, the payload of `task_assign`. Fields are snake case because the spec is wire
  * data throughout.
  */
+import { optional, type Static, Type } from '../../lib/schema.ts';
+import { memoryLimits } from '../../memory/limits.ts';
+import { taskLimits } from '../limits.ts';
 
 export const priorities = { low: 1, normal: 2, high: 3, urgent: 4 } as const;
 export type PriorityName = keyof typeof priorities;

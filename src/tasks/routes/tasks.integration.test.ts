@@ -223,7 +223,7 @@ test('cancel passes the requested signal to the node', async () => {
   assert.equal(((await get(`/tasks/${id}/wait`)).json.data as TaskView).state, 'cancelled');
 });
 
-test('retry creates a task with the same spec and owner, whoever requests it', async () => {
+test('retry creates a task with the same spec and owner, regardless of the caller', async () => {
   const first = await submit({ ...parked, name: 'again' });
   const operator = await cluster.key('operator');
   const response = await client.call('POST', `/api/v1/tasks/${first.id}/retry`, { key: operator });

@@ -431,9 +431,9 @@ describe('Beacon', () => {
       );
     }
     const seen = listener.beacon.unknownPeers(29_990);
-    assert.equal(seen.length, clusterLimits.beaconStrangersMax);
+    assert.equal(seen.length, clusterLimits.beaconUnknownPeersMax);
     const fromOne = seen.filter(({ host }) => host === '10.2.2.2').length;
-    assert.ok(fromOne > 0 && fromOne <= clusterLimits.beaconStrangersPerAddressMax);
+    assert.ok(fromOne > 0 && fromOne <= clusterLimits.beaconUnknownPeersPerAddressMax);
     assert.ok(listener.beacon.counters.crowded > 0);
   });
 
@@ -455,7 +455,7 @@ describe('Beacon', () => {
       assert.equal(listener.beacon.counters.throttled, throttled);
     };
     receiveFromMember(0);
-    for (let i = 0; i < clusterLimits.beaconStrangersMax; i++)
+    for (let i = 0; i < clusterLimits.beaconUnknownPeersMax; i++)
       sendUnsigned(i, `2001:db8:1:${i}::1`, `s${i}`);
     sendUnsigned(1000, '192.0.2.1', 'honest');
     assert.ok(listener.beacon.unknownPeers(1000).some(({ name }) => name === 'honest'));

@@ -56,7 +56,7 @@ const zeroCounters = {
   malformed: 0,
   forged: 0,
   unchecked: 0,
-  strangers: 0,
+  strangers: 0, // legacy name: the API returns this key
   crowded: 0,
   unanswered: 0,
   first: 0,
@@ -188,7 +188,7 @@ export class Beacon {
       crypto,
       proofKeys,
       cluster: self.cluster(),
-      mayVerifyStranger: () => this.#limiter.mayVerify(at.now),
+      mayVerifyUnknownPeer: () => this.#limiter.mayVerify(at.now),
     });
     if (opened.kind === 'dropped') this.counters[opened.problem] += 1;
     else if (opened.kind === 'unsigned') {
@@ -264,7 +264,7 @@ export class Beacon {
   }
 
   #countUnknownPeer(isRecorded: boolean): void {
-    this.counters[isRecorded ? 'strangers' : 'crowded'] += 1;
+    this.counters[isRecorded ? 'strangers' : 'crowded'] += 1; // legacy name: returned by the API
   }
 
   #handleOwnBeacon({ now, wallNow }: Moment, beacon: BeaconMessage, source: Address): void {
@@ -343,8 +343,8 @@ class IngressLimiter {
   readonly #recent = new Set<string>();
 
   constructor(now: number) {
-    this.#unknownPeers = bucket(clusterLimits.beaconsFromStrangersMax, now);
-    this.#checks = bucket(clusterLimits.beaconStrangerChecksMax, now);
+    this.#unknownPeers = bucket(clusterLimits.beaconsFromUnknownPeersMax, now);
+    this.#checks = bucket(clusterLimits.beaconUnknownPeerChecksMax, now);
   }
 
   /** @param isMember Returns whether a live member has this address. */

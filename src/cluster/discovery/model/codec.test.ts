@@ -79,7 +79,7 @@ describe('beacon codec', () => {
       crypto: testCrypto,
       cluster: homeCluster,
       proofKeys: signer.proofKeys,
-      mayVerifyStranger: () => true,
+      mayVerifyUnknownPeer: () => true,
     };
     fc.assert(
       fc.property(message, (beacon) => {
@@ -134,7 +134,7 @@ describe('beacon codec', () => {
       crypto: testCrypto,
       cluster: homeCluster,
       proofKeys: [clusterKey(homeCluster)],
-      mayVerifyStranger: () => true,
+      mayVerifyUnknownPeer: () => true,
     };
     const inputs = fc.oneof(
       fc.uint8Array({ maxLength: 5000 }),

@@ -284,7 +284,7 @@ interface OpenOptions {
    * Rate limiter for verifying non-members' signatures, which costs about 100 times as much as a
    * proof.
    */
-  readonly mayVerifyStranger: () => boolean;
+  readonly mayVerifyUnknownPeer: () => boolean;
 }
 
 const decoder = new TextDecoder('utf-8', { fatal: true });
@@ -307,7 +307,7 @@ export function openBeacon(bytes: Uint8Array, options: OpenOptions): OpenedBeaco
   if (nodeIdOfKey(crypto.sha256, publicKey) !== beacon.from.node_id) return dropped('forged');
   const body = signedBytes(message);
   const standing = senderStatusOf(beacon, message, body, options);
-  if (standing !== 'member' && !options.mayVerifyStranger()) return dropped('unchecked');
+  if (standing !== 'member' && !options.mayVerifyUnknownPeer()) return dropped('unchecked');
   if (!crypto.verify(publicKey, signatureInput(body), signature)) return dropped('forged');
   return { kind: 'signed', standing, beacon };
 }

@@ -35,7 +35,10 @@ export interface PackedDescriptor {
 
 export const noDescriptor: PackedDescriptor = { digest: '', parts: [] };
 
-/** Splits a descriptor into parts. Returns `noDescriptor` if it exceeds `clusterLimits.beaconCardBytesMax`. */
+/**
+ * Splits a descriptor into parts. Returns `noDescriptor` if it exceeds
+ * `clusterLimits.beaconCardBytesMax`.
+ */
 export function packDescriptor(sha256: Sha256, card: JsonObject): PackedDescriptor {
   // Escape non-ASCII characters, so that a part's length in characters equals its size in bytes.
   const text = canonicalJson(card).replace(

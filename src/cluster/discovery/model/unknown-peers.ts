@@ -39,7 +39,7 @@ export interface UnknownPeer {
 /** The table of unknown peers, bounded both in total and per address. */
 export class UnknownPeers {
   readonly #peers = new Map<string, UnknownPeer>();
-  readonly #slots = new FairShare<string>(clusterLimits.beaconStrangersMax);
+  readonly #slots = new FairShare<string>(clusterLimits.beaconUnknownPeersMax);
 
   /** Records a signed peer. Returns false if a limit is reached. */
   note(now: number, kind: UnknownPeerKind, from: BeaconSender, record: BeaconRecord, host: string) {
@@ -107,7 +107,7 @@ export class UnknownPeers {
       if (isExpired(other, now)) this.#delete(known);
       else if (other.host === host) atHost += 1;
     }
-    if (atHost >= clusterLimits.beaconStrangersPerAddressMax) return false;
+    if (atHost >= clusterLimits.beaconUnknownPeersPerAddressMax) return false;
     const excess = this.#slots.take(addressGroup(host), key);
     for (const other of excess) this.#peers.delete(other);
     return !excess.includes(key);

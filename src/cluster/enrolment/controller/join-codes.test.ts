@@ -239,7 +239,7 @@ test('a flood of invalid join attempts does not block the creation of join codes
   const mine = await newCode(controller);
   const other = await newCode(await testController());
   const invalidJoins = Array.from({ length: clusterLimits.enrolmentQueueMax + 50 }, () =>
-    joinByCode(testApplicant('stranger'), { ...other, caFingerprint: mine.caFingerprint }, server),
+    joinByCode(testApplicant('outsider'), { ...other, caFingerprint: mine.caFingerprint }, server),
   );
   const rejections = invalidJoins.map((invalidJoin) =>
     assert.rejects(invalidJoin, rejectedWith(/unknown join code/)),

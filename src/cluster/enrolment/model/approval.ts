@@ -1,11 +1,10 @@
-import { concatBytes, type Sha256 } from '../../../lib/bytes.ts';
-
 /**
  * Cryptography for joining by approval. Both machines show six digits, which an operator compares.
  * The node commits to its nonce before it sees the controller's nonce, and reveals it afterwards. A
  * man in the middle therefore cannot search for a nonce that gives equal digits for different keys,
  * and has a one in a million chance per request.
  */
+import { concatBytes, type Sha256 } from '../../../lib/bytes.ts';
 
 /** Size of each side's nonce. */
 export const nonceBytes = 32;

@@ -1,9 +1,3 @@
-import { type Static, Type } from '../../../lib/schema.ts';
-import { platformLimits } from '../../../platform/limits.ts';
-import { gossipKeyPattern } from '../../gossip/model/wire/key-ring.ts';
-import { clusterLimits } from '../../limits.ts';
-import { codeIdBytes, codeSecretBytes } from './join-code.ts';
-
 /**
  * Request and response bodies of the HTTPS join protocol. Fields use snake case, like all wire
  * data.
@@ -15,6 +9,11 @@ import { codeIdBytes, codeSecretBytes } from './join-code.ts';
  * verification. On connections verified with the offered CA, it then sends `JoinReveal`, and
  * repeats `JoinPoll` (which returns `JoinProgress`) until the request is decided.
  */
+import { type Static, Type } from '../../../lib/schema.ts';
+import { platformLimits } from '../../../platform/limits.ts';
+import { gossipKeyPattern } from '../../gossip/model/wire/key-ring.ts';
+import { clusterLimits } from '../../limits.ts';
+import { codeIdBytes, codeSecretBytes } from './join-code.ts';
 
 const hex = (bytes: number, description: string) =>
   Type.String({ pattern: `^[0-9a-f]{${2 * bytes}}$`, description });
@@ -152,7 +151,7 @@ export const ClusterFacts = Type.Object({
   other_gossip_keys: Type.Optional(Type.Array(GossipKey, { maxItems: gossipKeysMax - 1 })),
   /** Ids of removed nodes. Their certificates must be rejected even if they have not expired. */
   removed_nodes: Type.Optional(
-    Type.Array(text(64), { maxItems: clusterLimits.removedNodesToldMax }),
+    Type.Array(text(64), { maxItems: clusterLimits.removedNodesSentMax }),
   ),
 });
 export type ClusterFacts = Static<typeof ClusterFacts>;

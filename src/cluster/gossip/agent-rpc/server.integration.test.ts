@@ -52,7 +52,7 @@ describe('agent RPC with misbehaving clients', () => {
 
   before(async () => {
     node = await startNode({
-      name: 'door',
+      name: 'agent',
       host,
       port: await freePort(host),
       eventBytesMax: 9 << 10,
@@ -78,7 +78,9 @@ describe('agent RPC with misbehaving clients', () => {
 
   it('unauthenticated clients are limited to small requests', async () => {
     const socket = await connected();
-    socket.write(concatBytes(handshake, auth('x'.repeat(rpcLimits.strangersRequestBytesMax))));
+    socket.write(
+      concatBytes(handshake, auth('x'.repeat(rpcLimits.unauthenticatedRequestBytesMax))),
+    );
     assert.deepEqual(errorsIn(await untilClosed(socket)), ['']);
   });
 

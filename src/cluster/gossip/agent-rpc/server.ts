@@ -131,7 +131,9 @@ export class AgentRpcServer {
       decoder.push(chunk);
       for (;;) {
         const next = decoder.next(
-          session.isAuthenticated ? rpcLimits.requestBytesMax : rpcLimits.strangersRequestBytesMax,
+          session.isAuthenticated
+            ? rpcLimits.requestBytesMax
+            : rpcLimits.unauthenticatedRequestBytesMax,
         );
         if (next === undefined) break;
         if (next.type === 'request') {

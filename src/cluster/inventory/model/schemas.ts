@@ -1,12 +1,11 @@
-import { type Static, Type } from '../../../lib/schema.ts';
-import { platformLimits } from '../../../platform/limits.ts';
-import { taskLimits } from '../../../tasks/limits.ts';
-import { clusterLimits } from '../../limits.ts';
-
 /**
  * Schemas of the hardware profile and metrics in the `register`, `heartbeat` and `metrics`
  * messages.
  */
+import { type Static, Type } from '../../../lib/schema.ts';
+import { platformLimits } from '../../../platform/limits.ts';
+import { taskLimits } from '../../../tasks/limits.ts';
+import { clusterLimits } from '../../limits.ts';
 
 const text = (max: number) => Type.String({ maxLength: max });
 const Count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });

@@ -1,3 +1,4 @@
+/** Tests the encoding and decoding of the gossip tags that describe a node. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decodeNodeTags, encodeNodeTags, type NodeTags } from './node-tags.ts';
@@ -11,18 +12,18 @@ const node: NodeTags = {
   memoryPort: null,
 };
 
-test('tags say what the node said', () => {
+test('node tags survive encoding and decoding', () => {
   const tags = encodeNodeTags(node);
   assert.deepEqual(decodeNodeTags(tags), node);
   assert.deepEqual([...tags.keys()], ['id', 'roles', 'ver', 'link', 'http']);
 });
 
-test('an agent of Serf is no node', () => {
+test('a plain Serf agent is not decoded as a node', () => {
   assert.equal(decodeNodeTags(new Map([['role', 'web']])), undefined);
   assert.equal(decodeNodeTags(new Map([['id', 'ABC']])), undefined);
 });
 
-test('tags that make no sense are left out, and nothing of them reaches a terminal', () => {
+test('invalid tag values, including terminal escapes, are dropped', () => {
   const tags = new Map([
     ['id', node.id],
     ['roles', 'worker,\u001b[31m,x'.repeat(20)],

@@ -114,7 +114,7 @@ export class RevocationList {
   removedNodeIds(): string[] {
     return this.all()
       .toSorted((a, b) => b.revokedAt - a.revokedAt)
-      .slice(0, clusterLimits.removedNodesToldMax)
+      .slice(0, clusterLimits.removedNodesSentMax)
       .map(({ nodeId }) => nodeId);
   }
 }

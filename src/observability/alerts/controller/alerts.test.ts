@@ -53,18 +53,20 @@ function machine(name: string): NodeStatus {
 class RecordingChannel implements AlertChannel {
   readonly name = 'webhook';
   readonly target = 'here';
-  readonly told: AlertMessage[] = [];
+  readonly messages: AlertMessage[] = [];
   isFailing = false;
   tries = 0;
 
   async send(message: AlertMessage): Promise<void> {
     this.tries += 1;
     if (this.isFailing) throw new MusterError('UNAVAILABLE', 'nobody there');
-    this.told.push(message);
+    this.messages.push(message);
   }
 
   get lines(): readonly string[] {
-    return this.told.flatMap(({ alerts }) => alerts.map(({ state, rule }) => `${rule} ${state}`));
+    return this.messages.flatMap(({ alerts }) =>
+      alerts.map(({ state, rule }) => `${rule} ${state}`),
+    );
   }
 }
 
@@ -140,10 +142,10 @@ test('an expiring certificate sends a notification', async (t) => {
   it.certificates.push({ name: 'home', until: '2027-01-01', isSoon: false });
   const alerts = await it.start();
   await advance(it, alerts, 0);
-  assert.equal(it.listener.told.length, 0);
+  assert.equal(it.listener.messages.length, 0);
   it.certificates.splice(0, 1, { name: 'home', until: '2027-01-01', isSoon: true });
   await advance(it, alerts, 0);
-  assert.match(it.listener.told[0]?.title ?? '', /home expires on 2027-01-01/);
+  assert.match(it.listener.messages[0]?.title ?? '', /home expires on 2027-01-01/);
 });
 
 test('an alert sends one notification when it fires and one when it resolves', async (t) => {
@@ -155,7 +157,7 @@ test('an alert sends one notification when it fires and one when it resolves', a
   assert.deepEqual(it.listener.lines, []);
   for (let minute = 0; minute < 8; minute++) await advance(it, alerts, minuteMs);
   assert.deepEqual(it.listener.lines, ['gpu_hot firing']);
-  assert.match(it.listener.told[0]?.title ?? '', /^\[home\] GPU 0 on nas \(RTX\) is at 91 °C$/);
+  assert.match(it.listener.messages[0]?.title ?? '', /^\[home\] GPU 0 on nas \(RTX\) is at 91 °C$/);
   it.nodes = [machine('nas')];
   for (let minute = 0; minute < 3; minute++) await advance(it, alerts, minuteMs);
   assert.deepEqual(it.listener.lines, ['gpu_hot firing', 'gpu_hot resolved']);
@@ -185,7 +187,7 @@ test('a restart while an alert is firing neither repeats nor loses notifications
   const third = await it.start();
   await advance(it, third, 1000);
   assert.equal(third.resolved.length, 1);
-  assert.equal(it.listener.told.length, 2);
+  assert.equal(it.listener.messages.length, 2);
 });
 
 test('recent task failures still count after a restart', async (t) => {
@@ -326,10 +328,10 @@ test('simultaneous alerts are batched into few messages', async (t) => {
   await advance(it, alerts, 1000);
   await advance(it, alerts, 5 * minuteMs);
   assert.deepEqual(
-    it.listener.told.map((message) => message.alerts.length),
+    it.listener.messages.map((message) => message.alerts.length),
     [observabilityLimits.alertsPerMessageMax, 10],
   );
-  assert.equal(it.listener.told[0]?.title, '[home] 50 alerts, 0 resolved');
+  assert.equal(it.listener.messages[0]?.title, '[home] 50 alerts, 0 resolved');
 });
 
 const emptyMessage = { title: '', text: '', console: '', is_test: true, alerts: [] };

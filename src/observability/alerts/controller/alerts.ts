@@ -239,7 +239,7 @@ export class Alerts {
       resolvedAt: null,
       ending: null,
       acknowledged: null,
-      told: {},
+      told: {}, // legacy name: stored in alert records
     };
     return this.#message([alert], true);
   }
@@ -283,8 +283,8 @@ export class Alerts {
    */
   #queueDelivery(alert: AlertRecord): void {
     if (alert.state !== 'firing' || this.isSilenced(alert)) return;
-    const told = Object.fromEntries(this.#senders.map(({ name }) => [name, 'trying' as const]));
-    this.#tracker.replace({ ...alert, told });
+    const statuses = Object.fromEntries(this.#senders.map(({ name }) => [name, 'trying' as const]));
+    this.#tracker.replace({ ...alert, told: statuses }); // legacy name: stored in alert records
   }
 
   /** Stores these alerts and retries earlier failed writes. Never rejects. */

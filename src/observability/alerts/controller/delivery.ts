@@ -133,13 +133,13 @@ export class ChannelSender<Item> {
   }
 
   async #run(): Promise<void> {
-    const { clock, undelivered: owed, recordDelivery: told, messageOf } = this.#deps;
+    const { clock, undelivered: owed, recordDelivery, messageOf } = this.#deps;
     while (!this.#abortController.signal.aborted) {
       const alerts = owed().slice(0, observabilityLimits.alertsPerMessageMax);
       if (alerts.length === 0) return;
       try {
         await this.sendNow(messageOf(alerts));
-        await told(alerts, false);
+        await recordDelivery(alerts, false);
       } catch {
         return await this.#afterFailure(alerts);
       }
@@ -168,13 +168,13 @@ export class ChannelSender<Item> {
 
   async #afterFailure(alerts: readonly Item[]): Promise<void> {
     if (this.#abortController.signal.aborted) return;
-    const { channel, log, recordDelivery: told } = this.#deps;
+    const { channel, log, recordDelivery } = this.#deps;
     this.#failures += 1;
     if (this.#failures >= observabilityLimits.alertTriesMax) {
       this.#failures = 0;
       this.#record.counts.given_up += alerts.length;
       log.error('alert delivery failed; retries exhausted', { channel: channel.name });
-      await told(alerts, true);
+      await recordDelivery(alerts, true);
     }
     const delayMs = Math.min(longestRetryMs, firstRetryMs * 2 ** (this.#failures - 1));
     this.#wakeAfter(Math.max(firstRetryMs, delayMs));

@@ -155,7 +155,7 @@ export class AlertTracker {
       resolvedAt: null,
       ending: null,
       acknowledged: null,
-      told: {},
+      told: {}, // legacy name: stored in alert records
     };
     this.#firing.set(key, { record, calmSinceMs: null, unknownSinceMs: null });
     return record;

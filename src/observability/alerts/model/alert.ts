@@ -55,26 +55,26 @@ export interface AlertRecord extends PendingAlert {
   readonly ending: string | null;
   readonly acknowledged: Acknowledgement | null;
   /** Delivery status by channel name. */
-  readonly told: Readonly<Record<string, DeliveryStatus>>;
+  readonly told: Readonly<Record<string, DeliveryStatus>>; // legacy name: stored in alert records
 }
 
 /** Whether the alert's current state still has to be sent to the channel. */
 export function needsDelivery(alert: AlertRecord, channel: string, silenced: boolean): boolean {
-  const told = alert.told[channel];
+  const status = alert.told[channel]; // legacy name: stored in alert records
   if (alert.state === 'firing') {
-    const isOpen = told === undefined || told === 'trying';
+    const isOpen = status === undefined || status === 'trying';
     return isOpen && !silenced && alert.acknowledged === null;
   }
   // Report a resolution only if the firing notification was sent or was due.
-  return told === 'firing' || told === 'trying';
+  return status === 'firing' || status === 'trying';
 }
 
 export function withDeliveryStatus(
   alert: AlertRecord,
   channel: string,
-  told: DeliveryStatus,
+  status: DeliveryStatus,
 ): AlertRecord {
-  return { ...alert, told: { ...alert.told, [channel]: told } };
+  return { ...alert, told: { ...alert.told, [channel]: status } }; // legacy name: stored in alert records
 }
 
 /**

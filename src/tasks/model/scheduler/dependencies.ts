@@ -79,7 +79,10 @@ export function resolveDependencyNames(
   });
 }
 
-/** Returns the indexes of the specs in topological order. Throws the same errors as `resolveDependencyNames`. */
+/**
+ * Returns the indexes of the specs in topological order. Throws the same errors as
+ * `resolveDependencyNames`.
+ */
 export function topologicalOrder(specs: readonly TaskSpec[]): readonly number[] {
   const indexes = new Map<string, number[]>();
   for (const [at, { name }] of specs.entries()) {

@@ -86,8 +86,8 @@ test('a paused task shows the pause in its reason', () => {
   const id = cluster.add();
   cluster.start(id);
   const rules = { ...unrestrictedLending, when_closed: 'pause' } as const;
-  lend(cluster, 'a', { reasons: ['somebody uses it'], rules });
-  assert.equal(cluster.task(id).reason, 'paused: somebody uses it');
+  lend(cluster, 'a', { reasons: ['in use'], rules });
+  assert.equal(cluster.task(id).reason, 'paused: in use');
   lend(cluster, 'a', { rules });
   assert.equal(cluster.task(id).reason, null);
   assert.equal(cluster.state(id), 'running');

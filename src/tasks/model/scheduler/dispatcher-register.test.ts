@@ -125,12 +125,12 @@ test('a message is addressed to one session and is not resent on the next', () =
 
 test('events from unknown nodes are ignored', () => {
   const cluster = new TestCluster();
-  cluster.register('stranger');
-  cluster.heartbeat('stranger');
-  cluster.disconnect('stranger');
-  cluster.handle({ type: 'remove', nodeId: 'stranger' });
+  cluster.register('unknown');
+  cluster.heartbeat('unknown');
+  cluster.disconnect('unknown');
+  cluster.handle({ type: 'remove', nodeId: 'unknown' });
   assert.deepEqual(cluster.sent(), []);
-  assert.equal(cluster.dispatcher.node('stranger'), undefined);
+  assert.equal(cluster.dispatcher.node('unknown'), undefined);
 });
 
 test('a report about a stale attempt triggers a stale cancel', () => {

@@ -42,17 +42,17 @@ test('a noted task is stored without notifying watchers, even after an undrain',
   assert.ok(task && other);
   const drained = () => {
     const batch = outbox.drain();
-    return { batch, told: batch.changed.map(({ id }) => id) };
+    return { batch, notified: batch.changed.map(({ id }) => id) };
   };
   outbox.changed(other);
   outbox.noted(task);
-  const { batch, told: notified } = drained();
+  const { batch, notified } = drained();
   assert.deepEqual([ids(batch), notified], [[[], ['other', 't']], ['other']]);
   outbox.undrain(batch, ({ id }) => (id === 't' ? task : other));
-  assert.deepEqual(drained().told, ['other']);
+  assert.deepEqual(drained().notified, ['other']);
   outbox.changed(task);
   outbox.noted(task);
-  assert.deepEqual(drained().told, ['t']);
+  assert.deepEqual(drained().notified, ['t']);
 });
 
 test('messages and attempts are drained once, in order', () => {

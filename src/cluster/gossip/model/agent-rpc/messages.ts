@@ -133,7 +133,7 @@ export const rpcLimits = {
    * Size of one request before the client has authenticated. A larger request closes the
    * connection.
    */
-  strangersRequestBytesMax: 1 << 10,
+  unauthenticatedRequestBytesMax: 1 << 10,
   /** Concurrent connections. Further connections are closed immediately. */
   connectionsMax: 64,
   /** Time for a new connection to authenticate before it is closed. */

@@ -8,8 +8,8 @@ import type { Timers } from './timers.ts';
 
 /**
  * An input to the state machine. An exchange is one TCP stream with one message in each direction.
- * An outgoing exchange starts with an `sendStreamRequest` output and ends with an `answered` or `failed` input.
- * An incoming exchange starts with a `request` input and has a negative id.
+ * An outgoing exchange starts with a `sendStreamRequest` output and ends with an `answered` or
+ * `failed` input. An incoming exchange starts with a `request` input and has a negative id.
  */
 export type SwimInput =
   | { readonly type: 'wake' }
