@@ -1,30 +1,23 @@
 /** An asynchronous mutex with a bounded wait queue. */
-import { MusterError } from './errors.ts';
 
 /** Runs jobs one at a time, in FIFO order. */
 export class Mutex {
   readonly #waitingMax: number;
+  readonly #queueFullError: () => Error;
   #waiting = 0;
   #last: Promise<unknown> = Promise.resolve();
 
   /**
-   * @param waitingMax Limit on queued and running jobs. At the limit, `run` rejects with
-   *   RESOURCE_EXHAUSTED.
+   * @param waitingMax Limit on queued and running jobs.
+   * @param queueFullError Creates the error with which `run` rejects at the limit.
    */
-  constructor(waitingMax: number) {
+  constructor(waitingMax: number, queueFullError: () => Error) {
     this.#waitingMax = waitingMax;
+    this.#queueFullError = queueFullError;
   }
 
   async run<Result>(work: () => Promise<Result>): Promise<Result> {
-    if (this.#waiting >= this.#waitingMax) {
-      throw new MusterError(
-        'RESOURCE_EXHAUSTED',
-        'too many machines are joining or leaving at once',
-        {
-          suggestion: 'try again in a few seconds',
-        },
-      );
-    }
+    if (this.#waiting >= this.#waitingMax) throw this.#queueFullError();
     this.#waiting++;
     const result = this.#last.then(work);
     this.#last = result.catch(() => undefined);

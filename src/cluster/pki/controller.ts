@@ -91,7 +91,7 @@ export class ClusterCa implements Authority {
   #cancelTimer: () => void = () => {};
   /** See `caEndMs`. */
   #endMs: number | undefined;
-  readonly #steps = new Mutex(clusterLimits.enrolmentQueueMax);
+  readonly #steps = new Mutex(clusterLimits.enrolmentQueueMax, caQueueFull);
   #isStopped = false;
 
   constructor(deps: ClusterCaDeps) {
@@ -345,4 +345,10 @@ function caView({ ca, enrolment, queue, keys }: CaOperationsDeps) {
     nodes_pending: behind.map(({ id, name, state }) => ({ id, name, state })),
   };
   return { ...facts, next_steps: caTodo(facts) };
+}
+
+function caQueueFull(): MusterError {
+  return new MusterError('RESOURCE_EXHAUSTED', 'too many CA operations are in progress', {
+    suggestion: 'try again in a few seconds',
+  });
 }

@@ -278,7 +278,7 @@ test('a full cluster rejects new nodes but lets members rejoin', async () => {
 });
 
 test('the mutex runs jobs in order, continues after a failure, and bounds its queue', async () => {
-  const exclusive = new Mutex(3);
+  const exclusive = new Mutex(3, () => new Error('queue full'));
   const log: string[] = [];
   const gate = Promise.withResolvers<void>();
   const first = exclusive.run(async () => {
@@ -290,9 +290,7 @@ test('the mutex runs jobs in order, continues after a failure, and bounds its qu
   const third = exclusive.run(async () => log.push('third'));
   await assert.rejects(
     exclusive.run(async () => log.push('fourth')),
-    {
-      code: 'RESOURCE_EXHAUSTED',
-    },
+    /queue full/,
   );
   gate.resolve();
   await assert.rejects(first, /failed/);

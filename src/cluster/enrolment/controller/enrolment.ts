@@ -56,11 +56,11 @@ export class Enrolment {
   readonly #admission: Admission;
   readonly #codes: JoinCodes;
   readonly #requests: JoinRequests;
-  readonly #exclusive = new Mutex(clusterLimits.enrolmentQueueMax);
+  readonly #exclusive = new Mutex(clusterLimits.enrolmentQueueMax, enrolmentQueueFull);
   /**
    * Serialises signature checks for unauthenticated clients, so that they cannot block other work.
    */
-  readonly #unauthenticated = new Mutex(clusterLimits.joinRequestsMax);
+  readonly #unauthenticated = new Mutex(clusterLimits.joinRequestsMax, enrolmentQueueFull);
   /** Ids of the nodes whose certificate renewal is in progress. */
   readonly #renewing = new Set<string>();
 
@@ -379,4 +379,10 @@ export class Enrolment {
       suggestion: 'list the nodes: muster nodes list',
     });
   }
+}
+
+function enrolmentQueueFull(): MusterError {
+  return new MusterError('RESOURCE_EXHAUSTED', 'too many machines are joining or leaving at once', {
+    suggestion: 'try again in a few seconds',
+  });
 }
