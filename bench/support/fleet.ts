@@ -59,7 +59,7 @@ async function serve(size: FleetSize): Promise<Ready> {
   const holder = { name: 'bench', user: null, role: 'admin' } as const;
   const { secret } = await cluster.sessions.createLink(holder, audit);
   return {
-    port: cluster.door.port,
+    port: cluster.apiServer.port,
     key: await cluster.key('viewer'),
     signinPath: `/signin?token=${secret}`,
   };

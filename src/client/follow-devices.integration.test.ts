@@ -46,12 +46,12 @@ test('the stream resumes after a lost connection', async () => {
   const through = await connect({ socketPath: one.socketPath });
   const devices = through.followDevices();
   await next(devices);
-  await one.door.stop();
+  await one.apiServer.stop();
   await cluster.join('later');
   const other = await testForwardingServer(cluster, member, https);
   const { nodes } = await next(devices);
   assert.ok(nodes.some(({ name }) => name === 'later'));
   await devices.return(undefined);
   await through.close();
-  await other.door.stop();
+  await other.apiServer.stop();
 });

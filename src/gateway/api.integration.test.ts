@@ -15,7 +15,7 @@ let admin: string;
 
 before(async () => {
   cluster = await testCluster();
-  client = new TestClient(cluster.door);
+  client = new TestClient(cluster.apiServer);
   admin = await cluster.key('admin');
 });
 after(async () => {

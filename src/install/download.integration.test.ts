@@ -12,7 +12,7 @@ const path = '/api/v1/join/executables/linux-arm64';
 
 before(async () => {
   cluster = await testCluster();
-  client = new TestClient(cluster.door);
+  client = new TestClient(cluster.apiServer);
 });
 after(async () => {
   await client.close();

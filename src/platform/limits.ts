@@ -41,7 +41,7 @@ export const platformLimits = {
    */
   requestBytesUnderWayMax: 256 << 20,
   /** Size of a request body on endpoints that need no authentication, such as sign-in and join. */
-  strangersRequestBytesMax: 64 << 10,
+  unauthenticatedRequestBytesMax: 64 << 10,
   /** Length of a node name. */
   nodeNameLengthMax: 63,
   /**

@@ -8,7 +8,7 @@ import { consoleDirectory } from './console-files.ts';
 
 let directory: string;
 before(async () => {
-  directory = await mkdtemp(join(tmpdir(), 'console-folder-'));
+  directory = await mkdtemp(join(tmpdir(), 'console-files-'));
 });
 after(() => rm(directory, { recursive: true }));
 

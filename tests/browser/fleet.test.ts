@@ -26,7 +26,7 @@ const gpuOf = (id: number) => ({
 
 before(async () => {
   cluster = await testCluster();
-  client = new TestClient(cluster.door);
+  client = new TestClient(cluster.apiServer);
   const rig = await cluster.join('rig');
   const gpus = [gpuOf(0), gpuOf(1)];
   const worker = new TestWorker(cluster, rig, {
@@ -48,7 +48,7 @@ before(async () => {
   browser = await launchBrowser();
   const holder = { name: 'anna', user: null, role: 'admin' } as const;
   const { secret } = await cluster.sessions.createLink(holder, audit);
-  const url = `https://127.0.0.1:${cluster.door.port}/signin?token=${secret}`;
+  const url = `https://127.0.0.1:${cluster.apiServer.port}/signin?token=${secret}`;
   page = await openPage(browser, url, pageErrors);
 });
 after(async () => {
@@ -108,7 +108,7 @@ test('on a phone, more node cards load as the user scrolls', async () => {
       localRole: 'submitter',
     });
   }
-  await page.goto(`https://127.0.0.1:${cluster.door.port}/fleet`);
+  await page.goto(`https://127.0.0.1:${cluster.apiServer.port}/fleet`);
   const cards = page.getByRole('list', { name: 'Nodes' }).getByRole('listitem');
   await cards.getByText('Loading…').waitFor();
   assert.ok((await cards.count()) < 100);

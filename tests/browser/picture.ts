@@ -75,7 +75,7 @@ const machines: readonly DemoNode[] = [
 
 await buildConsole(join(import.meta.dirname, '..', '..', 'dist', 'console'));
 const cluster = await testCluster();
-const client = new TestClient(cluster.door);
+const client = new TestClient(cluster.apiServer);
 const key = await cluster.key('admin');
 const post = async (path: string, json: object, by = key) => {
   const response = await client.call('POST', `/api/v1${path}`, { key: by, json });
@@ -127,7 +127,7 @@ const { secret } = await cluster.sessions.createLink(
   { name: 'anna', user: null, role: 'admin' },
   audit,
 );
-const url = `https://127.0.0.1:${cluster.door.port}/signin?token=${secret}`;
+const url = `https://127.0.0.1:${cluster.apiServer.port}/signin?token=${secret}`;
 const page = await openPage(browser, url, []);
 await page.setViewportSize({ width: 1280, height: 490 });
 await page.getByText('thumbnails').first().waitFor();

@@ -109,7 +109,7 @@ async function openLink(timeoutMs: number): Promise<OpenServer> {
 
 async function openHttps(timeoutMs: number): Promise<OpenServer> {
   const timing = { ...serverTiming, headMs: timeoutMs, idleMs: timeoutMs };
-  const { door: server, stop } = await testCluster({ timing });
+  const { apiServer: server, stop } = await testCluster({ timing });
   return {
     port: server.port,
     serves: async (from) => {

@@ -194,7 +194,7 @@ test('a member with too many outstanding requests is disconnected', () => {
 });
 
 test('forged forwarding headers give a member no more than the submitter role', async () => {
-  const http = new TestClient(cluster.door, hostile.credentials);
+  const http = new TestClient(cluster.apiServer, hostile.credentials);
   after(() => http.close());
   const headers = { 'x-muster-forwarded-for': '127.0.0.1', 'x-muster-local': 'admin' };
   const call = (method: string, path: string, json: unknown) =>

@@ -14,7 +14,7 @@ const fileBytesMax = 1 << 20;
 /** Words that mark unfinished work. */
 const leftovers = /\b(FIXM[E]|TOD[O]|XX[X])\b/g;
 
-/** Package registry hosts. The choice of registry belongs to whoever builds Muster. */
+/** Package registry hosts. The build environment chooses the registry. */
 const registryHosts = /registry[.]npmjs[.]|registry[.]yarnpkg[.]|deb[.]debian[.]/g;
 
 /** Paths specific to the current machine. */

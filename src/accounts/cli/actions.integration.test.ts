@@ -25,7 +25,7 @@ before(async () => {
     stdin,
   });
   assert.equal(created.code, 0, created.stderr);
-  const server = `https://127.0.0.1:${cluster.door.port}`;
+  const server = `https://127.0.0.1:${cluster.apiServer.port}`;
   const signedIn = await signIn(passwords[0]);
   const key = await client.call('POST', '/api/v1/keys', {
     cookie: String(signedIn.headers['set-cookie']).split(';')[0] ?? '',

@@ -132,7 +132,7 @@ export async function hostSigninFacts(
     service,
     hasService: await hasPamService(service),
     problem: await pamProblem(clock),
-    isAnybodyListed: lists.some((key) => listOf(config, key).length > 0),
+    hasAllowedAccounts: lists.some((key) => listOf(config, key).length > 0),
   };
 }
 

@@ -12,7 +12,7 @@ const clock = new ManualClock();
 
 const { cluster, client } = await startCluster({ clock });
 const local = new TestClient(`${cluster.home}/muster.sock`);
-const sameOrigin = { origin: `https://127.0.0.1:${cluster.door.port}` };
+const sameOrigin = { origin: `https://127.0.0.1:${cluster.apiServer.port}` };
 
 async function createUser(name: string, role = 'operator'): Promise<void> {
   const created = await local.call('POST', '/api/v1/users', { json: { name, role, password } });

@@ -57,7 +57,7 @@ test('a host account signs in through PAM and gets the configured role', async (
 });
 
 test('the password of a host account cannot be changed through the API', async () => {
-  const headers = { origin: `https://127.0.0.1:${cluster.door.port}` };
+  const headers = { origin: `https://127.0.0.1:${cluster.apiServer.port}` };
   const cookie = cookieOf(await signIn('the host password'));
   const json = { password: 'another good password', current_password: 'the host password' };
   const path = `/api/v1/users/${username}@first/password`;

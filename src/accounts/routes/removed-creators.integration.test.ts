@@ -23,7 +23,7 @@ const diskFull = new MusterError('STORAGE_FULL', 'the disk is full');
 const store = createMemoryStore({ commitFault: () => (isFull ? diskFull : undefined) });
 const { cluster, client } = await startCluster({ store });
 const local = new TestClient(`${cluster.home}/muster.sock`);
-const sameOrigin = { origin: `https://127.0.0.1:${cluster.door.port}` };
+const sameOrigin = { origin: `https://127.0.0.1:${cluster.apiServer.port}` };
 const password = 'correct horse battery';
 let names = 0;
 
@@ -126,7 +126,7 @@ test('a key cannot remove the key that created it, but can remove itself', async
 
 test('removing a node revokes the credentials that its local users created', async () => {
   const member = await cluster.join('nas', 'admin');
-  const nodeClient = new TestClient(cluster.door, member.credentials);
+  const nodeClient = new TestClient(cluster.apiServer, member.credentials);
   const headers = { 'x-muster-forwarded-for': 'local', 'x-muster-local': 'admin' };
   const post = async (path: string, json: object) => {
     const response = await nodeClient.call('POST', path, { headers, json });

@@ -114,7 +114,7 @@ test('a denied join request fails with PERMISSION_DENIED on the joining machine'
 });
 
 test('malformed join requests from unauthenticated clients are rejected', async () => {
-  const anonymous = new TestClient(cluster.door);
+  const anonymous = new TestClient(cluster.apiServer);
   for (const path of ['redeem', 'requests', 'requests/x/reveal', 'requests/x/poll']) {
     for (const json of [null, [], 'x', {}, { request_id: '../..' }]) {
       const response = await anonymous.call('POST', `/api/v1/join/${path}`, { json });

@@ -25,12 +25,12 @@ before(async () => {
   forwarding = await testForwardingServer(cluster, await cluster.join('pi'), () => [
     isReachable ? cluster.controller : nowhere,
   ]);
-  client = new TestClient(forwarding.door);
+  client = new TestClient(forwarding.apiServer);
   key = await cluster.key('viewer');
 });
 after(async () => {
   await client.close();
-  await forwarding.door.stop();
+  await forwarding.apiServer.stop();
   await cluster.stop();
 });
 

@@ -40,7 +40,7 @@ import { type TestLog, testControllerDeps, testNodeLog } from './controller-deps
 
 export interface TestCluster {
   readonly home: string;
-  readonly door: ApiServer;
+  readonly apiServer: ApiServer;
   readonly store: Store;
   readonly queue: Queue;
   readonly enrolment: Enrolment;
@@ -126,7 +126,7 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
     caPem: membership.ca_pem,
   };
   const consoleFiles = options.console ?? consoleDirectory();
-  const door = createControllerServer({
+  const apiServer = createControllerServer({
     clock,
     log,
     host: '127.0.0.1',
@@ -141,11 +141,11 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
     controller,
     version: '1.2.3',
   });
-  await door.start();
-  address.https = `127.0.0.1:${door.port}`;
+  await apiServer.start();
+  address.https = `127.0.0.1:${apiServer.port}`;
   return {
     home,
-    door,
+    apiServer,
     store,
     queue: modules.scheduler.queue,
     enrolment,
@@ -169,7 +169,7 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
     },
     join: (name, localRole) => joined({ enrolment, authority }, name, localRole),
     stop: async () => {
-      await door.stop();
+      await apiServer.stop();
       await controller.close();
       await store.close();
       await fixture.release();
@@ -189,13 +189,13 @@ export async function testForwardingServer(
   controllers: () => readonly ForwardTarget[] = () => [cluster.controller],
   at: { readonly host?: string; readonly port?: number } = {},
 ): Promise<{
-  readonly door: ApiServer;
+  readonly apiServer: ApiServer;
   readonly socketPath: string;
   readonly hostCalls: string[];
 }> {
   const socketPath = join(cluster.home, `${member.nodeId.slice(0, 8)}.sock`);
   const hostCalls: string[] = [];
-  const door = createForwardingServer({
+  const apiServer = createForwardingServer({
     clock: createSystemClock(),
     log: cluster.log,
     host: at.host ?? '127.0.0.1',
@@ -214,8 +214,8 @@ export async function testForwardingServer(
     measured: () => null,
     controllers,
   });
-  await door.start();
-  return { door, socketPath, hostCalls };
+  await apiServer.start();
+  return { apiServer, socketPath, hostCalls };
 }
 
 async function joined(

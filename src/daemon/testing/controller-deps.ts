@@ -47,7 +47,7 @@ export async function testControllerDeps(
   clock: Clock,
   overrides: Partial<ControllerDeps> = {},
 ) {
-  const home = await mkdtemp(join(tmpdir(), 'seat-'));
+  const home = await mkdtemp(join(tmpdir(), 'controller-deps-'));
   const { membership, authority, keyPem } = await newCluster(store, clock);
   const address = { node_id: membership.node.id, https: '127.0.0.1:0', link: '127.0.0.1:0' };
   const log = testLog();

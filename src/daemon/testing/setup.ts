@@ -11,7 +11,7 @@ export async function startCluster(
   options?: TestClusterOptions,
 ): Promise<{ readonly cluster: TestCluster; readonly client: TestClient }> {
   const cluster = await testCluster(options);
-  const client = new TestClient(cluster.door);
+  const client = new TestClient(cluster.apiServer);
   after(async () => {
     await client.close();
     await cluster.stop();

@@ -58,7 +58,7 @@ export class TestWorker {
     this.#cluster = cluster;
     this.#member = member;
     this.#registration = { ...registration, ...overrides };
-    this.http = new TestClient(cluster.door, member.credentials);
+    this.http = new TestClient(cluster.apiServer, member.credentials);
     this.connect();
   }
 

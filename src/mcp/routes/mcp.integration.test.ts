@@ -32,7 +32,7 @@ const clients: Client[] = [];
 before(async () => {
   cluster = await testCluster();
   worker = new TestWorker(cluster, await cluster.join('nas'));
-  http = new TestClient(cluster.door);
+  http = new TestClient(cluster.apiServer);
 });
 after(async () => {
   for (const client of clients) await client.close();
@@ -43,7 +43,7 @@ after(async () => {
 
 /** Connects the official client. `auto` uses the 2026 protocol revision, `legacy` an older one. */
 async function assistant(key: string, mode: 'auto' | 'legacy' = 'auto', query = '') {
-  const url = new URL(`https://127.0.0.1:${cluster.door.port}/mcp${query}`);
+  const url = new URL(`https://127.0.0.1:${cluster.apiServer.port}/mcp${query}`);
   const tls = { ca: cluster.caPem, checkServerIdentity: () => undefined };
   const transport = new StreamableHTTPClientTransport(url, {
     // Bun's `fetch` takes the trusted CA in its non-standard `tls` option.
@@ -190,7 +190,7 @@ test('a scoped API key lists only the tools in its scopes', async () => {
 
 test('a non-controller node forwards MCP requests and applies its local role', async () => {
   const forwarding = await testForwardingServer(cluster, await cluster.join('pi', 'viewer'));
-  const remote = new TestClient(forwarding.door);
+  const remote = new TestClient(forwarding.apiServer);
   const local = new TestClient(forwarding.socketPath);
   const list = {
     json: { jsonrpc: '2.0', id: 1, method: 'tools/list' },
@@ -204,7 +204,7 @@ test('a non-controller node forwards MCP requests and applies its local role', a
   assert.doesNotMatch(bySocket.text, /run_command/);
   await remote.close();
   await local.close();
-  await forwarding.door.stop();
+  await forwarding.apiServer.stop();
 });
 
 test('errors are returned as tool results with a code, not as protocol errors', async () => {

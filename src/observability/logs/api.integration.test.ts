@@ -40,7 +40,7 @@ test('reading the log of a disconnected node returns 503', async () => {
 });
 
 test('a forwarded request for /node/logs refers to the node that received it', async () => {
-  const { door: server } = await testForwardingServer(cluster, await cluster.join('asked'));
+  const { apiServer: server } = await testForwardingServer(cluster, await cluster.join('asked'));
   const remote = new TestClient(server);
   try {
     const response = await remote.call('GET', '/api/v1/node/logs', { key });
@@ -53,7 +53,7 @@ test('a forwarded request for /node/logs refers to the node that received it', a
 
 test('a node serves its own log on the local socket, even without a controller', async () => {
   const member = await cluster.join('alone');
-  const { door: server, socketPath } = await testForwardingServer(cluster, member, () => []);
+  const { apiServer: server, socketPath } = await testForwardingServer(cluster, member, () => []);
   const local = new TestClient(socketPath);
   try {
     const response = await local.call('GET', '/api/v1/node/logs?level=warn');

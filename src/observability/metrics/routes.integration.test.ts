@@ -43,7 +43,7 @@ test('a signed-in browser can read the metrics', async () => {
 });
 
 test('a non-controller node forwards the request', async () => {
-  const { door: server } = await testForwardingServer(cluster, await cluster.join('other'));
+  const { apiServer: server } = await testForwardingServer(cluster, await cluster.join('other'));
   const remote = new TestClient(server);
   assert.match((await remote.call('GET', '/metrics', { key })).text, /^muster_store_healthy 1$/m);
   await remote.close();

@@ -52,7 +52,7 @@ async function waitingServer(t: TestContext) {
     TLS: () => connect({ port: apiServer.port, host: '127.0.0.1', rejectUnauthorized: false }),
     'the local socket': () => connectPlain(socketPath),
   };
-  return { door: apiServer, asked: pending, ways: transports };
+  return { apiServer, pending, transports };
 }
 
 const get = (n: number) => `GET /${n} HTTP/1.1\r\nhost: x\r\n\r\n`;
@@ -60,7 +60,7 @@ const gets = (length: number) => Array.from({ length }, (_, n) => get(n)).join('
 
 for (const transport of ['TLS', 'the local socket'] as const) {
   test(`pipelined requests over ${transport} are handled one at a time`, async (t) => {
-    const { asked: pending, ways: transports } = await waitingServer(t);
+    const { pending, transports } = await waitingServer(t);
     const count = 1 + platformLimits.pipelinedRequestsMax;
     const socket = transports[transport]();
     let received = '';
@@ -82,7 +82,7 @@ for (const transport of ['TLS', 'the local socket'] as const) {
   });
 
   test(`exceeding the pipelining limit over ${transport} drops the connection and its queue`, async (t) => {
-    const { asked: pending, ways: transports } = await waitingServer(t);
+    const { pending, transports } = await waitingServer(t);
     const socket = transports[transport]()
       .on('error', () => {})
       .resume();
@@ -94,7 +94,7 @@ for (const transport of ['TLS', 'the local socket'] as const) {
 
 for (const version of ['1.1', '2']) {
   test(`work for an HTTP/${version} client that has already disconnected is aborted`, async (t) => {
-    const { door: apiServer, asked: pending, ways: transports } = await waitingServer(t);
+    const { apiServer, pending, transports } = await waitingServer(t);
     const http2 = version === '2' ? await RawHttp2.open(apiServer) : null;
     const socket = http2?.socket ?? transports.TLS();
     if (http2) http2.request(1, { ':path': '/' });

@@ -57,7 +57,7 @@ export function createApp({ authenticator, bodies, clock, log }: AppDeps): App {
   app.decorateRequest('caller');
   app.setErrorHandler(handleError);
   app.addHook('onRoute', (route) => {
-    if (route.config?.open) route.bodyLimit ??= platformLimits.strangersRequestBytesMax;
+    if (route.config?.open) route.bodyLimit ??= platformLimits.unauthenticatedRequestBytesMax;
     else if (route.schema?.needs === undefined) {
       throw new Error(`route ${route.url} must declare a required role or be open`);
     }

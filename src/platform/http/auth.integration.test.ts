@@ -16,7 +16,7 @@ const closing: { close(): Promise<void> }[] = [];
 
 before(async () => {
   cluster = await testCluster();
-  client = autoClose(new TestClient(cluster.door));
+  client = autoClose(new TestClient(cluster.apiServer));
 });
 after(async () => {
   for (const one of closing) await one.close();
@@ -125,7 +125,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', '/api/v1/users/none/disabled', 'admin', { disabled: true }],
   ['POST', '/api/v1/users/none/limits', 'admin', { weight: 2 }],
   ['DELETE', '/api/v1/users/none', 'admin'],
-  ['GET', '/api/v1/session', 'anybody'],
+  ['GET', '/api/v1/session', 'authenticated'],
   ['DELETE', '/api/v1/session', 'viewer'],
   ['GET', '/api/v1/sessions', 'viewer'],
   ['DELETE', '/api/v1/sessions/none', 'viewer'],
@@ -183,7 +183,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
 const ranks: Readonly<Record<string, number>> = { viewer: 1, submitter: 2, operator: 3, admin: 4 };
 
 function mayCall(needs: string, identity: string): boolean {
-  if (needs === 'anybody') return true;
+  if (needs === 'authenticated') return true;
   if (identity === 'node') return needs === 'node' || needs.endsWith('+node');
   if (identity === 'local') return needs !== 'node';
   const rank = ranks[identity] ?? 0;
@@ -193,7 +193,7 @@ function mayCall(needs: string, identity: string): boolean {
 test('every route admits exactly the callers with the required role', async () => {
   const member = await cluster.join('matrix');
   const local = autoClose(new TestClient(`${cluster.home}/muster.sock`));
-  const node = autoClose(new TestClient(cluster.door, member.credentials));
+  const node = autoClose(new TestClient(cluster.apiServer, member.credentials));
   const keys = new Map<string, string>();
   for (const role of apiRoles) keys.set(role, await cluster.key(role));
   for (const [method, path, needs, json] of routes) {
@@ -223,7 +223,7 @@ const documented: Readonly<Record<string, RegExp>> = {
   admin: /^Requires the `admin` role[.,]/,
   node: /^Requires a node certificate/,
   local: /^Requires the local socket/,
-  anybody: /^Requires any valid credential/,
+  authenticated: /^Requires any valid credential/,
 };
 
 test('the matrix covers every documented route, with the documented role', async () => {
@@ -284,7 +284,7 @@ test('a removed key is rejected immediately', async () => {
 test('five invalid keys throttle an address for 30 seconds, but a valid key still works', async (t) => {
   const clock = new ManualClock();
   const throttling = await testCluster({ clock });
-  const caller = new TestClient(throttling.door);
+  const caller = new TestClient(throttling.apiServer);
   t.after(async () => {
     await caller.close();
     await throttling.stop();
@@ -332,7 +332,7 @@ test('a key is rejected as soon as it expires', async (t) => {
   const clock = new ManualClock();
   const aging = await testCluster({ clock });
   const caller = new TestClient(`${aging.home}/muster.sock`);
-  const remote = new TestClient(aging.door);
+  const remote = new TestClient(aging.apiServer);
   t.after(async () => {
     await caller.close();
     await remote.close();
@@ -390,14 +390,14 @@ test('only one of several concurrent uses of a sign-in link succeeds', async () 
 
 test('a sign-in link with a lower role creates a session with that role', async () => {
   const cookie = await signIn('viewer');
-  const headers = { origin: `https://127.0.0.1:${cluster.door.port}` };
+  const headers = { origin: `https://127.0.0.1:${cluster.apiServer.port}` };
   const response = await client.call('POST', '/api/v1/tasks', { cookie, headers, json: spec });
   assert.equal(response.status, 403);
 });
 
 test('cross-site requests with a session cookie cannot change anything', async () => {
   const cookie = await signIn();
-  const own = `https://127.0.0.1:${cluster.door.port}`;
+  const own = `https://127.0.0.1:${cluster.apiServer.port}`;
   const post = (headers: Record<string, string>) =>
     client.call('POST', '/api/v1/tasks', { cookie, headers, json: spec });
   assert.equal((await post({ origin: own })).status, 201);
@@ -433,7 +433,7 @@ test('cross-site requests with a session cookie cannot change anything', async (
 
 test('a removed node is rejected even on an existing connection', async () => {
   const member = await cluster.join('leaver');
-  const node = autoClose(new TestClient(cluster.door, member.credentials));
+  const node = autoClose(new TestClient(cluster.apiServer, member.credentials));
   assert.equal((await node.call('GET', `/api/v1/blobs/${hash}`)).status, 404);
   const key = await cluster.key('admin');
   const removed = await client.call('DELETE', '/api/v1/nodes/leaver', { key });
@@ -448,7 +448,7 @@ test('a certificate from another cluster is rejected with the reason', async () 
   const { authority } = await testAuthority();
   const foreignNode = await testNode(authority);
   const caller = autoClose(
-    new TestClient(cluster.door, {
+    new TestClient(cluster.apiServer, {
       keyPem: foreignNode.keyPem,
       certificatePem: foreignNode.certificate.pem,
       caPem: authority.certificatePem,
@@ -471,7 +471,7 @@ test('forwarding headers are ignored without a node certificate', async () => {
 test('the role that a node claims for its local users is capped at its local role', async () => {
   const call = async (localRole: 'none' | 'viewer' | 'operator' | 'admin', claimed: string) => {
     const member = await cluster.join(`voucher-${localRole}`, localRole);
-    const node = autoClose(new TestClient(cluster.door, member.credentials));
+    const node = autoClose(new TestClient(cluster.apiServer, member.credentials));
     const headers = { 'x-muster-forwarded-for': 'local', 'x-muster-local': claimed };
     const submitted = await node.call('POST', '/api/v1/tasks', { headers, json: spec });
     const keys = await node.call('GET', '/api/v1/keys', { headers });
@@ -487,7 +487,7 @@ test('the role that a node claims for its local users is capped at its local rol
 
 test('a forwarded anonymous request does not get the permissions of the node', async () => {
   const member = await cluster.join('passer');
-  const node = autoClose(new TestClient(cluster.door, member.credentials));
+  const node = autoClose(new TestClient(cluster.apiServer, member.credentials));
   const headers = { 'x-muster-forwarded-for': '192.0.2.7' };
   assert.equal((await node.call('GET', `/api/v1/blobs/${hash}`, { headers })).status, 401);
   assert.equal((await node.call('POST', '/internal/streams/x', { headers })).status, 401);
@@ -495,7 +495,7 @@ test('a forwarded anonymous request does not get the permissions of the node', a
 
 test('a node cannot evade throttling by forging the names of other forwarders', async () => {
   const { credentials } = await cluster.join('rogue');
-  const node = autoClose(new TestClient(cluster.door, credentials));
+  const node = autoClose(new TestClient(cluster.apiServer, credentials));
   const guess = async (attempt: number) => {
     const headers = { 'x-muster-forwarded-for': `192.0.2.${attempt} via nas-${attempt}` };
     return (await node.call('GET', '/api/v1/status', { key: 'wrong', headers })).status;

@@ -357,7 +357,11 @@ test('a string with an unpaired surrogate is rejected', async () => {
 
 /** Opens a TLS connection to which the test can write arbitrary bytes. */
 async function rawConnection(): Promise<TLSSocket> {
-  const socket = connect({ port: cluster.door.port, host: '127.0.0.1', rejectUnauthorized: false });
+  const socket = connect({
+    port: cluster.apiServer.port,
+    host: '127.0.0.1',
+    rejectUnauthorized: false,
+  });
   socket.on('error', () => undefined);
   await once(socket, 'secureConnect');
   return socket;
@@ -488,7 +492,7 @@ test('public routes limit the body to 64 KiB', async () => {
   for (const path of open) {
     const response = await client.call('POST', path.replace('{id}', 'x'), {
       headers,
-      body: JSON.stringify('x'.repeat(platformLimits.strangersRequestBytesMax)),
+      body: JSON.stringify('x'.repeat(platformLimits.unauthenticatedRequestBytesMax)),
     });
     assertError(response, 413, 'PAYLOAD_TOO_LARGE', path);
     assert.match(response.text, /at most 65536 bytes/);
@@ -523,7 +527,7 @@ test('only the client with too many incomplete bodies has a request aborted', as
 test('a query cannot override path parameters or include unknown fields', async () => {
   const calls = [
     ['GET', '/api/v1/executables/linux-x64?platform=x%2f..%2f..%2fstore.sqlite', 'platform'],
-    ['DELETE', '/api/v1/keys/nobody?id=somebody', 'id'],
+    ['DELETE', '/api/v1/keys/nobody?id=other', 'id'],
     ['GET', '/api/v1/nodes/nobody?id=a&id=b', 'id'],
     ['GET', '/api/v1/status?anything=1', 'anything'],
   ] as const;

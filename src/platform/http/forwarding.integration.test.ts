@@ -50,7 +50,7 @@ before(async () => {
   cluster = await testCluster();
   member = await cluster.join('pi', 'operator');
   const forwarding = await testForwardingServer(cluster, member);
-  ({ door: apiServer, hostCalls, socketPath } = forwarding);
+  ({ apiServer, hostCalls, socketPath } = forwarding);
   client = new TestClient(apiServer);
   local = new TestClient(socketPath);
   worker = new TestWorker(cluster, member);
@@ -86,7 +86,7 @@ test('group socket users are distinguished from the root user of the node', asyn
 test('the node serves the gossip member list on its local socket, even without a controller', async () => {
   const alone = await testForwardingServer(cluster, await cluster.join('alone'), () => []);
   const localUser = new TestClient(alone.socketPath);
-  const remoteClient = new TestClient(alone.door);
+  const remoteClient = new TestClient(alone.apiServer);
   const { status, json } = await localUser.call('GET', '/api/v1/members');
   assert.deepEqual([status, json.data], [200, [testMember]]);
   // Only a controller can authenticate a remote client.
@@ -94,7 +94,7 @@ test('the node serves the gossip member list on its local socket, even without a
   assert.equal((await client.call('GET', '/api/v1/members', { key })).status, 200);
   assert.equal((await client.call('GET', '/api/v1/members')).status, 401);
   for (const one of [localUser, remoteClient]) await one.close();
-  await alone.door.stop();
+  await alone.apiServer.stop();
 });
 
 test('a local user has the local role that the cluster assigned to the node', async () => {
@@ -273,27 +273,27 @@ test('node-local endpoints reject remote clients, even with an admin key', async
 test('if no controller is reachable, the error lists each one and why it failed', async () => {
   const https = '127.0.0.1:1';
   const nowhere = await testForwardingServer(cluster, member, () => [{ id: 'x', https }]);
-  const caller = new TestClient(nowhere.door);
+  const caller = new TestClient(nowhere.apiServer);
   const answer = await caller.call('POST', '/api/v1/tasks', { key, json: spec });
   assert.deepEqual([answer.status, answer.json['error_code']], [503, 'UNAVAILABLE']);
   assert.equal(answer.headers['retry-after'], '5');
   assert.match(answer.text, new RegExp(`${https}: connection refused`));
   assert.equal((await caller.call('GET', '/health')).status, 200);
   await caller.close();
-  await nowhere.door.stop();
+  await nowhere.apiServer.stop();
 });
 
 test('the next controller is tried with the same body', async () => {
   const targets = () => [{ id: cluster.controller.id, https: '127.0.0.1:1' }, cluster.controller];
   const second = await testForwardingServer(cluster, member, targets);
-  const caller = new TestClient(second.door);
+  const caller = new TestClient(second.apiServer);
   const json = { ...spec, name: 'second', queue_if_unsatisfiable: true };
   const answer = await caller.call('POST', '/api/v1/tasks', { key, json });
   assert.equal(answer.status, 201, answer.text);
   assert.equal((answer.json.data as TaskView).name, 'second');
   worker.end(await worker.run());
   await caller.close();
-  await second.door.stop();
+  await second.apiServer.stop();
 });
 
 test('a slow controller is skipped, unless it is the last one', async () => {
@@ -306,7 +306,7 @@ test('a slow controller is skipped, unless it is the last one', async () => {
   const clientOf = async (...addresses: readonly string[]) => {
     const targets = addresses.map((https) => ({ ...controller, https }));
     const forwarding = await testForwardingServer(cluster, await cluster.join('x'), () => targets);
-    return { ...forwarding, http: new TestClient(forwarding.door) };
+    return { ...forwarding, http: new TestClient(forwarding.apiServer) };
   };
   const choosing = await clientOf(at(silent), controller.https);
   const waiting = await clientOf(at(slow));
@@ -314,10 +314,10 @@ test('a slow controller is skipped, unless it is the last one', async () => {
   const [held] = (await once(slow, 'connection')) as [Socket];
   assert.equal((await choosing.http.call('GET', '/api/v1/status', { key })).status, 200);
   // By now this request has waited longer than the connection timeout that the other one hit.
-  const real = connectTcp(cluster.door.port, '127.0.0.1');
+  const real = connectTcp(cluster.apiServer.port, '127.0.0.1');
   held.pipe(real).pipe(held);
   assert.equal((await waited).status, 200);
-  for (const { http, door: created } of [choosing, waiting]) {
+  for (const { http, apiServer: created } of [choosing, waiting]) {
     await http.close();
     await created.stop();
   }
@@ -327,12 +327,12 @@ test('a slow controller is skipped, unless it is the last one', async () => {
 test('no request is sent to another node at the address of a controller', async () => {
   const impostor = () => [{ id: cluster.controller.id, https: `127.0.0.1:${apiServer.port}` }];
   const deceived = await testForwardingServer(cluster, member, impostor);
-  const caller = new TestClient(deceived.door);
+  const caller = new TestClient(deceived.apiServer);
   const answer = await caller.call('GET', '/api/v1/status', { key });
   assert.equal(answer.status, 503);
   assert.match(answer.text, /unexpected node at/);
   await caller.close();
-  await deceived.door.stop();
+  await deceived.apiServer.stop();
 });
 
 test('hop-by-hop headers are not forwarded', async () => {
@@ -365,7 +365,7 @@ test('a forwarded body cannot be smuggled as a request of the forwarding node', 
   const between = await testForwardingServer(cluster, member, () => [
     { id, https: `127.0.0.1:${port}` },
   ]);
-  const caller = new TestClient(between.door);
+  const caller = new TestClient(between.apiServer);
   const length = { 'content-length': String(smuggled.length) };
   const framings = [
     { 'transfer-encoding': 'chunked' },
@@ -382,13 +382,13 @@ test('a forwarded body cannot be smuggled as a request of the forwarding node', 
     }
   }
   await caller.close();
-  await between.door.stop();
+  await between.apiServer.stop();
   controller.close();
 });
 
 test('a smuggled request is rejected and closes its connection', async () => {
   const { keyPem, certificatePem, caPem: ca } = member.credentials;
-  const { port } = cluster.door;
+  const { port } = cluster.apiServer;
   const anyone = { checkServerIdentity: () => undefined };
   const node = { ...anyone, key: keyPem, cert: certificatePem };
   const body = JSON.stringify(spec);
@@ -423,7 +423,7 @@ test('a smuggled request is rejected and closes its connection', async () => {
 
 test('stopping the node ends the requests that it is forwarding', async () => {
   const stopping = await testForwardingServer(cluster, member);
-  const caller = new TestClient(stopping.door);
+  const caller = new TestClient(stopping.apiServer);
   const parked = { ...spec, queue_if_unsatisfiable: true, requirements: { node: 'none' } };
   const created = await caller.call('POST', '/api/v1/tasks', { key, json: parked });
   const { id } = created.json.data as TaskView;
@@ -432,20 +432,20 @@ test('stopping the node ends the requests that it is forwarding', async () => {
     headers: { accept: 'text/event-stream' },
   });
   const text = events.body.text().catch(() => 'cut');
-  await stopping.door.stop();
+  await stopping.apiServer.stop();
   assert.doesNotMatch(await text, /event: end/);
   await caller.close();
 });
 
 test('a pending forwarded request gets a retryable error when the node stops', async () => {
   const stopping = await testForwardingServer(cluster, member);
-  const caller = new TestClient(stopping.door);
+  const caller = new TestClient(stopping.apiServer);
   const parked = { ...spec, queue_if_unsatisfiable: true, requirements: { node: 'none' } };
   const created = await caller.call('POST', '/api/v1/tasks', { key, json: parked });
   const { id } = created.json.data as TaskView;
   const waiting = caller.call('GET', `/api/v1/tasks/${id}/wait`, { key });
   await caller.call('GET', '/api/v1/status', { key });
-  await stopping.door.stop();
+  await stopping.apiServer.stop();
   const answer = await waiting;
   assert.deepEqual([answer.status, answer.json['error_code']], [503, 'UNAVAILABLE'], answer.text);
   assert.match(answer.text, /this node is stopping/);

@@ -32,7 +32,9 @@ test('HEAD returns the status and content type of GET, without a body', async ()
 });
 
 test('HEAD also works over HTTP/2', async () => {
-  const session = connect(`https://127.0.0.1:${cluster.door.port}`, { rejectUnauthorized: false });
+  const session = connect(`https://127.0.0.1:${cluster.apiServer.port}`, {
+    rejectUnauthorized: false,
+  });
   for (const path of paths) {
     const headers = { ':path': path, ':method': 'HEAD', authorization: `Bearer ${key}` };
     const stream = session.request(headers);

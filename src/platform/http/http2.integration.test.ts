@@ -48,7 +48,7 @@ before(async () => {
     testCluster({ timing: shortTimeouts }),
   ]);
   key = await cluster.key('operator');
-  ({ door: forwarding } = await testForwardingServer(cluster, await cluster.join('pi')));
+  ({ apiServer: forwarding } = await testForwardingServer(cluster, await cluster.join('pi')));
 });
 after(async () => {
   for (const session of sessions) session.destroy();
@@ -56,7 +56,7 @@ after(async () => {
   await Promise.all([cluster.stop(), strictCluster.stop()]);
 });
 
-async function open(apiServer = cluster.door, credentials?: TlsCredentials) {
+async function open(apiServer = cluster.apiServer, credentials?: TlsCredentials) {
   const session = connect(`https://127.0.0.1:${apiServer.port}`, {
     rejectUnauthorized: false,
     ...(credentials && { key: credentials.keyPem, cert: credentials.certificatePem }),
@@ -91,7 +91,7 @@ async function post(session: ClientHttp2Session, path: string, json: unknown, ex
 }
 
 test('one connection carries more live streams than the HTTP/1.1 connection limit of a browser', async () => {
-  for (const apiServer of [cluster.door, forwarding]) {
+  for (const apiServer of [cluster.apiServer, forwarding]) {
     const session = await open(apiServer);
     const live = Array.from({ length: 20 }, () => sendRequest(session, '/stream/events'));
     const started = await Promise.all(live.map((stream) => once(stream, 'response')));
@@ -106,17 +106,17 @@ test('requests are authenticated by API key or client certificate', async () => 
   assert.equal((await post(session, '/api/v1/tasks', parked)).status, 201);
   const noKey = { authorization: undefined };
   assert.equal((await responseOf(sendRequest(session, '/api/v1/status', noKey))).status, 401);
-  const node = await open(cluster.door, cluster.credentials);
+  const node = await open(cluster.apiServer, cluster.credentials);
   const internal = '/internal/tasks/none/stdin?attempt=1';
   assert.equal((await responseOf(sendRequest(node, internal, noKey))).status, 404);
   assert.equal((await responseOf(sendRequest(session, internal, noKey))).status, 401);
 });
 
 test('a connection with a no longer trusted certificate is closed, and others stay open', async () => {
-  const node = await open(cluster.door, cluster.credentials);
+  const node = await open(cluster.apiServer, cluster.credentials);
   const other = await open();
   const closed = once(node, 'close');
-  cluster.door.replaceCredentials(cluster.credentials, () => false);
+  cluster.apiServer.replaceCredentials(cluster.credentials, () => false);
   await closed;
   assert.equal((await responseOf(sendRequest(other, '/api/v1/status'))).status, 200);
 });
@@ -146,7 +146,7 @@ test('a cancelled request keeps its TLS socket', async () => {
 });
 
 test('a truncated body is not treated as complete', async () => {
-  for (const apiServer of [cluster.door, forwarding]) {
+  for (const apiServer of [cluster.apiServer, forwarding]) {
     const session = await open(apiServer);
     const { data } = await post(session, '/api/v1/tasks', parked);
     const client = await RawHttp2.open(apiServer);
@@ -162,8 +162,8 @@ test('a truncated body is not treated as complete', async () => {
 });
 
 test('idle connections and slow headers time out', async () => {
-  const silent = await RawHttp2.open(strictCluster.door);
-  const slow = await RawHttp2.open(strictCluster.door);
+  const silent = await RawHttp2.open(strictCluster.apiServer);
+  const slow = await RawHttp2.open(strictCluster.apiServer);
   // Send a header block that never ends, one byte at a time.
   slow.frame(frameTypes.headers, 0, 1, encodeHpackHeaders({ ':method': 'GET' }));
   const drip = setInterval(() => slow.frame(9, 0, 1, Buffer.from([0])), 40);
@@ -172,7 +172,7 @@ test('idle connections and slow headers time out', async () => {
 });
 
 test('a slow body aborts its request, but not the connection', async () => {
-  const session = await open(strictCluster.door);
+  const session = await open(strictCluster.apiServer);
   const authHeaders = { authorization: `Bearer ${await strictCluster.key('operator')}` };
   const json = { ...authHeaders, ':method': 'POST', 'content-type': 'application/json' };
   const stream = sendRequest(session, '/api/v1/tasks', json);
@@ -197,7 +197,7 @@ test('the server advertises its limit on concurrent streams', async () => {
 });
 
 test('a rapid reset attack closes the connection', async () => {
-  const client = await RawHttp2.open(cluster.door);
+  const client = await RawHttp2.open(cluster.apiServer);
   for (let id = 1; id < 10_000; id += 2) {
     client.request(id, { ':path': '/health' });
     client.reset(id);
@@ -211,7 +211,7 @@ test('a PING or SETTINGS flood closes the connection', async () => {
     [frameTypes.ping, Buffer.alloc(8)],
     [frameTypes.settings, Buffer.alloc(0)],
   ] as const) {
-    const client = await RawHttp2.open(cluster.door);
+    const client = await RawHttp2.open(cluster.apiServer);
     // Stop reading, so that the acknowledgements queue up on the server.
     client.socket.pause();
     for (let count = 0; count < 20_000; count++) client.frame(type, 0, 0, payload);
@@ -224,12 +224,14 @@ test('a PING or SETTINGS flood closes the connection', async () => {
 
 test('stopping the server lets requests in progress finish', async () => {
   const other = await testCluster({ timing: { ...serverTiming, stopMs: 600_000 } });
-  const session = connect(`https://127.0.0.1:${other.door.port}`, { rejectUnauthorized: false });
+  const session = connect(`https://127.0.0.1:${other.apiServer.port}`, {
+    rejectUnauthorized: false,
+  });
   const headers = { authorization: `Bearer ${await other.key('operator')}` };
   const { data } = await post(session, '/api/v1/tasks', parked, headers);
   const waiting = responseOf(sendRequest(session, `/api/v1/tasks/${data.id}/wait`, headers));
   await responseOf(sendRequest(session, '/health'));
-  const idle = await RawHttp2.open(other.door);
+  const idle = await RawHttp2.open(other.apiServer);
   await other.stop();
   assert.match((await waiting).text, /"state":"queued"/);
   await idle.closed();

@@ -67,7 +67,11 @@ test('a stalled reader is disconnected and does not delay other readers', async 
       });
     }
   };
-  const socket = connect({ port: cluster.door.port, host: '127.0.0.1', rejectUnauthorized: false });
+  const socket = connect({
+    port: cluster.apiServer.port,
+    host: '127.0.0.1',
+    rejectUnauthorized: false,
+  });
   await once(socket, 'secureConnect');
   socket.on('error', () => {});
   socket.write(`GET /stream/devices HTTP/1.1\r\nhost: x\r\nauthorization: Bearer ${key}\r\n\r\n`);

@@ -138,12 +138,12 @@ test('a stream ends after `limit` events', async () => {
 
 test('a non-controller node forwards the stream', async () => {
   const through = await testForwardingServer(cluster, member);
-  const remote = new TestClient(through.door);
+  const remote = new TestClient(through.apiServer);
   const { next, close } = await open(remote, { 'accept-encoding': 'gzip' });
   assert.equal((await next()).event, 'snapshot');
   close();
   await remote.close();
-  await through.door.stop();
+  await through.apiServer.stop();
 });
 
 test('a GPU lists the tasks and other processes that use it', async () => {

@@ -17,7 +17,7 @@ import { TestClient } from './testing/client.ts';
 const clock = new ManualClock();
 const { cluster, client } = await startCluster({ clock });
 const local = new TestClient(`${cluster.home}/muster.sock`);
-const sameOrigin = { origin: `https://127.0.0.1:${cluster.door.port}` };
+const sameOrigin = { origin: `https://127.0.0.1:${cluster.apiServer.port}` };
 const password = 'correct horse battery';
 
 /** Creates a user and signs in. */

@@ -28,7 +28,7 @@ before(async () => {
 after(() => cluster.stop());
 
 async function tlsConnection(options: ConnectionOptions = {}) {
-  const { port } = cluster.door;
+  const { port } = cluster.apiServer;
   const socket = connect({ port, host: '127.0.0.1', rejectUnauthorized: false, ...options });
   socket.on('error', () => undefined);
   await once(socket, 'secureConnect');
@@ -62,7 +62,7 @@ test('a client that sends its body byte by byte is disconnected', async () => {
 });
 
 test('a client that never finishes the TLS handshake is disconnected', async () => {
-  const socket = connectPlain(cluster.door.port, '127.0.0.1');
+  const socket = connectPlain(cluster.apiServer.port, '127.0.0.1');
   await once(socket, 'connect');
   socket.write(Buffer.from([0x16, 0x03, 0x01]));
   await closeOf(socket);
@@ -89,7 +89,7 @@ test('an upload may take longer than an ordinary body', async () => {
 
 test('TLS 1.1 and plain HTTP are rejected', async () => {
   await assert.rejects(tlsConnection({ maxVersion: 'TLSv1.1' }));
-  const plain = connectPlain(cluster.door.port, '127.0.0.1');
+  const plain = connectPlain(cluster.apiServer.port, '127.0.0.1');
   plain.write('GET /health HTTP/1.1\r\nhost: x\r\n\r\n');
   const chunks: Buffer[] = [];
   plain.on('data', (chunk) => chunks.push(chunk)).on('error', () => undefined);
@@ -102,7 +102,7 @@ test('TLS 1.2 rejects weak cipher suites, also after certificate renewal', async
   for (let time = 0; time < 2; time++) {
     await assert.rejects(tlsConnection({ ...old, ciphers: 'ECDHE-ECDSA-AES128-SHA' }));
     (await tlsConnection({ ...old, ciphers: 'ECDHE-ECDSA-AES128-GCM-SHA256' })).destroy();
-    cluster.door.replaceCredentials(cluster.credentials, () => true);
+    cluster.apiServer.replaceCredentials(cluster.credentials, () => true);
   }
 });
 
@@ -114,7 +114,7 @@ test('the local socket is accessible only to its owner', async () => {
 test('stopping ends long polls, logs and uploads, and frees the port', async () => {
   // The long grace period makes the test time out if any request has to be force-closed.
   const other = await testCluster({ timing: { ...serverTiming, stopMs: 600_000 } });
-  const client = new TestClient(other.door);
+  const client = new TestClient(other.apiServer);
   const otherKey = await other.key('operator');
   const created = await client.call('POST', '/api/v1/tasks', {
     key: otherKey,
@@ -126,9 +126,13 @@ test('stopping ends long polls, logs and uploads, and frees the port', async () 
     key: otherKey,
     headers: { accept: 'text/event-stream' },
   });
-  const idle = connect({ port: other.door.port, host: '127.0.0.1', rejectUnauthorized: false });
+  const idle = connect({
+    port: other.apiServer.port,
+    host: '127.0.0.1',
+    rejectUnauthorized: false,
+  });
   await once(idle, 'secureConnect');
-  const { port } = other.door;
+  const { port } = other.apiServer;
   const stopped = other.stop();
   const reply = await waiting;
   assert.equal(reply.status, 200);
@@ -144,7 +148,7 @@ test('stopping ends long polls, logs and uploads, and frees the port', async () 
 test('a port in use or an invalid address fails with UNAVAILABLE, and stop is idempotent', async () => {
   const member = await cluster.join('clash');
   const taken = await testForwardingServer(cluster, member);
-  const { door: apiServer } = taken;
+  const { apiServer } = taken;
   const clash = () => testForwardingServer(cluster, member, undefined, { port: apiServer.port });
   await assert.rejects(clash(), { code: 'UNAVAILABLE' });
   const foreign = () => testForwardingServer(cluster, member, undefined, { host: '192.0.2.1' });
@@ -156,7 +160,7 @@ test('a port in use or an invalid address fails with UNAVAILABLE, and stop is id
 test('a socket left by a crash is replaced', async () => {
   const member = await cluster.join('crashed');
   await writeFile(`${cluster.home}/${member.nodeId.slice(0, 8)}.sock`, '');
-  const { door: apiServer, socketPath } = await testForwardingServer(cluster, member);
+  const { apiServer, socketPath } = await testForwardingServer(cluster, member);
   const client = new TestClient(socketPath);
   assert.equal((await client.call('GET', '/health')).status, 200);
   await client.close();
@@ -167,7 +171,7 @@ test('new connections get a renewed certificate, and existing ones stay open', a
   const member = await cluster.join('renewed');
   const old = await tlsConnection();
   const serial = old.getPeerCertificate().serialNumber;
-  cluster.door.replaceCredentials(member.credentials, () => true);
+  cluster.apiServer.replaceCredentials(member.credentials, () => true);
   const fresh = await tlsConnection();
   assert.notEqual(fresh.getPeerCertificate().serialNumber, serial);
   old.write('GET /health HTTP/1.1\r\nhost: x\r\n\r\n');
@@ -175,7 +179,7 @@ test('new connections get a renewed certificate, and existing ones stay open', a
   assert.match(reply.toString(), /^HTTP\/1.1 200 /);
   old.destroy();
   fresh.destroy();
-  cluster.door.replaceCredentials(cluster.credentials, () => true);
+  cluster.apiServer.replaceCredentials(cluster.credentials, () => true);
 });
 
 test('a connection with a no longer trusted certificate is closed, and others stay open', async () => {
@@ -189,7 +193,7 @@ test('a connection with a no longer trusted certificate is closed, and others st
   await assertResponds();
   const node = await tlsConnection({ key: keyPem, cert: certificatePem });
   const cut = once(node.resume(), 'close');
-  cluster.door.replaceCredentials(cluster.credentials, () => false);
+  cluster.apiServer.replaceCredentials(cluster.credentials, () => false);
   await cut;
   await assertResponds();
   browser.destroy();

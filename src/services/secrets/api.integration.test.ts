@@ -78,7 +78,7 @@ test('an operator can update a service that uses resources its owner may no long
     json: { name: 'ann', password },
   });
   const cookie = String(signedIn.headers['set-cookie']).split(';')[0] ?? '';
-  const headers = { origin: `https://127.0.0.1:${cluster.door.port}` };
+  const headers = { origin: `https://127.0.0.1:${cluster.apiServer.port}` };
   const asAnn = async (path: string, json: object) =>
     (await client.call('POST', `/api/v1/${path}`, { cookie, headers, json })).status;
 

@@ -203,7 +203,11 @@ test('a pending stdin upload gets 409 when the task ends first', async () => {
 
 test('the connection is reusable after an early error response', async () => {
   const id = await submit({ stdin: 'stream' });
-  const socket = connect({ port: cluster.door.port, host: '127.0.0.1', rejectUnauthorized: false });
+  const socket = connect({
+    port: cluster.apiServer.port,
+    host: '127.0.0.1',
+    rejectUnauthorized: false,
+  });
   await once(socket, 'secureConnect');
   const head = `host: x\r\nauthorization: Bearer ${key}\r\n`;
   socket.write(

@@ -83,7 +83,7 @@ test('an API key can manage the tasks of the user who created it', async () => {
   const { headers } = await client.call('POST', '/api/v1/session', { json: credentials });
   const alice = {
     cookie: String(headers['set-cookie']).split(';')[0] ?? '',
-    headers: { origin: `https://127.0.0.1:${cluster.door.port}` },
+    headers: { origin: `https://127.0.0.1:${cluster.apiServer.port}` },
   };
   const json = { command: ['true'], queue_if_unsatisfiable: true };
   const created = await client.call('POST', '/api/v1/tasks', { ...alice, json });
@@ -143,7 +143,7 @@ test('local users of a new node are submitters, unless the invitation grants a h
     ['operator', 200],
   ] as const) {
     const member = await cluster.join(`laptop-${status}`, role);
-    const { door: apiServer, socketPath } = await testForwardingServer(cluster, member);
+    const { apiServer, socketPath } = await testForwardingServer(cluster, member);
     const nodeClient = new TestClient(socketPath);
     const nodes: readonly NodeView[] = (await nodeClient.call('GET', '/api/v1/nodes')).json.data;
     assert.ok(nodes.length > 0);
@@ -170,7 +170,7 @@ test('a node that takes the name of a removed node does not own its tasks or sec
   const old = await cluster.join('elder');
   const removedNode = await cluster.join('desk');
   const at = async (member: typeof old, work: (nodeClient: TestClient) => Promise<void>) => {
-    const { door: apiServer, socketPath } = await testForwardingServer(cluster, member);
+    const { apiServer, socketPath } = await testForwardingServer(cluster, member);
     const nodeClient = new TestClient(socketPath);
     await work(nodeClient);
     await nodeClient.close();

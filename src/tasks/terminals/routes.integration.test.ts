@@ -37,11 +37,11 @@ let marks = 0;
 
 before(async () => {
   cluster = await testCluster();
-  client = new TestClient(cluster.door);
+  client = new TestClient(cluster.apiServer);
   admin = await cluster.key('admin');
   member = await cluster.join('pi');
   worker = new TestWorker(cluster, member);
-  forwarding = (await testForwardingServer(cluster, member)).door;
+  forwarding = (await testForwardingServer(cluster, member)).apiServer;
   const command = { env: { PATH: '/usr/bin:/bin' }, directory: '/' };
   terminals = new NodeTerminals({
     ptys: new HelperPtys({ clock, newMark: () => `terminals-test-${process.pid}-${++marks}` }),
@@ -54,7 +54,7 @@ before(async () => {
     },
     nodeCommand: (words) => (isAllowed ? { ...command, argv: ['/bin/sh', ...words] } : null),
     dial: (id) => {
-      const url = `wss://127.0.0.1:${cluster.door.port}/internal/terminals/${id}`;
+      const url = `wss://127.0.0.1:${cluster.apiServer.port}/internal/terminals/${id}`;
       return dialWebSocket(url, cluster.controller.id, member.credentials, clock);
     },
     log: cluster.log,
@@ -79,11 +79,11 @@ async function serveAll(): Promise<never> {
 interface Call {
   readonly query: string;
   readonly headers?: Readonly<Record<string, string>>;
-  readonly door?: ApiServer;
+  readonly apiServer?: ApiServer;
 }
 
-function open({ query, headers = {}, door = cluster.door }: Call): WebSocket {
-  const url = `wss://127.0.0.1:${door.port}/api/v1/attach?${query}`;
+function open({ query, headers = {}, apiServer = cluster.apiServer }: Call): WebSocket {
+  const url = `wss://127.0.0.1:${apiServer.port}/api/v1/attach?${query}`;
   return new WebSocket(url, { headers, rejectUnauthorized: false });
 }
 
@@ -128,7 +128,7 @@ async function audit(): Promise<readonly AuditView[]> {
   return json.data;
 }
 
-const sameOrigin = () => ({ origin: `https://127.0.0.1:${cluster.door.port}` });
+const sameOrigin = () => ({ origin: `https://127.0.0.1:${cluster.apiServer.port}` });
 const script = 'stty size; echo done$((1+1)); exit 3\r';
 
 test('an operator attaches to a running attempt, and the session is audited', async () => {
@@ -167,13 +167,13 @@ test('a signed-in browser can attach from the same origin', async () => {
 test('a non-controller node forwards the terminal and identifies the caller', async () => {
   const headers = bearer(await cluster.key('operator'));
   const { shown, last } = await session(
-    { query: `task=${taskId}`, headers, door: forwarding },
+    { query: `task=${taskId}`, headers, apiServer: forwarding },
     script,
   );
   assert.match(shown, /22 111/);
   assert.equal(last['exit_code'], 3);
   assert.equal((await audit())[0]?.source, '127.0.0.1 via pi');
-  assert.equal(await rejectionStatus({ query: `task=${taskId}`, door: forwarding }), 401);
+  assert.equal(await rejectionStatus({ query: `task=${taskId}`, apiServer: forwarding }), 401);
 });
 
 test('cross-site WebSockets are rejected and audited, whatever their credentials', async () => {
@@ -214,7 +214,7 @@ test('missing credentials, forged credentials and insufficient roles are rejecte
 });
 
 test('neither a client nor another node can deliver a terminal', async () => {
-  const other = new TestClient(cluster.door, (await cluster.join('other')).credentials);
+  const other = new TestClient(cluster.apiServer, (await cluster.join('other')).credentials);
   const result = await other.call('GET', '/internal/terminals/some-id');
   assert.equal(result.status, 404);
   await other.close();
@@ -271,7 +271,7 @@ test('attaching to a task that is not running fails with CONFLICT', async () => 
 });
 
 test('stopping the server closes its terminals', async () => {
-  const socket = open({ query: `task=${taskId}`, headers: bearer(admin), door: forwarding });
+  const socket = open({ query: `task=${taskId}`, headers: bearer(admin), apiServer: forwarding });
   await once(socket, 'message');
   const closed = once(socket, 'close');
   await forwarding.stop();

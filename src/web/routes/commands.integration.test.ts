@@ -24,10 +24,10 @@ let viewer: string;
 
 before(async () => {
   cluster = await testCluster();
-  client = new TestClient(cluster.door);
+  client = new TestClient(cluster.apiServer);
   const member = await cluster.join('pi');
   worker = new TestWorker(cluster, member);
-  forwarding = (await testForwardingServer(cluster, member)).door;
+  forwarding = (await testForwardingServer(cluster, member)).apiServer;
   admin = await cluster.key('admin');
   operator = await cluster.key('operator');
   viewer = await cluster.key('viewer');
@@ -232,7 +232,7 @@ test('the number of concurrent commands per caller is limited', async () => {
 test('stopping the server reports that a followed task keeps running, and does not cancel it', async () => {
   const events = await follow(operator, ['run', '--name', 'goes-on', '--', 'x']);
   const { task_id: id } = await worker.run();
-  const stopped = cluster.door.stop();
+  const stopped = cluster.apiServer.stop();
   let printed = '';
   for await (const { data } of events) printed += data;
   await stopped;

@@ -32,9 +32,9 @@ before(async () => {
   directory = join(cluster.home, 'console');
   built = directory;
   const member = await cluster.join('second');
-  const { door: apiServer } = await testForwardingServer(cluster, member);
+  const { apiServer } = await testForwardingServer(cluster, member);
   stopForwarding = () => apiServer.stop();
-  clients.push({ name: 'a controller', client: new TestClient(cluster.door) });
+  clients.push({ name: 'a controller', client: new TestClient(cluster.apiServer) });
   clients.push({ name: 'another node', client: new TestClient(apiServer) });
 });
 after(async () => {

@@ -252,7 +252,7 @@ test('detects filtered, one-way and partial multicast', () => {
 
 test('explains why host accounts cannot sign in', () => {
   const pam = (changed: object, isRoot = true) => {
-    const good = { service: 'login', hasService: true, problem: null, isAnybodyListed: true };
+    const good = { service: 'login', hasService: true, problem: null, hasAllowedAccounts: true };
     const facts = { ...good, ...changed };
     return verdict(findingFor('pam', { machine: { hostSignin: facts, isRoot } }));
   };
@@ -262,7 +262,10 @@ test('explains why host accounts cannot sign in', () => {
     /^warning: .* PAM cannot be used/,
   );
   assert.match(pam({ hasService: false }), /^warning: PAM service login does not exist/);
-  assert.match(pam({ isAnybodyListed: false }), /^warning: no host account is allowed to sign in/);
+  assert.match(
+    pam({ hasAllowedAccounts: false }),
+    /^warning: no host account is allowed to sign in/,
+  );
   assert.match(pam({}, false), /^warning: only root/);
 });
 

@@ -234,7 +234,7 @@ function containerFinding(machine: MachineFacts): Finding {
 }
 
 function signinFinding(
-  { service, hasService, problem, isAnybodyListed }: HostSigninFacts,
+  { service, hasService, problem, hasAllowedAccounts }: HostSigninFacts,
   isRoot: boolean,
 ): Finding {
   if (problem !== null) {
@@ -246,7 +246,7 @@ function signinFinding(
     const fix = 'set pam.service in muster.toml to a file in /etc/pam.d, or create that file';
     return issue('warning', 'pam', `PAM service ${service} does not exist`, fix);
   }
-  if (!isAnybodyListed) {
+  if (!hasAllowedAccounts) {
     const fix = 'set pam.admins, pam.operators, pam.submitters or pam.viewers in muster.toml';
     return issue('warning', 'pam', 'no host account is allowed to sign in', fix);
   }

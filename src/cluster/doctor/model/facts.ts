@@ -75,7 +75,7 @@ export interface HostSigninFacts {
   /** Why PAM is unusable, or null if it is usable. */
   readonly problem: string | null;
   /** Whether any setting lists accounts that may sign in. */
-  readonly isAnybodyListed: boolean;
+  readonly hasAllowedAccounts: boolean;
 }
 
 export interface ClockFacts {

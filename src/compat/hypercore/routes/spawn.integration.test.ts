@@ -19,9 +19,9 @@ let client: TestClient;
 
 before(async () => {
   cluster = await testCluster();
-  ({ door: forwarding } = await testForwardingServer(cluster, await cluster.join('pi')));
+  ({ apiServer: forwarding } = await testForwardingServer(cluster, await cluster.join('pi')));
   key = await cluster.key('operator');
-  client = new TestClient(cluster.door);
+  client = new TestClient(cluster.apiServer);
 });
 after(async () => {
   await client.close();
@@ -61,7 +61,7 @@ const framed = (message: Buffer, flag = 0) =>
   Buffer.concat([Buffer.from([flag, 0, 0, 0, message.length]), message]);
 
 test('both the controller and a forwarding node serve gRPC calls', async () => {
-  for (const server of [cluster.door, forwarding]) {
+  for (const server of [cluster.apiServer, forwarding]) {
     const [status, bytes] = await call(server, 'List', framed(Buffer.alloc(0)));
     assert.equal(status, 0);
     assert.ok(bytes > 5);
@@ -78,7 +78,11 @@ test('malformed and compressed gRPC messages are rejected with the matching stat
     [framed(Buffer.from('\n\u0003web'), 1), 12],
   ] as const;
   for (const [body, status] of cases) {
-    assert.deepEqual(await call(cluster.door, 'Stop', body), [status, 0], body.toString('hex'));
+    assert.deepEqual(
+      await call(cluster.apiServer, 'Stop', body),
+      [status, 0],
+      body.toString('hex'),
+    );
   }
 });
 

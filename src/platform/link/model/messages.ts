@@ -1,3 +1,8 @@
+/**
+ * Messages of the control link, sent as one JSON object per line. These schemas define the types,
+ * the validation at the receiver and the JSON Schema at `/api/v1/link-schema.json`. Unknown fields
+ * are allowed for forward compatibility. Unknown message types are an error.
+ */
 import { ClusterFacts } from '../../../cluster/enrolment/model/join-messages.ts';
 import { Gpus, MachineProfile, Measurement } from '../../../cluster/inventory/model/schemas.ts';
 import { LendingChange, LendingState } from '../../../cluster/lending/model/rules.ts';
@@ -9,12 +14,6 @@ import { taskLimits } from '../../../tasks/limits.ts';
 import { AttemptOutcome, Readiness } from '../../../tasks/model/outcome.ts';
 import { VolumeName } from '../../../tasks/model/spec.ts';
 import { platformLimits } from '../../limits.ts';
-
-/**
- * Messages of the control link, sent as one JSON object per line. These schemas define the types,
- * the validation at the receiver and the JSON Schema at `/api/v1/link-schema.json`. Unknown fields
- * are allowed for forward compatibility. Unknown message types are an error.
- */
 
 /**
  * The version of the link protocol. Increment it when a message or field is renamed or removed. Both ends
