@@ -102,9 +102,14 @@ export class HttpConnections {
     try {
       signal?.throwIfAborted();
       idleTimer.begin(answerMs);
+      // Bun's extensions of `fetch`, which the DOM's `RequestInit` type does not declare.
+      const bunOptions = { unix: socketPath, timeout: false };
       reply = await fetch(this.#target.origin + path, {
-        ...{ method, headers: { ...headers, 'accept-encoding': 'identity' } },
-        ...{ unix: socketPath, timeout: false, redirect: 'manual', signal: controller.signal },
+        method,
+        headers: { ...headers, 'accept-encoding': 'identity' },
+        redirect: 'manual',
+        signal: controller.signal,
+        ...bunOptions,
         ...(typeof body === 'string' && { body }),
       });
       const chunks = reply.body ?? [];
