@@ -29,7 +29,7 @@ test('a sign-in link opens the Fleet page, which lists every node', async () => 
   assert.equal(await page.title(), 'Fleet · Muster');
 });
 
-test('an unauthenticated visitor sees only sign-in instructions', async () => {
+test('an unauthenticated user sees only sign-in instructions', async () => {
   const context = await browser.newContext({ ignoreHTTPSErrors: true });
   const anonymous = await context.newPage();
   await anonymous.goto(`${muster.origin}/tasks`);

@@ -7,12 +7,15 @@ import { changelog } from './changelog.ts';
 import { checkedPeers } from './checked-peers.ts';
 import { committedSeeds } from './committed-seeds.ts';
 import { docComments } from './doc-comments.ts';
+import { docLinks } from './doc-links.ts';
 import { droppedPromises } from './dropped-promises.ts';
+import { featureReadmes, fileHeaders } from './file-headers.ts';
 import { generatedDocs } from './generated-docs.ts';
 import { importCycles } from './import-cycles.ts';
 import { importRules } from './import-rules.ts';
 import { lateAwaits } from './late-awaits.ts';
 import { lockFile } from './lock-file.ts';
+import { retiredTerms } from './retired-terms.ts';
 import { rootEntries } from './root-entries.ts';
 import { type Finding, repositoryFiles, type SourceFile } from './source.ts';
 import { fileModes, leaks, leftoverMarks, lineLength } from './text-files.ts';
@@ -38,6 +41,10 @@ const rules: Readonly<Record<string, Rule>> = {
   'no promise is left unhandled while another is awaited': lateAwaits,
   'every cast has a comment': casts,
   'exports of the model and ports layers are documented': docComments,
+  'no file uses a retired term': retiredTerms,
+  'every source file starts with a comment': fileHeaders,
+  'every directory of src has a README': featureReadmes,
+  'links in Markdown files resolve': docLinks,
   'comment lines are within the length limit': lineLength,
   'no file has markers of unfinished work': leftoverMarks,
   'no file contains machine-specific paths or registry hosts': leaks,

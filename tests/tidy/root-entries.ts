@@ -6,6 +6,7 @@ const entries = new Set([
   '.ci',
   '.dockerignore',
   '.editorconfig',
+  '.git-blame-ignore-revs',
   '.gitignore',
   '.npmrc',
   '.oxlintrc.json',
