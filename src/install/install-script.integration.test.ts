@@ -39,7 +39,7 @@ let directory = '';
  * Runs the command in a shell. Resolves with its output, followed by the exit code if it failed.
  */
 async function paste(line: string): Promise<string> {
-  const env = { ...process.env, MUSTER_INSTALL_FOLDER: directory };
+  const env = { ...process.env, MUSTER_INSTALL_DIR: directory };
   const pasted = promisify(execFile)('sh', { env });
   pasted.child.stdin?.end(`{ ${line}; } 2>&1 || echo "exit code $?"\n`);
   return (await pasted).stdout;
@@ -78,10 +78,7 @@ describe('the install command', () => {
 
   const attacks: Readonly<Record<string, () => void>> = {
     'a modified script': () => {
-      responses.script = installScript.replace(
-        'set -eu',
-        'set -eu; touch "$MUSTER_INSTALL_FOLDER/x"',
-      );
+      responses.script = installScript.replace('set -eu', 'set -eu; touch "$MUSTER_INSTALL_DIR/x"');
     },
     'its own executable with a matching hash': () => {
       responses.file = '#!/bin/sh\ntouch "$(dirname "$0")/x"\n';

@@ -39,8 +39,8 @@ else
   stop "this $(uname -m) system is 32-bit, or its C library is in a non-standard location"
 fi
 
-if [ -n "${MUSTER_INSTALL_FOLDER:-}" ]; then
-  directory=$MUSTER_INSTALL_FOLDER
+if [ -n "${MUSTER_INSTALL_DIR:-}" ]; then
+  directory=$MUSTER_INSTALL_DIR
 elif [ -n "${PREFIX:-}" ] && [ $platform = android-arm64 ]; then
   directory=$PREFIX/bin
 elif [ "$(id -u)" = 0 ]; then
@@ -80,7 +80,7 @@ fi
 get "$program/file?invitation=$invitation" 536870912 >"$file" || stop "cannot write to $directory: is the disk full?"
 [ "$(hash <"$file")" = "$sha256" ] || stop "the download is incomplete or failed SHA-256 verification; try again"
 chmod 755 "$file"
-"$file" --version >/dev/null || stop "cannot run Muster from $directory: set MUSTER_INSTALL_FOLDER to another directory"
+"$file" --version >/dev/null || stop "cannot run Muster from $directory: set MUSTER_INSTALL_DIR to another directory"
 mv -f "$file" "$directory/muster"
 echo "muster: installed as $directory/muster" >&2
 case :$PATH: in

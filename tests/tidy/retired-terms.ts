@@ -8,7 +8,7 @@ import type { Finding, SourceFile } from './source.ts';
 const replacements: Readonly<Record<string, string>> = {
   anew: '"again", "restart" or "recreate"',
   anybody: 'the subject, such as "any client"',
-  apiServer: '"server", "listener", "endpoint" or "port"',
+  door: '"server", "listener", "endpoint" or "port"',
   folder: '"directory"',
   mend: '"fix"',
   patience: '"timeout"',
@@ -23,8 +23,7 @@ const replacements: Readonly<Record<string, string>> = {
 };
 
 /** Names that other projects define, or that stored data contains. */
-const fixedNames =
-  /\bnew Visitor\b|\bVisitor\b(?=.*'oxc-parser')|\bsecretsFolder\b|\bMUSTER_INSTALL_FOLDER\b/g;
+const fixedNames = /\bnew Visitor\b|\bVisitor\b(?=.*'oxc-parser')|\bsecretsFolder\b/g;
 
 /** Files that must quote retired words. */
 const exemptFiles = /^(CHANGELOG\.md|package-lock\.json)$|retired-terms|\.txt$|\/fixtures\//;
