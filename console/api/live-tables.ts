@@ -208,7 +208,7 @@ export function useFleet(): { readonly fleet: LiveFleet | null; readonly error: 
   const { rows, knownBy } = tables.value;
   // The stream's schema defines the row type of each table.
   const nodes = (rows['nodes'] ?? []) as readonly NodeView[];
-  // As above.
+  // The API schema defines the rows of this table.
   const gpus = (rows['gpus'] ?? []) as readonly LiveGpuView[];
   const fleet = {
     nodes: nodes.map((node) => ({ ...fieldDefaults.node, ...node })),
@@ -239,7 +239,7 @@ export function useTaskPage(
   const { rows } = tables.value;
   // The stream's schema defines the row type of each table.
   const tasks = (rows['tasks'] ?? []) as readonly LiveTaskView[];
-  // As above.
+  // The API schema defines the rows of this table.
   const [totals] = (rows['totals'] ?? []) as readonly LiveTaskTotals[];
   const total = totals?.total_items ?? tasks.length;
   const pages = Math.ceil(total / pageSize);

@@ -10,8 +10,8 @@ const modulePath = fileURLToPath(new URL('environment.ts', import.meta.url));
 /** Runs a script, sends SIGINT once it has started working, and lets it run `cleanUp`. */
 async function interrupted(cleanUp: string): Promise<{ said: string; signal: string | null }> {
   const source = `
-    import { cleaningUp } from ${JSON.stringify(modulePath)};
-    await cleaningUp(null, async (signal) => {
+    import { withInterruptCleanup } from ${JSON.stringify(modulePath)};
+    await withInterruptCleanup(null, async (signal) => {
       console.log('at work');
       const timer = setInterval(() => {}, 1000);
       await new Promise((resolve) => signal.addEventListener('abort', resolve));

@@ -50,10 +50,10 @@ function decode({ event, data }: SseEvent): FollowedEvent | undefined {
       // The API schema defines the payload of each event type.
       return logEvent(JSON.parse(data) as LogEventView);
     case 'state':
-      // See above.
+      // The API schema defines this payload.
       return { type: 'state', ...(JSON.parse(data) as StateEventView) };
     case 'end':
-      // See above.
+      // The API schema defines this payload.
       return { type: 'end', task: JSON.parse(data) as TaskView };
     default:
       return undefined;

@@ -108,7 +108,8 @@ export class RunningNode {
 
   async #stop(): Promise<void> {
     const { home, context, store, unlock } = this.#deps;
-    // Gossip leaves in the background. Waiting for it late keeps it from using up the deadline.
+    // The gossip leave broadcast is slow and runs in the background. Await it after the other
+    // modules have stopped, so that it does not consume their shared shutdown timeout.
     const { gossip, ...others } = this.#node.modules;
     const modules = Object.entries<NodeModule>(others).toReversed();
     const steps = {

@@ -64,10 +64,10 @@ export async function readMcpCatalog(send: McpRequester): Promise<McpCatalog> {
   };
   // The node uses the same MCP library, so its results have these types.
   const about = (await send('initialize', hello)) as InitializeResult;
-  const { tools } = (await send('tools/list', {})) as ListToolsResult; // As above.
-  const { resources } = (await send('resources/list', {})) as ListResourcesResult; // As above.
+  const { tools } = (await send('tools/list', {})) as ListToolsResult; // Defined by MCP.
+  const { resources } = (await send('resources/list', {})) as ListResourcesResult; // Defined by MCP.
   const listed = await send('resources/templates/list', {});
-  const { resourceTemplates } = listed as ListResourceTemplatesResult; // As above.
+  const { resourceTemplates } = listed as ListResourceTemplatesResult; // Defined by MCP.
   return { about, tools, resources, templates: resourceTemplates };
 }
 

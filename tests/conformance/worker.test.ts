@@ -210,7 +210,10 @@ describe('a worker', () => {
     await writeFile(join(work, 'foreign'), 'secret', { mode: 0 });
     await writeFile(join(work, 'go'), '');
     const { result } = await rig.resultOf('a');
-    assert.match(result.reason ?? '', /foreign \(it (belongs to another user|cannot be read)\)/);
+    assert.match(
+      result.reason ?? '',
+      /foreign \(the file (belongs to another user|cannot be read)\)/,
+    );
     assert.deepEqual(sent, [join(work, 'own')]);
   });
 

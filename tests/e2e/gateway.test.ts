@@ -23,9 +23,9 @@ s.ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), H).serve_forever()`;
 
 /** Script that resolves web.local over mDNS, as a phone would. */
 const lookUp = `
-  const { whoHas } = await import(process.argv[1]);
+  const { lookUpHost } = await import(process.argv[1]);
   const { createSystemClock } = await import(process.argv[2]);
-  console.log((await whoHas('web.local', createSystemClock())).join());
+  console.log((await lookUpHost('web.local', createSystemClock())).join());
   process.exit();`;
 /** Script that requests a page every 20 ms and prints "good" or "bad" for each request. */
 const loadScript = `

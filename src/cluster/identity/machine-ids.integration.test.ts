@@ -13,8 +13,8 @@ const run = promisify(execFile);
 const unshare = process.getuid?.() === 0 ? ['--mount'] : ['--map-root-user', '--mount'];
 const program = `
   import { openIdentity } from ${JSON.stringify(join(import.meta.dirname, 'identity-directory.ts'))};
-  import { readMachineMarks } from ${JSON.stringify(join(import.meta.dirname, 'local-identity.ts'))};
-  const { kind } = await openIdentity(process.argv[1], await readMachineMarks(process.env));
+  import { readMachineIds } from ${JSON.stringify(join(import.meta.dirname, 'local-identity.ts'))};
+  const { kind } = await openIdentity(process.argv[1], await readMachineIds(process.env));
   console.log(kind);`;
 
 let directory: string;

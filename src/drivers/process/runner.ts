@@ -315,7 +315,7 @@ export async function startRunner(
     try {
       host.cgroups.admitRunner(runner.pid, uid);
     } catch {
-      // See above.
+      // Continue without the cgroup.
     }
   }
   if (network === 'online') await openEgress(host, runner);

@@ -54,7 +54,8 @@ export class LoadBalancer {
   #ids = new Set<string>();
   readonly #uses = new Map<string, Use>();
   /**
-   * Active exchanges. Each stores its index here, because a Set would rehash every few requests.
+   * Requests in progress. Each stores its array index in `place` for O(1) removal. A Set would
+   * rehash every few requests.
    */
   readonly #exchanges: ActiveExchange[] = [];
   /** When each replica was last probed, in monotonic ms. */

@@ -203,8 +203,8 @@ function makeBase(directory: string): void {
  */
 async function privateGroup(daemonGroup: string): Promise<string | undefined> {
   if (basename(daemonGroup) === daemonLeaf) return dirname(daemonGroup);
-  // systemd could not restart the service while attempts are running, because a group with
-  // controllers enabled for its children cannot hold processes.
+  // Do not subdivide a systemd service's cgroup. A cgroup with controllers enabled for its children
+  // cannot hold processes, so restarting the service would fail while attempts run.
   if (daemonGroup.endsWith('.service')) return undefined;
   const members = readControl(daemonGroup, 'cgroup.procs')?.trim().split('\n') ?? [];
   if (members.length !== 1 || members[0] !== String(process.pid)) return undefined;

@@ -8,8 +8,8 @@ import { promisify } from 'node:util';
 /** A program that raises each kind of uncaught error and then prints a line. */
 const program = `
   import { EventEmitter } from 'node:events';
-  import { survive } from '${join(import.meta.dirname, 'current-process.ts')}';
-  survive({ error: (message, { error }) => console.log(error.split('\\n')[0]) });
+  import { logUncaughtErrors } from '${join(import.meta.dirname, 'current-process.ts')}';
+  logUncaughtErrors({ error: (message, { error }) => console.log(error.split('\\n')[0]) });
   setTimeout(() => { throw new Error('in a timer'); });
   setTimeout(() => void Promise.reject(new Error('in a promise')), 1);
   setTimeout(() => new EventEmitter().emit('error', new Error('in an event')), 2);

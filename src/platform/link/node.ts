@@ -35,7 +35,10 @@ const backOffMaxMs = 30_000;
 const unackedMax = 3;
 const unackedTimeoutMs = 15_000;
 
-/** The link listener drops non-members without a reason. Only the HTTPS API reports the removal. */
+/**
+ * Default hint when the controller closes the link before registration. A removed node receives no
+ * error on the link; only the HTTPS API reports its removal.
+ */
 const rejectionHint =
   'run `muster doctor` to check whether this node was removed from the cluster; if so, run: muster join --new-identity';
 

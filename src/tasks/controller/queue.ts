@@ -342,7 +342,7 @@ export class Queue {
     return this.#dispatcher;
   }
 
-  /** Schedules a turn. Call it when a reconciler's desired state changes. */
+  /** Schedules an iteration of the commit loop. Call it when a reconciler's desired state changes. */
   wake(): void {
     this.#loop.schedule();
   }

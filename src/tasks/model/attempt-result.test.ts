@@ -71,7 +71,7 @@ test('an output list that is too large for the link is dropped and fails the att
   const result = attemptResult(assignment, null, { ...ended(0), outputs }, false);
   assert.equal(result.status, 'failed');
   assert.equal(result.result.outputs, undefined);
-  assert.match(result.result.reason ?? '', /names of the 1000 output files are too long/);
+  assert.match(result.result.reason ?? '', /list of 1000 output files is too large/);
   const few = outputs.slice(0, 50);
   const line = encodeLine(
     message({

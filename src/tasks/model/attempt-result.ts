@@ -56,7 +56,7 @@ function bounded(outcome: AttemptOutcome): AttemptOutcome {
   if (bytes <= outcomeBytesMax) return outcome;
   return {
     ...rest,
-    reason: `the names of the ${outputs.length} output files are too long`,
+    reason: `the list of ${outputs.length} output files is too large; write fewer files or archive them`,
     ...(rest.exit_code === 0 && rest.reason === undefined ? { lacks_outputs: true } : {}),
   };
 }

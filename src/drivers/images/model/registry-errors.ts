@@ -19,7 +19,9 @@ export function busyRegistry(
 ): MusterError {
   return new MusterError('UNAVAILABLE', `the registry ${registryName(reference)} is busy`, {
     details,
-    suggestion: isRateLimited ? 'run docker login on that node' : 'try again later',
+    suggestion: isRateLimited
+      ? 'rate limit reached; try again later, or run docker login on the node that pulls the image'
+      : 'try again later',
   });
 }
 

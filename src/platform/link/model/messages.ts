@@ -225,7 +225,7 @@ const RetainedFileSelector = {
   packed: Type.Boolean(),
 };
 
-/** Requests a list of the retained files. The `ack` contains `KeptFiles`. */
+/** Requests a list of the retained files. The `ack` contains `RetainedFileList`. */
 export const RetainedListRequest = message('retained_list_request', RetainedFileSelector);
 
 /** Requests an upload of the retained files over HTTPS to `/internal/streams/{stream_id}`. */

@@ -132,6 +132,6 @@ function cycleError(
   const names = [...path.slice(path.indexOf(at)), at].map((one) => specs[one]?.name ?? '');
   return new MusterError('INVALID_ARGUMENT', 'the task dependencies form a cycle', {
     details: names.length > 10 ? `${names.slice(0, 10).join(' after ')} …` : names.join(' after '),
-    suggestion: 'remove one of these dependencies from after',
+    suggestion: 'remove one of these dependencies from the `after` list of its task',
   });
 }
