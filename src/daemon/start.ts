@@ -15,7 +15,8 @@ import {
 import { readMembership, saveMembership } from '../cluster/identity/membership-file.ts';
 import { createMembershipState } from '../cluster/identity/node/membership.ts';
 import type { NodeIdentity } from '../cluster/identity/ports.ts';
-import { checkPorts, reclaimPorts } from '../drivers/network/free-port.ts';
+import { checkPorts } from '../drivers/network/free-port.ts';
+import { reclaimPorts } from '../drivers/network/reclaim-ports.ts';
 import { toHex } from '../lib/bytes.ts';
 import type { Log } from '../lib/ports/log.ts';
 import { lockDataDirectory } from '../lib/system/directory-lock.ts';

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type TestContext } from 'node:test';
 import { ExecDriver, type ExecDriverOptions } from '../../src/drivers/process/exec-driver.ts';
-import { claimUidRange } from '../../src/drivers/process/host.ts';
+import { claimUidRange } from '../../src/drivers/process/uid-range.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { until } from '../support/until.ts';
 import { DriverWorld, pidsWith, uniqueSeconds } from './driver-world.ts';

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { TLSSocket } from 'node:tls';
 import { promisify } from 'node:util';
 import { findEngine } from '../../drivers/container/engine.ts';
-import { defaultProgramDirectories } from '../../drivers/process/host.ts';
+import { defaultProgramDirectories } from '../../drivers/process/programs.ts';
 import { succeeds, toMusterError } from '../../lib/errors.ts';
 import { KernelFiles } from '../../lib/linux/kernel-files.ts';
 import type { Clock } from '../../lib/ports/clock.ts';

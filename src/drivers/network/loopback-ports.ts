@@ -11,7 +11,8 @@ import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { LocalPorts } from '../../lib/ports/network.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
 import { MachineLoopback } from './connect-loopback.ts';
-import { isPortTaken, type Socket, socketsAt } from './free-port.ts';
+import { isPortTaken } from './free-port.ts';
+import { type Socket, socketsAt } from './listening-sockets.ts';
 import { type AttemptNetworks, notListeningError } from './network-namespaces.ts';
 import { attemptsOf, processesWithSocket } from './port-owners.ts';
 

@@ -1,4 +1,5 @@
 /** Assigns CPUs to attempts for pinning. */
+import { readFileSync } from 'node:fs';
 
 /**
  * Pins attempts that reserve whole CPUs to specific processors. Programs size their thread pools by
@@ -38,4 +39,24 @@ export class CpuPins {
   release(attempt: string): void {
     this.#taken.delete(attempt);
   }
+}
+
+/** Returns the processors that this process may use, or an empty list if that is unknown. */
+export function usableCpus(): readonly number[] {
+  try {
+    const status = readFileSync('/proc/self/status', 'latin1');
+    return parseCpuList(/^Cpus_allowed_list:\s*(\S+)$/m.exec(status)?.[1] ?? '');
+  } catch {
+    return [];
+  }
+}
+
+/** `0-2,5` → 0, 1, 2, 5. */
+export function parseCpuList(list: string): readonly number[] {
+  return list.split(',').flatMap((range) => {
+    const [first = Number.NaN, last = first] = range
+      .split('-')
+      .map((id) => Number.parseInt(id, 10));
+    return Array.from({ length: last - first + 1 || 0 }, (_, index) => first + index);
+  });
 }

@@ -33,22 +33,13 @@ import {
   readLaunchRecord,
   supervisorPid,
 } from './attempt.ts';
-import {
-  type AttemptEndingDeps,
-  type AttemptSignal,
-  endAttempt,
-  ownerOf,
-  pauseAttempt,
-  resumeAttempt,
-  SharedUidSweep,
-  signalAttempt,
-  signalHandlersFirst,
-} from './attempt-processes.ts';
+import { ownerOf } from './attempt-processes.ts';
 import { AttemptWatch, currentLoad, currentUsage } from './attempt-watch.ts';
 import { checkMounts } from './check-mounts.ts';
 import { DiskUsageMonitor } from './disk-usage.ts';
+import { type AttemptEndingDeps, endAttempt } from './end-attempt.ts';
 import { enterAttempt } from './enter-attempt.ts';
-import { openSlots, prepareHost, uidsPerDaemon } from './host.ts';
+import { prepareHost } from './host.ts';
 import type { ExecHost } from './host-types.ts';
 import {
   checkLaunch,
@@ -59,12 +50,16 @@ import {
 } from './launch-attempt.ts';
 import { findLeftoverOwners, LeftoverWatch, removeLeftovers } from './orphans.ts';
 import { OutputPipes } from './output-pipes.ts';
+import { pauseAttempt, resumeAttempt } from './pause-attempt.ts';
 import { closeDirectory } from './prepare-directory.ts';
 import { leaseEnd, type Runner, startRunner, writeLease } from './runner.ts';
 import { RunnerPool } from './runner-pool.ts';
 import { removeOrphanedSecrets, removeSecrets } from './secret-files.ts';
 import { selfTest } from './self-test.ts';
 import { outputReason } from './settle-attempt.ts';
+import { SharedUidSweep } from './shared-uid-sweep.ts';
+import { type AttemptSignal, signalAttempt, signalHandlersFirst } from './signal-attempt.ts';
+import { openSlots, uidsPerDaemon } from './uid-range.ts';
 import { VolumeDirectories } from './volumes.ts';
 
 /** How long an attempt waits for its linked services to become reachable. */

@@ -1,41 +1,23 @@
-/**
- * Inspects and prepares the host for the exec driver: programs, uid ranges, cgroups, CPU pinning
- * and sandbox support.
- */
-
+/** Inspects the host for the exec driver, and installs the files that runners and sandboxes need. */
 import { execFile } from 'node:child_process';
-import { createHash } from 'node:crypto';
-import { readFileSync } from 'node:fs';
-import {
-  access,
-  chmod,
-  constants,
-  lstat,
-  mkdir,
-  readdir,
-  readFile,
-  realpath,
-  rm,
-  writeFile,
-} from 'node:fs/promises';
+import { chmod, lstat, mkdir, realpath, rm, writeFile } from 'node:fs/promises';
 import { release } from 'node:os';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
-import { MusterError, succeeds } from '../../lib/errors.ts';
-import { findCgroupsV1 } from '../../lib/linux/cgroup-v1.ts';
-import { findCgroupsV2 } from '../../lib/linux/cgroup-v2.ts';
-import type { Cgroups } from '../../lib/linux/cgroups.ts';
+import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { readBootId } from '../../lib/system/process-table.ts';
-import { taskLimits } from '../../tasks/limits.ts';
 import { ImageStore } from '../images/image-store.ts';
 import { egressResolver, makeEmptyNetwork } from '../network/isolated-network.ts';
 import { isSeccompArchitecture, seccompFilter } from '../sandbox/seccomp.ts';
 import { prepareSystemView } from '../sandbox/system-view.ts';
-import { CpuPins } from './cpu-pins.ts';
-import { type ExecHost, type Programs, programNames, type SandboxHost } from './host-types.ts';
+import { CpuPins, usableCpus } from './cpu-pins.ts';
+import { findDaemonCgroups } from './daemon-cgroups.ts';
+import type { ExecHost, Programs, SandboxHost } from './host-types.ts';
 import { renderUlimits } from './launch-script.ts';
+import { findPrograms } from './programs.ts';
 import runnerScript from './runner.sh' with { type: 'text' };
+import { claimUidRange, nextFirstSlot } from './uid-range.ts';
 
 /**
  * The driver's own directory. It is inside the attempts directory so that runners can access it.
@@ -62,17 +44,6 @@ interface HostSettings {
   /** Directories to search for programs. Undefined: the standard locations. */
   readonly programDirectories: readonly string[] | undefined;
   readonly clock: Clock;
-}
-
-/**
- * Returns the cgroups of the daemon with this attempts directory, or undefined if it cannot create
- * any.
- */
-export function findDaemonCgroups(
-  attemptsDirectory: string,
-  clock: Clock,
-): Promise<Cgroups | undefined> {
-  return findCgroups(`muster-${directoryDigest(attemptsDirectory).toString('hex', 0, 6)}`, clock);
 }
 
 /**
@@ -266,152 +237,4 @@ async function canMakeNetworks(programs: Programs): Promise<boolean> {
     },
     () => false,
   );
-}
-
-/**
- * Finds the cgroups that this daemon may create: v2 if it has the required controllers, otherwise
- * v1, otherwise undefined. The self-test checks that they work.
- *
- * @param name The name of this daemon's cgroup, which must be unique on the machine.
- */
-export async function findCgroups(name: string, clock: Clock): Promise<Cgroups | undefined> {
-  const read = (path: string) => readFile(path, 'utf8').catch(() => '');
-  const [mounts, membership] = await Promise.all([
-    read('/proc/self/mounts'),
-    read('/proc/self/cgroup'),
-  ]);
-  return (
-    (await findCgroupsV2(mounts, membership, name, clock)) ??
-    (await findCgroupsV1(mounts, membership, name, clock))
-  );
-}
-
-/** Returns the processors that this process may use, or an empty list if that is unknown. */
-function usableCpus(): readonly number[] {
-  try {
-    const status = readFileSync('/proc/self/status', 'latin1');
-    return parseCpuList(/^Cpus_allowed_list:\s*(\S+)$/m.exec(status)?.[1] ?? '');
-  } catch {
-    return [];
-  }
-}
-
-/** `0-2,5` → 0, 1, 2, 5. */
-export function parseCpuList(list: string): readonly number[] {
-  return list.split(',').flatMap((range) => {
-    const [first = Number.NaN, last = first] = range
-      .split('-')
-      .map((id) => Number.parseInt(id, 10));
-    return Array.from({ length: last - first + 1 || 0 }, (_, index) => first + index);
-  });
-}
-
-/** The first uid for attempts, above the ranges that systemd and container engines allocate. */
-const firstUid = 2_000_000_000;
-/** Some programs treat uids of 2^31 and above as negative. */
-const lastUid = 2 ** 31 - 1;
-
-/**
- * The daemon rotates through this many uid groups, one per start, so that a runner that the
- * previous daemon was still starting cannot share a uid with a new attempt.
- */
-const generations = 2;
-/**
- * The first slot for unsandboxed commands, after all sandbox slots. An unsandboxed command can
- * leave a setuid program that gives its uid to any local user, so sandboxed attempts never use
- * these uids.
- */
-export const openSlots = generations * taskLimits.attemptsPerNodeMax;
-/** The size of one daemon's uid range. */
-export const uidsPerDaemon = 2 * openSlots;
-const rangeCount = Math.floor((lastUid - firstUid) / uidsPerDaemon);
-
-/**
- * Daemons on the same machine must not share uids, so each claims its range here. A reboot clears
- * the claims.
- */
-const claimsDirectory = '/run/muster-uids';
-
-/** Identifies this daemon on the machine. Stable across restarts. */
-function directoryDigest(attemptsDirectory: string): Buffer {
-  return createHash('sha256').update(attemptsDirectory).digest();
-}
-
-/**
- * Claims a range of `uidsPerDaemon` uids and returns the first. The range is derived from the
- * directory's path, so a restarted daemon gets the same one. If another daemon has claimed it, the
- * next free range is used.
- */
-export async function claimUidRange(
-  attemptsDirectory: string,
-  directory = claimsDirectory,
-): Promise<number> {
-  const preferred = directoryDigest(attemptsDirectory).readUInt32BE(0) % rangeCount;
-  const baseOf = (range: number) => firstUid + (range % rangeCount) * uidsPerDaemon;
-  const canClaim = await succeeds(mkdir(directory, { recursive: true, mode: 0o700 }));
-  if (!canClaim) return baseOf(preferred);
-  await removeStaleClaims(directory);
-  for (let range = preferred; range < preferred + rangeCount; range++) {
-    const base = baseOf(range);
-    if (await claim(join(directory, String(base)), attemptsDirectory)) return base;
-  }
-  return baseOf(preferred);
-}
-
-/** Removes the claims of daemons whose attempts directory has been deleted. */
-async function removeStaleClaims(directory: string): Promise<void> {
-  for (const name of await readdir(directory)) {
-    const owner = await readFile(join(directory, name), 'utf8').catch(() => undefined);
-    if (owner === undefined) continue;
-    await access(owner).catch(() => rm(join(directory, name), { force: true }));
-  }
-}
-
-async function claim(file: string, attemptsDirectory: string): Promise<boolean> {
-  try {
-    await writeFile(file, attemptsDirectory, { flag: 'wx', mode: 0o600 });
-    return true;
-  } catch {
-    return (await readFile(file, 'utf8').catch(() => undefined)) === attemptsDirectory;
-  }
-}
-
-/**
- * Advances the generation counter in `file` and returns the first runner slot of the new
- * generation.
- */
-async function nextFirstSlot(file: string): Promise<number> {
-  const last = Number.parseInt(await readFile(file, 'latin1').catch(() => '0'), 10);
-  const generation = ((Number.isInteger(last) ? last : 0) + 1) % generations;
-  await writeFile(file, `${generation}\n`, { mode: 0o600 });
-  return generation * taskLimits.attemptsPerNodeMax;
-}
-
-/** The locations of system programs on standard Linux, Termux on Android, and NixOS. */
-export const defaultProgramDirectories = [
-  '/usr/local/bin',
-  '/usr/bin',
-  '/bin',
-  '/usr/local/sbin',
-  '/usr/sbin',
-  '/sbin',
-  '/data/data/com.termux/files/usr/bin',
-  '/run/current-system/sw/bin',
-];
-
-/** Searches the directories in order. */
-async function findPrograms(
-  directories: readonly string[] = defaultProgramDirectories,
-): Promise<Programs> {
-  const find = async (name: string) => {
-    for (const directory of directories) {
-      const candidate = join(directory, name);
-      const isExecutable = await succeeds(access(candidate, constants.X_OK));
-      if (isExecutable) return candidate;
-    }
-    return undefined;
-  };
-  const found = await Promise.all(programNames.map(async (name) => [name, await find(name)]));
-  // `found` has one entry for each name.
-  return Object.fromEntries(found) as Programs;
 }

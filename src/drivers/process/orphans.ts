@@ -6,8 +6,8 @@ import { once } from 'node:events';
 import { lstatSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { lstat, readdir } from 'node:fs/promises';
 import type { Clock } from '../../lib/ports/clock.ts';
-import { defaultProgramDirectories } from './host.ts';
 import type { ExecHost } from './host-types.ts';
+import { defaultProgramDirectories } from './programs.ts';
 
 /**
  * World-writable directories, for temporary files, POSIX shared memory, message queues and locks.

@@ -5,7 +5,7 @@ import { availableParallelism, totalmem } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import { findCgroups } from '../../../drivers/process/host.ts';
+import { findCgroups } from '../../../drivers/process/daemon-cgroups.ts';
 import { usableCpus, usableMemoryBytes } from '../../../lib/linux/process-limits.ts';
 import { createSystemClock } from '../../../lib/system/clock.ts';
 

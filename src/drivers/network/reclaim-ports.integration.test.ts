@@ -7,7 +7,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { createSystemClock } from '../../lib/system/clock.ts';
-import { freePort, isPortTaken, reclaimPorts } from './free-port.ts';
+import { freePort, isPortTaken } from './free-port.ts';
+import { reclaimPorts } from './reclaim-ports.ts';
 
 const isRoot = process.getuid?.() === 0;
 const skip = !isRoot && 'needs root';

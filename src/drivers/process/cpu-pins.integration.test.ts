@@ -1,8 +1,7 @@
 /** Tests for CPU pinning. */
 import assert from 'node:assert/strict';
 import test from 'node:test';
-import { CpuPins } from './cpu-pins.ts';
-import { parseCpuList } from './host.ts';
+import { CpuPins, parseCpuList } from './cpu-pins.ts';
 
 test('attempts get separate processors while any are free', () => {
   const pins = new CpuPins([0, 1, 4, 5]);

@@ -1,0 +1,29 @@
+/** Lists the listening sockets in /proc/net. */
+import { readFile } from 'node:fs/promises';
+
+export const tcpTables = ['tcp', 'tcp6'] as const;
+/** Socket states in /proc/net: listening for TCP, and unconnected for UDP. */
+const openStates = ['0A', '07'];
+
+export interface Socket {
+  /** The socket's owner. */
+  readonly uid: number;
+  /** Identifies the socket among the file descriptors of processes. */
+  readonly inode: number;
+}
+
+/** Lists the sockets that listen on these ports at any address. See proc_net_tcp(5). */
+export async function socketsAt(
+  ports: readonly number[],
+  names: readonly string[] = tcpTables,
+): Promise<readonly Socket[]> {
+  const read = (name: string) => readFile(`/proc/net/${name}`, 'latin1').catch(() => '');
+  const tables = await Promise.all(names.map(read));
+  const lines = tables.flatMap((table) => table.split('\n').slice(1));
+  return lines.flatMap((line) => {
+    const [, local = '', , state = '', , , , uid, , inode] = line.trim().split(/\s+/);
+    const port = Number.parseInt(local.split(':')[1] ?? '', 16);
+    const isMatch = openStates.includes(state) && ports.includes(port);
+    return isMatch ? [{ uid: Number(uid), inode: Number(inode) }] : [];
+  });
+}

@@ -1,0 +1,149 @@
+/** Cleans up after an attempt has exited, and builds its exit report. */
+import { readFileSync } from 'node:fs';
+import type { UidMeter } from '../../lib/linux/cgroups.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import type { Log } from '../../lib/ports/log.ts';
+import type { DriverExit } from '../ports.ts';
+import type { Attempt, FoundEnd } from './attempt.ts';
+import type { ExecHost } from './host-types.ts';
+import type { OutputPipes } from './output-pipes.ts';
+import { closeDirectory } from './prepare-directory.ts';
+import type { RunnerPool } from './runner-pool.ts';
+import { removeSecrets } from './secret-files.ts';
+import { exitReport, settleAttempt } from './settle-attempt.ts';
+import type { SharedUidSweep } from './shared-uid-sweep.ts';
+import { isCache, type VolumeDirectories } from './volumes.ts';
+
+/** A shell reports a status above this value for a command that was killed by a signal. */
+const exitStatusMax = 128;
+
+export interface AttemptEndingDeps {
+  readonly host: ExecHost;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly pool: RunnerPool;
+  readonly outputs: OutputPipes | undefined;
+  readonly volumes: VolumeDirectories;
+  readonly sweep: SharedUidSweep;
+  /** Registers background work, which only the driver's `stop` waits for. */
+  inBackground(work: Promise<void>): void;
+}
+
+/**
+ * Finalises an attempt: ensures that its processes are gone, revokes its uid's access to the
+ * directory, releases its runner, removes its cgroup, and returns the exit report. Never rejects.
+ */
+export async function endAttempt(
+  deps: AttemptEndingDeps,
+  attempt: Attempt,
+  end: FoundEnd,
+): Promise<DriverExit> {
+  const { clock, log } = deps;
+  const { begun, stdin, group } = attempt.facts;
+  const logFailure = (message: string) => (error: unknown) => {
+    log.error(message, { attempt: attempt.name, problem: String(error) });
+  };
+  begun.resolve();
+  const endedAt = Math.min(end.endedAt, attempt.wallNow(clock));
+  try {
+    const unreadBytes = stdin?.unreadBytes() ?? 0;
+    await stdin?.close();
+    await clear(deps, attempt, end);
+    const { pipes } = attempt.facts.record;
+    // The output can be finalised only now that all writers have exited.
+    if (pipes !== undefined) await deps.outputs?.finish(pipes);
+    const metered = readMeter(deps, attempt);
+    return await settleAttempt(attempt, end.report, endedAt, metered, unreadBytes);
+  } catch (error) {
+    logFailure('attempt cleanup failed')(error);
+    return fallbackExit(attempt, { ...end, endedAt });
+  } finally {
+    const { slot, runner } = attempt.facts;
+    deps.host.cpuPins.release(attempt.name);
+    await deps.volumes
+      .close(Object.values(attempt.facts.record.volumes ?? {}), attempt.name)
+      .catch(logFailure('failed to release volumes'));
+    if (Object.values(attempt.facts.record.volumes ?? {}).some(isCache)) {
+      const notTidied = logFailure('cache eviction failed');
+      deps.inBackground(deps.volumes.evictCaches(clock.wallNow()).catch(notTidied));
+    }
+    await removeSecrets(attempt.facts.record.secretsFolder).catch(
+      logFailure('failed to remove secrets'),
+    );
+    const released = slot === undefined ? undefined : deps.pool.releaseSlot(slot, runner);
+    if (group) {
+      const notRemoved = logFailure('failed to remove cgroup');
+      deps.inBackground(group.remove().catch(notRemoved));
+    }
+    await released;
+  }
+}
+
+async function clear(deps: AttemptEndingDeps, attempt: Attempt, { report }: FoundEnd) {
+  const { uid, slot, directory, record, group } = attempt.facts;
+  // There is no report, or it came from the lease guard instead of the runner.
+  const isOrphaned = report?.childrenCpuMs === undefined;
+  if (uid !== undefined && slot !== undefined) {
+    try {
+      if (isOrphaned || (await mayBeForged(attempt))) await deps.pool.clean(slot);
+    } finally {
+      await closeDirectory(directory);
+    }
+    return;
+  }
+  // No sweep is needed if an earlier daemon cleaned up, or if a sandbox exited normally and took
+  // its processes with it. A sandbox that was killed during setup can leave a child that waits for
+  // it forever.
+  const isCleanSandboxExit = record.isolationLevel >= 2 && (report?.status ?? 0) <= exitStatusMax;
+  const isClear = deps.host.uidBase !== undefined || isCleanSandboxExit;
+  if (isClear && !isOrphaned) return;
+  await group?.kill();
+  await deps.sweep.sweep(attempt);
+}
+
+/**
+ * Whether the exit report may be forged. An unsandboxed command shares its runner's uid, so it can
+ * report an exit in the runner's name and keep running. A runner that has really finished has no
+ * children. An adopted runner is never trusted.
+ */
+async function mayBeForged({ facts: { record, runner } }: Attempt): Promise<boolean> {
+  if (record.isolationLevel >= 2) return false;
+  if (!runner) return true;
+  if (runner.isGone || !hasChildren(runner.pid)) return false;
+  await runner.kill();
+  return true;
+}
+
+function hasChildren(pid: number): boolean {
+  try {
+    return readFileSync(`/proc/${pid}/task/${pid}/children`, 'latin1') !== '';
+  } catch {
+    return false;
+  }
+}
+
+/** Returns the attempt's own usage, if its uid is metered. */
+function readMeter({ host }: AttemptEndingDeps, attempt: Attempt): UidMeter | undefined {
+  const { uid, record, runner } = attempt.facts;
+  const before = record.meteredBefore;
+  const total =
+    uid === undefined || before === undefined ? undefined : host.cgroups?.meterOfUid(uid);
+  if (runner) runner.metered = total;
+  if (total === undefined || before === undefined) return undefined;
+  return { cpuMs: total.cpuMs - before.cpuMs, oomKills: total.oomKills - before.oomKills };
+}
+
+/** The fallback exit report for when the attempt directory cannot be read. */
+function fallbackExit(attempt: Attempt, { report, endedAt }: FoundEnd): DriverExit {
+  return exitReport({
+    record: attempt.facts.record,
+    report,
+    ...(report ? {} : { interruptedBecause: 'the exit status could not be determined' }),
+    isUnwritten: false,
+    oomKills: 0,
+    forksRefused: 0,
+    startedAt: attempt.startedAt,
+    endedAt: Math.max(endedAt, attempt.startedAt),
+    usage: {},
+  });
+}

@@ -1,0 +1,145 @@
+/** Sends signals to the processes of an attempt, including for a graceful shutdown. */
+import { execFile } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { constants } from 'node:os';
+import { promisify } from 'node:util';
+import type { Clock } from '../../lib/ports/clock.ts';
+import { pause } from '../../lib/system/clock.ts';
+import {
+  descendants,
+  type ProcessStat,
+  readProcessStat,
+  readProcessTable,
+  sendSignal,
+} from '../../lib/system/process-table.ts';
+import type { StopSignal } from '../images/model/documents.ts';
+import type { Driver } from '../ports.ts';
+import { type Attempt, supervisorPid } from './attempt.ts';
+import { commandProcesses, insideSandbox, sharedUidProcesses } from './attempt-processes.ts';
+import type { ExecHost } from './host-types.ts';
+
+const run = promisify(execFile);
+
+export type AttemptSignal = Parameters<Driver['signal']>[1];
+/** Includes the stop signals that an image can specify. */
+type AnySignal = AttemptSignal | StopSignal;
+
+/** A sandbox that is still being set up has no process to signal yet. */
+const sandboxTries = 50;
+const sandboxRetryMs = 20;
+/** Sends the signal to every process of the attempt. */
+export async function signalAttempt(
+  host: ExecHost,
+  clock: Clock,
+  attempt: Attempt,
+  signal: AnySignal,
+): Promise<void> {
+  const supervisor = supervisorPid(attempt, host.bootId);
+  if (supervisor === undefined) return;
+  if (signal === 'SIGKILL') return killAttempt(attempt, supervisor);
+  if (attempt.facts.record.isolationLevel >= 2)
+    return signalSandbox(clock, attempt, supervisor, signal);
+  if (attempt.facts.uid !== undefined) return signalUid(host, attempt.facts.uid, signal);
+  for (const pid of await sharedUidProcesses(attempt, supervisor)) sendSignal(pid, signal);
+}
+
+/**
+ * Kills the main process. The runner then kills the remaining processes and reports the exit. In a
+ * sandbox the main process is bwrap, whose death kills everything inside.
+ */
+async function killAttempt(attempt: Attempt, supervisor: number): Promise<void> {
+  // The command could have stopped its runner, if they share a uid.
+  sendSignal(supervisor, 'SIGCONT');
+  const main = attempt.mainPid === undefined ? undefined : readProcessStat(attempt.mainPid);
+  if (main?.parentPid === supervisor) return sendSignal(main.pid, 'SIGKILL');
+  for (const { pid, parentPid } of await readProcessTable()) {
+    if (parentPid === supervisor) sendSignal(pid, 'SIGKILL');
+  }
+}
+
+/**
+ * Signals every process except the two bwrap processes, whose death would kill the whole sandbox.
+ */
+async function signalSandbox(
+  clock: Clock,
+  attempt: Attempt,
+  supervisor: number,
+  signal: AnySignal,
+): Promise<void> {
+  for (let tries = 0; tries < sandboxTries && !attempt.hasEnded; tries++) {
+    const inside = insideSandbox(await readProcessTable(), supervisor, attempt);
+    for (const pid of inside) sendSignal(pid, signal);
+    if (inside.length > 0) return;
+    await pause(clock, sandboxRetryMs);
+  }
+}
+
+/**
+ * Signals all processes of a uid atomically. The runner survives because it traps these signals.
+ */
+async function signalUid(host: ExecHost, uid: number, signal: AnySignal): Promise<void> {
+  const { setpriv, sh } = host.programs;
+  if (setpriv === undefined || sh === undefined) return;
+  const ids = ['--reuid', String(uid), '--regid', String(uid), '--clear-groups'];
+  const command = [sh, '-c', `kill -s ${signal.slice(3)} -- -1`];
+  // `kill` fails if no process is left.
+  await run(setpriv, [...ids, '--', ...command]).catch(() => undefined);
+}
+
+/** Interval between checks of whether the signalled processes have exited. */
+const shutdownPollMs = 50;
+
+/** Signals that request termination. */
+export type EndSignal = 'SIGTERM' | 'SIGINT' | 'SIGHUP';
+
+/**
+ * Lets processes below a shell shut down gracefully. An attempt ends when its command exits, and a
+ * shell exits as soon as it is signalled, which would kill children that are still saving their
+ * work. So processes with a signal handler are signalled first, while the shells above them are
+ * stopped to keep them from starting the next command. If the command has its own handler, this
+ * step is skipped.
+ *
+ * Resolves when the remaining processes can be signalled, with the stopped ones that must be
+ * resumed for that. Resolves with undefined if the attempt has ended in the meantime.
+ */
+export async function signalHandlersFirst(
+  host: ExecHost,
+  clock: Clock,
+  attempt: Attempt,
+  signal: EndSignal,
+): Promise<readonly ProcessStat[] | undefined> {
+  const table = await commandProcesses(host, attempt);
+  const [command] = table.toSorted((a, b) => a.startTicks - b.startTicks);
+  const savers = table.filter(({ pid }) => hasHandler(pid, signal));
+  const isAbove = (pid: number) =>
+    descendants(table, pid).some((below) => savers.some((saver) => saver.pid === below));
+  const stopped = table.filter(({ isStopped }) => isStopped);
+  if (!command || savers.length === 0 || savers.includes(command)) return stopped;
+  const waiting = table.filter((one) => !savers.includes(one) && isAbove(one.pid));
+  for (const { pid } of waiting) sendSignal(pid, 'SIGSTOP');
+  const targets = savers.flatMap(({ pid }) => [pid, ...descendants(table, pid)]);
+  for (const pid of new Set(targets)) sendSignal(pid, signal);
+  while (!attempt.hasEnded && savers.some(isRunning)) await pause(clock, shutdownPollMs);
+  return attempt.hasEnded ? undefined : [...waiting, ...stopped].filter(isRunning);
+}
+
+function isRunning({ pid, startTicks }: ProcessStat): boolean {
+  const now = readProcessStat(pid);
+  return now?.startTicks === startTicks && !now.isZombie;
+}
+
+/** Whether the process has installed a handler for the signal. */
+function hasHandler(pid: number, signal: EndSignal): boolean {
+  try {
+    const status = readFileSync(`/proc/${pid}/status`, 'latin1');
+    const caught = BigInt(`0x${/^SigCgt:\s*([\da-f]+)$/m.exec(status)?.[1] ?? '0'}`);
+    const has = (number: number) => (caught & (1n << BigInt(number - 1))) !== 0n;
+    // Shells always catch SIGINT, and bash with an EXIT trap catches every signal, yet both exit at
+    // once. Only a shell that catches SIGTERM but not SIGILL has an explicit trap.
+    const isShell = /^Name:\s*(ba|da|a|k|z)?sh$/m.test(status);
+    if (isShell) return has(constants.signals.SIGTERM) && !has(constants.signals.SIGILL);
+    return has(constants.signals[signal]);
+  } catch {
+    return false;
+  }
+}
