@@ -1,6 +1,8 @@
 /** API schemas and endpoints for remote memory. */
+
 import { Count, nullable, optional, Type, type Wire } from '../lib/schema.ts';
 import { defineEndpoints, endpoint, namedObject, refTo } from '../platform/http/api/endpoint.ts';
+import { memoryAccessFields } from './model/link-messages.ts';
 
 const handle = Type.String({ pattern: '^[0-9a-fA-F]{16}$', description: '16 hexadecimal digits' });
 
@@ -36,14 +38,7 @@ export const NodeMemory = namedObject('NodeMemory', {
 });
 export type NodeMemoryView = Wire<typeof NodeMemory>;
 
-export const MemoryAccess = namedObject('MemoryAccess', {
-  node: Type.String({ description: 'name' }),
-  node_id: Type.String({ description: 'node id, as in the certificate of the node' }),
-  host: Type.String(),
-  port: Type.Integer(),
-  ticket: Type.String({ description: 'credential for the AUTH command; valid for one minute' }),
-  ca_pem: Type.String({ description: 'the CA that signed the certificate of the node' }),
-});
+export const MemoryAccess = namedObject('MemoryAccess', memoryAccessFields);
 export type MemoryAccessView = Wire<typeof MemoryAccess>;
 
 export const memory = defineEndpoints('memory', {

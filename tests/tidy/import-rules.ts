@@ -48,7 +48,7 @@ const layerPatterns: readonly (readonly [RegExp, Layer])[] = [
   [/^src\/client\//, 'client'],
   [/\/cli(\/|\.ts$)/, 'cli'],
   [/\/api(\/|\.ts$)/, 'api'],
-  [/\/model\/|\/limits\.ts$|^src\/lib\/[^/]+$/, 'model'],
+  [/\/model\/|\/(limits|link-messages)\.ts$|^src\/lib\/[^/]+$/, 'model'],
   [/\/ports(\/|\.ts$)/, 'ports'],
   [/\/controller(\/|(-module)?\.ts$)/, 'controller'],
   [/\/node(\/|(-module)?\.ts$)/, 'node'],

@@ -1,102 +1,18 @@
-/**
- * Request-response calls over the control link: response schemas, dispatch and pending requests.
- */
-import { LendingState } from '../../cluster/lending/model/rules.ts';
-import { GatewayReport } from '../../gateway/model/access-log.ts';
+/** Request-response calls over the control link: dispatch and pending requests. */
 import { type ErrorCode, errorMeanings, MusterError, toMusterError } from '../../lib/errors.ts';
-import { Count, type Static, Type } from '../../lib/schema.ts';
 import { dropInvalidEntries, matches } from '../../lib/validate.ts';
-import { MemoryAccess } from '../../memory/api.ts';
-import { memoryLimits } from '../../memory/limits.ts';
-import { RetainedFileList } from '../../tasks/model/outcome.ts';
-import type { DataOf, LinkMessage, MessageType, OutgoingMessage } from './model/messages.ts';
+import {
+  type DataOf,
+  type LinkMessage,
+  type LinkRequestType,
+  type LinkResponse,
+  type MessageType,
+  messageDefinitions,
+  type OutgoingMessage,
+} from './model/messages.ts';
 
 /** Timeout for a response from the peer. */
 const responseTimeoutMs = 10_000;
-
-/**
- * The result schema of the `ack` for each request type. `model/messages.ts` describes the requests.
- */
-const responseSchemas = {
-  // Handled by a node.
-  lending_request: LendingState,
-  retained_list_request: RetainedFileList,
-  volume_deleted: Type.Object({}),
-  cache_deleted: Type.Object({}),
-  // Handled by a controller.
-  renew: Type.Object({ certificate_pem: Type.String() }),
-  certify_service: Type.Object({ certificate_pem: Type.String() }),
-  /** Handled by a controller. Returns base64-encoded secret values by name. */
-  secrets_request: Type.Object({ values: Type.Record(Type.String(), Type.String()) }),
-  /** Handled by a node. `digest` is null if the node does not have the image. */
-  image_info_request: Type.Object({
-    digest: Type.Union([Type.String({ pattern: '^sha256:[0-9a-f]{64}$' }), Type.Null()]),
-    size_bytes: Count,
-  }),
-  /** Handled by a node. */
-  memory_access_request: Type.Object({
-    port: Type.Integer({ minimum: 1, maximum: 65_535 }),
-    /** Credential for the AUTH command, valid for one minute. */
-    ticket: Type.String({ maxLength: 256 }),
-    lent_bytes: Count,
-    used_bytes: Count,
-    /**
-     * The node's role for the requested region. Absent if its version does not support replication.
-     */
-    holding: Type.Optional(Type.Enum(['primary', 'backup', 'none'])),
-  }),
-  /** Handled by a controller. Returns the replica record of the region. */
-  replica_claim_request: Type.Object({
-    record: Type.Union([
-      Type.Object({
-        epoch: Count,
-        primary: Type.String(),
-        backup: Type.Union([Type.String(), Type.Null()]),
-        owner: Type.String(),
-      }),
-      Type.Null(),
-    ]),
-  }),
-  // Handled by a controller.
-  replica_placement_request: MemoryAccess,
-  region_access_request: MemoryAccess,
-  /** Handled by a node. */
-  region_list_request: Type.Object({
-    lent_bytes: Count,
-    used_bytes: Count,
-    regions: Type.Array(
-      Type.Object({
-        handle: Type.String({ pattern: '^[0-9a-f]{16}$' }),
-        owner: Type.Union([Type.String({ maxLength: 256 }), Type.Null()]),
-        label: Type.String({ maxLength: 64 }),
-        size_bytes: Count,
-        lease: Type.Enum(['connection', 'time', 'until_freed']),
-        seconds: Count,
-        /** Absent if the node's version does not support persistent regions. */
-        is_persistent: Type.Optional(Type.Boolean()),
-        replicas: Type.Optional(Count),
-        replicas_in_sync: Type.Optional(Count),
-        is_backup: Type.Optional(Type.Boolean()),
-      }),
-      { maxItems: memoryLimits.memoryRegionsListedMax },
-    ),
-  }),
-  /** Handled by a node. */
-  access_log_request: GatewayReport,
-  /** Handled by a controller. Returns the name of the authenticated principal. */
-  auth_request: Type.Object({ name: Type.String() }),
-  /** Handled by a controller. Returns the `host:port` of a memory server. */
-  memory_route_request: Type.Object({ address: Type.String() }),
-} as const;
-
-export type LinkRequestType = keyof typeof responseSchemas;
-
-/** Responses that are listings for display, and are therefore still useful when an entry is missing. */
-const listings: ReadonlySet<LinkRequestType> = new Set([
-  'access_log_request',
-  'region_list_request',
-  'retained_list_request',
-]);
 
 /** Describes the invalid entries that were dropped from a listing. */
 export interface DroppedEntries {
@@ -107,8 +23,6 @@ export interface DroppedEntries {
   /** JSON Pointer of the first invalid value. */
   readonly first: string;
 }
-
-export type LinkResponse<Kind extends LinkRequestType> = Static<(typeof responseSchemas)[Kind]>;
 
 /**
  * The message handlers of one end of a link. For a request, the return value is sent as an `ack`
@@ -138,7 +52,7 @@ export function mergeLinkHandlers<From>(
 
 /** Whether this message type expects a response. */
 export function isLinkRequest(kind: MessageType): kind is LinkRequestType {
-  return Object.hasOwn(responseSchemas, kind);
+  return messageDefinitions[kind].response !== undefined;
 }
 
 /** Dispatches a message to its handler. Returns false if there is no handler. */
@@ -217,8 +131,8 @@ export class PendingLinkRequests {
       // The signature guarantees that `data` matches `kind`.
       send({ message_type: kind, message_id: id, data } as OutgoingMessage);
       const response = await promise;
-      const answer = listings.has(kind) ? this.#validEntries(peerId, kind, response) : response;
-      const schema: (typeof responseSchemas)[LinkRequestType] = responseSchemas[kind];
+      const { response: schema, isListing } = messageDefinitions[kind];
+      const answer = isListing ? this.#validEntries(peerId, kind, response) : response;
       if (!matches(schema, answer)) throw noResponse();
       // Validated against the response schema above.
       return answer as LinkResponse<Kind>;
@@ -229,7 +143,7 @@ export class PendingLinkRequests {
   }
 
   #validEntries(node: string, request: LinkRequestType, response: unknown): unknown {
-    const { value, dropped } = dropInvalidEntries(responseSchemas[request], response);
+    const { value, dropped } = dropInvalidEntries(messageDefinitions[request].response, response);
     // The pointer can contain a key of any length that the peer chose.
     const first = dropped[0]?.slice(0, 256);
     if (first !== undefined) this.#onDropped({ node, request, count: dropped.length, first });

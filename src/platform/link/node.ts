@@ -13,13 +13,15 @@ import type { Log } from '../../lib/ports/log.ts';
 import type { DialLine, LineConnection, LineTarget } from '../../lib/ports/network.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
 import { platformLimits } from '../limits.ts';
-import { type LinkRequestType, type LinkResponse, PendingLinkRequests } from './api.ts';
+import { PendingLinkRequests } from './api.ts';
 import { decodeLine, type LinkEnvelope } from './model/line-codec.ts';
 import {
   type DataOf,
   type LinkMessage,
+  type LinkRequestType,
+  type LinkResponse,
   linkVersion,
-  type MessageType,
+  messageDefinitions,
   type OutgoingMessage,
   versionMismatch,
 } from './model/messages.ts';
@@ -41,15 +43,6 @@ const unackedTimeoutMs = 15_000;
  */
 const rejectionHint =
   'run `muster doctor` to check whether this node was removed from the cluster; if so, run: muster join --new-identity';
-
-/**
- * Message types that the controller sends again, if still relevant, when a node registers. A copy
- * that arrives late on a replaced connection may be stale and is ignored.
- */
-const resentOnRegister: ReadonlySet<MessageType> = new Set([
-  ...(['ack', 'error', 'task_assign'] as const),
-  ...(['cluster_info', 'custom_certificates', 'service_routes'] as const),
-]);
 
 export interface LinkClientHandlers {
   /** Returns the node's registration data. Called when the link opens. */
@@ -353,7 +346,8 @@ export class LinkClient {
   /** Handles a message that the controller sent on a replaced connection. */
   #handleLate(message: LinkMessage): void {
     if (this.#requests.acceptResponse(this.#connection?.peerNodeId ?? '', message)) return;
-    if (!resentOnRegister.has(message.message_type)) this.#deps.handlers.message(message);
+    if (!messageDefinitions[message.message_type].isResentOnRegister)
+      this.#deps.handlers.message(message);
   }
 
   #handle(message: LinkMessage): void {

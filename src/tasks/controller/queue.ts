@@ -23,11 +23,7 @@ import {
 } from '../../observability/events/model/event-log.ts';
 import type { DroppedEntries } from '../../platform/link/api.ts';
 import { type LinkSession, Links } from '../../platform/link/controller/links.ts';
-import {
-  type DataOf,
-  isMeasurement,
-  type LinkMessage,
-} from '../../platform/link/model/messages.ts';
+import { type DataOf, type LinkMessage } from '../../platform/link/model/messages.ts';
 import type { Step } from '../../platform/store/controller/collection.ts';
 import { CommitLoop, type Turn } from '../../platform/store/controller/commit-loop.ts';
 import type { Paged, Store, TaskFilter, TaskPage, Write } from '../../platform/store/ports.ts';
@@ -606,4 +602,9 @@ export function writesOf(batch: Batch): Write[] {
 function backOffOf({ state, attempt, notBefore }: TaskRecord, wallNow: number): string {
   if (state !== 'pending' || attempt === 0 || notBefore === null) return '';
   return `; attempt ${attempt} has ended, and the next is due in ${formatDuration(notBefore - wallNow)}`;
+}
+
+/** Whether the message carries periodic node metrics. */
+function isMeasurement({ message_type: type }: LinkMessage): boolean {
+  return type === 'heartbeat' || type === 'metrics';
 }

@@ -6,25 +6,22 @@ import { randomUUID } from 'node:crypto';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { platformLimits } from '../../limits.ts';
+import { type DroppedEntries, PendingLinkRequests } from '../api.ts';
 import {
-  type DroppedEntries,
+  type DataOf,
+  type LinkMessage,
   type LinkRequestType,
   type LinkResponse,
-  PendingLinkRequests,
-} from '../api.ts';
-import type { DataOf, LinkMessage, MessageType, OutgoingMessage } from '../model/messages.ts';
+  type MessageType,
+  messageDefinitions,
+  type OutgoingMessage,
+} from '../model/messages.ts';
 
 /** How long a node may take to call back after a request. */
 const callbackTimeoutMs = 10_000;
 
 /** How long a replaced link is still read, because messages sent on it may still be in flight. */
 const replacedLinkGraceMs = 2000;
-
-/** Suggestions for when a request fails because the node is not connected. */
-const offlineSuggestions: Readonly<Partial<Record<MessageType, string>>> = {
-  lending_request: 'change the lending settings locally on that node: muster lend set',
-  node_log_request: 'read the log locally on that node: muster logs',
-};
 
 /** An open control link to a node. */
 export interface LinkSession {
@@ -160,7 +157,8 @@ export class Links {
   #notConnected(nodeId: string, kind: MessageType): MusterError {
     const name = this.#nameOf(nodeId) ?? 'the node';
     return new MusterError('UNAVAILABLE', `${name} is not connected`, {
-      suggestion: offlineSuggestions[kind] ?? 'start Muster on that node and try again',
+      suggestion:
+        messageDefinitions[kind].offlineSuggestion ?? 'start Muster on that node and try again',
     });
   }
 }

@@ -1,0 +1,19 @@
+/** Control link messages that keep a node informed about its cluster. */
+
+import { Type } from '../../../lib/schema.ts';
+import { platformLimits } from '../../../platform/limits.ts';
+import { defineMessages, text } from '../../../platform/link/model/define-messages.ts';
+import { ClusterFacts } from '../../enrolment/model/join-messages.ts';
+
+/** The messages by type. */
+export const identityMessages = defineMessages({
+  /** Cluster-wide settings that every member needs. Sent when a link opens and on every change. */
+  cluster_info: {
+    data: {
+      ...ClusterFacts.properties,
+      /** The name of the receiving node. Absent means unchanged. */
+      node_name: Type.Optional(text(platformLimits.nodeNameLengthMax)),
+    },
+    isResentOnRegister: true,
+  },
+});

@@ -1,0 +1,32 @@
+/** The registry of all control link messages. Each feature declares its own in `model/link-messages.ts`. */
+
+import { identityMessages } from './cluster/identity/model/link-messages.ts';
+import { inventoryMessages } from './cluster/inventory/model/link-messages.ts';
+import { lendingMessages } from './cluster/lending/model/link-messages.ts';
+import { pkiMessages } from './cluster/pki/model/link-messages.ts';
+import { imageMessages } from './drivers/images/model/link-messages.ts';
+import { gatewayMessages } from './gateway/model/link-messages.ts';
+import { memoryMessages } from './memory/model/link-messages.ts';
+import { nodeLogMessages } from './observability/logs/model/link-messages.ts';
+import { coreMessages } from './platform/link/model/core-messages.ts';
+import { secretMessages } from './services/secrets/model/link-messages.ts';
+import { volumeMessages } from './services/volumes/model/link-messages.ts';
+import { taskMessages } from './tasks/model/link-messages.ts';
+import { terminalMessages } from './tasks/terminals/model/link-messages.ts';
+
+/** The messages of every feature. */
+export const messageGroups = [
+  coreMessages,
+  gatewayMessages,
+  identityMessages,
+  imageMessages,
+  inventoryMessages,
+  lendingMessages,
+  memoryMessages,
+  nodeLogMessages,
+  pkiMessages,
+  secretMessages,
+  taskMessages,
+  terminalMessages,
+  volumeMessages,
+] as const;

@@ -1,0 +1,148 @@
+/** Control link messages for remote memory. */
+import { Count, Type } from '../../lib/schema.ts';
+import { AttemptRef, defineMessages, Id, text } from '../../platform/link/model/define-messages.ts';
+import { memoryLimits } from '../limits.ts';
+
+/** The address of a memory server and a ticket for it. The REST API returns the same fields. */
+export const memoryAccessFields = {
+  node: Type.String({ description: 'name' }),
+  node_id: Type.String({ description: 'node id, as in the certificate of the node' }),
+  host: Type.String(),
+  port: Type.Integer(),
+  ticket: Type.String({ description: 'credential for the AUTH command; valid for one minute' }),
+  ca_pem: Type.String({ description: 'the CA that signed the certificate of the node' }),
+};
+const MemoryAccessResponse = Type.Object(memoryAccessFields);
+
+/** The messages by type. */
+export const memoryMessages = defineMessages({
+  /**
+   * Requests access to a node's memory server for a principal. The `ack` contains a port and a
+   * ticket.
+   */
+  memory_access_request: {
+    data: {
+      principal: text(512),
+      /** Selects GPU memory. Absent means main memory. */
+      is_gpu: Type.Optional(Type.Boolean()),
+      /** Also requests the node's role for this region. */
+      handle: Type.Optional(text(16)),
+    },
+    response: Type.Object({
+      port: Type.Integer({ minimum: 1, maximum: 65_535 }),
+      /** Credential for the AUTH command, valid for one minute. */
+      ticket: Type.String({ maxLength: 256 }),
+      lent_bytes: Count,
+      used_bytes: Count,
+      /**
+       * The node's role for the requested region. Absent if its version does not support replication.
+       */
+      holding: Type.Optional(Type.Enum(['primary', 'backup', 'none'])),
+    }),
+  },
+
+  /** Claims a role for a replicated region. See `ReplicaClaim`. */
+  replica_claim_request: {
+    data: {
+      handle: text(16),
+      kind: Type.Enum(['join', 'alone', 'take', 'freed']),
+      epoch: Type.Integer({ minimum: 0, maximum: 2 ** 32 - 1 }),
+      /** Set only for `join`. */
+      backup: Type.Optional(Id),
+      owner: Type.Optional(text(256)),
+    },
+    /** The replica record of the region. */
+    response: Type.Object({
+      record: Type.Union([
+        Type.Object({
+          epoch: Count,
+          primary: Type.String(),
+          backup: Type.Union([Type.String(), Type.Null()]),
+          owner: Type.String(),
+        }),
+        Type.Null(),
+      ]),
+    }),
+  },
+
+  /** Requests another node with enough free memory to hold a backup of the sender's region. */
+  replica_placement_request: {
+    data: {
+      handle: text(16),
+      /** Used only for a new region. The controller already knows the owners of existing regions. */
+      owner: text(256),
+      size_bytes: Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER }),
+    },
+    response: MemoryAccessResponse,
+  },
+
+  /**
+   * Requests access to a region that an attempt reads, or to free memory for its output. The access
+   * does not extend to the owner's other regions.
+   */
+  region_access_request: {
+    data: {
+      ...AttemptRef,
+      handle: Type.Optional(text(16)),
+      size_bytes: Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER }),
+    },
+    response: MemoryAccessResponse,
+  },
+
+  /** Requests the list of regions on a node. */
+  region_list_request: {
+    data: {
+      is_gpu: Type.Optional(Type.Boolean()),
+    },
+    response: Type.Object({
+      lent_bytes: Count,
+      used_bytes: Count,
+      regions: Type.Array(
+        Type.Object({
+          handle: Type.String({ pattern: '^[0-9a-f]{16}$' }),
+          owner: Type.Union([Type.String({ maxLength: 256 }), Type.Null()]),
+          label: Type.String({ maxLength: 64 }),
+          size_bytes: Count,
+          lease: Type.Enum(['connection', 'time', 'until_freed']),
+          seconds: Count,
+          /** Absent if the node's version does not support persistent regions. */
+          is_persistent: Type.Optional(Type.Boolean()),
+          replicas: Type.Optional(Count),
+          replicas_in_sync: Type.Optional(Count),
+          is_backup: Type.Optional(Type.Boolean()),
+        }),
+        { maxItems: memoryLimits.memoryRegionsListedMax },
+      ),
+    }),
+    isListing: true,
+  },
+
+  /**
+   * Authenticates an API key or a node, or rechecks a principal by name. The `ack` contains the name.
+   */
+  auth_request: {
+    data: {
+      key: Type.Optional(text(512)),
+      node_id: Type.Optional(Id),
+      name: Type.Optional(text(256)),
+    },
+    /** The name of the authenticated principal. */
+    response: Type.Object({ name: Type.String() }),
+  },
+
+  /**
+   * Locates the memory server for the handle prefix `node` or, if that is 0, one with `size_bytes`
+   * free.
+   */
+  memory_route_request: {
+    data: {
+      node: Type.Integer({ minimum: 0, maximum: 65_535 }),
+      size_bytes: Type.Number(),
+      /** The full handle, because the region may have moved to another node. */
+      handle: Type.Optional(text(16)),
+      is_gpu: Type.Optional(Type.Boolean()),
+    },
+    /** The `host:port` of a memory server. */
+    response: Type.Object({ address: Type.String() }),
+  },
+});

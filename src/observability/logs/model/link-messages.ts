@@ -1,0 +1,20 @@
+/** Control link messages for daemon logs. */
+import { Type } from '../../../lib/schema.ts';
+import { defineMessages, Id, SafeCount } from '../../../platform/link/model/define-messages.ts';
+import { taskLimits } from '../../../tasks/limits.ts';
+import { logLevels } from './log-line.ts';
+
+/** The messages by type. */
+export const nodeLogMessages = defineMessages({
+  /** Requests an upload of the daemon log as JSON lines to `/internal/streams/{stream_id}`. */
+  node_log_request: {
+    data: {
+      stream_id: Id,
+      level: Type.Enum([...logLevels]),
+      since_ms: Type.Optional(SafeCount),
+      lines: Type.Integer({ minimum: 0, maximum: taskLimits.logLinesShownMax }),
+      follow: Type.Boolean(),
+    },
+    offlineSuggestion: 'read the log locally on that node: muster logs',
+  },
+});

@@ -1,0 +1,107 @@
+/** The control link's own messages: registration, heartbeats, acknowledgements and errors. */
+import { Gpus, MachineProfile, Measurement } from '../../../cluster/inventory/model/schemas.ts';
+import { LendingState } from '../../../cluster/lending/model/rules.ts';
+import { Type } from '../../../lib/schema.ts';
+import { taskLimits } from '../../../tasks/limits.ts';
+import { Readiness } from '../../../tasks/model/outcome.ts';
+import { platformLimits } from '../../limits.ts';
+import { AttemptRef, defineMessages, SafeCount, text } from './define-messages.ts';
+
+const DeviceInfo = Type.Object({
+  hostname: text(255),
+  platform: text(32),
+  architecture: text(32),
+  role: text(64),
+  version: text(64),
+});
+
+const HardwareSpecs = Type.Object({
+  cpu_cores: Type.Number({ minimum: 0, maximum: 65_536 }),
+  memory_total: SafeCount,
+  disk_space: SafeCount,
+  network_interfaces: Type.Array(Type.Object({ name: text(64), address: text(64) }), {
+    maxItems: 64,
+  }),
+  gpus: Gpus,
+});
+
+/** The messages by type. */
+export const coreMessages = defineMessages({
+  register: {
+    data: {
+      /** The sender's `linkVersion`. Absent means 1. */
+      link_version: Type.Optional(SafeCount),
+      /**
+       * Identifies this run of the daemon, which also exposes a second daemon on a copied data
+       * directory.
+       */
+      boot: Type.Optional(text(64)),
+      /** The configured node name. If absent, the cluster chooses the name. */
+      name: Type.Optional(text(platformLimits.nodeNameLengthMax)),
+      device_info: DeviceInfo,
+      hardware_specs: HardwareSpecs,
+      /** The full hardware and OS profile. */
+      machine: Type.Optional(MachineProfile),
+      /** Tags, for `requirements.tags`. */
+      capabilities: Type.Array(text(64), { maxItems: 64 }),
+      drivers: Type.Array(text(32), { maxItems: 16 }),
+      /** The optional task spec features that this node supports. See `featuresOf`. */
+      features: Type.Optional(Type.Array(text(32), { maxItems: 64 })),
+      isolation_levels: Type.Array(Type.Integer({ minimum: 0, maximum: 4 }), { maxItems: 5 }),
+      /**
+       * Every attempt that is running or has an unacknowledged result. Unlisted attempts count as lost.
+       */
+      attempts: Type.Array(
+        Type.Object({
+          ...AttemptRef,
+          /** `starting` means that the process has not been spawned yet. */
+          state: Type.Enum(['starting', 'running', 'ended']),
+          readiness: Type.Optional(Readiness),
+          /** UUIDs of the GPUs that the attempt holds. */
+          gpus: Type.Optional(Type.Array(text(96), { maxItems: platformLimits.devicesPerNodeMax })),
+        }),
+        { maxItems: taskLimits.attemptsPerNodeMax * 8 },
+      ),
+      /** The node's heartbeat interval. Lease and liveness timeouts scale with it. */
+      heartbeat_ms: Type.Integer({ minimum: 100, maximum: 600_000 }),
+      /** The lending state. If absent, the whole node is always available. */
+      lending: Type.Optional(LendingState),
+      /** Addresses and port of the node's API server. */
+      addresses: Type.Array(text(64), { maxItems: 64 }),
+      https_port: Type.Integer({ minimum: 0, maximum: 65_535 }),
+      /** Absent if the node runs no gateway. */
+      gateway_port: Type.Optional(Type.Integer({ minimum: 1, maximum: 65_535 })),
+    },
+  },
+
+  heartbeat: {
+    data: {
+      ...Measurement,
+      /** `stopping` announces a graceful shutdown. The node's attempts keep running. */
+      status: Type.Enum(['online', 'stopping']),
+      active_tasks: SafeCount,
+      last_activity: Type.Union([text(40), Type.Null()]),
+    },
+  },
+
+  ack: {
+    data: {
+      original_message_id: text(128),
+      result: Type.Optional(Type.Unknown()),
+    },
+    isResentOnRegister: true,
+  },
+
+  error: {
+    data: {
+      original_message_id: Type.Optional(text(128)),
+      code: text(64),
+      message: text(4096),
+      detail: Type.Optional(text(4096)),
+      hint: Type.Optional(text(4096)),
+      /** Address of another daemon that uses this node's identity. */
+      other_address: Type.Optional(text(64)),
+    },
+    isResentOnRegister: true,
+  },
+});

@@ -1,0 +1,19 @@
+/** Control link messages for volumes and caches. */
+import { Type } from '../../../lib/schema.ts';
+import { defineMessages, text } from '../../../platform/link/model/define-messages.ts';
+import { VolumeName } from '../../../tasks/model/spec.ts';
+
+/** The messages by type. */
+export const volumeMessages = defineMessages({
+  /** Requests deletion of an unused volume's files. Confirmed by an `ack`. */
+  volume_deleted: {
+    data: { name: VolumeName },
+    response: Type.Object({}),
+  },
+
+  /** Requests deletion of an account's cache. Confirmed by an `ack`. */
+  cache_deleted: {
+    data: { account: text(512), name: VolumeName },
+    response: Type.Object({}),
+  },
+});

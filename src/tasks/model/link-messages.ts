@@ -1,0 +1,135 @@
+/** Control link messages for attempts and their output. */
+import { Type } from '../../lib/schema.ts';
+import { platformLimits } from '../../platform/limits.ts';
+import {
+  AttemptRef,
+  defineMessages,
+  Id,
+  SafeCount,
+  text,
+} from '../../platform/link/model/define-messages.ts';
+import { taskLimits } from '../limits.ts';
+import { AttemptOutcome, Readiness, RetainedFileList } from './outcome.ts';
+
+/**
+ * Selects files that the node retains because the controller is missing some of an attempt's
+ * outputs.
+ */
+const RetainedFileSelector = {
+  ...AttemptRef,
+  path: text(taskLimits.pathLengthMax),
+  /**
+   * If true, `path` is a pattern and the matches are sent as one archive. Otherwise it names one
+   * file.
+   */
+  packed: Type.Boolean(),
+};
+
+/** The messages by type. */
+export const taskMessages = defineMessages({
+  task_assign: {
+    data: {
+      task: Type.Object({
+        ...AttemptRef,
+        task_type: text(32),
+        priority: Type.Integer({ minimum: 1, maximum: 4 }),
+        /** Wall-clock limit of the attempt in milliseconds, or null for no limit. */
+        timeout: Type.Union([Type.Integer({ minimum: 1 }), Type.Null()]),
+        /** The task spec (see spec.ts), already validated by the controller. */
+        payload: Type.Unknown(),
+        requirements: Type.Unknown(),
+        environment: Type.Record(Type.String(), Type.String()),
+        lease_ms: Type.Integer({ minimum: 1 }),
+        /** UUIDs of the GPUs reserved for the attempt. */
+        gpus: Type.Optional(Type.Array(text(96), { maxItems: platformLimits.devicesPerNodeMax })),
+        /** The owning account, which selects the caches. Unique even if an account name is reused. */
+        account: Type.Optional(text(512)),
+      }),
+    },
+    isResentOnRegister: true,
+  },
+
+  task_accepted: {
+    data: AttemptRef,
+  },
+
+  task_rejected: {
+    data: { ...AttemptRef, reason: text(4096) },
+  },
+
+  task_progress: {
+    data: {
+      ...AttemptRef,
+      /**
+       * Sent once, when the process starts. Milliseconds since the Unix epoch on the worker's clock.
+       */
+      started_at: Type.Optional(Type.Number()),
+      /** Sent on every change, for tasks that listen on ports. */
+      readiness: Type.Optional(Readiness),
+      percent: Type.Optional(Type.Number({ minimum: 0, maximum: 100 })),
+      message: Type.Optional(text(4096)),
+      metrics: Type.Optional(
+        Type.Object({
+          cpu_time: Type.Optional(Type.Number()),
+          memory_peak: Type.Optional(Type.Number()),
+        }),
+      ),
+    },
+  },
+
+  task_result: {
+    data: {
+      ...AttemptRef,
+      /**
+       * `lost`: the outcome is unknown (supervisor killed, lease expired or machine restarted).
+       * `returned`: the owner stopped lending the node.
+       */
+      status: Type.Enum(['completed', 'failed', 'cancelled', 'timeout', 'lost', 'returned']),
+      execution_time: Type.Number({ minimum: 0 }),
+      result: AttemptOutcome,
+      receipt: Type.Optional(text(8192)),
+    },
+  },
+
+  task_cancel: {
+    data: {
+      ...AttemptRef,
+      signal: Type.Enum(['SIGTERM', 'SIGKILL', 'SIGINT', 'SIGHUP', 'SIGUSR1', 'SIGUSR2']),
+      /** The attempt has been superseded. The worker kills it immediately and reports no result. */
+      stale: Type.Optional(Type.Boolean()),
+    },
+  },
+
+  /** Requests an upload of an attempt's output over HTTPS to `/internal/streams/{stream_id}`. */
+  log_request: {
+    data: {
+      ...AttemptRef,
+      stream_id: Id,
+      stream: Type.Enum(['stdout', 'stderr']),
+      offset_bytes: SafeCount,
+      /** Starts this many bytes before the current end, if that is later than `offset_bytes`. */
+      tail_bytes: Type.Optional(SafeCount),
+      follow: Type.Boolean(),
+    },
+  },
+
+  /** Requests a list of the retained files. The `ack` contains `RetainedFileList`. */
+  retained_list_request: {
+    data: RetainedFileSelector,
+    response: RetainedFileList,
+    isListing: true,
+  },
+
+  /** Requests an upload of the retained files over HTTPS to `/internal/streams/{stream_id}`. */
+  retained_files_request: {
+    data: {
+      ...RetainedFileSelector,
+      stream_id: Id,
+    },
+  },
+
+  /** The task was deleted, so the node deletes everything that it retains for the attempt. */
+  attempt_deleted: {
+    data: AttemptRef,
+  },
+});

@@ -1,0 +1,46 @@
+/** Control link messages for terminals and port forwarding. */
+import { Type } from '../../../lib/schema.ts';
+import {
+  AttemptRef,
+  defineMessages,
+  Epoch,
+  Id,
+  text,
+} from '../../../platform/link/model/define-messages.ts';
+import { taskLimits } from '../../limits.ts';
+
+/** The messages by type. */
+export const terminalMessages = defineMessages({
+  /**
+   * Requests a terminal in an attempt or, without a task, on the node itself. The worker connects
+   * back with a WebSocket to `/internal/terminals/{terminal_id}`.
+   */
+  terminal_request: {
+    data: {
+      terminal_id: Id,
+      task_id: Type.Optional(Id),
+      attempt: Type.Optional(Epoch),
+      /** Executable and arguments. An empty list starts a shell. */
+      command: Type.Array(text(taskLimits.terminalCommandLengthMax), {
+        maxItems: taskLimits.terminalArgumentsMax,
+      }),
+      columns: Type.Integer({ minimum: 1, maximum: taskLimits.terminalLengthMax }),
+      rows: Type.Integer({ minimum: 1, maximum: taskLimits.terminalLengthMax }),
+      /** The caller and its source address, for the node's log. */
+      actor: text(256),
+      source: text(256),
+    },
+  },
+
+  /**
+   * Requests a connection to a port of an attempt. The worker connects back with a WebSocket to
+   * `/internal/connections/{connection_id}`.
+   */
+  connection_request: {
+    data: {
+      ...AttemptRef,
+      connection_id: Id,
+      port: text(taskLimits.portNameLengthMax),
+    },
+  },
+});
