@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { subprocessArguments } from '../src/lib/executable.ts';
+import { subprocessArguments } from '../src/lib/subprocess.ts';
 import { spread } from './support/median.ts';
 import { startNode } from './support/node.ts';
 

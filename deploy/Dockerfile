@@ -20,7 +20,7 @@ COPY --from=build /build/muster /usr/local/bin/muster
 
 # Muster writes only to the volume, so the root file system can be read-only.
 ENV MUSTER_HOME=/var/lib/muster
-# Must match `longRunningEnvironment` in src/lib/executable.ts.
+# Must match `longRunningEnvironment` in src/lib/subprocess.ts.
 ENV BUN_JSC_heapGrowthMaxIncrease=1 \
   MIMALLOC_PURGE_HOLES_MIN_INTERVAL=10000
 VOLUME /var/lib/muster

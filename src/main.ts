@@ -1,5 +1,5 @@
 /** The entry point of the executable. It runs either the CLI or one of Muster's subprocesses. */
-import type { Subprocess } from './lib/executable.ts';
+import type { Subprocess } from './lib/subprocess.ts';
 
 /**
  * Each import is dynamic, so that it loads only when needed, and uses a literal path, so that the

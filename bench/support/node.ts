@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import { connect, type MusterClient } from '../../src/client/client.ts';
-import { longRunningEnvironment, subprocessArguments } from '../../src/lib/executable.ts';
+import { longRunningEnvironment, subprocessArguments } from '../../src/lib/subprocess.ts';
 
 /** A real daemon on loopback. Stopping it deletes its data directory. */
 export interface BenchNode {

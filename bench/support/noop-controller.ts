@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
-import { longRunningEnvironment } from '../../src/lib/executable.ts';
+import { longRunningEnvironment } from '../../src/lib/subprocess.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSystemRandom } from '../../src/lib/system/random.ts';
 import { LinkServer } from '../../src/platform/link/controller/server.ts';

@@ -57,7 +57,7 @@ function rethrowUnlessHelp(error: unknown): void {
 }
 
 async function loadVersion(): Promise<string> {
-  return (await import('../lib/executable.ts')).version;
+  return (await import('../lib/version.ts')).version;
 }
 
 /**

@@ -2,8 +2,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Argument, Command, Option } from 'commander';
 import { shellWords } from '../lib/command-text.ts';
-import { version } from '../lib/executable.ts';
 import { printable } from '../lib/printable.ts';
+import { version } from '../lib/version.ts';
 import type { Cli } from './cli.ts';
 import { findCommand, listedCommands, restrictToRemoteCommands } from './command.ts';
 

@@ -1,10 +1,10 @@
 /** Converts commander's parse errors to MusterErrors, and formats errors for printing. */
 import type { Command, CommanderError } from 'commander';
 import { shellWords } from '../lib/command-text.ts';
-import { mostSimilar } from '../lib/compare-names.ts';
 import { errorMeanings, MusterError } from '../lib/errors.ts';
 import { replacementForLegacyCommand } from '../lib/legacy-names.ts';
 import { printable } from '../lib/printable.ts';
+import { mostSimilar } from '../lib/suggestions.ts';
 import { findCommand, listedCommands } from './command.ts';
 import type { Paint } from './output.ts';
 

@@ -9,8 +9,8 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { dirname } from 'node:path';
-import { suggestionFor } from '../lib/compare-names.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
+import { suggestionFor } from '../lib/suggestions.ts';
 
 type Environment = Readonly<Record<string, string | undefined>>;
 

@@ -8,8 +8,9 @@ import type { ControllerContext, ControllerModule } from '../platform/controller
 import type { Services } from '../services/controller/services.ts';
 import type { Queue } from '../tasks/controller/queue.ts';
 import { certificates as certificateEndpoints } from './api.ts';
-import { Certificates, ServiceCertificates } from './controller/certificates.ts';
+import { Certificates } from './controller/certificates.ts';
 import { Gateways } from './controller/reports.ts';
+import { ServiceCertificates } from './controller/service-certificates.ts';
 
 export interface GatewayAdapters {
   readonly secretBox: SecretBox;

@@ -4,7 +4,6 @@ import { MachineLoopback } from '../drivers/network/connect-loopback.ts';
 import { isPortTaken } from '../drivers/network/free-port.ts';
 import { AttemptNetworks } from '../drivers/network/network-namespaces.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
-import { version } from '../lib/executable.ts';
 import { handOverPorts } from '../lib/net/reuse-port.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { returnIdleMemory } from '../lib/system/current-process.ts';
@@ -13,6 +12,7 @@ import {
   serveDaemonConnections,
   writeJsonLine,
 } from '../lib/system/detached-processes.ts';
+import { version } from '../lib/version.ts';
 import { MdnsResponder } from './mdns-responder.ts';
 import type { CustomCertificates } from './model/custom-certificates.ts';
 import type { ServiceRoutes } from './model/routes.ts';

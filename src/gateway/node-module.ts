@@ -1,6 +1,6 @@
 /** Node module that supervises the gateway process and passes it routes and certificates. */
 
-import { version } from '../lib/executable.ts';
+import { version } from '../lib/version.ts';
 import { defaultMemoryPort } from '../memory/ports.ts';
 import { type Config, textOf } from '../platform/config/model/config.ts';
 import type { LinkClient } from '../platform/link/node.ts';

@@ -11,11 +11,11 @@ import { type TestContext, test } from 'node:test';
 import { WebSocket, WebSocketServer } from 'ws';
 import { until } from '../../tests/support/until.ts';
 import { freePort } from '../drivers/network/free-port.ts';
-import { version as ownVersion } from '../lib/executable.ts';
 import type { Log } from '../lib/ports/log.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { detachedProcesses } from '../lib/system/detached-processes.ts';
 import { readProcessStat } from '../lib/system/process-table.ts';
+import { version as ownVersion } from '../lib/version.ts';
 import { NodeGateway } from './node.ts';
 import { replica, testCertificates, testServer } from './testing/gateways.ts';
 

@@ -19,13 +19,8 @@ import { text } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import { fileURLToPath } from 'node:url';
 import { MusterError, toErrorData, toMusterError } from '../lib/errors.ts';
-import {
-  checksumTrailer,
-  checksumTrailerBytes,
-  isSingleExecutable,
-  moduleAddress,
-  type Platform,
-} from '../lib/executable.ts';
+import { checksumTrailer, checksumTrailerBytes, type Platform } from '../lib/executable.ts';
+import { isSingleExecutable, moduleAddress } from '../lib/subprocess.ts';
 import { builtConsoleDirectory } from '../web/console-files.ts';
 
 /** Entry points that are started by path. All other modules are reached through imports. */

@@ -3,9 +3,10 @@
  * nodes.
  */
 import { createHash } from 'node:crypto';
-import { executableFileName, type Platform, version } from '../lib/executable.ts';
+import { executableFileName, type Platform } from '../lib/executable.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import type { ExecutableFile, ExecutableFiles } from '../lib/ports/process.ts';
+import { version } from '../lib/version.ts';
 import type { Operations } from '../platform/http/api/endpoint.ts';
 import type { programs as endpoints } from './api.ts';
 import script from './install.sh' with { type: 'text' };

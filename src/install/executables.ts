@@ -8,16 +8,12 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import { type ErrorData, fromErrorData, MusterError } from '../lib/errors.ts';
-import {
-  executableFileName,
-  isSingleExecutable,
-  type Platform,
-  subprocessArguments,
-} from '../lib/executable.ts';
+import { executableFileName, type Platform } from '../lib/executable.ts';
 import { limits } from '../lib/limits.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import type { ExecutableFile, ExecutableFiles } from '../lib/ports/process.ts';
 import { formatSize } from '../lib/size.ts';
+import { isSingleExecutable, subprocessArguments } from '../lib/subprocess.ts';
 
 /**
  * An executable (about 180 MB) that has not been requested for this long is deleted. It can be

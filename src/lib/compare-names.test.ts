@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
-import { compareNames, mostSimilar } from './compare-names.ts';
+import { compareNames } from './compare-names.ts';
+import { mostSimilar } from './suggestions.ts';
 
 test('names are sorted in natural order', () => {
   const sorted = [

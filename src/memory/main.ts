@@ -7,7 +7,6 @@ import type { Socket } from 'node:net';
 import { freemem, totalmem } from 'node:os';
 import { isPortTaken } from '../drivers/network/free-port.ts';
 import { toMusterError } from '../lib/errors.ts';
-import { version } from '../lib/executable.ts';
 import type { RandomSource } from '../lib/ports/random.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { openFilesMax, returnIdleMemory } from '../lib/system/current-process.ts';
@@ -17,6 +16,7 @@ import {
   writeJsonLine,
 } from '../lib/system/detached-processes.ts';
 import { createSystemRandom } from '../lib/system/random.ts';
+import { version } from '../lib/version.ts';
 import type { CudaMemory } from './gpu/cuda-memory.ts';
 import { memoryLimits } from './limits.ts';
 import { gpuKeyMin, type Header, handleText, memoryErrors, parseHandle } from './model/frames.ts';

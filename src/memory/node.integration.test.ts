@@ -11,10 +11,10 @@ import { until } from '../../tests/support/until.ts';
 import { MemoryClient } from '../client/memory-client.ts';
 import { testCertificates } from '../gateway/testing/gateways.ts';
 import { MusterError } from '../lib/errors.ts';
-import { version as ownVersion } from '../lib/executable.ts';
 import type { Log } from '../lib/ports/log.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { detachedProcesses } from '../lib/system/detached-processes.ts';
+import { version as ownVersion } from '../lib/version.ts';
 import {
   commands,
   encodeAllocation,

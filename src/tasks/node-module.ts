@@ -1,6 +1,6 @@
 /** Node module that runs attempts and manages their retained files and the input cache. */
 
-import type { MetricsSampler } from '../cluster/inventory/node.ts';
+import type { MetricsSampler } from '../cluster/inventory/node/metrics-sampler.ts';
 import type { LendingState } from '../cluster/lending/model/rules.ts';
 import type { Lending } from '../cluster/lending/node.ts';
 import { allowedLevels } from '../cluster/nodes/node/registration.ts';

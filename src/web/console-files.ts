@@ -2,8 +2,8 @@
 import { createHash } from 'node:crypto';
 import { readdir, readFile } from 'node:fs/promises';
 import { extname, join } from 'node:path';
-import { isSingleExecutable } from '../lib/executable.ts';
 import type { ConsoleEncoding, ConsoleFile, ConsoleFiles } from '../lib/ports/process.ts';
+import { isSingleExecutable } from '../lib/subprocess.ts';
 
 /** The build output: `dist/console` in a clone or package, or embedded in the single executable. */
 export const builtConsoleDirectory = isSingleExecutable(import.meta.url)

@@ -5,7 +5,7 @@ import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
-import { subprocessArguments } from '../../src/lib/executable.ts';
+import { subprocessArguments } from '../../src/lib/subprocess.ts';
 import { musterCommand } from '../support/muster-program.ts';
 
 const root = join(import.meta.dirname, '..', '..');

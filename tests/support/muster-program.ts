@@ -1,6 +1,6 @@
 /** Locates the Muster program that tests start. */
 import { fileURLToPath } from 'node:url';
-import { runtimeFlags } from '../../src/lib/executable.ts';
+import { runtimeFlags } from '../../src/lib/subprocess.ts';
 
 /** The executable built by `npm test`. Undefined when a test file is run directly. */
 export const builtExecutable = process.env['MUSTER_TEST_PROGRAM'];

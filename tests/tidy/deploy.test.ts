@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import { longRunningEnvironment } from '../../src/lib/executable.ts';
+import { longRunningEnvironment } from '../../src/lib/subprocess.ts';
 import { settings } from '../../src/platform/config/model/settings.ts';
 import { root } from './source.ts';
 

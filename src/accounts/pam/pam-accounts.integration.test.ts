@@ -6,9 +6,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { MusterError } from '../../lib/errors.ts';
-import { subprocessArguments } from '../../lib/executable.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log, LogFields } from '../../lib/ports/log.ts';
+import { subprocessArguments } from '../../lib/subprocess.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { hasPamService, PamAccounts, pamProblem } from './pam-accounts.ts';
 

@@ -1,7 +1,7 @@
 /** Node module for gossip membership and the operations behind Serf's agent RPC. */
 
-import { version } from '../../lib/executable.ts';
 import { throttle } from '../../lib/throttle.ts';
+import { version } from '../../lib/version.ts';
 import { isKeyPinned } from '../../platform/config/model/config.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';

@@ -1,7 +1,7 @@
 /** Controller module for the live device inventory. */
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
-import type { NodeMetrics } from '../nodes/controller.ts';
+import type { NodeMetrics } from '../nodes/controller/metrics.ts';
 import { DeviceOperations } from './controller.ts';
 
 interface InventoryDeps {

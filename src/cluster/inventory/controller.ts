@@ -11,7 +11,8 @@ import { taskLimits } from '../../tasks/limits.ts';
 import { taskTitle } from '../../tasks/model/records.ts';
 import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
 import { type NodeView, nodeColumns } from '../nodes/api.ts';
-import { type NodeFilter, type NodeMetrics, nodeView } from '../nodes/controller.ts';
+import type { NodeMetrics } from '../nodes/controller/metrics.ts';
+import { type NodeFilter, nodeView } from '../nodes/controller/operations.ts';
 import {
   type DeviceView,
   type GpuUserView,

@@ -7,7 +7,8 @@ import type { NodeModule } from '../../platform/node/module.ts';
 import { defaultTiming } from '../../tasks/model/timing.ts';
 import type { Worker } from '../../tasks/node/worker.ts';
 import type { MeasuredMachine } from '../discovery/model/descriptor.ts';
-import { ClockDrift, MetricsSampler } from './node.ts';
+import { ClockDrift } from './node/clock-drift.ts';
+import { MetricsSampler } from './node/metrics-sampler.ts';
 
 /** Runs the hardware probes, which the other worker modules read from their start on. */
 export function probesModule({ probe, gpus }: NodeWorkerDeps): NodeModule {

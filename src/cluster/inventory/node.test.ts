@@ -4,7 +4,8 @@ import { test } from 'node:test';
 import type { DriverLoad } from '../../drivers/ports.ts';
 import type { DataOf, OutgoingMessage } from '../../platform/link/model/messages.ts';
 import type { Gpu } from './model/schemas.ts';
-import { ClockDrift, MetricsSampler } from './node.ts';
+import { ClockDrift } from './node/clock-drift.ts';
+import { MetricsSampler } from './node/metrics-sampler.ts';
 
 const silent = { debug() {}, info() {}, warn() {}, error() {} };
 

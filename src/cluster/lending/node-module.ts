@@ -5,7 +5,7 @@ import type { Config } from '../../platform/config/model/config.ts';
 import type { LinkClient } from '../../platform/link/node.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
-import type { MetricsSampler } from '../inventory/node.ts';
+import type { MetricsSampler } from '../inventory/node/metrics-sampler.ts';
 import type { LendingRules, LendingState } from './model/rules.ts';
 import { unrestrictedLending } from './model/rules.ts';
 import { Lending } from './node.ts';

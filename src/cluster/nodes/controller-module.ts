@@ -10,7 +10,8 @@ import type { Enrolment } from '../enrolment/controller/enrolment.ts';
 import type { ClusterFacts } from '../enrolment/model/join-messages.ts';
 import type { ClusterCa } from '../pki/controller.ts';
 import { nodes as nodeEndpoints } from './api.ts';
-import { leaveCluster, NodeMetrics, nodeOperations } from './controller.ts';
+import { NodeMetrics } from './controller/metrics.ts';
+import { leaveCluster, nodeOperations } from './controller/operations.ts';
 
 export interface NodesAdapters {
   /** The gossip encryption keys, primary first. Empty if gossip is not encrypted. */

@@ -6,7 +6,7 @@ import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import type { Worker } from '../../tasks/node/worker.ts';
-import type { MetricsSampler } from '../inventory/node.ts';
+import type { MetricsSampler } from '../inventory/node/metrics-sampler.ts';
 import type { LendingState } from '../lending/model/rules.ts';
 import { allowedLevels, exposureOf, registration } from './node/registration.ts';
 

@@ -8,7 +8,7 @@ import type { Readable } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Cli } from '../../cli/cli.ts';
 import { type ErrorCode, fromErrorData, MusterError, toMusterError } from '../../lib/errors.ts';
-import { longRunningEnvironment, subprocessArguments } from '../../lib/executable.ts';
+import { longRunningEnvironment, subprocessArguments } from '../../lib/subprocess.ts';
 import type { DaemonReport } from '../model/start-report.ts';
 
 /** Converts the parsed flags of `up` or `join` to daemon arguments. */

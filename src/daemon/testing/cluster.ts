@@ -14,7 +14,7 @@ import type { MemberView } from '../../cluster/gossip/api.ts';
 import type { LocalRole } from '../../cluster/identity/model/node-roles.ts';
 import type { Authority, TlsCredentials } from '../../cluster/identity/ports.ts';
 import { type LendingChange, unrestrictedLending } from '../../cluster/lending/model/rules.ts';
-import type { NodeMetrics } from '../../cluster/nodes/controller.ts';
+import type { NodeMetrics } from '../../cluster/nodes/controller/metrics.ts';
 import { WebSocketAcceptor } from '../../lib/net/websocket-channel.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { LineConnection, LineHandlers } from '../../lib/ports/network.ts';

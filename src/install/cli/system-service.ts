@@ -5,7 +5,7 @@ import { isAbsolute, join } from 'node:path';
 import { type Cli, commandName } from '../../cli/cli.ts';
 import { viewOf } from '../../cli/render/column.ts';
 import { MusterError, succeeds } from '../../lib/errors.ts';
-import { subprocessArguments } from '../../lib/executable.ts';
+import { subprocessArguments } from '../../lib/subprocess.ts';
 import {
   createSystemctl,
   hasUnit,

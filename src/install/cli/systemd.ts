@@ -4,7 +4,7 @@ import { mkdir, readFile, realpath, rename, rm, stat, writeFile } from 'node:fs/
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
-import { longRunningEnvironment } from '../../lib/executable.ts';
+import { longRunningEnvironment } from '../../lib/subprocess.ts';
 
 /** A unit directory and the systemd instance that manages it. */
 export interface UnitLocation {

@@ -18,10 +18,10 @@ import {
   checksumTrailer,
   checksumTrailerBytes,
   executableFileName,
-  isSingleExecutable,
   type Platform,
-  version,
 } from '../../lib/executable.ts';
+import { isSingleExecutable } from '../../lib/subprocess.ts';
+import { version } from '../../lib/version.ts';
 import type { ExecutableView } from '../api.ts';
 import { restartService } from './system-service.ts';
 

@@ -10,9 +10,9 @@ import { connect, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { clearInterval, setInterval } from 'node:timers';
 import { MusterError } from '../errors.ts';
-import { longRunningEnvironment, subprocessArguments } from '../executable.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { DetachedProcess, DetachedProcesses, UncaughtErrorReport } from '../ports/process.ts';
+import { longRunningEnvironment, subprocessArguments } from '../subprocess.ts';
 import { logUncaughtErrors } from './current-process.ts';
 import { sendSignal } from './process-table.ts';
 

@@ -6,7 +6,7 @@ import type { Call } from '../../accounts/controller/audit.ts';
 import { type Identities, roleOfAnyOwner } from '../../accounts/controller/identities.ts';
 import { hasRole, scopesAllow } from '../../accounts/model/roles.ts';
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
-import { findNode } from '../../cluster/nodes/controller.ts';
+import { findNode } from '../../cluster/nodes/controller/operations.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';

@@ -1,7 +1,7 @@
 /**
  * The endpoints that read daemon logs, either locally or from another node over its control link.
  */
-import { findNode } from '../../cluster/nodes/controller.ts';
+import { findNode } from '../../cluster/nodes/controller/operations.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { NodeLog } from '../../lib/ports/log.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';

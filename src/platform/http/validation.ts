@@ -1,10 +1,11 @@
 /**
  * Validates path parameters, queries and bodies against their schemas, and builds helpful errors.
  */
-import { mostSimilar } from '../../lib/compare-names.ts';
+
 import { MusterError } from '../../lib/errors.ts';
 import { replacementForLegacyField } from '../../lib/legacy-names.ts';
 import type { JsonSchema, TSchema } from '../../lib/schema.ts';
+import { mostSimilar } from '../../lib/suggestions.ts';
 import { findViolation, type Violation } from '../../lib/validate.ts';
 import { describeViolation, inUnits } from '../../lib/validation-message.ts';
 

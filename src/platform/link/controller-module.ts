@@ -1,7 +1,7 @@
 /** Controller module that accepts control links and dispatches their messages to the other modules. */
 
 import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts';
-import type { NodeMetrics } from '../../cluster/nodes/controller.ts';
+import type { NodeMetrics } from '../../cluster/nodes/controller/metrics.ts';
 import type { PeerIdentity } from '../../cluster/pki/model/certificates.ts';
 import type { LineListener } from '../../lib/ports/network.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';

@@ -6,7 +6,6 @@ import type { Stats } from 'node:fs';
 import { lstat, open, opendir, readdir, readlink, realpath } from 'node:fs/promises';
 import { join } from 'node:path';
 import { bytesOfPath, localPath, textOfName } from '../../lib/byte-names.ts';
-import { mostSimilar } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import {
   followPatterns,
@@ -16,6 +15,7 @@ import {
   type PatternState,
   startPatterns,
 } from '../../lib/glob.ts';
+import { mostSimilar } from '../../lib/suggestions.ts';
 import { nextTurn } from '../../lib/system/clock.ts';
 import { paddedBytes, tarEnd, tarHeader } from '../../lib/tar.ts';
 import { matches } from '../../lib/validate.ts';

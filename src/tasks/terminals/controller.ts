@@ -4,7 +4,7 @@
  */
 import type { Audit } from '../../accounts/controller/audit.ts';
 import type { ApiRole } from '../../accounts/model/roles.ts';
-import { findNode } from '../../cluster/nodes/controller.ts';
+import { findNode } from '../../cluster/nodes/controller/operations.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';

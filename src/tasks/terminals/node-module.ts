@@ -6,7 +6,8 @@ import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts
 import type { NodeModule } from '../../platform/node/module.ts';
 import type { Worker } from '../node/worker.ts';
 import type { ControllerClient } from '../ports/controller-client.ts';
-import { NodeTerminals, serveConnection } from './node.ts';
+import { serveConnection } from './node/port-forwarding.ts';
+import { NodeTerminals } from './node/terminals.ts';
 
 interface TerminalsDeps {
   readonly client: ControllerClient;

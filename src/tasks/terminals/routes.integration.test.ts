@@ -19,7 +19,7 @@ import { createSystemClock } from '../../lib/system/clock.ts';
 import type { ApiServer } from '../../platform/http/server.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
 import { taskLimits } from '../limits.ts';
-import { NodeTerminals } from './node.ts';
+import { NodeTerminals } from './node/terminals.ts';
 
 const clock = createSystemClock();
 let cluster: TestCluster;

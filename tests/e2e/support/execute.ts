@@ -2,7 +2,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { delimiter } from 'node:path';
-import { longRunningEnvironment } from '../../../src/lib/executable.ts';
+import { longRunningEnvironment } from '../../../src/lib/subprocess.ts';
 import { timeoutMs } from '../../support/until.ts';
 
 /** Exit status and output of a process. */

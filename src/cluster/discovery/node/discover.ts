@@ -1,6 +1,6 @@
 /** Short-lived beacon sessions that find clusters and members without a running daemon. */
 import { generateKeyPairSync, sign } from 'node:crypto';
-import { version } from '../../../lib/executable.ts';
+import { version } from '../../../lib/version.ts';
 import { beaconsAreOn, gossipKeys } from '../../../platform/config/model/config.ts';
 import { platformLimits } from '../../../platform/limits.ts';
 import type { NodeDeps } from '../../../platform/node/context.ts';

@@ -1,6 +1,6 @@
 /** The daemon's beacon, built from the node's identity, membership and configuration. */
 
-import { version } from '../../../lib/executable.ts';
+import { version } from '../../../lib/version.ts';
 import {
   beaconsAreOn,
   gossipKeys,

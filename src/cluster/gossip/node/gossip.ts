@@ -6,9 +6,9 @@
  */
 
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
-import { version } from '../../../lib/executable.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
+import { version } from '../../../lib/version.ts';
 import { gossipKeys, textOf, timingOf } from '../../../platform/config/model/config.ts';
 import type { NodeContext } from '../../../platform/node/context.ts';
 import {

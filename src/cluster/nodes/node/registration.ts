@@ -3,7 +3,7 @@
  */
 
 import type { DriverCapabilities } from '../../../drivers/ports.ts';
-import { version } from '../../../lib/executable.ts';
+import { version } from '../../../lib/version.ts';
 import { type Config, listOf, textOf, timingOf } from '../../../platform/config/model/config.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../../platform/node/context.ts';

@@ -2,7 +2,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { type ErrorData, fromErrorData, MusterError } from '../../../lib/errors.ts';
-import { subprocessArguments } from '../../../lib/executable.ts';
+import { subprocessArguments } from '../../../lib/subprocess.ts';
 import type { Work, WorkRequest } from './helper.ts';
 
 /**

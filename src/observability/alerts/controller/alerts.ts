@@ -3,7 +3,7 @@
  * alert endpoints.
  */
 import type { Call } from '../../../accounts/controller/audit.ts';
-import { findNode } from '../../../cluster/nodes/controller.ts';
+import { findNode } from '../../../cluster/nodes/controller/operations.ts';
 import { toHex } from '../../../lib/bytes.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';

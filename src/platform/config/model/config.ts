@@ -7,10 +7,10 @@ import { type Profile, profiles } from '../../../cluster/gossip/model/swim/profi
 import { isGossipKey } from '../../../cluster/gossip/model/wire/key-ring.ts';
 import { lendable } from '../../../cluster/lending/model/rules.ts';
 import { isPrivateDomain } from '../../../cluster/pki/model/certificates.ts';
-import { suggestionFor } from '../../../lib/compare-names.ts';
 import { parseDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { formatSize, parseSize } from '../../../lib/size.ts';
+import { suggestionFor } from '../../../lib/suggestions.ts';
 import { defaultTiming } from '../../../tasks/model/timing.ts';
 import { type Setting, type SettingKey, settings } from './settings.ts';
 

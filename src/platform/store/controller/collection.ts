@@ -2,8 +2,9 @@
  * In-memory collections of stored documents, audited commits, and errors shared by resource
  * endpoints.
  */
-import { compareNames, suggestionFor } from '../../../lib/compare-names.ts';
+import { compareNames } from '../../../lib/compare-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
+import { suggestionFor } from '../../../lib/suggestions.ts';
 import type { AuditRecord } from '../../../tasks/model/records.ts';
 import type { Store, Write } from '../ports.ts';
 

@@ -2,7 +2,7 @@
 
 import { Worker } from 'node:worker_threads';
 import { type ErrorData, fromErrorData, MusterError } from '../../../lib/errors.ts';
-import { moduleAddress } from '../../../lib/executable.ts';
+import { moduleAddress } from '../../../lib/subprocess.ts';
 import type { Migration } from './migrate.ts';
 
 export interface ThreadOptions {

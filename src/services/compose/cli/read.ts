@@ -2,8 +2,8 @@
 
 import { LineCounter, parseDocument, visit } from 'yaml';
 import type { Environment } from '../../../cli/environment.ts';
-import { mostSimilar } from '../../../lib/compare-names.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
+import { mostSimilar } from '../../../lib/suggestions.ts';
 import { type ComposeService, interpolate, knownPortOf, serviceKeys, withPort } from './keys.ts';
 import { type ComposeSource, YamlValue } from './place.ts';
 

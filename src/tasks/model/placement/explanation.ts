@@ -1,6 +1,7 @@
 /** Types that explain a placement decision, and the error for a task that no node can ever run. */
-import { suggestionFor } from '../../../lib/compare-names.ts';
+
 import { MusterError } from '../../../lib/errors.ts';
+import { suggestionFor } from '../../../lib/suggestions.ts';
 import { selectorFieldNames } from './selector.ts';
 
 /** The result of one rule for one node. */

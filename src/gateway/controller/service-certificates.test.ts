@@ -6,7 +6,7 @@ import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import { readPeerCertificate } from '../../cluster/pki/model/certificates.ts';
 import { p256KeyPem, testAuthority } from '../../cluster/pki/testing/certificates.ts';
 import { createCertificateRequest } from '../../cluster/pki/x509/certificate-request.ts';
-import { ServiceCertificates } from './certificates.ts';
+import { ServiceCertificates } from './service-certificates.ts';
 
 async function certificates(owners: Readonly<Record<string, readonly string[]>> = {}) {
   const { authority } = await testAuthority();

@@ -1,7 +1,7 @@
 /** Tests for "did you mean" suggestions. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { mostSimilar } from './compare-names.ts';
+import { mostSimilar } from './suggestions.ts';
 
 test('a typo matches the intended name', () => {
   const names = ['laptop', 'nas', 'gpu-box', 'raspberry'];

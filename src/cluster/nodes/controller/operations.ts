@@ -1,31 +1,27 @@
-/**
- * Controller handlers for the node endpoints, the API views of nodes, and their in-memory metrics
- * history.
- */
-import type { Audit, Call } from '../../accounts/controller/audit.ts';
-import type { Identities } from '../../accounts/controller/identities.ts';
-import { compareNames } from '../../lib/compare-names.ts';
-import { MusterError } from '../../lib/errors.ts';
-import type { Clock } from '../../lib/ports/clock.ts';
-import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
-import { type Caller, requireNode } from '../../platform/http/api/caller.ts';
-import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
-import type { Links } from '../../platform/link/controller/links.ts';
-import type { DataOf } from '../../platform/link/model/messages.ts';
-import { type AuditedCommit, noSuch } from '../../platform/store/controller/collection.ts';
-import type { Queue } from '../../tasks/controller/queue.ts';
-import { parseNodeSelector } from '../../tasks/model/placement/selector.ts';
-import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
-import type { Enrolment } from '../enrolment/controller/enrolment.ts';
-import { cleanNodeName } from '../identity/model/node-id.ts';
-import type { NodeRecord } from '../identity/model/node-record.ts';
+/** Controller handlers for the node endpoints, and the API views of nodes. */
+import type { Audit, Call } from '../../../accounts/controller/audit.ts';
+import type { Identities } from '../../../accounts/controller/identities.ts';
+import { compareNames } from '../../../lib/compare-names.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import type { Clock } from '../../../lib/ports/clock.ts';
+import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
+import { type Caller, requireNode } from '../../../platform/http/api/caller.ts';
+import { type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
+import type { Links } from '../../../platform/link/controller/links.ts';
+import { type AuditedCommit, noSuch } from '../../../platform/store/controller/collection.ts';
+import type { Queue } from '../../../tasks/controller/queue.ts';
+import { parseNodeSelector } from '../../../tasks/model/placement/selector.ts';
+import type { NodeStatus } from '../../../tasks/model/scheduler/fleet-node.ts';
+import type { Enrolment } from '../../enrolment/controller/enrolment.ts';
+import { cleanNodeName } from '../../identity/model/node-id.ts';
+import type { NodeRecord } from '../../identity/model/node-record.ts';
 import {
   downsampleStepMs,
   type HistoryPart,
   type MetricName,
-  NodeHistory,
-} from '../inventory/model/node-history.ts';
-import { clusterLimits } from '../limits.ts';
+  type NodeHistory,
+} from '../../inventory/model/node-history.ts';
+import { clusterLimits } from '../../limits.ts';
 import {
   type nodes as endpoints,
   type GpuView,
@@ -34,7 +30,8 @@ import {
   type NodeMetricsView,
   type NodeView,
   type TrendView,
-} from './api.ts';
+} from '../api.ts';
+import type { NodeMetrics } from './metrics.ts';
 
 /** Number of points in a trend, one per 30 seconds. */
 const trendPoints = 30;
@@ -323,68 +320,4 @@ export function nodeView(node: NodeStatus): NodeView {
     joined_at: isoTime(node.joinedAt),
     labels: node.labels,
   };
-}
-
-/** Reporting interval of a watched node. It applies for `watchedForMs` after each request. */
-export const watchedIntervalMs = 1000;
-/** Maximum total sample rate when the whole fleet is watched. */
-const fleetMeasurementsPerSecond = 100;
-/** At this interval or above, heartbeats already provide the samples, so no request is sent. */
-const fleetIntervalMsMax = 5000;
-const watchedForMs = 15_000;
-/** A watch request is renewed after this long. */
-const renewWatchMs = 5000;
-
-/** Metrics history of all nodes. It is held in the controller's memory and is lost on restart. */
-export class NodeMetrics {
-  readonly #clock: Clock;
-  readonly #send: (nodeId: string, request: DataOf<'metrics_request'>) => void;
-  readonly #histories = new Map<string, NodeHistory>();
-  readonly #watches = new Map<string, { readonly atMs: number; readonly intervalMs: number }>();
-
-  /** `deps.ask` sends a request to a node if its control link is open. */
-  constructor(deps: {
-    clock: Clock;
-    ask: (nodeId: string, request: DataOf<'metrics_request'>) => void;
-  }) {
-    this.#clock = deps.clock;
-    this.#send = deps.ask;
-  }
-
-  /** Records a sample from a member. */
-  record(nodeId: string, sample: DataOf<'metrics'>): void {
-    let history = this.#histories.get(nodeId);
-    if (!history) {
-      history = new NodeHistory();
-      this.#histories.set(nodeId, history);
-    }
-    history.record(this.#clock.wallNow(), sample);
-  }
-
-  history(nodeId: string): NodeHistory | undefined {
-    return this.#histories.get(nodeId);
-  }
-
-  /** Makes a node report metrics at the given interval for a short time. */
-  watch(nodeId: string, intervalMs: number = watchedIntervalMs): void {
-    const nowMs = this.#clock.now();
-    const requested = this.#watches.get(nodeId);
-    if (requested && nowMs - requested.atMs < renewWatchMs && requested.intervalMs <= intervalMs)
-      return;
-    this.#watches.set(nodeId, { atMs: nowMs, intervalMs });
-    this.#send(nodeId, { interval_ms: intervalMs, for_ms: watchedForMs });
-  }
-
-  /** Watches all of these nodes, every second or less often for a large fleet. */
-  watchAll(nodeIds: readonly string[]): void {
-    const intervalMs = (1000 * nodeIds.length) / fleetMeasurementsPerSecond;
-    if (intervalMs >= fleetIntervalMsMax) return;
-    for (const id of nodeIds) this.watch(id, Math.max(watchedIntervalMs, Math.ceil(intervalMs)));
-  }
-
-  /** Drops the history of a removed node. */
-  forget(nodeId: string): void {
-    this.#histories.delete(nodeId);
-    this.#watches.delete(nodeId);
-  }
 }

@@ -1,7 +1,7 @@
 /** Tests for the arguments that start Muster's subprocesses. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { runtimeFlags, subprocessArguments } from './executable.ts';
+import { runtimeFlags, subprocessArguments } from './subprocess.ts';
 
 test('subprocess arguments are correct both from source and in the standalone executable', () => {
   const module = 'file:///home/my%20name/muster/src/accounts/pam/helper.ts';

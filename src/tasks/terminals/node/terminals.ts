@@ -1,24 +1,19 @@
-/**
- * The node's side of terminals and port forwarding: opens a PTY or socket on request and connects
- * it to a channel to the controller.
- */
+/** The node's side of terminals: opens a PTY on request and connects it to a channel to the controller. */
 import { constants } from 'node:os';
-import type { Duplex } from 'node:stream';
-import { finished } from 'node:stream/promises';
-import type { AttemptKey, Driver } from '../../drivers/ports.ts';
+import type { AttemptKey, Driver } from '../../../drivers/ports.ts';
 import type {
   Pty,
   PtyExit,
   PtyOpener,
   TerminalCommand,
   TerminalSize,
-} from '../../drivers/pty/ports.ts';
-import { MusterError, toMusterError } from '../../lib/errors.ts';
-import type { Log } from '../../lib/ports/log.ts';
-import type { Channel } from '../../lib/ports/network.ts';
-import type { DataOf } from '../../platform/link/model/messages.ts';
-import { taskLimits } from '../limits.ts';
-import { endOfBytes, errorControl, parseControl, type TerminalControl } from './model/control.ts';
+} from '../../../drivers/pty/ports.ts';
+import { MusterError, toMusterError } from '../../../lib/errors.ts';
+import type { Log } from '../../../lib/ports/log.ts';
+import type { Channel } from '../../../lib/ports/network.ts';
+import type { DataOf } from '../../../platform/link/model/messages.ts';
+import { taskLimits } from '../../limits.ts';
+import { errorControl, parseControl, type TerminalControl } from '../model/control.ts';
 
 /** A shell's exit status for a command that cannot be executed. */
 const cannotRun = 126;
@@ -219,41 +214,6 @@ function tooManyTerminals(): MusterError {
     details: `the limit is ${taskLimits.terminalsPerNodeMax}`,
     suggestion: 'close a terminal and try again',
   });
-}
-
-/**
- * Relays a socket over a channel, with half-close, until both directions end or the channel closes.
- * Never rejects.
- */
-async function relayConnection(socket: Duplex, channel: Channel): Promise<void> {
-  channel.receive(async (message) => {
-    // A text message signals EOF.
-    if (typeof message === 'string') return void socket.end();
-    await new Promise<void>((resolve) => socket.write(message, () => resolve()));
-  });
-  const sent = (async () => {
-    // A socket without an encoding yields buffers.
-    for await (const bytes of socket as AsyncIterable<Buffer>) await channel.send(bytes);
-    await channel.send(endOfBytes);
-  })().catch(() => undefined);
-  const done = Promise.all([sent, finished(socket).catch(() => undefined)]);
-  await Promise.race([done, channel.closed]);
-  socket.destroy();
-  channel.close();
-}
-
-/** Handles a `connection_request`. Errors are sent to the client as a text message. */
-export async function serveConnection(
-  dial: () => Promise<Channel>,
-  connect: () => Promise<Duplex>,
-): Promise<void> {
-  const channel = await dial();
-  try {
-    await relayConnection(await connect(), channel);
-  } catch (error) {
-    await channel.send(toMusterError(error).message);
-    channel.close();
-  }
 }
 
 /**
