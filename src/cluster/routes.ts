@@ -4,16 +4,28 @@ import { Count, Type } from '../lib/schema.ts';
 import type { Caller } from '../platform/http/api/caller.ts';
 import type { App } from '../platform/http/app-types.ts';
 import { success } from '../platform/http/envelope.ts';
+import type { RouteContext } from '../platform/http/route-context.ts';
 import { jsonResponses, routeMetadata } from '../platform/http/route-schema.ts';
 import { streamingRoutes } from '../platform/http/streams.ts';
+import type { clusterModule } from './controller-module.ts';
 import type { LocalControllerHandle } from './identity/ports.ts';
+import type { nodesModule } from './nodes/controller-module.ts';
 
 interface MembershipRoutesDeps extends Pick<LocalControllerHandle, 'running'> {
   /** Removes the calling node from the cluster. */
   leave(caller: Caller): Promise<void>;
 }
 
-export function membershipRoutes(app: App, { leave, running }: MembershipRoutesDeps): void {
+/** Adds the hand-written routes of the cluster. */
+export function addClusterRoutes(
+  { app }: RouteContext,
+  { instance }: ReturnType<typeof clusterModule>,
+  { leave }: ReturnType<typeof nodesModule>,
+): void {
+  membershipRoutes(app, { leave, running: instance.running });
+}
+
+function membershipRoutes(app: App, { leave, running }: MembershipRoutesDeps): void {
   streamingRoutes(app, (scope) => {
     scope.post(
       '/internal/leave',

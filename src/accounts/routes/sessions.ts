@@ -1,4 +1,5 @@
 /** HTTP routes that set and clear the session cookie: the `/session` API and the sign-in form. */
+
 import type { FastifyRequest } from 'fastify';
 import { sessionCookieName } from '../../gateway/model/cookie-redactor.ts';
 import { nullable, Time, Type } from '../../lib/schema.ts';
@@ -12,12 +13,14 @@ import { success } from '../../platform/http/envelope.ts';
 import { errorHandler } from '../../platform/http/error-handler.ts';
 import { localPath, signinPage } from '../../platform/http/page.ts';
 import { acceptForms } from '../../platform/http/read-body.ts';
+import type { RouteContext } from '../../platform/http/route-context.ts';
 import { jsonResponses, routeMetadata } from '../../platform/http/route-schema.ts';
 import type { FailedSignins, SigninGuard } from '../../platform/http/signin-throttle.ts';
 import { platformLimits } from '../../platform/limits.ts';
 import { Session } from '../api/sessions.ts';
 import { sessionIdOf } from '../controller/sessions.ts';
 import type { Credentials, SigninOperations } from '../controller/signin.ts';
+import type { accountsModule } from '../controller-module.ts';
 
 const SigninBody = Type.Object(
   {
@@ -36,11 +39,22 @@ interface SessionOperations {
   readonly endpoints: ControllerEndpoints;
 }
 
+/** Adds the hand-written routes of accounts. */
+export function addAccountRoutes(
+  context: RouteContext,
+  { signin }: ReturnType<typeof accountsModule>,
+): void {
+  const { api, pages, endpoints, failedSignins, signinGuard } = context;
+  const operations = { signin, endpoints };
+  api((scope) => sessionRoutes(scope, operations, signinGuard));
+  pages((scope) => signinPages(scope, { operations, failedSignins, signinGuard }));
+}
+
 /**
  * Registers the sign-in and sign-out API routes. The other session routes are declared as
  * endpoints.
  */
-export function sessionRoutes(app: App, operations: SessionOperations, guard: SigninGuard): void {
+function sessionRoutes(app: App, operations: SessionOperations, guard: SigninGuard): void {
   app.post(
     '/session',
     {
@@ -112,7 +126,7 @@ interface SigninPageDeps {
 }
 
 /** Registers the browser routes: the sign-in form, sign-in links and sign-out. */
-export function signinPages(app: App, deps: SigninPageDeps): void {
+function signinPages(app: App, deps: SigninPageDeps): void {
   const { operations, failedSignins, signinGuard } = deps;
   acceptForms(app);
   app.get(

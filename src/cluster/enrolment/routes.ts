@@ -1,6 +1,7 @@
 /**
  * HTTP routes for enrolment: joining, certificate renewal and downloads of the Muster executable.
  */
+
 import type { FastifyReply } from 'fastify';
 import { PlatformField } from '../../install/api.ts';
 import { type ExecutableOperations, installScript } from '../../install/controller.ts';
@@ -11,6 +12,7 @@ import { Type } from '../../lib/schema.ts';
 import { closed, refTo } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import { success } from '../../platform/http/envelope.ts';
+import type { RouteContext } from '../../platform/http/route-context.ts';
 import {
   contentResponses,
   IdParams,
@@ -22,6 +24,7 @@ import type { FailedSignins } from '../../platform/http/signin-throttle.ts';
 import { abortOnPermissionLoss } from '../../platform/http/streams.ts';
 import { JoinOfferSchema, JoinProgressSchema, JoinResponseSchema } from './api.ts';
 import type { JoinOperations } from './controller/operations.ts';
+import type { enrolmentModule } from './controller-module.ts';
 import {
   JoinByApproval,
   JoinByCode,
@@ -31,10 +34,22 @@ import {
   MemberRenewed,
 } from './model/join-messages.ts';
 
+/** Adds the hand-written routes of enrolment. */
+export function addEnrolmentRoutes(
+  { api, failedSignins }: RouteContext,
+  { join }: ReturnType<typeof enrolmentModule>,
+  programs: ExecutableOperations,
+): void {
+  api((scope) => {
+    joinRoutes(scope, join, failedSignins);
+    executableRoutes(scope, programs, join);
+  });
+}
+
 /**
  * Registers the public routes for machines that have not joined yet or have no valid certificate.
  */
-export function joinRoutes(app: App, join: JoinOperations, failedSignins: FailedSignins): void {
+function joinRoutes(app: App, join: JoinOperations, failedSignins: FailedSignins): void {
   renewalRoute(app, join, failedSignins);
   app.post(
     '/join/redeem',
@@ -141,11 +156,7 @@ const Invitation = Type.Object(
 /**
  * Registers the routes that serve the Muster executable to cluster members and to invited machines.
  */
-export function executableRoutes(
-  app: App,
-  programs: ExecutableOperations,
-  join: JoinOperations,
-): void {
+function executableRoutes(app: App, programs: ExecutableOperations, join: JoinOperations): void {
   routesForMembers(app, programs);
   routesForInvited(app, join);
 }

@@ -11,6 +11,7 @@ import {
   lastIdOf,
   sendLive,
 } from '../../platform/http/live-stream.ts';
+import type { RouteContext } from '../../platform/http/route-context.ts';
 import {
   contentResponses,
   pagedResponses,
@@ -21,6 +22,7 @@ import { taskLimits } from '../../tasks/limits.ts';
 import { nodeFilter } from '../nodes/api.ts';
 import { Device, type DeviceView } from './api.ts';
 import type { DeviceOperations } from './controller.ts';
+import type { inventoryModule } from './controller-module.ts';
 
 const DevicesQuery = Type.Object({ ...nodeFilter, ...pageFields }, closed);
 
@@ -38,8 +40,17 @@ function jsonOf(device: DeviceView): string {
   return text;
 }
 
+/** Adds the hand-written routes of the inventory. */
+export function addInventoryRoutes(
+  { app, api, stopping }: RouteContext,
+  { operations }: ReturnType<typeof inventoryModule>,
+): void {
+  deviceStream(app, operations, stopping);
+  api((scope) => deviceRoutes(scope, operations));
+}
+
 /** Registers `/api/v1/devices`, which lists all nodes with their GPUs. */
-export function deviceRoutes(app: App, devices: DeviceOperations): void {
+function deviceRoutes(app: App, devices: DeviceOperations): void {
   app.get(
     '/devices',
     {
@@ -66,7 +77,7 @@ export function deviceRoutes(app: App, devices: DeviceOperations): void {
 }
 
 /** Registers `/stream/devices`, which streams changes to the same data. */
-export function deviceStream(app: App, devices: DeviceOperations, stopping: AbortSignal): void {
+function deviceStream(app: App, devices: DeviceOperations, stopping: AbortSignal): void {
   app.get(
     deviceStreamPath,
     {

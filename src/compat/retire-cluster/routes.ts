@@ -2,6 +2,7 @@
  * The `/text/*` routes: cluster state as plain text, CSV or TSV, compatible with Retire-Cluster
  * scripts.
  */
+
 import { stringify } from 'csv-stringify/sync';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { InputOf, Route } from '../../api.ts';
@@ -14,10 +15,13 @@ import { printable } from '../../lib/printable.ts';
 import { Type } from '../../lib/schema.ts';
 import type { AlertView } from '../../observability/alerts/model/alert.ts';
 import type { EventView } from '../../observability/events/api.ts';
+import { type MetricsRoutesDeps, metricsRoutes } from '../../observability/metrics/routes.ts';
 import type { ControllerEndpoints } from '../../platform/controller/module.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import type { ErrorSender } from '../../platform/http/error-handler.ts';
+import { errorHandler } from '../../platform/http/error-handler.ts';
+import type { RouteContext } from '../../platform/http/route-context.ts';
 import { contentResponses, pageFields, routeMetadata } from '../../platform/http/route-schema.ts';
 import { State, type TaskView } from '../../tasks/api/tasks.ts';
 
@@ -32,11 +36,26 @@ const LogQuery = Type.Object(
 const unpaged = { page_size: Number.MAX_SAFE_INTEGER };
 
 /** Sends an error as plain text, for shell clients. */
-export const sendPlainTextError: ErrorSender = (reply, error) =>
+const sendPlainTextError: ErrorSender = (reply, error) =>
   void reply.type(textFormats.text).send(errorLines(error));
 
+/** Adds the routes under `/text`, which report errors as plain text. */
+export function addTextRoutes(
+  { app, endpoints, stopping }: RouteContext,
+  metrics: MetricsRoutesDeps,
+): void {
+  app.register(
+    async (scope: App) => {
+      scope.setErrorHandler(errorHandler(sendPlainTextError));
+      textRoutes(scope, endpoints, stopping);
+      metricsRoutes(scope, metrics);
+    },
+    { prefix: '/text' },
+  );
+}
+
 /** Registers `/text/*`, for shell scripts and text browsers. */
-export function textRoutes(app: App, endpoints: ControllerEndpoints, stopping: AbortSignal): void {
+function textRoutes(app: App, endpoints: ControllerEndpoints, stopping: AbortSignal): void {
   const call = <Where extends Route>(request: FastifyRequest, at: Where, input: InputOf<Where>) =>
     endpoints.invoke(at, input, { caller: request.caller, life: () => stopping });
   const schemaOf = (summary: string) => ({

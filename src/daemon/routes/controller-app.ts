@@ -1,17 +1,19 @@
 /**
  * The controller's API server: the declared endpoints of all modules, and the hand-written routes.
  */
-import { sessionRoutes, signinPages } from '../../accounts/routes/sessions.ts';
-import { executableRoutes, joinRoutes } from '../../cluster/enrolment/routes.ts';
-import { deviceRoutes, deviceStream } from '../../cluster/inventory/routes.ts';
-import { membershipRoutes } from '../../cluster/routes.ts';
-import { hypercoreRoutes } from '../../compat/hypercore/routes/spawn.ts';
-import { sendPlainTextError, textRoutes } from '../../compat/retire-cluster/routes.ts';
+
+import { addAccountRoutes } from '../../accounts/routes/sessions.ts';
+import { addEnrolmentRoutes } from '../../cluster/enrolment/routes.ts';
+import { addInventoryRoutes } from '../../cluster/inventory/routes.ts';
+import { addClusterRoutes } from '../../cluster/routes.ts';
+import { addHypercoreRoutes } from '../../compat/hypercore/routes/spawn.ts';
+import { addTextRoutes } from '../../compat/retire-cluster/routes.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { ChannelAcceptor } from '../../lib/ports/network.ts';
 import type { ConsoleFiles } from '../../lib/ports/process.ts';
-import { mcpRoutes } from '../../mcp/routes/http.ts';
-import { eventStream } from '../../observability/events/routes.ts';
+import { addMcpRoutes } from '../../mcp/routes/http.ts';
+import { addEventRoutes } from '../../observability/events/routes.ts';
+import { addNodeLogRoutes } from '../../observability/logs/routes.ts';
 import { metricsRoutes, RequestMetrics } from '../../observability/metrics/routes.ts';
 import { userOf } from '../../platform/http/api/caller.ts';
 import { type AppDeps, createApp } from '../../platform/http/app.ts';
@@ -26,22 +28,15 @@ import {
   caCertificateRoutes,
   healthRoutes,
 } from '../../platform/http/public-routes.ts';
+import type { RouteContext } from '../../platform/http/route-context.ts';
 import { ApiServer, type ApiServerOptions } from '../../platform/http/server.ts';
 import { serverTiming } from '../../platform/http/server-timing.ts';
 import { FailedSignins, SigninGuard } from '../../platform/http/signin-throttle.ts';
-import { internalTaskRoutes } from '../../tasks/routes/internal.ts';
-import { logRoutes, nodeLogRoutes } from '../../tasks/routes/logs.ts';
-import {
-  blobRoutes,
-  groupArchiveRoutes,
-  outputRoutes,
-  retainedFileRoutes,
-} from '../../tasks/routes/outputs.ts';
-import { stdinRoutes, taskRoutes, taskStream } from '../../tasks/routes/tasks.ts';
-import { connectionRoutes, terminalRoutes } from '../../tasks/terminals/routes.ts';
-import { commandRoutes } from '../../web/routes/commands.ts';
-import { consoleRoutes } from '../../web/routes/console.ts';
-import { pageRoutes, sendErrorPage } from '../../web/routes/pages.ts';
+import { addArrayRoutes } from '../../tasks/arrays/routes.ts';
+import { addTaskRoutes } from '../../tasks/routes/add-routes.ts';
+import { addTerminalRoutes } from '../../tasks/terminals/routes.ts';
+import { addWebRoutes } from '../../web/routes/add-routes.ts';
+import { sendErrorPage } from '../../web/routes/pages.ts';
 import type { Controller } from '../controller/controller.ts';
 
 export interface ControllerAppDeps extends AppDeps {
@@ -59,70 +54,51 @@ export interface ControllerAppDeps extends AppDeps {
 export function createControllerApp(deps: ControllerAppDeps): App {
   const { controller, stopping } = deps;
   const { modules, endpoints } = controller;
-  const { tasks, logs, liveTasks } = modules.tasks.operations;
-  const signinGuard = new SigninGuard(deps.clock, deps.failedSignins);
   const app = createApp(deps);
+  // These two install hooks, which apply only to the routes that are added afterwards.
   const requests = new RequestMetrics(app);
-  const metrics = { prometheus: modules.metrics.operations, requests };
   const apiDocument = describeApi(app, deps.version);
+  const metrics = { prometheus: modules.metrics.operations, requests };
+  const context: RouteContext = {
+    ...deps,
+    app,
+    endpoints,
+    signinGuard: new SigninGuard(deps.clock, deps.failedSignins),
+    api: (addRoutes) =>
+      void app.register(async (scope: App) => addRoutes(scope), { prefix: '/api/v1' }),
+    pages: (addRoutes) =>
+      void app.register(async (scope: App) => {
+        scope.setErrorHandler(errorHandler(sendErrorPage));
+        addRoutes(scope);
+      }),
+  };
   healthRoutes(app, () => modules.scheduler.queue.storeHealth());
   caCertificateRoutes(app, deps.authorities);
-  app.register(async (api: App) => apiRoutes(api, deps, signinGuard), { prefix: '/api/v1' });
+  context.api((scope) =>
+    endpointRoutes(scope, endpoints, stopping, {
+      'POST /users/:name/password': countFailures(context.signinGuard),
+    }),
+  );
   app.get('/api/v1/openapi.json', { schema: { hide: true, needs: 'viewer' } }, async () =>
     apiDocument(),
   );
-  eventStream(app, modules.eventLog.operations, stopping);
-  deviceStream(app, modules.inventory.operations, stopping);
-  taskStream(app, liveTasks, stopping);
-  metricsRoutes(app, metrics);
-  mcpRoutes(app, { ...deps, endpoints, operations: { tasks, logs } });
-  hypercoreRoutes(app, { ...deps, operations: { endpoints, logs } });
-  app.register(
-    async (text: App) => {
-      text.setErrorHandler(errorHandler(sendPlainTextError));
-      textRoutes(text, endpoints, stopping);
-      metricsRoutes(text, metrics);
-    },
-    { prefix: '/text' },
-  );
-  internalTaskRoutes(app, modules.tasks.operations, stopping);
-  membershipRoutes(app, { leave: modules.nodes.leave, running: modules.cluster.instance.running });
-  connectionRoutes(app, { ...deps, operations: modules.terminals.operations });
-  terminalRoutes(app, { ...deps, operations: modules.terminals.operations });
-  consoleRoutes(app, deps.console);
-  app.register(async (pages: App) => {
-    pages.setErrorHandler(errorHandler(sendErrorPage));
-    pageRoutes(pages, apiDocument);
-    signinPages(pages, {
-      ...deps,
-      signinGuard,
-      operations: { signin: modules.accounts.signin, endpoints },
-    });
-  });
-  return app;
-}
 
-/** Adds the routes under `/api/v1`. */
-function apiRoutes(api: App, deps: ControllerAppDeps, signinGuard: SigninGuard): void {
-  const { controller, stopping } = deps;
-  const { modules, endpoints } = controller;
-  const { tasks, files, logs } = modules.tasks.operations;
-  endpointRoutes(api, endpoints, stopping, {
-    'POST /users/:name/password': countFailures(signinGuard),
-  });
-  taskRoutes(api, tasks);
-  logRoutes(api, logs, stopping);
-  outputRoutes(api, files);
-  retainedFileRoutes(api, files, stopping);
-  groupArchiveRoutes(api, modules.arrays.operations(), stopping);
-  nodeLogRoutes(api, modules.nodeLogs.operations, stopping);
-  deviceRoutes(api, modules.inventory.operations);
-  commandRoutes(api, modules.web.operations, stopping);
-  sessionRoutes(api, { signin: modules.accounts.signin, endpoints }, signinGuard);
-  joinRoutes(api, modules.joining.join, deps.failedSignins);
-  executableRoutes(api, modules.install.operations, modules.joining.join);
-  blobRoutes(api, files);
-  stdinRoutes(api, files);
+  // One line per feature. Each feature lists its own routes.
+  addEventRoutes(context, modules.eventLog);
+  addTaskRoutes(context, modules.tasks);
+  addArrayRoutes(context, modules.arrays);
+  addNodeLogRoutes(context, modules.nodeLogs);
+  addInventoryRoutes(context, modules.inventory);
+  addWebRoutes(context, modules.web, deps.console, apiDocument);
+  addAccountRoutes(context, modules.accounts);
+  addEnrolmentRoutes(context, modules.joining, modules.install.operations);
+  addClusterRoutes(context, modules.cluster, modules.nodes);
+  addTerminalRoutes(context, modules.terminals);
+  metricsRoutes(app, metrics);
+  addMcpRoutes(context, modules.tasks.operations);
+  addHypercoreRoutes(context, modules.tasks.operations.logs);
+  addTextRoutes(context, metrics);
+  return app;
 }
 
 /**

@@ -12,6 +12,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { ConsoleFiles } from '../../lib/ports/process.ts';
 import { memoryLimits } from '../../memory/limits.ts';
 import type { LocalLogOperations } from '../../observability/logs/controller.ts';
+import { ownLogPath, ownLogSchema, sendOwnLog } from '../../observability/logs/routes.ts';
 import { contextForCaller } from '../../platform/http/api/handlers.ts';
 import { type AppDeps, createApp } from '../../platform/http/app.ts';
 import type { App } from '../../platform/http/app-types.ts';
@@ -32,7 +33,6 @@ import {
 } from '../../platform/http/public-routes.ts';
 import { requestAbortSignal, streamingRoutes } from '../../platform/http/streams.ts';
 import { isUpgrade, upgradeOf } from '../../platform/http/upgrade.ts';
-import { ownLogPath, ownLogSchema, sendOwnLog } from '../../tasks/routes/logs.ts';
 import { consoleRoutes } from '../../web/routes/console.ts';
 
 interface ForwardingAppDeps extends AppDeps {

@@ -1,12 +1,11 @@
 /** The `/mcp` route, which serves the Model Context Protocol over Streamable HTTP. */
+
 import { Readable } from 'node:stream';
 import { MusterError } from '../../lib/errors.ts';
-import type { Log } from '../../lib/ports/log.ts';
 import { Type } from '../../lib/schema.ts';
-import type { ControllerEndpoints } from '../../platform/controller/module.ts';
 import { cappedCaller, requireRole } from '../../platform/http/api/caller.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
-import type { App } from '../../platform/http/app-types.ts';
+import type { RouteContext } from '../../platform/http/route-context.ts';
 import { requestAbortSignal } from '../../platform/http/streams.ts';
 import type { ToolContext } from './tools.ts';
 
@@ -25,17 +24,8 @@ const Query = Type.Object(
 );
 
 /** Registers `/mcp` for AI assistants. */
-export function mcpRoutes(
-  app: App,
-  deps: {
-    readonly operations: ToolContext['operations'];
-    readonly endpoints: ControllerEndpoints;
-    readonly version: string;
-    readonly log: Log;
-    readonly stopping: AbortSignal;
-  },
-): void {
-  const { operations, endpoints, version, log, stopping } = deps;
+export function addMcpRoutes(server: RouteContext, operations: ToolContext['operations']): void {
+  const { app, endpoints, version, log, stopping } = server;
   app.post(
     path,
     // Each tool requires the scope of the equivalent REST route.

@@ -1,18 +1,29 @@
 /** The `/stream/events` route, which streams cluster events as server-sent events. */
+
 import { Type } from '../../lib/schema.ts';
 import { authenticatedCaller } from '../../platform/http/api/caller.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import { lastIdOf, liveFields } from '../../platform/http/live-stream.ts';
+import type { RouteContext } from '../../platform/http/route-context.ts';
 import { contentResponses, routeMetadata } from '../../platform/http/route-schema.ts';
 import { disableIdleTimeout, requestAbortSignal, SseStream } from '../../platform/http/streams.ts';
 import { EventKind } from './api.ts';
 import type { EventOperations, FollowedView } from './controller.ts';
+import type { eventsModule } from './controller-module.ts';
 
 const FollowQuery = Type.Object({ ...liveFields, kind: Type.Optional(EventKind) }, closed);
 
+/** Adds the hand-written routes of the event log. */
+export function addEventRoutes(
+  { app, stopping }: RouteContext,
+  { operations }: ReturnType<typeof eventsModule>,
+): void {
+  eventStream(app, operations, stopping);
+}
+
 /** Registers `/stream/events`. */
-export function eventStream(app: App, events: EventOperations, stopping: AbortSignal): void {
+function eventStream(app: App, events: EventOperations, stopping: AbortSignal): void {
   app.get(
     '/stream/events',
     {

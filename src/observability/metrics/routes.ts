@@ -63,7 +63,7 @@ export class RequestMetrics {
   }
 }
 
-interface MetricsRoutesDeps {
+export interface MetricsRoutesDeps {
   readonly prometheus: PrometheusOperations;
   readonly requests: RequestMetrics;
 }

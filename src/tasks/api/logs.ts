@@ -1,10 +1,5 @@
-/** API types for daemon logs and streamed task output. */
-import { LogLine } from '../../observability/logs/model/log-line.ts';
-import { named } from '../../platform/http/api/endpoint.ts';
+/** API types for streamed task output. */
 import type { TaskView } from './tasks.ts';
-
-/** A line of a daemon's log. */
-export const LogLineSchema = named('LogLine', LogLine);
 
 export type OutputStreamName = 'stdout' | 'stderr';
 

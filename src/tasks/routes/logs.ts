@@ -1,28 +1,15 @@
-/** HTTP routes that read and follow task output and daemon logs. */
+/** HTTP routes that read and follow task output. */
 import { isUtf8 } from 'node:buffer';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { MusterError } from '../../lib/errors.ts';
 import { type Static, Type } from '../../lib/schema.ts';
-import type {
-  LocalLogOperations,
-  LogLineReader,
-  NodeLogOperations,
-} from '../../observability/logs/controller.ts';
-import {
-  type LogLinesQuery,
-  type LogLineView,
-  logLevels,
-} from '../../observability/logs/model/log-line.ts';
-import { authenticatedCaller, type Caller } from '../../platform/http/api/caller.ts';
-import { closed, refTo } from '../../platform/http/api/endpoint.ts';
-import { requireAccess } from '../../platform/http/api/handlers.ts';
+import { authenticatedCaller } from '../../platform/http/api/caller.ts';
+import { closed } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import { securityHeaders } from '../../platform/http/browser-security.ts';
-import { success } from '../../platform/http/envelope.ts';
 import {
   contentResponses,
   IdParams,
-  jsonResponses,
   octetStreamType,
   routeMetadata,
 } from '../../platform/http/route-schema.ts';
@@ -32,7 +19,7 @@ import {
   SseStream,
   writeWithBackpressure,
 } from '../../platform/http/streams.ts';
-import { type LogEventView, LogLineSchema, type StateEventView } from '../api/logs.ts';
+import { type LogEventView, type StateEventView } from '../api/logs.ts';
 import type { TaskView } from '../api/tasks.ts';
 import type {
   LogEvent,
@@ -359,124 +346,4 @@ function completeLength(bytes: Buffer): number {
 function charLength(first: number): number {
   if (first >= 0xf0) return 4;
   return first >= 0xe0 ? 3 : 2;
-}
-
-const linesDefault = 100;
-
-const NodeLogQuery = Type.Object(
-  {
-    level: Type.Enum([...logLevels], {
-      default: 'info',
-      description: 'Minimum log level',
-    }),
-    since_ms: Type.Optional(
-      Type.Integer({
-        minimum: 0,
-        maximum: taskLimits.timeoutMsMax,
-        description: 'Maximum age of the lines to return, in milliseconds',
-      }),
-    ),
-    lines: Type.Integer({
-      minimum: 0,
-      maximum: taskLimits.logLinesShownMax,
-      default: linesDefault,
-      description: 'Number of recent lines to return',
-    }),
-    follow: Type.Boolean({
-      default: false,
-      description: 'Also stream new lines, as server-sent events of type `line`',
-    }),
-  },
-  closed,
-);
-
-const logContentsNote = 'The log contains addresses and paths, but never secrets.';
-
-/** The path of the serving daemon's own log, relative to `/api/v1`. */
-export const ownLogPath = '/node/logs';
-
-/** Registers the routes that read any node's daemon log through the controller. */
-export function nodeLogRoutes(app: App, logs: NodeLogOperations, stopping: AbortSignal): void {
-  app.get(
-    '/nodes/:id/logs',
-    {
-      schema: {
-        ...routeMetadata(
-          'nodes',
-          'Read or follow the log of a node’s daemon',
-          'operator',
-          logContentsNote,
-        ),
-        params: IdParams,
-        querystring: NodeLogQuery,
-        response: jsonResponses(200, Type.Array(refTo(LogLineSchema))),
-      },
-    },
-    async (request, reply) => {
-      const { caller, params, query } = request;
-      const read = (options: LogLinesQuery, reader: LogLineReader) =>
-        logs.read(authenticatedCaller(caller), params.id, options, reader);
-      return await sendLog(request, reply, query, { read, stopping });
-    },
-  );
-  app.get(ownLogPath, { schema: ownLogSchema }, async (request, reply) =>
-    sendOwnLog(logs.own, request.caller, request, { reply, stopping }),
-  );
-}
-
-/** The schema of the route at `ownLogPath`. */
-export const ownLogSchema = {
-  ...routeMetadata(
-    'node',
-    'Read or follow the log of this node’s daemon',
-    'operator',
-    logContentsNote,
-  ),
-  querystring: NodeLogQuery,
-  response: jsonResponses(200, Type.Array(refTo(LogLineSchema))),
-};
-
-/** Sends this daemon's own log. `caller` is the authenticated caller, who must be an operator. */
-export async function sendOwnLog(
-  log: LocalLogOperations,
-  caller: Caller,
-  request: FastifyRequest<{ Querystring: Static<typeof NodeLogQuery> }>,
-  { reply, stopping }: { readonly reply: FastifyReply; readonly stopping: AbortSignal },
-) {
-  requireAccess(caller, 'operator');
-  const read = (options: LogLinesQuery, reader: LogLineReader) => log.read(options, reader);
-  return await sendLog(request, reply, request.query, { read, stopping });
-}
-
-interface LogSource {
-  read(options: LogLinesQuery, reader: LogLineReader): Promise<void>;
-  readonly stopping: AbortSignal;
-}
-
-async function sendLog(
-  request: FastifyRequest,
-  reply: FastifyReply,
-  { since_ms: sinceMs, ...query }: Static<typeof NodeLogQuery>,
-  { read, stopping }: LogSource,
-) {
-  const options = { ...query, sinceMs: sinceMs ?? null };
-  const signal = requestAbortSignal(reply, stopping);
-  if (!options.follow || request.method === 'HEAD') {
-    const lines: LogLineView[] = [];
-    await read(options, { begun: () => {}, emit: async (line) => void lines.push(line), signal });
-    return success(request, lines);
-  }
-  const sse = new SseStream(reply, signal);
-  const begun = () => {
-    disableIdleTimeout(request.raw);
-    sse.open();
-  };
-  try {
-    await read(options, { begun, emit: (line) => sse.send('line', line), signal });
-  } catch (error) {
-    if (!sse.isStarted) throw error;
-  }
-  // A client that wants to keep following reconnects when the stream ends.
-  sse.end();
-  return reply;
 }

@@ -1,7 +1,4 @@
-/**
- * HTTP routes for task files: outputs, retained files, job array archives and content-addressed
- * blobs.
- */
+/** HTTP routes for task files: outputs, retained files and content-addressed blobs. */
 
 import { Count, Type } from '../../lib/schema.ts';
 import { authenticatedCaller } from '../../platform/http/api/caller.ts';
@@ -10,19 +7,12 @@ import type { App } from '../../platform/http/app-types.ts';
 import { success } from '../../platform/http/envelope.ts';
 import {
   contentResponses,
-  IdParams,
   jsonResponses,
   octetStreamType,
   routeMetadata,
   uploadBody,
 } from '../../platform/http/route-schema.ts';
-import {
-  abortOnPermissionLoss,
-  type ResponseChunkWriter,
-  sendChunks,
-  streamingRoutes,
-} from '../../platform/http/streams.ts';
-import type { GroupOperations } from '../arrays/controller/operations.ts';
+import { abortOnPermissionLoss, sendChunks, streamingRoutes } from '../../platform/http/streams.ts';
 import type { FileOperations } from '../controller/files.ts';
 import { taskLimits } from '../limits.ts';
 import { Sha256 } from '../model/spec.ts';
@@ -128,37 +118,6 @@ export function retainedFileRoutes(app: App, files: FileOperations, stopping: Ab
         (write, signal) => file.read(write, signal),
         stopping,
       );
-    },
-  );
-}
-
-/** Registers the route that downloads all results of a job array. */
-export function groupArchiveRoutes(app: App, groups: GroupOperations, stopping: AbortSignal): void {
-  const type = 'application/zip';
-  app.get(
-    '/groups/:id/archive',
-    {
-      schema: {
-        ...routeMetadata(
-          'tasks',
-          'Download all results of a job array',
-          'viewer',
-          'A ZIP archive with one directory per element, containing its output files, stdout and stderr. ' +
-            '`MISSING.txt` lists any missing results and the reasons.',
-        ),
-        params: IdParams,
-        response: contentResponses('The ZIP archive', type),
-      },
-    },
-    async (request, reply) => {
-      const archive = groups.openArchive(authenticatedCaller(request.caller), request.params.id);
-      const headers = {
-        'content-type': type,
-        'content-disposition': `attachment; filename="${archive.name}"`,
-      };
-      const read = (write: ResponseChunkWriter, signal: AbortSignal) =>
-        archive.read({ take: write, life: signal });
-      return await sendChunks(reply, headers, read, stopping);
     },
   );
 }

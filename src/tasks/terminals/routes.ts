@@ -1,4 +1,5 @@
 /** WebSocket routes for terminals and for connections to the ports of tasks. */
+
 import type { FastifyRequest } from 'fastify';
 import { MusterError } from '../../lib/errors.ts';
 import type { ChannelAcceptor } from '../../lib/ports/network.ts';
@@ -6,6 +7,7 @@ import { optional, type Static, Type } from '../../lib/schema.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import { requireSameOriginForAnyMethod } from '../../platform/http/browser-security.ts';
+import type { RouteContext } from '../../platform/http/route-context.ts';
 import { IdParams, routeMetadata, switchesProtocols } from '../../platform/http/route-schema.ts';
 import { acceptChannel } from '../../platform/http/upgrade.ts';
 import { taskLimits } from '../limits.ts';
@@ -14,6 +16,7 @@ import type {
   OpenTerminalOptions,
   TerminalOperations,
 } from './controller.ts';
+import type { terminalsModule } from './controller-module.ts';
 
 const length = (description: string, initial: number) =>
   Type.Integer({
@@ -51,8 +54,17 @@ export interface TerminalRoutesDeps {
   readonly stopping: AbortSignal;
 }
 
+/** Adds the hand-written routes of terminals and port forwarding. */
+export function addTerminalRoutes(
+  { app, channels, stopping }: RouteContext,
+  { operations }: ReturnType<typeof terminalsModule>,
+): void {
+  connectionRoutes(app, { operations, channels, stopping });
+  terminalRoutes(app, { operations, channels, stopping });
+}
+
 /** Registers the terminal routes: one for clients, and one through which nodes connect back. */
-export function terminalRoutes(app: App, deps: TerminalRoutesDeps): void {
+function terminalRoutes(app: App, deps: TerminalRoutesDeps): void {
   attachRoute(app, deps);
   deliveryRoute(app, deps, 'terminal', deps.operations.terminals);
 }
@@ -156,7 +168,7 @@ const Query = Type.Object({
 /**
  * Registers the port connection routes: one for clients, and one through which nodes connect back.
  */
-export function connectionRoutes(app: App, deps: ConnectionRoutesDeps): void {
+function connectionRoutes(app: App, deps: ConnectionRoutesDeps): void {
   const { operations, channels, stopping } = deps;
   const { connections } = operations;
   app.get(

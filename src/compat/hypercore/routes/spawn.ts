@@ -2,6 +2,7 @@
  * Hypercore's cluster API (Spawn, Stop, List and Logs) over gRPC and HTTP, implemented with
  * services.
  */
+
 import { randomBytes } from 'node:crypto';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { InputOf, OutputOf, Route } from '../../../api.ts';
@@ -14,10 +15,10 @@ import {
   authenticatedCaller,
 } from '../../../platform/http/api/caller.ts';
 import { closed, type RoleRequirement } from '../../../platform/http/api/endpoint.ts';
-import type { AppDeps } from '../../../platform/http/app.ts';
 import type { App } from '../../../platform/http/app-types.ts';
 import { requireSameOriginForAnyMethod } from '../../../platform/http/browser-security.ts';
 import { type ErrorSender, errorHandler } from '../../../platform/http/error-handler.ts';
+import type { RouteContext } from '../../../platform/http/route-context.ts';
 import { requestAbortSignal } from '../../../platform/http/streams.ts';
 import type { ServiceView } from '../../../services/api.ts';
 import type { LogOperations } from '../../../tasks/controller/logs/logs.ts';
@@ -287,10 +288,14 @@ const rpcs: readonly Rpc[] = [
   }),
 ];
 
-type Deps = WorkloadDeps & AppDeps & { readonly stopping: AbortSignal };
+type Deps = WorkloadDeps & { readonly stopping: AbortSignal };
 
 /** Registers the gRPC and HTTP routes of Hypercore's cluster API. */
-export function hypercoreRoutes(app: App, deps: Deps): void {
+export function addHypercoreRoutes(
+  { app, endpoints, clock, stopping }: RouteContext,
+  logs: LogOperations,
+): void {
+  const deps = { operations: { endpoints, logs }, clock, stopping };
   app.register(async (scope: App) => httpRoutes(scope, deps));
   for (const one of rpcs) app.register(async (scope: App) => grpcRoute(scope, one, deps));
 }

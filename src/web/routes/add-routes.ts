@@ -1,0 +1,20 @@
+/** The list of the routes of the web console and the API reference. */
+
+import type { ConsoleFiles } from '../../lib/ports/process.ts';
+import type { RouteContext } from '../../platform/http/route-context.ts';
+import type { webModule } from '../controller-module.ts';
+import { commandRoutes } from './commands.ts';
+import { consoleRoutes } from './console.ts';
+import type { ApiDocument } from './pages.ts';
+import { pageRoutes } from './pages.ts';
+
+export function addWebRoutes(
+  { app, api, pages, stopping }: RouteContext,
+  { operations }: ReturnType<typeof webModule>,
+  files: ConsoleFiles,
+  apiDocument: () => ApiDocument,
+): void {
+  api((scope) => commandRoutes(scope, operations, stopping));
+  consoleRoutes(app, files);
+  pages((scope) => pageRoutes(scope, apiDocument));
+}
