@@ -97,7 +97,6 @@ declare namespace Bun {
   ): Promise<Socket<Data>>;
   interface Listener {
     readonly port: number;
-    readonly fd: number;
     /** @param closesAll Also closes the accepted connections. */
     stop(closesAll: boolean): void;
   }

@@ -129,7 +129,11 @@ class RunningGateway {
       loopback: new MachineLoopback(this.#networks),
       networks: this.#networks,
       isPortTaken,
-      passPortsOn: (servers) => handOverPorts(createSystemClock(), servers),
+      passPortsOn: (servers) =>
+        // The gateway retires regardless. Only the connections in its accept queues are reset.
+        handOverPorts(createSystemClock(), servers).catch((error: unknown) =>
+          this.#send({ kind: 'handover_failed', problem: String(error) }),
+        ),
       certificateFor: (service) => this.#certificateFor(service),
       publishFailed: (port, problem) => this.#send({ kind: 'port_taken', port, problem }),
     });

@@ -253,6 +253,11 @@ export class NodeGateway {
         } else if (message.kind === 'port_taken') {
           const { port, problem } = message;
           this.#deps.log.warn('cannot listen on published port', { port, problem });
+        } else if (message.kind === 'handover_failed') {
+          const { problem } = message;
+          this.#deps.log.warn('gateway port handover failed; connections may be reset', {
+            problem,
+          });
         } else if (message.kind === 'certificate_wanted')
           void this.#certify(gateway, message.service);
         else if (message.kind === 'report') {

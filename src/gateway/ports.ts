@@ -89,6 +89,8 @@ export type FromGateway =
   | { readonly kind: 'failed'; readonly problem: string; readonly details: string }
   /** The gateway cannot listen on a published port and will retry. */
   | { readonly kind: 'port_taken'; readonly port: number; readonly problem: string }
+  /** A retiring gateway could not route new connections to its replacement. */
+  | { readonly kind: 'handover_failed'; readonly problem: string }
   | { readonly kind: 'certificate_wanted'; readonly service: string }
   | { readonly kind: 'report'; readonly report: GatewayReport };
 
