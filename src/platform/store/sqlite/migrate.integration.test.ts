@@ -32,7 +32,7 @@ test('a migration that was modified after it was applied is rejected', async (co
   const { store, path } = await temporaryStore(context);
   await store.close();
   change(path, "update schema_migrations set sha256 = 'other' where number = 1");
-  await assert.rejects(store.open(), { code: 'INVALID_CONFIG', details: /0001-initial/ });
+  await assert.rejects(store.open(), { code: 'INVALID_CONFIG', details: /0001-baseline/ });
 });
 
 test('an interrupted first start leaves a file that the next start completes', async (context) => {

@@ -3,22 +3,46 @@ import { createHash } from 'node:crypto';
 import type { DatabaseSync } from 'node:sqlite';
 import { MusterError } from '../../../lib/errors.ts';
 import { transact } from './database.ts';
-import initial from './migrations/0001-initial.sql' with { type: 'text' };
-import groups from './migrations/0002-groups.sql' with { type: 'text' };
-import arrays from './migrations/0003-arrays.sql' with { type: 'text' };
-import assigned from './migrations/0004-assigned.sql' with { type: 'text' };
-import listed from './migrations/0005-listed.sql' with { type: 'text' };
-import states from './migrations/0006-states.sql' with { type: 'text' };
+import baseline from './migrations/0001-baseline.sql' with { type: 'text' };
 
 /**
  * Applies all pending migrations in one transaction, so that a crash leaves either the old schema
- * or the new one. Throws INVALID_CONFIG in the same cases as `pendingMigrations`.
+ * or the new one. Throws INVALID_CONFIG if the database is too old, and in the same cases as
+ * `pendingMigrations`.
  */
 export function migrate(database: DatabaseSync, available: readonly Migration[]): void {
-  const pending = pendingMigrations(available, appliedMigrations(database));
-  if (pending.length === 0) return;
+  const applied = appliedMigrations(database);
+  const squashed = squashedHistory(available, applied);
+  const pending = pendingMigrations(available, squashed ?? applied);
+  if (squashed === undefined && pending.length === 0) return;
   transact(database, () => {
+    if (squashed !== undefined) {
+      database.exec('delete from schema_migrations');
+      for (const migration of squashed) record(database, migration);
+    }
     for (const migration of pending) apply(database, migration);
+  });
+}
+
+/** SHA-256 of `0006-states`, the last of the six migrations that the baseline replaces. */
+const lastSquashedSha256 = '8d36e1b0eb84081ac844e35d7d6876f4f2e507c2583f2f657901bb317b67e58e';
+
+/**
+ * Commit 6e7878eb created the baseline schema in six migrations. For such a database, returns the
+ * equivalent history, which is the baseline alone. Returns undefined for a newer database, and
+ * throws INVALID_CONFIG for an older one.
+ */
+function squashedHistory(
+  available: readonly Migration[],
+  applied: readonly AppliedMigration[],
+): readonly AppliedMigration[] | undefined {
+  if (applied[0]?.name !== '0001-initial') return undefined;
+  const last = applied.at(-1);
+  if (last?.sha256 === lastSquashedSha256) return available.slice(0, 1);
+  throw new MusterError('INVALID_CONFIG', 'the database is too old for this version of Muster', {
+    details: `its last migration is ${last?.name}, but an upgrade requires 0006-states`,
+    suggestion:
+      'start Muster at commit 6e7878eb once to migrate it, or use an empty data directory',
   });
 }
 
@@ -28,7 +52,7 @@ export function migrate(database: DatabaseSync, available: readonly Migration[])
  */
 export function checkMigrations(database: DatabaseSync, available: readonly Migration[]): void {
   const applied = appliedMigrations(database);
-  pendingMigrations(available, applied);
+  pendingMigrations(available, squashedHistory(available, applied) ?? applied);
   if (applied.length === 0) {
     throw new MusterError('INVALID_ARGUMENT', 'the file is not a Muster database', {
       suggestion: 'use a file written by muster backup',
@@ -41,6 +65,10 @@ function apply(database: DatabaseSync, migration: Migration): void {
     number integer primary key, name text not null, sha256 text not null, applied_at integer not null
   ) strict`);
   database.exec(migration.sql);
+  record(database, migration);
+}
+
+function record(database: DatabaseSync, migration: AppliedMigration): void {
   database
     .prepare('insert into schema_migrations values (?, ?, ?, unixepoch() * 1000)')
     .run(migration.number, migration.name, migration.sha256);
@@ -65,7 +93,7 @@ function appliedMigrations(database: DatabaseSync): readonly AppliedMigration[] 
 export interface Migration {
   /** Starts at 1, without gaps. */
   readonly number: number;
-  /** The file name without its extension, such as `0001-initial`. */
+  /** The file name without its extension, such as `0001-baseline`. */
   readonly name: string;
   /** SHA-256 of the file, lower-case hex. */
   readonly sha256: string;
@@ -108,12 +136,7 @@ export function pendingMigrations(
 
 /** The files in `migrations/`, by name without the extension. */
 const files: Readonly<Record<string, string>> = {
-  '0001-initial': initial,
-  '0002-groups': groups,
-  '0003-arrays': arrays,
-  '0004-assigned': assigned,
-  '0005-listed': listed,
-  '0006-states': states,
+  '0001-baseline': baseline,
 };
 
 /**

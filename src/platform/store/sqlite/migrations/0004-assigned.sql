@@ -1,2 +1,0 @@
--- When the current or last attempt was given to its node.
-alter table tasks add column assigned_at integer;
