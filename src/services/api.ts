@@ -189,12 +189,7 @@ export const services = defineEndpoints('services', {
       ),
       adopt: Type.Optional(adopt),
     },
-    output: Type.Object({
-      adopt: Type.Array(Type.String(), {
-        description:
-          'services that belong to no project and can be deployed with `adopt`, because the file matches their current spec',
-      }),
-    }),
+    output: Type.Object({}),
   }),
   update: endpoint({
     route: 'POST /services/:id/update',

@@ -77,8 +77,7 @@ describe('Compose projects', () => {
     await accepted('two/app', { name: 'app', ...file }, '-d');
   });
 
-  test('a service without a project is adopted only if the file is unchanged, or with --adopt', async () => {
-    // This is the request that `muster deploy -f` sent before projects were recorded.
+  test('a service without a project is adopted only with --adopt', async () => {
     const client = await controller.client();
     const spec = { ...idle, env: {}, volumes: { old: '/data' } };
     await client.request('POST /services', { name: 'old', spec });
@@ -86,8 +85,8 @@ describe('Compose projects', () => {
     const old = withVolume('old');
     const changed = { services: { old: { ...old, environment: ['A=1'] } } };
     await rejected(/service old .* no Compose project.*--adopt/s, 'legacy', changed);
-    await rejected(/no Compose project/, 'legacy', { services: { old, extra: idle } });
-    await accepted('legacy', { services: { old } }, '-d');
+    await rejected(/no Compose project/, 'legacy', { services: { old } });
+    await accepted('legacy', { services: { old } }, '--adopt', '-d');
     assert.equal(await projectOf('old'), 'legacy');
     await accepted('renamed', changed, '--adopt', '-d');
     await controller.expect('services', 'remove', 'old', '--yes');

@@ -38,8 +38,6 @@ export function composePage(): string {
     '- To run both projects, rename the service, volume or secret in one of the files.',
     '- A name that is derived from a directory is valid only for that directory. To deploy the project from another path, set `name`.',
     '- To take over the existing services and volumes, including their data, deploy once with `--adopt`.',
-    '- Services that were deployed before Muster recorded projects are adopted automatically if the file is unchanged. If the file has',
-    '  changed, deploy it once with `--adopt`.',
     '',
   ].join('\n');
 }

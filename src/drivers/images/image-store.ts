@@ -242,9 +242,7 @@ export class ImageStore {
 
   /** Returns the recorded digest, or '' if there is none. */
   async #recordedDigest(reference: ImageReference, account?: string): Promise<string> {
-    const text = await readFile(this.#recordPath(reference, account), 'utf8').catch(() => '');
-    // Ignore entries from earlier versions, which stored per-account results in the shared record.
-    return text.includes(' ') ? '' : text;
+    return await readFile(this.#recordPath(reference, account), 'utf8').catch(() => '');
   }
 
   #recordPath(reference: ImageReference, account?: string): string {

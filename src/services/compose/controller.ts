@@ -1,7 +1,5 @@
 /** Checks that keep a deploy from taking over the resources of another Compose project. */
-import { isDeepStrictEqual } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
-import type { TaskSpec } from '../../tasks/model/spec.ts';
 import type { Services } from '../controller/services.ts';
 import {
   type ServiceRecord,
@@ -66,19 +64,6 @@ export function volumeNamesOf({ spec, replicas }: Planned): readonly string[] {
   return Array.from({ length: Math.max(1, replicas) }, (_, index) =>
     Object.keys(specForReplicaNumber(spec, index + 1).volumes ?? {}),
   ).flat();
-}
-
-/**
- * Whether the service has no project and already runs this spec. Services that predate project
- * tracking also predate private ports, so the comparison ignores that flag.
- */
-export function isUntrackedCopy(known: ServiceRecord | undefined, spec: TaskSpec): boolean {
-  if (known === undefined || known.project !== undefined) return false;
-  const comparable = ({ ports = {}, ...rest }: TaskSpec) => ({
-    ...rest,
-    ports: Object.values(ports).map(({ number, publish }) => [number, publish]),
-  });
-  return isDeepStrictEqual(comparable(known.spec), comparable(spec));
 }
 
 function conflict(what: string, owner: Project, project: Project, step: string): MusterError {

@@ -22,7 +22,6 @@ import {
   checkSecretProject,
   checkServiceProject,
   checkVolumeProjects,
-  isUntrackedCopy,
   volumeNamesOf,
 } from '../compose/controller.ts';
 import { inProject, isSameProject } from '../compose/model/project.ts';
@@ -135,20 +134,13 @@ export class ServiceOperations {
         if (!known) tasks.checkLinksToNewService(caller, name);
         return { name, spec, known, replicas: replicas ?? known?.replicas ?? 1 };
       });
-      if (adopt) return { adopt: planned.map(({ name }) => name) };
-      // One equal service proves little, since many files have the same `redis` or `db`. All must match.
-      const others = planned.filter(
-        ({ known }) => !known || !isSameProject(project, known.project),
-      );
-      const isRedeploy = others.every(({ known, spec }) => isUntrackedCopy(known, spec));
-      const adopted = isRedeploy ? others.map(({ name }) => name) : [];
+      if (adopt) return {};
       for (const service of planned) {
-        if (!isRedeploy) checkServiceProject(service.known, project);
+        checkServiceProject(service.known, project);
         checkVolumeProjects(this.#deps, service, project);
       }
-      const users = services.all.map((it) => (adopted.includes(it.name) ? { ...it, project } : it));
-      for (const name of secrets) checkSecretProject(users, name, project);
-      return { adopt: adopted };
+      for (const name of secrets) checkSecretProject(services.all, name, project);
+      return {};
     },
     update: async ({ id, change }, { caller, commit }) => {
       const service = this.#findAuthorised(caller, id);

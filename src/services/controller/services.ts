@@ -37,7 +37,6 @@ import { serviceLimits } from '../limits.ts';
 import {
   type GroupMember,
   type ReplicaSlots,
-  readService,
   reconcile,
   reconcileEach,
   remainingMinReadyMs,
@@ -70,7 +69,7 @@ export interface ServicesDeps {
  */
 export class Services implements Reconciler {
   readonly #deps: ServicesDeps;
-  readonly #services = new Collection<ServiceRecord>('services', readService);
+  readonly #services = new Collection<ServiceRecord>('services');
   /**
    * When to reconcile each service even if its tasks have not changed: monotonic ms by group id.
    */

@@ -5,7 +5,6 @@ import * as fc from '../../../tests/support/properties.ts';
 import {
   earlierVersions,
   type GroupMember,
-  readService,
   reconcile,
   reconcileEach,
   remainingMinReadyMs,
@@ -79,13 +78,6 @@ test('the history holds each stable version once and omits failed versions', () 
   const long = (letter: string) => ({ command: [letter, 'x'.repeat(300_000)] });
   for (const letter of ['l', 'm', 'n']) many = proven(withNewVersion(many, long(letter), null));
   assert.deepEqual(known(many), ['m']);
-});
-
-test('records in the legacy format are migrated', () => {
-  const { earlier, ...stored } = service;
-  assert.deepEqual(readService({ ...stored, before: earlier[0] }), service);
-  assert.deepEqual(readService({ ...stored, before: null }).earlier, []);
-  assert.deepEqual(readService(service), service);
 });
 
 test('a replica without ports is ready after a delay that grows with its restarts', () => {

@@ -40,7 +40,7 @@ export interface ServiceRecord extends ServiceVersion {
   readonly id: string;
   readonly name: string;
   readonly owner: string;
-  /** Absent if the service was not deployed from a Compose file, or predates project tracking. */
+  /** Absent if the service was not deployed from a Compose file. */
   readonly project?: ComposeProject;
   readonly createdAt: number;
   readonly replicas: number;
@@ -185,18 +185,6 @@ function withVersion(service: ServiceRecord): readonly ServiceVersion[] {
 /** The versions that the service can roll back to, newest first. */
 export function earlierVersions(service: ServiceRecord): readonly ServiceVersion[] {
   return service.earlier.filter((version) => !isSame(version, service));
-}
-
-/**
- * Decodes a stored service. Migrates the legacy format, which held one previous version in
- * `before`.
- */
-export function readService(stored: unknown): ServiceRecord {
-  // `Services` wrote the record, in the current or the legacy format.
-  const { before, ...service } = stored as ServiceRecord & {
-    readonly before?: ServiceVersion | null;
-  };
-  return before === undefined ? service : { ...service, earlier: before === null ? [] : [before] };
 }
 
 /**

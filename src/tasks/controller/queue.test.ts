@@ -161,7 +161,7 @@ test('a task is assigned to a node, and its result is stored before it is acknow
   assert.equal((await attemptsOf(id))[0]?.state, 'completed');
 });
 
-test('the completing attempt is derived from the task and is never listed twice', async () => {
+test('the completing attempt is derived from the task instead of being stored', async () => {
   const node = new FakeNode(queue);
   const id = await submitOne();
   await node.next('task_assign');
@@ -172,8 +172,6 @@ test('the completing attempt is derived from the task and is never listed twice'
   const [attempt, ...others] = await attemptsOf(id);
   assert.ok(attempt);
   assert.deepEqual([attempt.attempt, attempt.outcome?.exit_code, others], [1, 0, []]);
-  await store.commit([{ kind: 'attempt.put', attempt }]);
-  assert.deepEqual(await attemptsOf(id), [attempt]);
 });
 
 test("a node's last message is handled despite a backlog and a closed link", async () => {

@@ -270,8 +270,7 @@ export class Queue {
   async attempts(task: TaskRecord): Promise<readonly AttemptRecord[]> {
     const stored = await this.#store.attempts(task.id);
     const last = completingAttempt(task);
-    // Older versions also stored the completing attempt, so avoid listing it twice.
-    return last && stored.at(-1)?.attempt !== last.attempt ? [...stored, last] : stored;
+    return last ? [...stored, last] : stored;
   }
 
   /** The number of tasks in each state. A missing state means 0. */

@@ -130,11 +130,8 @@ export interface JoinCodeRecord {
   readonly id: string;
   /** SHA-256 of the secret, lower-case hex. */
   readonly secretHash: string;
-  /**
-   * SHA-256 of the code's text in lower-case hex, known only to the cluster and the invitee. Absent
-   * in records from older versions.
-   */
-  readonly textHash?: string;
+  /** SHA-256 of the code's text in lower-case hex, known only to the cluster and the invitee. */
+  readonly textHash: string;
   readonly createdAt: number;
   readonly expiresAt: number;
   /** Number of attempts with a wrong secret. */

@@ -84,7 +84,7 @@ const fields = {
  */
 export const LendingRules = Type.Object({
   ...fields,
-  /** Absent in older versions, which share no directories. */
+  /** Absent until the owner first shares a directory. */
   directories: Type.Optional(fields.directories),
   /** When `is_on: false` expires, or null if it does not. */
   off_until: orNull(WallMs),

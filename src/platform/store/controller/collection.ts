@@ -12,18 +12,11 @@ import type { Store, Write } from '../ports.ts';
 export class Collection<Row> {
   readonly #name: string;
   readonly #rows = new Map<string, Row>();
-  readonly #read: (body: unknown) => Row;
   /** Incremented on each change. */
   #version = 0;
 
-  /** @param read Converts a stored body, which an earlier version of Muster may have written. */
-  constructor(
-    name: string,
-    // This class is the collection's only writer, so stored bodies have its type.
-    read = (body: unknown) => body as Row,
-  ) {
+  constructor(name: string) {
     this.#name = name;
-    this.#read = read;
   }
 
   /** Loads the documents from the store. */
@@ -31,7 +24,8 @@ export class Collection<Row> {
     const documents = await store.documents(this.#name);
     // Natural order restores the insertion order of numbered ids: `g9` before `g10`.
     for (const { id, body } of documents.toSorted((a, b) => compareNames(a.id, b.id))) {
-      this.#set(id, this.#read(body));
+      // This class is the collection's only writer, so stored bodies have its type.
+      this.#set(id, body as Row);
     }
   }
 

@@ -41,14 +41,14 @@ export async function deployCompose(
   const secrets = await readSecrets(file, selected, { directory, env });
   const client = await cli.client();
   const check = { project, services, secrets: [...secrets.keys()], adopt };
-  const { adopt: adopted } = await client.request('POST /services/check-project', check);
+  await client.request('POST /services/check-project', check);
   for (const [name, value] of secrets) await client.request('POST /secrets', { name, value });
   for (const note of selected.flatMap(loopbackNotes)) await cli.note(note);
   const deployed: ServiceView[] = [];
   const problems: string[] = [];
   for (const planned of services) {
     const { name } = planned;
-    const body = { ...planned, project, adopt: adopted.includes(name) };
+    const body = { ...planned, project, adopt };
     const first = await client.request('POST /services', body);
     const { service, problem } = detach
       ? { service: first, problem: null }
