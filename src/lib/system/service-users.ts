@@ -1,0 +1,20 @@
+/**
+ * The unprivileged users of a node that was started as root. They need no entry in /etc/passwd. Each
+ * user has a group with the same number.
+ */
+
+/**
+ * The first of the four ids. The range 65520–65533 is left unused by systemd and Debian, and it is
+ * mapped even in containers that have only 65,536 ids.
+ */
+const firstUid = 65_520;
+
+export const serviceUids = {
+  /** API server, controller, gossip and worker. Owns the node's keys and the store. */
+  daemon: firstUid,
+  gateway: firstUid + 1,
+  /** The memory servers. Owns the files of persistent regions. */
+  memory: firstUid + 2,
+  /** Confined processes, which handle files that tasks and images control. */
+  files: firstUid + 3,
+} as const;
