@@ -7,7 +7,7 @@ import {
   testKey,
 } from '../src/cluster/discovery/testing/beacons.ts';
 import { createBeaconCrypto } from '../src/cluster/gossip/cipher.ts';
-import type { Address } from '../src/cluster/gossip/model/swim/address.ts';
+import type { Address } from '../src/lib/ip-address.ts';
 
 const size = 254;
 const rounds = 6;

@@ -42,6 +42,7 @@ export type { CaView } from '../cluster/pki/api.ts';
 export type { BackupView, LeaveView, ShutdownView } from '../daemon/api.ts';
 export type { ExecutableView } from '../install/api.ts';
 export { type ErrorCode, MusterError } from '../lib/errors.ts';
+export type { LogLineView } from '../lib/log-line.ts';
 export type { MemoryAccessView, NodeMemoryView } from '../memory/api.ts';
 export type {
   AlertChannelView,
@@ -51,7 +52,6 @@ export type {
 } from '../observability/alerts/api.ts';
 export type { AlertView } from '../observability/alerts/model/alert.ts';
 export type { EventView } from '../observability/events/api.ts';
-export type { LogLineView } from '../observability/logs/model/log-line.ts';
 export type {
   ErrorEnvelope,
   PaginationView,

@@ -1,5 +1,5 @@
 /** Follows task output and node logs over server-sent events, resuming after a reconnect. */
-import type { LogLineView } from '../observability/logs/model/log-line.ts';
+import type { LogLineView } from '../lib/log-line.ts';
 import type { LogEventView, OutputStreamName, StateEventView } from '../tasks/api/logs.ts';
 import type { TaskView } from '../tasks/api/tasks.ts';
 import { type ReconnectOptions, reconnecting } from './reconnecting.ts';

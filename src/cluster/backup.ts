@@ -19,11 +19,12 @@ import { MusterError, succeeds, toMusterError } from '../lib/errors.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import { type Static, Type } from '../lib/schema.ts';
 import { lockDataDirectory, lockFileName } from '../lib/system/directory-lock.ts';
-import { readAuthorityFiles, syncPath } from '../lib/system/private-files.ts';
+import { syncPath } from '../lib/system/private-files.ts';
 import { matches } from '../lib/validate.ts';
 import { storeFileName } from '../platform/store/data-directory.ts';
 import type { Store } from '../platform/store/ports.ts';
 import { verifyBackup } from '../platform/store/sqlite/backup.ts';
+import { readAuthorityFiles } from './identity/authority-files.ts';
 import { identityDirectory, openIdentity } from './identity/identity-directory.ts';
 import type { MachineIds } from './identity/model/machine-ids.ts';
 

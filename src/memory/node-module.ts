@@ -1,10 +1,10 @@
 /** Node module that supervises the memory servers for RAM and GPU memory. */
 
-import { addressText } from '../cluster/gossip/model/swim/address.ts';
 import type { MetricsSampler } from '../cluster/inventory/node/metrics-sampler.ts';
 import type { Lending } from '../cluster/lending/node.ts';
 import { toHex } from '../lib/bytes.ts';
 import { MusterError } from '../lib/errors.ts';
+import { addressText } from '../lib/ip-address.ts';
 import { parseSize } from '../lib/size.ts';
 import { version } from '../lib/version.ts';
 import { textOf } from '../platform/config/model/config.ts';

@@ -270,7 +270,7 @@ test('recursive rm of an untrusted directory is reported', () => {
 
 test('files that a task can write may be opened only in open-untrusted.ts', () => {
   const code = 'const a = 1;\nconst file = await open(path, constants.O_RDONLY);';
-  const paths = ['src/drivers/process/x.ts', 'src/tasks/files/open-untrusted.ts'];
+  const paths = ['src/drivers/process/x.ts', 'src/lib/system/open-untrusted.ts'];
   const found = locations(untrustedFiles(paths.map((path) => example(path, code))));
   assert.deepEqual(found, ['src/drivers/process/x.ts:2']);
 });

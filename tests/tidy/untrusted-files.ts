@@ -25,7 +25,7 @@ export function untrustedTrees(files: readonly SourceFile[]): readonly Finding[]
     );
 }
 
-const helperPath = 'src/tasks/files/open-untrusted.ts';
+const helperPath = 'src/lib/system/open-untrusted.ts';
 
 /**
  * Finds code that opens an attempt's files directly. A task can replace a file with a symbolic link

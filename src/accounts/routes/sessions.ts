@@ -1,7 +1,6 @@
 /** HTTP routes that set and clear the session cookie: the `/session` API and the sign-in form. */
 
 import type { FastifyRequest } from 'fastify';
-import { sessionCookieName } from '../../gateway/model/cookie-redactor.ts';
 import { nullable, Time, Type } from '../../lib/schema.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { ControllerEndpoints } from '../../platform/controller/module.ts';
@@ -11,6 +10,7 @@ import type { App } from '../../platform/http/app-types.ts';
 import { pageHeaders, rejectCrossOrigin } from '../../platform/http/browser-security.ts';
 import { success } from '../../platform/http/envelope.ts';
 import { errorHandler } from '../../platform/http/error-handler.ts';
+import { sessionCookieName } from '../../platform/http/model/session-cookie.ts';
 import { localPath, signinPage } from '../../platform/http/page.ts';
 import { acceptForms } from '../../platform/http/read-body.ts';
 import type { RouteContext } from '../../platform/http/route-context.ts';

@@ -1,6 +1,6 @@
 /** Command definitions for cluster status, diagnostics, backups and configuration. */
 import { group, type LeafOptions, leaf, type MusterCommand, type Run } from '../../cli/command.ts';
-import { logLevels } from '../../observability/logs/model/log-line.ts';
+import { logLevels } from '../../lib/log-line.ts';
 import { linesOption, tailOption } from '../../tasks/cli/commands.ts';
 
 /** Defines `status`, `network`, `events`, `logs`, `doctor`, `backup`, `restore` and `config`. */

@@ -4,6 +4,7 @@
  */
 
 import { type MusterError, toMusterError } from '../../lib/errors.ts';
+import { splitHostPort } from '../../lib/ip-address.ts';
 import { gossipKeys, listOf, textOf } from '../../platform/config/model/config.ts';
 import type { NodeDeps } from '../../platform/node/context.ts';
 import type { NetworkView, RunningNodeView } from '../discovery/api.ts';
@@ -11,7 +12,6 @@ import { listenPassively } from '../discovery/node/discover.ts';
 import type { JoinAnswer } from '../enrolment/model/join-messages.ts';
 import type { MemberView } from '../gossip/api.ts';
 import { Snapshot } from '../gossip/model/serf/snapshot.ts';
-import { splitHostPort } from '../gossip/model/swim/address.ts';
 import { defaultGossipPort } from '../gossip/node/gossip.ts';
 import { GossipProbe, type ProbeResult } from '../gossip/node/gossip-probe.ts';
 import { credentialsOf, validityOf } from '../identity/node/membership.ts';

@@ -4,13 +4,13 @@
 import { createHash, X509Certificate } from 'node:crypto';
 import { equalBytes, toHex } from '../../lib/bytes.ts';
 import { type ErrorCode, MusterError, toMusterError } from '../../lib/errors.ts';
+import { addressText, splitHostPort } from '../../lib/ip-address.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
 import type { Static, TSchema } from '../../lib/schema.ts';
 import { matches } from '../../lib/validate.ts';
 import type { NodeDeps } from '../../platform/node/context.ts';
 import type { JoinClient } from '../../tasks/ports/controller-client.ts';
-import { addressText, splitHostPort } from '../gossip/model/swim/address.ts';
 import { validityOf } from '../identity/node/membership.ts';
 import type { MakeCertificateRequest, NodeIdentity } from '../identity/ports.ts';
 import { isValidAt } from '../pki/model/certificates.ts';

@@ -1,6 +1,7 @@
 /** Keeps a node's certificate and trusted CAs up to date. */
 import { X509Certificate } from 'node:crypto';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { canonicalAddress } from '../../lib/ip-address.ts';
 import { matches } from '../../lib/validate.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
@@ -11,7 +12,6 @@ import {
   type JoinAnswer,
   MemberRenewed,
 } from '../enrolment/model/join-messages.ts';
-import { canonicalAddress } from '../gossip/model/swim/address.ts';
 import { cleanNodeName } from '../identity/model/node-id.ts';
 import { certificatesOf, isSignedBy, validityOf } from '../identity/node/membership.ts';
 import { trustedCas } from './model/ca-rotation.ts';

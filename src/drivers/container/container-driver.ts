@@ -25,7 +25,6 @@ import {
   readProcessStat,
 } from '../../lib/system/process-table.ts';
 import { removeTree } from '../../lib/system/remove-tree.ts';
-import { discardOldestOutput } from '../../tasks/files/oldest-output.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
 import { isForMachine, stopSignalOf } from '../images/model/documents.ts';
 import type { AttemptNetworks } from '../network/network-namespaces.ts';
@@ -40,6 +39,7 @@ import type {
   Launch,
 } from '../ports.ts';
 import { type LaunchRecord, readTerminalCommand } from '../process/launch-script.ts';
+import { discardOldestOutput } from '../process/oldest-output.ts';
 import { leaseEnd, writeLease } from '../process/runner.ts';
 import { removeSecrets, writeSecrets } from '../process/secret-files.ts';
 import { exitReport, outputReason } from '../process/settle-attempt.ts';

@@ -8,7 +8,6 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { pause, readUptimeMs } from '../../lib/system/clock.ts';
 import { sendSignal, threadsByUid } from '../../lib/system/process-table.ts';
-import { discardOldestOutput } from '../../tasks/files/oldest-output.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
 import type { AttemptNetworks } from '../network/network-namespaces.ts';
 import type {
@@ -48,6 +47,7 @@ import {
   type PreparedAttempt,
   prepareAttempt,
 } from './launch-attempt.ts';
+import { discardOldestOutput } from './oldest-output.ts';
 import { findLeftoverOwners, LeftoverWatch, removeLeftovers } from './orphans.ts';
 import { OutputPipes } from './output-pipes.ts';
 import { pauseAttempt, resumeAttempt } from './pause-attempt.ts';

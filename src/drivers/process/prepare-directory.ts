@@ -9,7 +9,6 @@ import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
 import type { AttemptGroup } from '../../lib/linux/cgroups.ts';
 import { attemptVariable } from '../../lib/system/process-table.ts';
-import { currentUnixAccount } from '../../lib/system/unix-accounts.ts';
 import { commandOf, environmentOf } from '../images/model/documents.ts';
 import { redactHostPaths } from '../images/model/redact-host-paths.ts';
 import {
@@ -22,6 +21,7 @@ import { hostsOf } from '../network/network-namespaces.ts';
 import type { Launch } from '../ports.ts';
 import { bubblewrapArguments } from '../sandbox/bubblewrap.ts';
 import { sandboxUser } from '../sandbox/system-view.ts';
+import { currentUnixAccount } from '../unix-accounts.ts';
 import { attemptName } from './attempt.ts';
 import { imagesDirectory } from './host.ts';
 import type { ExecHost } from './host-types.ts';

@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
 import type { UidMeter } from '../../lib/linux/cgroups.ts';
 import { readUptimeMs } from '../../lib/system/clock.ts';
+import { openUntrusted } from '../../lib/system/open-untrusted.ts';
 import type { ProcessIdentity } from '../../lib/system/process-table.ts';
-import { openUntrusted } from '../../tasks/files/open-untrusted.ts';
 import { makeEmptyNetwork, openEgress } from '../network/isolated-network.ts';
 import type { ExecHost } from './host-types.ts';
 

@@ -5,7 +5,7 @@ import { constants } from 'node:os';
 import { join } from 'node:path';
 import type { GroupUsage, UidMeter } from '../../lib/linux/cgroups.ts';
 import { formatSize } from '../../lib/size.ts';
-import { openUntrusted } from '../../tasks/files/open-untrusted.ts';
+import { openUntrusted } from '../../lib/system/open-untrusted.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
 import { notStarted } from '../../tasks/model/states.ts';
 import type { DriverExit } from '../ports.ts';

@@ -4,7 +4,7 @@ import type { Readable, Writable } from 'node:stream';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { subprocessArguments } from '../../lib/subprocess.ts';
-import { currentUnixAccount } from '../../lib/system/unix-accounts.ts';
+import { currentUnixAccount } from '../unix-accounts.ts';
 import type { FromHelper, ToHelper } from './helper-protocol.ts';
 import type { Pty, PtyExit, PtyOpener, TerminalCommand, TerminalSize } from './ports.ts';
 

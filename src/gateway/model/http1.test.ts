@@ -2,8 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
+import { sessionCookieName } from '../../platform/http/model/session-cookie.ts';
 import { BodyReader } from './body-reader.ts';
-import { CookieRedactor, sessionCookieName } from './cookie-redactor.ts';
+import { CookieRedactor } from './cookie-redactor.ts';
 import { fieldsOf, HeadError, readRequest, readResponseHead } from './http1.ts';
 import { readMdns } from './mdns.ts';
 import { chooseReplica, type ServiceReplica, serviceOfHost } from './routes.ts';

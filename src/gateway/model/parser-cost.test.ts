@@ -1,8 +1,8 @@
 /** Tests that the CPU time of the parsers for unauthenticated input is linear in the size of the input. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { canonicalAddress } from '../../cluster/gossip/model/swim/address.ts';
 import { parseChallenge } from '../../drivers/images/model/reference.ts';
+import { canonicalAddress } from '../../lib/ip-address.ts';
 import { ClientHelloReader } from './client-hello.ts';
 import { HeadBuffer } from './head-buffer.ts';
 import { HeadError, readRequest, readResponseHead } from './http1.ts';

@@ -1,5 +1,5 @@
 /** Rewrites a client's request headers for the upstream replica. */
-import { sessionCookieName } from './cookie-redactor.ts';
+import { sessionCookieName } from '../../platform/http/model/session-cookie.ts';
 import { fieldsOf, type RequestHead } from './http1.ts';
 
 /**

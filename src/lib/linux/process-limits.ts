@@ -1,7 +1,7 @@
 /** Reads the CPU and memory limits that cgroups impose on the current process. */
 import { availableParallelism, totalmem } from 'node:os';
 import { join } from 'node:path';
-import { amountOf, fieldsOf } from '../../cluster/inventory/model/text-fields.ts';
+import { amountOf, fieldsOf } from '../text-fields.ts';
 import { countOf, readControl } from './cgroups.ts';
 
 /** Reads a file relative to `/`. Returns undefined if it does not exist. */

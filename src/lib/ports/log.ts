@@ -1,9 +1,5 @@
 /** Interfaces for writing and reading the daemon's structured log. */
-import type {
-  LogLevel,
-  LogLinesQuery,
-  LogLineView,
-} from '../../observability/logs/model/log-line.ts';
+import type { LogLevel, LogLinesQuery, LogLineView } from '../log-line.ts';
 
 /** The structured fields of a log line. Use plain values, and never include secrets. */
 export type LogFields = Readonly<Record<string, unknown>>;

@@ -1,9 +1,7 @@
-/** Stores secrets, CA files and service keys in files that only the daemon's user can read. */
+/** Stores secrets in files that only the daemon's user can read. */
 import { randomBytes } from 'node:crypto';
-import { chmod, mkdir, open, readdir, readFile, rename, rm, stat } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
-import type { AuthorityFiles } from '../../cluster/identity/ports.ts';
-import type { ServiceKeys } from '../../gateway/ports.ts';
+import { chmod, open, readFile, rename, rm, stat } from 'node:fs/promises';
+import { dirname } from 'node:path';
 import { toHex } from '../bytes.ts';
 import type { RandomSource } from '../ports/random.ts';
 
@@ -58,69 +56,4 @@ export async function readOrCreateSecret(path: string, random: RandomSource): Pr
 export async function syncPath(path: string): Promise<void> {
   await using directory = await open(path, 'r');
   await directory.sync();
-}
-
-const directoryName = 'ca';
-const keyExtension = '.key';
-const certificateExtension = '.pem';
-
-/** Each CA has its own name, because two exist during a rotation. */
-interface NamedAuthorityFiles extends AuthorityFiles {
-  readonly name: string;
-}
-
-/**
- * Reads the stored CAs. A non-controller has none. There are several only after a crash during
- * rotation.
- */
-export async function readAuthorityFiles(home: string): Promise<readonly NamedAuthorityFiles[]> {
-  const directory = join(home, directoryName);
-  const names = (await namesIn(directory)).filter((name) => name.endsWith(certificateExtension));
-  const found = await Promise.all(
-    names.toSorted().map(async (fileName) => {
-      const name = fileName.slice(0, -certificateExtension.length);
-      const keyPem = await readPrivateFile(join(directory, name + keyExtension));
-      const certificatePem = await readPrivateFile(join(directory, fileName));
-      return keyPem && certificatePem ? [{ name, keyPem, certificatePem }] : [];
-    }),
-  );
-  return found.flat();
-}
-
-/** Stores a CA. The certificate is written last, because readers ignore a key without one. */
-export async function writeAuthorityFiles(
-  home: string,
-  { name, keyPem, certificatePem }: NamedAuthorityFiles,
-): Promise<void> {
-  const directory = join(home, directoryName);
-  await mkdir(directory, { recursive: true, mode: 0o700 });
-  await writePrivateFile(join(directory, name + keyExtension), keyPem);
-  await writePrivateFile(join(directory, name + certificateExtension), certificatePem);
-  await syncPath(home);
-}
-
-/** Deletes a CA's key and certificate. */
-export async function removeAuthorityFiles(home: string, name: string): Promise<void> {
-  const directory = join(home, directoryName);
-  await rm(join(directory, name + keyExtension), { force: true });
-  await rm(join(directory, name + certificateExtension), { force: true });
-  await syncPath(directory);
-}
-
-async function namesIn(directory: string): Promise<readonly string[]> {
-  return await readdir(directory).catch((error: unknown) => {
-    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return [];
-    throw error;
-  });
-}
-
-export function serviceKeysIn(directory: string): ServiceKeys {
-  const pathOf = (service: string) => join(directory, `${service}.pem`);
-  return {
-    read: (service) => readPrivateFile(pathOf(service)),
-    async write(service, pem) {
-      await mkdir(directory, { recursive: true, mode: 0o700 });
-      await writePrivateFile(pathOf(service), pem);
-    },
-  };
 }

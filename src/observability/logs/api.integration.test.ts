@@ -4,8 +4,8 @@ import { test } from 'node:test';
 import { testForwardingServer } from '../../daemon/testing/cluster.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
+import type { LogLineView } from '../../lib/log-line.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
-import type { LogLineView } from './model/log-line.ts';
 
 const { cluster, client } = await startCluster();
 const key = await cluster.key('operator');

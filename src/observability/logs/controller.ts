@@ -3,13 +3,13 @@
  */
 import { findNode } from '../../cluster/nodes/controller/operations.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { type LogLinesQuery, type LogLineView, parseLogLine } from '../../lib/log-line.ts';
 import type { NodeLog } from '../../lib/ports/log.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import type { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import type { Logs } from '../../tasks/controller/logs/logs.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
 import { observabilityLimits } from '../limits.ts';
-import { type LogLinesQuery, type LogLineView, parseLogLine } from './model/log-line.ts';
 
 /** Receives log lines until the signal aborts. */
 export interface LogLineReader {

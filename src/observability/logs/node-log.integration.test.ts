@@ -5,9 +5,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import type { LogLinesQuery, LogLineView } from '../../lib/log-line.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { observabilityLimits } from '../limits.ts';
-import type { LogLinesQuery, LogLineView } from './model/log-line.ts';
 import { createRateLimitedLog, createTappedLog, LocalLog } from './node-log.ts';
 import { createPinoLog, LogRotation } from './pino-log.ts';
 

@@ -1,16 +1,16 @@
 /** Reading and following this daemon's log, and log wrappers that add a tap and rate limiting. */
 import { statSync } from 'node:fs';
 import { open } from 'node:fs/promises';
-import type { Clock } from '../../lib/ports/clock.ts';
-import type { Log, LogFields, LogLevel, LogLine, LogTap, NodeLog } from '../../lib/ports/log.ts';
-import { observabilityLimits } from '../limits.ts';
 import {
   type LogLinesQuery,
   type LogLineView,
   logLineView,
   matchesLogQuery,
   parseLogLine,
-} from './model/log-line.ts';
+} from '../../lib/log-line.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import type { Log, LogFields, LogLevel, LogLine, LogTap, NodeLog } from '../../lib/ports/log.ts';
+import { observabilityLimits } from '../limits.ts';
 
 interface LocalLogDeps {
   readonly tap: LogTap;

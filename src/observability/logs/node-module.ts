@@ -1,12 +1,12 @@
 /** Node module that streams the daemon's log to the controller on request. */
 import { Readable } from 'node:stream';
 import { toMusterError } from '../../lib/errors.ts';
+import { type LogLinesQuery, logLineJson } from '../../lib/log-line.ts';
 import type { NodeLog } from '../../lib/ports/log.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import type { ControllerFiles } from '../../tasks/ports/controller-client.ts';
-import { type LogLinesQuery, logLineJson } from './model/log-line.ts';
 
 export function nodeLogModule(
   { nodeLog, log }: NodeContext,

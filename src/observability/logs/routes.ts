@@ -1,6 +1,7 @@
 /** HTTP routes that read and follow daemon logs. */
 
 import type { FastifyReply, FastifyRequest } from 'fastify';
+import { LogLine, type LogLinesQuery, type LogLineView, logLevels } from '../../lib/log-line.ts';
 import { type Static, Type } from '../../lib/schema.ts';
 import { authenticatedCaller, type Caller } from '../../platform/http/api/caller.ts';
 import { closed, named, refTo } from '../../platform/http/api/endpoint.ts';
@@ -13,7 +14,6 @@ import { disableIdleTimeout, requestAbortSignal, SseStream } from '../../platfor
 import { taskLimits } from '../../tasks/limits.ts';
 import type { LocalLogOperations, LogLineReader, NodeLogOperations } from './controller.ts';
 import type { nodeLogsModule } from './controller-module.ts';
-import { LogLine, type LogLinesQuery, type LogLineView, logLevels } from './model/log-line.ts';
 
 const LogLineSchema = named('LogLine', LogLine);
 

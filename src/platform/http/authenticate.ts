@@ -7,7 +7,6 @@ import { apiRoles, lesserRole } from '../../accounts/model/roles.ts';
 import type { IdentitySource } from '../../accounts/ports.ts';
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import type { PeerCertificate } from '../../cluster/pki/model/certificates.ts';
-import { sessionCookieName } from '../../gateway/model/cookie-redactor.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { tlsError } from '../../lib/tls-errors.ts';
@@ -15,6 +14,7 @@ import type { Caller, Principal } from './api/caller.ts';
 import type { App } from './app-types.ts';
 import { requireSameOrigin } from './browser-security.ts';
 import { forwardedForHeader, localRoleHeader } from './forwarder.ts';
+import { sessionCookieName } from './model/session-cookie.ts';
 import type { FailedSignins } from './signin-throttle.ts';
 
 interface AuthenticatorDeps {

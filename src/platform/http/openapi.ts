@@ -1,10 +1,10 @@
 /** Generates the OpenAPI 3.1 document from the registered routes. */
 import type { FastifySchema } from 'fastify';
-import { sessionCookieName } from '../../gateway/model/cookie-redactor.ts';
 import type { TSchema } from '../../lib/schema.ts';
-import type { ApiDocument } from '../../web/routes/pages.ts';
 import { namedSchemas } from './api/endpoint.ts';
 import type { App } from './app-types.ts';
+import type { ApiDocument } from './model/api-document.ts';
+import { sessionCookieName } from './model/session-cookie.ts';
 
 interface RouteSchema extends FastifySchema {
   readonly params?: TSchema;

@@ -104,7 +104,7 @@ export class HttpsControllerFiles implements ControllerClient {
   async openChannel(kind: 'terminals' | 'connections', id: string): Promise<Channel> {
     const target = this.#options.target();
     if (!target) throw new MusterError('UNAVAILABLE', 'this node is not connected to a controller');
-    const { dialWebSocket } = await import('../../lib/net/websocket-channel.ts');
+    const { dialWebSocket } = await import('./websocket-channel.ts');
     const url = `wss://${bracketed(target.host)}:${target.port}/internal/${kind}/${id}`;
     const { credentials, clock } = this.#options;
     return await dialWebSocket(url, target.nodeId, credentials(), clock);

@@ -1,7 +1,7 @@
 /** Node modules for the connections to the controller: the control link and the HTTP client. */
 
 import type { ControllerAddress } from '../../cluster/enrolment/model/join-messages.ts';
-import { splitHostPort } from '../../cluster/gossip/model/swim/address.ts';
+import { splitHostPort } from '../../lib/ip-address.ts';
 import type { ControllerTarget } from '../../tasks/ports/controller-client.ts';
 import { timingOf } from '../config/model/config.ts';
 import type { NodeContext, NodeWorkerDeps } from '../node/context.ts';

@@ -3,7 +3,6 @@
  * routes.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { addressText } from '../../cluster/gossip/model/swim/address.ts';
 import type {
   LinkRoute,
   ServiceReplica,
@@ -11,6 +10,7 @@ import type {
   ServiceRoutes,
 } from '../../gateway/model/routes.ts';
 import { toHex } from '../../lib/bytes.ts';
+import { addressText } from '../../lib/ip-address.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
 import {

@@ -10,14 +10,14 @@ import { renderJsonLine } from '../../cli/render/json.ts';
 import type { NodeLogQuery } from '../../client/follow.ts';
 import type { LogQuery } from '../../client/muster-client.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
-import { printable } from '../../lib/printable.ts';
 import {
   type LogLevel,
   type LogLineView,
   logFieldsText,
   matchesLogQuery,
   parseLogLine,
-} from '../../observability/logs/model/log-line.ts';
+} from '../../lib/log-line.ts';
+import { printable } from '../../lib/printable.ts';
 import type { OutputStreamName } from '../api/logs.ts';
 import { taskLimits } from '../limits.ts';
 import { notStarted } from '../model/states.ts';

@@ -17,11 +17,13 @@ import { basename, join, posix } from 'node:path';
 import type { Readable } from 'node:stream';
 import { writableCopiesDirectory } from '../../drivers/images/writable-directories.ts';
 import type { AttemptKey } from '../../drivers/ports.ts';
+import { firstRetainedOffset, type OutputStream } from '../../drivers/process/oldest-output.ts';
 import { localPath } from '../../lib/byte-names.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { exactPattern } from '../../lib/glob.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { printable } from '../../lib/printable.ts';
+import { openUntrusted } from '../../lib/system/open-untrusted.ts';
 import { emptyDirectory } from '../../lib/system/remove-tree.ts';
 import { taskLimits } from '../limits.ts';
 import type { Assignment } from '../model/assignment.ts';
@@ -39,8 +41,6 @@ import type {
 import { archiveOf, collectFiles, fileChunks, missingOutputs, packFiles } from './collect-files.ts';
 import { whyNotStarted } from './failed-start.ts';
 import { followFile } from './follow-file.ts';
-import { firstRetainedOffset, type OutputStream } from './oldest-output.ts';
-import { openUntrusted } from './open-untrusted.ts';
 import { RetainedLogs, RetainedWork } from './retained-outputs.ts';
 
 /** Delay before the trash is emptied, so that one process deletes many directories. */

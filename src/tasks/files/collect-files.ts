@@ -17,13 +17,13 @@ import {
 } from '../../lib/glob.ts';
 import { mostSimilar } from '../../lib/suggestions.ts';
 import { nextTurn } from '../../lib/system/clock.ts';
+import { openUntrusted } from '../../lib/system/open-untrusted.ts';
 import { paddedBytes, tarEnd, tarHeader } from '../../lib/tar.ts';
 import { matches } from '../../lib/validate.ts';
 import { taskLimits } from '../limits.ts';
 import { FileRef } from '../model/spec.ts';
 import type { ProducedFile } from '../ports/attempt-directories.ts';
 import { writeWithHoles } from './blob-store.ts';
-import { openUntrusted } from './open-untrusted.ts';
 
 /** The cost of visiting a directory entry, in character comparisons. */
 const stepsPerEntry = 100;

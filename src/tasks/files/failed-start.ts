@@ -1,7 +1,7 @@
 /** Diagnoses why a task's command could not be executed. */
 import { posix } from 'node:path';
+import { openUntrusted } from '../../lib/system/open-untrusted.ts';
 import type { FailedStart } from '../ports/attempt-directories.ts';
-import { openUntrusted } from './open-untrusted.ts';
 
 /** The maximum length of a shebang line that the kernel reads. */
 const headBytes = 256;

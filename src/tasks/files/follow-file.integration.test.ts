@@ -7,9 +7,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
+import { discardOldestOutput, firstRetainedOffset } from '../../drivers/process/oldest-output.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { followFile } from './follow-file.ts';
-import { discardOldestOutput, firstRetainedOffset } from './oldest-output.ts';
 
 test('lines written in quick succession are all delivered without a further write', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'muster-follow-'));

@@ -5,7 +5,7 @@ import { basename, dirname } from 'node:path';
 import { PassThrough, pipeline, type Readable } from 'node:stream';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
-import { openUntrusted } from './open-untrusted.ts';
+import { openUntrusted } from '../../lib/system/open-untrusted.ts';
 
 const chunkBytes = 64 << 10;
 /**

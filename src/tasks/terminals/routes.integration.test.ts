@@ -14,10 +14,10 @@ import {
 import { TestWorker } from '../../daemon/testing/worker.ts';
 import { HelperPtys } from '../../drivers/pty/helper-pty.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { dialWebSocket } from '../../lib/net/websocket-channel.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import type { ApiServer } from '../../platform/http/server.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
+import { dialWebSocket } from '../../platform/link/websocket-channel.ts';
 import { taskLimits } from '../limits.ts';
 import { NodeTerminals } from './node/terminals.ts';
 

@@ -1,11 +1,11 @@
 /** The list of the routes of the web console and the API reference. */
 
 import type { ConsoleFiles } from '../../lib/ports/process.ts';
+import type { ApiDocument } from '../../platform/http/model/api-document.ts';
 import type { RouteContext } from '../../platform/http/route-context.ts';
 import type { webModule } from '../controller-module.ts';
 import { commandRoutes } from './commands.ts';
 import { consoleRoutes } from './console.ts';
-import type { ApiDocument } from './pages.ts';
 import { pageRoutes } from './pages.ts';
 
 export function addWebRoutes(

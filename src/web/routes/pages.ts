@@ -2,6 +2,13 @@
 import type { App } from '../../platform/http/app-types.ts';
 import { pageHeaders } from '../../platform/http/browser-security.ts';
 import type { ErrorSender } from '../../platform/http/error-handler.ts';
+import type {
+  ApiContent,
+  ApiDocument,
+  ApiOperation,
+  ApiParameter,
+  ApiSchema,
+} from '../../platform/http/model/api-document.ts';
 import { errorPage, type Html, html, page } from '../../platform/http/page.ts';
 
 const hide = true;
@@ -75,39 +82,6 @@ details > div { padding: 0 12px 8px; }
 .signin :focus-visible { outline: 2px solid var(--accent); outline-offset: 1px; }
 @media (max-width: 700px) { body { padding: 12px; } }
 `;
-
-/** The parts of an OpenAPI document that the page shows. */
-export interface ApiDocument {
-  readonly info: {
-    readonly title: string;
-    readonly version: string;
-    readonly description?: string;
-  };
-  readonly tags?: readonly { readonly name: string; readonly description?: string }[];
-  readonly paths?: Readonly<Record<string, Readonly<Record<string, ApiOperation>>>>;
-  readonly components?: { readonly schemas?: Readonly<Record<string, ApiSchema>> };
-}
-
-type ApiContent = Readonly<Record<string, { readonly schema?: ApiSchema }>>;
-
-interface ApiOperation {
-  readonly tags?: readonly string[];
-  readonly summary?: string;
-  readonly description?: string;
-  readonly parameters?: readonly ApiParameter[];
-  readonly requestBody?: { readonly content: ApiContent };
-  readonly responses?: Readonly<
-    Record<string, { readonly description?: string; readonly content?: ApiContent }>
-  >;
-}
-
-interface ApiParameter {
-  readonly name: string;
-  readonly in: string;
-  readonly required?: boolean;
-  readonly description?: string;
-  readonly schema?: ApiSchema;
-}
 
 /** Renders the API reference from the OpenAPI document. */
 function docsPage(api: ApiDocument): string {
@@ -186,19 +160,6 @@ function schemaBlock(schema: ApiSchema): Html {
 function prose(text: string): Html {
   const parts = text.split('`');
   return html`${parts.map((part, at) => (at % 2 === 0 ? html`${part}` : html`<code>${part}</code>`))}`;
-}
-
-/** The keywords of JSON Schema that the API's schemas use. */
-interface ApiSchema {
-  readonly $ref?: string;
-  readonly type?: string | readonly string[];
-  readonly enum?: readonly unknown[];
-  readonly anyOf?: readonly ApiSchema[];
-  readonly items?: ApiSchema;
-  readonly properties?: Readonly<Record<string, ApiSchema>>;
-  readonly required?: readonly string[];
-  readonly additionalProperties?: ApiSchema | boolean;
-  readonly description?: string;
 }
 
 /**

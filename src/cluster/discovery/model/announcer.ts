@@ -1,7 +1,7 @@
 /** Builds and signs outgoing beacon messages. */
 import { toHex } from '../../../lib/bytes.ts';
+import type { Address } from '../../../lib/ip-address.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
-import type { Address } from '../../gossip/model/swim/address.ts';
 import { clusterLimits } from '../../limits.ts';
 import type { JsonObject } from './canonical-json.ts';
 import { type BeaconSigner, encodeBeacon } from './codec.ts';

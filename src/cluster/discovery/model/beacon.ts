@@ -10,8 +10,8 @@
  * - A silent node sends nothing.
  */
 import { toHex } from '../../../lib/bytes.ts';
+import type { Address } from '../../../lib/ip-address.ts';
 import { SourceRates, TokenBucket } from '../../../lib/rate-limit.ts';
-import type { Address } from '../../gossip/model/swim/address.ts';
 import { clusterLimits } from '../../limits.ts';
 import { Announcer, type BeaconSelf, type Outgoing } from './announcer.ts';
 import { openBeacon, type SenderStatus } from './codec.ts';

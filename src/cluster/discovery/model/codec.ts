@@ -1,7 +1,7 @@
 /** Encodes, signs, decodes and verifies beacon datagrams. */
 import { concatBytes, equalBytes, fromHex, toHex } from '../../../lib/bytes.ts';
+import { ipToBytes } from '../../../lib/ip-address.ts';
 import { platformLimits } from '../../../platform/limits.ts';
-import { ipToBytes } from '../../gossip/model/swim/address.ts';
 import { nodeIdOfKey } from '../../identity/model/node-id.ts';
 import { clusterLimits } from '../../limits.ts';
 import {

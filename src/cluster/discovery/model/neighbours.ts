@@ -1,6 +1,6 @@
 /** The table of cluster members seen through beacons, with replay protection. */
 
-import type { Address } from '../../gossip/model/swim/address.ts';
+import type { Address } from '../../../lib/ip-address.ts';
 import { clusterLimits } from '../../limits.ts';
 import type { JsonObject } from './canonical-json.ts';
 import { DescriptorAssembly } from './descriptor.ts';

@@ -2,7 +2,7 @@
  * Tracks nodes on the LAN that are not cluster members, and lists the clusters that they belong to.
  */
 import { addressGroup, FairShare } from '../../../lib/fair-share.ts';
-import { addressText } from '../../gossip/model/swim/address.ts';
+import { addressText } from '../../../lib/ip-address.ts';
 import { clusterLimits } from '../../limits.ts';
 import type { SenderStatus } from './codec.ts';
 import type { BeaconPorts, BeaconRecord, BeaconSender } from './messages.ts';

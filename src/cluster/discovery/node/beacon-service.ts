@@ -1,9 +1,9 @@
 /** Connects a `Beacon` to the LAN sockets and the clock, and builds its API view. */
 
+import { type Address, addressText } from '../../../lib/ip-address.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import type { Lan, LanInterface } from '../../../lib/ports/network.ts';
-import { type Address, addressText } from '../../gossip/model/swim/address.ts';
 import { clusterLimits } from '../../limits.ts';
 import type {
   DiscoveredNodeView,

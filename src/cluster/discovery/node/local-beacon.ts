@@ -1,5 +1,6 @@
 /** The daemon's beacon, built from the node's identity, membership and configuration. */
 
+import { type Address, addressText, splitHostPort } from '../../../lib/ip-address.ts';
 import { version } from '../../../lib/version.ts';
 import {
   beaconsAreOn,
@@ -11,7 +12,6 @@ import {
 import type { NodeContext } from '../../../platform/node/context.ts';
 import type { BeaconReception } from '../../doctor/model/facts.ts';
 import type { ControllerAddress } from '../../enrolment/model/join-messages.ts';
-import { type Address, addressText, splitHostPort } from '../../gossip/model/swim/address.ts';
 import type { NetworkView } from '../api.ts';
 import type { BeaconSelf } from '../model/announcer.ts';
 import type { JsonObject } from '../model/canonical-json.ts';

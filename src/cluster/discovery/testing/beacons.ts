@@ -8,8 +8,8 @@ import {
   verify,
 } from 'node:crypto';
 import { fromHex, toHex } from '../../../lib/bytes.ts';
+import type { Address } from '../../../lib/ip-address.ts';
 import { Random } from '../../../lib/testing/random.ts';
-import type { Address } from '../../gossip/model/swim/address.ts';
 import { nodeIdOfKey } from '../../identity/model/node-id.ts';
 import type { BeaconSelf } from '../model/announcer.ts';
 import { Beacon, type BeaconOptions } from '../model/beacon.ts';

@@ -5,6 +5,7 @@
 import { createHash, createPublicKey, type KeyObject, verify } from 'node:crypto';
 import type { Creator } from '../../../accounts/model/roles.ts';
 import { MusterError } from '../../../lib/errors.ts';
+import { canonicalAddress } from '../../../lib/ip-address.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { LanProbe } from '../../../lib/ports/network.ts';
 import type { RandomSource } from '../../../lib/ports/random.ts';
@@ -12,7 +13,6 @@ import { platformLimits } from '../../../platform/limits.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import { type AuditedCommit, commitWith } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
-import { canonicalAddress } from '../../gossip/model/swim/address.ts';
 import {
   cleanNodeName,
   nodeIdOfKey,

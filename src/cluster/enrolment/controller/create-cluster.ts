@@ -1,13 +1,13 @@
 /** Creates a new cluster: its CA, its cluster record and its first node. */
 import { toHex } from '../../../lib/bytes.ts';
 import { MusterError } from '../../../lib/errors.ts';
+import { addressText } from '../../../lib/ip-address.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { LocalAddresses } from '../../../lib/ports/network.ts';
 import type { RandomSource } from '../../../lib/ports/random.ts';
 import { type Config, textOf } from '../../../platform/config/model/config.ts';
 import type { Store } from '../../../platform/store/ports.ts';
 import type { AuditRecord } from '../../../tasks/model/records.ts';
-import { addressText } from '../../gossip/model/swim/address.ts';
 import { cleanNodeName } from '../../identity/model/node-id.ts';
 import type { ClusterRecord, NodeRecord } from '../../identity/model/node-record.ts';
 import { nodeRoles } from '../../identity/model/node-roles.ts';

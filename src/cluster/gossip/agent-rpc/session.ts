@@ -7,6 +7,7 @@
 import { createHash, timingSafeEqual } from 'node:crypto';
 import { concatBytes, copyOf } from '../../../lib/bytes.ts';
 import { toMusterError } from '../../../lib/errors.ts';
+import { ipToBytes } from '../../../lib/ip-address.ts';
 import type { LogLevel, LogLine, LogTap } from '../../../lib/ports/log.ts';
 import { printable } from '../../../lib/printable.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
@@ -34,7 +35,6 @@ import {
 import type { KeyOperation, KeyResult } from '../model/serf/internal-queries.ts';
 import { versionFields } from '../model/serf/messages.ts';
 import type { IncomingQuery, Member } from '../model/serf/serf-types.ts';
-import { ipToBytes } from '../model/swim/address.ts';
 import { encode } from '../model/wire/struct.ts';
 import type { AgentEvent, AgentOperations } from '../node/agent.ts';
 

@@ -1,5 +1,6 @@
 /** The operations behind Serf's agent RPC commands. */
 import { MusterError } from '../../../lib/errors.ts';
+import type { Address } from '../../../lib/ip-address.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import type { Coordinate } from '../model/serf/coordinates.ts';
 import { matchesExpression } from '../model/serf/expression.ts';
@@ -10,7 +11,6 @@ import {
 } from '../model/serf/internal-queries.ts';
 import type { QueryRequest } from '../model/serf/queries.ts';
 import type { IncomingQuery, Member, MemberChange } from '../model/serf/serf-types.ts';
-import type { Address } from '../model/swim/address.ts';
 import type { SerfHandlers, SerfNode } from './serf-node.ts';
 
 /** A cluster event, under Serf's event names: `member-*`, `user` and `query`. */

@@ -1,5 +1,6 @@
 /** The gossip connectivity check that `muster doctor` runs against other members. */
 import { concatBytes } from '../../../lib/bytes.ts';
+import { type Address, ipToBytes } from '../../../lib/ip-address.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Datagrams, Endpoint } from '../../../lib/ports/network.ts';
 import type { RandomSource } from '../../../lib/ports/random.ts';
@@ -16,7 +17,6 @@ import {
   queryResponse,
   serfTypes,
 } from '../model/serf/messages.ts';
-import { type Address, ipToBytes } from '../model/swim/address.ts';
 import { ack, indirectPing, messageTypes, nack } from '../model/wire/messages.ts';
 import { makePacket, openPacket } from '../model/wire/packet.ts';
 import type { WireSettings } from '../model/wire/settings.ts';

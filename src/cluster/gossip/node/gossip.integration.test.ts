@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
 import { freePort } from '../../../drivers/network/free-port.ts';
+import type { Address } from '../../../lib/ip-address.ts';
 import { TcpStreams } from '../../../lib/net/tcp-streams.ts';
 import { UdpSocket } from '../../../lib/net/udp-socket.ts';
 import { createSystemClock } from '../../../lib/system/clock.ts';
 import { createSystemRandom } from '../../../lib/system/random.ts';
 import { createNonceSource } from '../cipher.ts';
-import type { Address } from '../model/swim/address.ts';
 import { profiles } from '../model/swim/profile.ts';
 import { GossipSupervisor } from './gossip.ts';
 import { SerfNode } from './serf-node.ts';

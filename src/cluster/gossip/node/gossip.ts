@@ -6,6 +6,7 @@
  */
 
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
+import { type Address, addressText, splitHostPort } from '../../../lib/ip-address.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import { version } from '../../../lib/version.ts';
@@ -21,7 +22,6 @@ import type { ControllerAddress } from '../../enrolment/model/join-messages.ts';
 import { decodeNodeTags, encodeNodeTags } from '../../nodes/model/node-tags.ts';
 import type { MemberView } from '../api.ts';
 import type { IncomingQuery, Member, MemberChange } from '../model/serf/serf-types.ts';
-import { type Address, addressText, splitHostPort } from '../model/swim/address.ts';
 import { type KeyRing, keyTexts, replaceKeys } from '../model/wire/key-ring.ts';
 import { type SerfHandlers, SerfNode } from './serf-node.ts';
 

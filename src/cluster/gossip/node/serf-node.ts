@@ -1,5 +1,6 @@
 /** Connects the Serf state machine to sockets, the clock and the snapshot file. */
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
+import type { Address } from '../../../lib/ip-address.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import type {
@@ -22,7 +23,6 @@ import type {
   Tags,
 } from '../model/serf/serf-types.ts';
 import { Snapshot } from '../model/serf/snapshot.ts';
-import type { Address } from '../model/swim/address.ts';
 import type { JoinResult } from '../model/swim/swim.ts';
 import type { SwimInput } from '../model/swim/swim-types.ts';
 import { StreamDecoder } from '../model/wire/stream.ts';

@@ -3,9 +3,9 @@
  */
 
 import { MusterError } from '../../../lib/errors.ts';
+import { type Address, addressText } from '../../../lib/ip-address.ts';
 import type { NodeContext } from '../../../platform/node/context.ts';
 import type { ControllerAddress } from '../../enrolment/model/join-messages.ts';
-import { type Address, addressText } from '../../gossip/model/swim/address.ts';
 import type { LocalControllerHandle } from '../ports.ts';
 import { saveControllerAddress } from './membership.ts';
 

@@ -1,6 +1,7 @@
 /** Parses GPU information from the DRM files in sysfs. */
+
+import { amountOf, nameOf } from '../../../lib/text-fields.ts';
 import type { Gpu } from './schemas.ts';
-import { amountOf, nameOf } from './text-fields.ts';
 
 /** Contents of a GPU's files under `/sys/class/drm/cardN/device`. Each driver provides a subset. */
 export interface DrmFiles {

@@ -1,5 +1,5 @@
 /** Parses network interface information: link speed, interface kind and the default route. */
-import { amountOf, nameOf } from './text-fields.ts';
+import { amountOf, nameOf } from '../../../lib/text-fields.ts';
 
 /** Parses `/sys/class/net/X/speed` into Mbit/s. Undefined if the link is down or has no speed. */
 export function parseLinkSpeed(text: string | undefined): number | undefined {

@@ -1,7 +1,8 @@
 /** Builds `nvidia-smi` command lines and parses their CSV output. */
+
+import { amountOf, bytesOf, nameOf, numberOf } from '../../../lib/text-fields.ts';
 import { sysfsAddress } from './pcie-link.ts';
 import type { Gpu } from './schemas.ts';
-import { amountOf, bytesOf, nameOf, numberOf } from './text-fields.ts';
 
 /**
  * Fields for the long-running `nvidia-smi` process that repeatedly prints one line per GPU. The

@@ -1,5 +1,5 @@
 /** Parses PCIe link attributes and finds the bottleneck between a GPU and the root port. */
-import { amountOf } from './text-fields.ts';
+import { amountOf } from '../../../lib/text-fields.ts';
 
 /** Generation and lane count of a PCIe link. 0 means unknown. */
 export interface PcieLink {

@@ -1,7 +1,7 @@
 /**
  * Detects virtualisation, the board model and Termux from system files and environment variables.
  */
-import { nameOf } from './text-fields.ts';
+import { nameOf } from '../../../lib/text-fields.ts';
 
 /** File contents used to detect virtualisation. A field is undefined if its file does not exist. */
 export interface VirtualizationHints {

@@ -2,8 +2,16 @@
  * Parsers for files in `/proc` and related system files: OS release, CPU, memory, network and disk
  * I/O.
  */
+
+import {
+  amountOf,
+  bytesOf,
+  fieldsOf,
+  nameOf,
+  numberOf,
+  pairsOf,
+} from '../../../lib/text-fields.ts';
 import type { MachineProfile } from './schemas.ts';
-import { amountOf, bytesOf, fieldsOf, nameOf, numberOf, pairsOf } from './text-fields.ts';
 
 /** Parses `/etc/os-release` (see os-release(5)). */
 export function parseOsRelease(text: string): MachineProfile['os'] {

@@ -1,7 +1,8 @@
 /** Interprets sysfs readings of temperature sensors, power supplies and Jetson (Tegra) GPUs. */
+
+import { amountOf, nameOf, numberOf } from '../../../lib/text-fields.ts';
 import type { MemoryState } from './procfs.ts';
 import type { Gpu } from './schemas.ts';
-import { amountOf, nameOf, numberOf } from './text-fields.ts';
 
 /** A sysfs temperature reading and the name of its sensor. */
 export interface TemperatureSensor {

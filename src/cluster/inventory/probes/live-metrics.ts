@@ -9,6 +9,7 @@ import { succeeds } from '../../../lib/errors.ts';
 import type { KernelFiles } from '../../../lib/linux/kernel-files.ts';
 import { readProcessLimits } from '../../../lib/linux/process-limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
+import { amountOf, percentOf } from '../../../lib/text-fields.ts';
 import {
   type CpuTimes,
   type DeviceTraffic,
@@ -26,7 +27,6 @@ import {
   trafficPerSecond,
 } from '../model/procfs.ts';
 import type { OwnFootprint, SystemMetrics } from '../model/schemas.ts';
-import { amountOf, percentOf } from '../model/text-fields.ts';
 import { physicalInterfaces } from './interfaces.ts';
 import type { SensorFiles } from './sensor-files.ts';
 

@@ -8,11 +8,11 @@ import { cpus, release, totalmem } from 'node:os';
 import { join } from 'node:path';
 import { succeeds } from '../../../lib/errors.ts';
 import type { KernelFiles } from '../../../lib/linux/kernel-files.ts';
+import { bytesOf, nameOf } from '../../../lib/text-fields.ts';
 import { platformLimits } from '../../../platform/limits.ts';
 import { boardOf, virtualizationOf } from '../model/platform-detection.ts';
 import { parseCpuInfo, parseOsRelease } from '../model/procfs.ts';
 import type { MachineProfile } from '../model/schemas.ts';
-import { bytesOf, nameOf } from '../model/text-fields.ts';
 import { readInterfaces } from './interfaces.ts';
 import { memoryNow } from './live-metrics.ts';
 

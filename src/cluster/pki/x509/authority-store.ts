@@ -5,7 +5,7 @@ import {
   readAuthorityFiles,
   removeAuthorityFiles,
   writeAuthorityFiles,
-} from '../../../lib/system/private-files.ts';
+} from '../../identity/authority-files.ts';
 import type { ClusterRecord } from '../../identity/model/node-record.ts';
 import type { AuthorityFiles, AuthorityKeys, SigningAuthority } from '../../identity/ports.ts';
 import { createAuthority, openAuthority } from './authority.ts';

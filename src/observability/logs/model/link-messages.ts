@@ -1,8 +1,9 @@
 /** Control link messages for daemon logs. */
+
+import { logLevels } from '../../../lib/log-line.ts';
 import { Type } from '../../../lib/schema.ts';
 import { defineMessages, Id, SafeCount } from '../../../platform/link/model/define-messages.ts';
 import { taskLimits } from '../../../tasks/limits.ts';
-import { logLevels } from './log-line.ts';
 
 /** The messages by type. */
 export const nodeLogMessages = defineMessages({

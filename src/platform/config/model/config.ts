@@ -2,13 +2,13 @@
 import { parse, TomlError } from 'smol-toml';
 import { type BeaconTiming, beaconTimings } from '../../../cluster/discovery/model/timing.ts';
 import type { JoinAnswer } from '../../../cluster/enrolment/model/join-messages.ts';
-import { ipToBytes } from '../../../cluster/gossip/model/swim/address.ts';
 import { type Profile, profiles } from '../../../cluster/gossip/model/swim/profile.ts';
 import { isGossipKey } from '../../../cluster/gossip/model/wire/key-ring.ts';
 import { lendable } from '../../../cluster/lending/model/rules.ts';
 import { isPrivateDomain } from '../../../cluster/pki/model/certificates.ts';
 import { parseDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
+import { ipToBytes } from '../../../lib/ip-address.ts';
 import { formatSize, parseSize } from '../../../lib/size.ts';
 import { suggestionFor } from '../../../lib/suggestions.ts';
 import { defaultTiming } from '../../../tasks/model/timing.ts';

@@ -1,8 +1,8 @@
 /** Handler for `muster services export`, and generators for Caddy and HAProxy configuration. */
 import type { Cli } from '../../../cli/cli.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
-import { addressText } from '../../../cluster/gossip/model/swim/address.ts';
 import { MusterError } from '../../../lib/errors.ts';
+import { addressText } from '../../../lib/ip-address.ts';
 import type { ServiceView } from '../../api.ts';
 
 export interface ExportOptions {

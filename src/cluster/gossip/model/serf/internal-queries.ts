@@ -1,5 +1,5 @@
 /** Serf's internal queries: keyring operations and name conflict resolution. */
-import { type Address, ipToText } from '../swim/address.ts';
+import { type Address, ipToText } from '../../../../lib/ip-address.ts';
 import type { KeyRing } from '../wire/key-ring.ts';
 import { serfLimits } from '../wire/limits.ts';
 import { decode, encodeMessage, type Infer } from '../wire/struct.ts';

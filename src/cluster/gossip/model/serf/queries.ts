@@ -1,7 +1,7 @@
 /** Serf queries: requests that are broadcast by gossip and receive direct responses. */
 import { concatBytes, copyOf } from '../../../../lib/bytes.ts';
 import { MusterError } from '../../../../lib/errors.ts';
-import { type Address, ipToBytes, ipToText } from '../swim/address.ts';
+import { type Address, ipToBytes, ipToText } from '../../../../lib/ip-address.ts';
 import type { BroadcastQueue } from '../swim/broadcast-queue.ts';
 import type { Profile } from '../swim/profile.ts';
 import { pickRandom, type SwimRandom } from '../swim/random.ts';

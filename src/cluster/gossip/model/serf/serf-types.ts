@@ -1,5 +1,5 @@
 /** Types, default timings and tag encoding for the Serf layer. */
-import type { Address } from '../swim/address.ts';
+import type { Address } from '../../../../lib/ip-address.ts';
 import type { SwimMember, Versions } from '../swim/member.ts';
 import type { Profile } from '../swim/profile.ts';
 import type { SwimRandom } from '../swim/random.ts';

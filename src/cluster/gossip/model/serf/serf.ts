@@ -12,7 +12,7 @@
  */
 import { copyOf } from '../../../../lib/bytes.ts';
 import { MusterError } from '../../../../lib/errors.ts';
-import { type Address, ipToBytes, ipToText } from '../swim/address.ts';
+import { type Address, ipToBytes, ipToText } from '../../../../lib/ip-address.ts';
 import { BroadcastQueue } from '../swim/broadcast-queue.ts';
 import { retransmitLimit } from '../swim/profile.ts';
 import { type JoinResult, Swim } from '../swim/swim.ts';

@@ -1,6 +1,6 @@
 /** Reads and writes Serf's snapshot format. */
-import type { Address } from '../swim/address.ts';
-import { addressText } from '../swim/address.ts';
+import type { Address } from '../../../../lib/ip-address.ts';
+import { addressText } from '../../../../lib/ip-address.ts';
 
 /** The last Lamport time seen on each clock. */
 export interface SnapshotClocks {

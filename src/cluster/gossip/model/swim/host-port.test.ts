@@ -1,7 +1,7 @@
 /** Tests `host:port` parsing and formatting. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { addressText, splitHostPort } from './address.ts';
+import { addressText, splitHostPort } from '../../../../lib/ip-address.ts';
 
 test('host:port pairs round-trip', () => {
   for (const [text, host, port] of [

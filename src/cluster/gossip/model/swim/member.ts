@@ -1,7 +1,8 @@
 /** SWIM member records, the probe order, and protocol version checks. */
+
+import type { Address } from '../../../../lib/ip-address.ts';
 import type { TokenBucket } from '../../../../lib/rate-limit.ts';
 import type { NodeState } from '../wire/messages.ts';
-import type { Address } from './address.ts';
 import { pickRandom, randomBelow, type SwimRandom, shuffle } from './random.ts';
 
 /** SWIM member states and their wire values. */

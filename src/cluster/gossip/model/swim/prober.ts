@@ -5,6 +5,8 @@
  * are sent in parallel. If no ack arrives by the end of the probe interval, the member is
  * suspected. At most one probe runs at a time.
  */
+
+import { type Address, ipToText } from '../../../../lib/ip-address.ts';
 import { swimLimits } from '../wire/limits.ts';
 import {
   type Ack,
@@ -18,7 +20,6 @@ import {
   ping,
 } from '../wire/messages.ts';
 import { encodeMessage } from '../wire/struct.ts';
-import { type Address, ipToText } from './address.ts';
 import { isDeadOrLeft, type SwimMember } from './member.ts';
 import type { SwimContext } from './swim-types.ts';
 import type { Timer } from './timers.ts';

@@ -13,6 +13,7 @@
  * - The local node refutes suspect and dead messages about itself unless it has left.
  */
 import { copyOf, equalBytes } from '../../../../lib/bytes.ts';
+import { ipToText } from '../../../../lib/ip-address.ts';
 import { TokenBucket } from '../../../../lib/rate-limit.ts';
 import { swimLimits } from '../wire/limits.ts';
 import {
@@ -24,7 +25,6 @@ import {
   type NodeState,
 } from '../wire/messages.ts';
 import { encodeMessage } from '../wire/struct.ts';
-import { ipToText } from './address.ts';
 import {
   isDeadOrLeft,
   type MemberState,

@@ -1,6 +1,7 @@
 /** Inputs, outputs and shared context of the SWIM state machine. */
+
+import type { Address } from '../../../../lib/ip-address.ts';
 import type { StreamMessage } from '../wire/stream.ts';
-import type { Address } from './address.ts';
 import type { MemberList, SwimMember } from './member.ts';
 import type { Profile } from './profile.ts';
 import type { SwimRandom } from './random.ts';

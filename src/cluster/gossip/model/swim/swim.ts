@@ -6,6 +6,7 @@
  * invariants.
  */
 import { concatBytes } from '../../../../lib/bytes.ts';
+import { type Address, addressText } from '../../../../lib/ip-address.ts';
 import { encryptionOverheadBytes } from '../wire/key-ring.ts';
 import { swimLimits } from '../wire/limits.ts';
 import {
@@ -33,7 +34,6 @@ import {
   type StreamMessage,
 } from '../wire/stream.ts';
 import { decode, encodeMessage, type WireType } from '../wire/struct.ts';
-import { type Address, addressText } from './address.ts';
 import { BroadcastQueue } from './broadcast-queue.ts';
 import {
   findIncompatible,

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { isIP } from 'node:net';
 import { test } from 'node:test';
-import * as fc from '../../../../../tests/support/properties.ts';
-import { addressText, ipToBytes, ipToText } from './address.ts';
+import * as fc from '../../tests/support/properties.ts';
+import { addressText, ipToBytes, ipToText } from './ip-address.ts';
 
 test('addresses round-trip, and net.isIP accepts the formatted text', () => {
   fc.assert(

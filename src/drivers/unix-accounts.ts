@@ -2,10 +2,10 @@
 import { execFile } from 'node:child_process';
 import { userInfo } from 'node:os';
 import { promisify } from 'node:util';
-import { sandboxUser } from '../../drivers/sandbox/system-view.ts';
-import type { Config } from '../../platform/config/model/config.ts';
-import { groupSocketPath } from '../data-directory.ts';
-import { MusterError } from '../errors.ts';
+import { groupSocketPath } from '../lib/data-directory.ts';
+import { MusterError } from '../lib/errors.ts';
+import type { Config } from '../platform/config/model/config.ts';
+import { sandboxUser } from './sandbox/system-view.ts';
 
 /**
  * Returns the user that this process runs as, or a fallback if it has no passwd entry, as in a

@@ -1,7 +1,7 @@
 /** Daemon log lines: their schema, parsing, filtering and formatting. */
-import { printable } from '../../../lib/printable.ts';
-import { Time, Type, type Wire } from '../../../lib/schema.ts';
-import { isoTime } from '../../../lib/wall-time.ts';
+import { printable } from './printable.ts';
+import { Time, Type, type Wire } from './schema.ts';
+import { isoTime } from './wall-time.ts';
 
 /** Log levels in ascending order of severity. */
 export const logLevels = ['debug', 'info', 'warn', 'error'] as const;

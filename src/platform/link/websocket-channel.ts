@@ -5,10 +5,10 @@ import type { Duplex } from 'node:stream';
 import type { WebSocket, WebSocketServer } from 'ws';
 import type { TlsCredentials } from '../../cluster/identity/ports.ts';
 import { checkNodeIdentity } from '../../cluster/pki/model/certificates.ts';
-import { MusterError } from '../errors.ts';
-import { limits } from '../limits.ts';
-import type { Clock } from '../ports/clock.ts';
-import type { Channel, ChannelAcceptor, ChannelMessage } from '../ports/network.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { limits } from '../../lib/limits.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import type { Channel, ChannelAcceptor, ChannelMessage } from '../../lib/ports/network.ts';
 
 /** Ping interval. A peer that has not responded by the next ping is disconnected. */
 const pingMs = 20_000;

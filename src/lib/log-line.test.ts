@@ -1,7 +1,7 @@
 /** Tests the parsing, filtering and formatting of log lines. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import * as fc from '../../../../tests/support/properties.ts';
+import * as fc from '../../tests/support/properties.ts';
 import {
   logFieldsText,
   logLineJson,

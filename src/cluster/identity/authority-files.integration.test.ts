@@ -4,7 +4,11 @@ import { mkdtemp, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'node:test';
-import { readAuthorityFiles, removeAuthorityFiles, writeAuthorityFiles } from './private-files.ts';
+import {
+  readAuthorityFiles,
+  removeAuthorityFiles,
+  writeAuthorityFiles,
+} from './authority-files.ts';
 
 test('CA files are private to the daemon user and can be removed', async () => {
   const home = await mkdtemp(join(tmpdir(), 'trust-ca-'));
