@@ -1,11 +1,12 @@
 /**
- * Checks the imports of product code against the layer rules in ARCHITECTURE.md.
+ * Checks the imports of product code against the layer rules and the feature order in ARCHITECTURE.md.
  *
  * Every feature directory uses the same names for its layers, so a file's layer follows from its
  * path. Type-only and dynamic imports are subject to the same rules as static ones.
  */
 import { posix } from 'node:path';
 import { parseSync, Visitor } from 'oxc-parser';
+import { type BackEdge, backEdges, featureOrder } from './feature-order.ts';
 import { type Finding, isTest, lineAt, type SourceFile } from './source.ts';
 
 export type Layer =
@@ -21,26 +22,8 @@ export type Layer =
   | 'console'
   | 'wiring';
 
-/** The directories of `src`. A new feature must be added here and to ARCHITECTURE.md. */
-const directories = new Set([
-  'accounts',
-  'cli',
-  'client',
-  'cluster',
-  'compat',
-  'daemon',
-  'drivers',
-  'gateway',
-  'install',
-  'lib',
-  'mcp',
-  'memory',
-  'observability',
-  'platform',
-  'services',
-  'tasks',
-  'web',
-]);
+/** The directories of `src`: the features, and the three directories that combine them. */
+const directories = new Set([...featureOrder, 'cli', 'client', 'daemon']);
 
 /** The first matching pattern gives a file's layer. Any other file in `src` is an adapter. */
 const layerPatterns: readonly (readonly [RegExp, Layer])[] = [
@@ -86,13 +69,62 @@ export function importRules(files: readonly SourceFile[]): readonly Finding[] {
     if (layer === undefined || isTest(path)) return [];
     const directory = /^src\/([^/]+)\//.exec(path)?.[1];
     if (directory !== undefined && !directories.has(directory)) {
-      const message = `src/${directory} is not a known feature: add it to import-rules.ts, or move the file`;
+      const message = `src/${directory} is not a known feature: add it to feature-order.ts, or move the file`;
       return [{ path, line: 1, message }];
     }
     return importsOf(path, text).flatMap(({ specifier, line }) => {
       const message = checkImport(path, layer, specifier);
       return message === undefined ? [] : [{ path, line, message }];
     });
+  });
+}
+
+const orderPath = 'tests/tidy/feature-order.ts';
+
+/** Finds back edges that are not listed, and listed ones that no longer exist. */
+export function featureDependencies(
+  files: readonly SourceFile[],
+  allowed: readonly BackEdge[] = backEdges,
+): readonly Finding[] {
+  const found = files.flatMap(backwardImports);
+  const listed = allowed.flatMap(({ from, imports }) =>
+    imports.map((target) => ({ from, target })),
+  );
+  const isIn = (edges: typeof listed, { from, target }: (typeof listed)[number]) =>
+    edges.some((edge) => edge.from === from && edge.target === target);
+  const unlisted = found
+    .filter((edge) => !isIn(listed, edge))
+    .map(({ path, line, from, target }) => ({
+      path,
+      line,
+      message: `${from} comes before ${target} in ${orderPath}: move the shared code to an earlier feature, or pass in an interface`,
+    }));
+  const stale = listed
+    .filter((edge) => !isIn(found, edge))
+    .map(({ from, target }) => ({
+      path: orderPath,
+      line: 1,
+      message: `${from} no longer imports ${target}: remove it from backEdges`,
+    }));
+  return [...unlisted, ...stale];
+}
+
+/** Lists imports of later features. Anything else in `src` counts as later than all features. */
+function backwardImports({ path, text }: SourceFile) {
+  const from = /^src\/([^/]+)\//.exec(path)?.[1];
+  const layer = layerOf(path);
+  if (from === undefined || !featureOrder.includes(from) || layer === undefined || isTest(path))
+    return [];
+  // Commands and entry points combine features, as the daemon does.
+  if (layer === 'cli' || layer === 'wiring') return [];
+  const permitted = featureOrder.slice(0, featureOrder.indexOf(from) + 1);
+  return importsOf(path, text).flatMap(({ specifier, line }) => {
+    const resolved = posix.join(posix.dirname(path), specifier);
+    if (!specifier.startsWith('.') || !resolved.startsWith('src/')) return [];
+    const target = resolved.slice('src/'.length);
+    return permitted.some((feature) => target.startsWith(`${feature}/`))
+      ? []
+      : [{ path, line, from, target }];
   });
 }
 

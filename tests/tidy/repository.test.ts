@@ -12,7 +12,7 @@ import { droppedPromises } from './dropped-promises.ts';
 import { featureReadmes, fileHeaders } from './file-headers.ts';
 import { generatedDocs } from './generated-docs.ts';
 import { importCycles } from './import-cycles.ts';
-import { importRules } from './import-rules.ts';
+import { featureDependencies, importRules } from './import-rules.ts';
 import { lateAwaits } from './late-awaits.ts';
 import { lockFile } from './lock-file.ts';
 import { retiredTerms } from './retired-terms.ts';
@@ -28,6 +28,7 @@ type Rule = (files: readonly SourceFile[]) => readonly Finding[] | Promise<reado
 /** The rules, keyed by test name. */
 const rules: Readonly<Record<string, Rule>> = {
   'imports follow the layer rules': importRules,
+  'features depend on each other in the declared order': featureDependencies,
   'imports form no cycles': importCycles,
   'the wall clock is read only in the allowed files': wallClock,
   'files that a task can write are opened with openUntrusted': untrustedFiles,

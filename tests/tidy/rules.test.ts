@@ -10,7 +10,7 @@ import { docComments } from './doc-comments.ts';
 import { droppedPromises } from './dropped-promises.ts';
 import { generatedDocs } from './generated-docs.ts';
 import { importCycles } from './import-cycles.ts';
-import { importRules } from './import-rules.ts';
+import { featureDependencies, importRules } from './import-rules.ts';
 import { lateAwaits } from './late-awaits.ts';
 import { lockFile } from './lock-file.ts';
 import { rootEntries } from './root-entries.ts';
@@ -343,4 +343,37 @@ describe('import cycles', () => {
 test('features may not import the daemon, even within their own layer', () => {
   const file = example('src/tasks/node/x.ts', "import type { A } from '../../daemon/node/a.ts';");
   assert.deepEqual(locations(importRules([file])), ['src/tasks/node/x.ts:1']);
+});
+
+describe('the feature order', () => {
+  const file = example(
+    'src/drivers/x.ts',
+    [
+      "import '../lib/a.ts';",
+      "import type { A } from '../tasks/a.ts';",
+      "import '../tasks/b.ts';",
+      "import '../api.ts';",
+    ].join('\n'),
+  );
+  const backEdge = { from: 'drivers', reason: 'An example.', imports: ['tasks/a.ts'] };
+
+  test('rejects imports of later features and of registries, unless they are listed', () => {
+    const lines = (...allowed: (typeof backEdge)[]) =>
+      featureDependencies([file], allowed).map(({ line }) => line);
+    assert.deepEqual(lines(), [2, 3, 4]);
+    assert.deepEqual(lines(backEdge), [3, 4]);
+  });
+
+  test('rejects a listed back edge that no longer exists', () => {
+    assert.deepEqual(locations(featureDependencies([], [backEdge])), [
+      'tests/tidy/feature-order.ts:1',
+    ]);
+  });
+
+  test('does not apply to commands and tests', () => {
+    const files = ['src/drivers/cli.ts', 'src/drivers/x.test.ts'].map((path) =>
+      example(path, file.text),
+    );
+    assert.deepEqual(featureDependencies(files, []), []);
+  });
 });
