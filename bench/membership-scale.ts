@@ -47,9 +47,11 @@ function simulate(): void {
   });
   const byLoss = losses.map((loss) => {
     const network = cluster(lossNodes, loss);
-    const from = network.sightings.length;
+    const from = network.observedChanges.length;
     network.run(falseFailureWindowMs);
-    const wrong = network.sightings.slice(from).filter(({ change }) => change === 'failed').length;
+    const wrong = network.observedChanges
+      .slice(from)
+      .filter(({ change }) => change === 'failed').length;
     const seen = measure(network, lossNodes);
     print(`${lossNodes} nodes, ${loss * 100} % loss, ${wrong} false failures`, seen);
     return [loss * 100, { ...seen, wrong }] as const;
@@ -68,7 +70,7 @@ function cluster(size: number, loss: number): MembershipNetwork {
     // Stagger the joins, as in a real cluster.
     network.run(10);
   }
-  const found = sightings(network, 'join', size * (size - 1), 0);
+  const found = observedChanges(network, 'join', size * (size - 1), 0);
   checkConverged(network.run(timeoutMs, found), 'the cluster did not converge');
   network.lossShare = loss;
   network.run(settleMs);
@@ -93,12 +95,12 @@ function measure(network: MembershipNetwork, size: number): Measurement {
   const idleMs = pushPullIntervalMs(profiles.lan, size);
   network.run(idleMs);
   const bytesPerSecond = (sent() - before) / size / (idleMs / 1000);
-  const joined = sightings(network, 'join', 2 * size);
+  const joined = observedChanges(network, 'join', 2 * size);
   network.addNode('late');
   network.join('late', 'n1');
   const joinMs = checkConverged(network.run(timeoutMs, joined), 'a join did not reach every node');
   network.run(5000);
-  const failed = sightings(network, 'failed', size, undefined, 'n3');
+  const failed = observedChanges(network, 'failed', size, undefined, 'n3');
   network.crash('n3');
   const failureMs = checkConverged(
     network.run(timeoutMs, failed),
@@ -111,20 +113,20 @@ function measure(network: MembershipNetwork, size: number): Measurement {
  * Returns a predicate that is true once `count` changes have been observed, optionally only those
  * about one node. Each sighting is scanned once.
  */
-function sightings(
+function observedChanges(
   network: MembershipNetwork,
   change: MemberChange,
   count: number,
-  from = network.sightings.length,
+  from = network.observedChanges.length,
   about?: string,
 ): () => boolean {
   let next = from;
   let seen = 0;
   return () => {
-    for (; next < network.sightings.length; next++) {
-      const sighting = network.sightings[next];
+    for (; next < network.observedChanges.length; next++) {
+      const sighting = network.observedChanges[next];
       if (sighting?.change !== change) continue;
-      if (about === undefined || sighting.about === about) seen += 1;
+      if (about === undefined || sighting.subject === about) seen += 1;
     }
     return seen >= count;
   };

@@ -28,7 +28,7 @@ process.once('message', (start: NoopWorker) => {
   const capacity = { milliCpus: 1e6, memoryBytes: 2 ** 50 };
   const executor = new Executor({
     capacity,
-    closedBecause: null,
+    closedReason: null,
     whenClosed: 'finish',
     drivers: new Set(['exec']),
     isolationLevels: new Set([0]),

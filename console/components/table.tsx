@@ -312,7 +312,7 @@ export interface Column<Row> {
   readonly tip: string;
   readonly isNumber?: boolean;
   /** Hidden by default. */
-  readonly isExtra?: boolean;
+  readonly isDroppable?: boolean;
   /** The value is the same for all rows of a group and is shown only in the first. */
   readonly isOfGroup?: boolean;
   /** The value used for sorting, filtering and CSV export; null if unknown. */

@@ -25,7 +25,7 @@ export interface ViewState {
 /** The fields of a table column that determine filtering, sorting and visibility. */
 interface ViewColumn<Row> {
   readonly key: string;
-  readonly isExtra?: boolean;
+  readonly isDroppable?: boolean;
   value(row: Row): string | number | null;
 }
 
@@ -36,7 +36,9 @@ export function viewState<Row>(name: string, all: readonly ViewColumn<Row>[]): V
     savePreference(`${name}.${setting}`, value);
     setQuery({ [setting]: value });
   };
-  const defaultColumns = all.filter(({ isExtra }) => isExtra !== true).map(({ key }) => key);
+  const defaultColumns = all
+    .filter(({ isDroppable }) => isDroppable !== true)
+    .map(({ key }) => key);
   const known = new Set(all.map(({ key }) => key));
   const requested = (getSetting('columns') ?? '').split(',').filter((key) => known.has(key));
   const columns = requested.length === 0 ? defaultColumns : requested;

@@ -94,14 +94,14 @@ const memberColumns: readonly Column<MemberView>[] = [
     title: 'Protocol',
     tip: 'Serf protocol version.',
     isNumber: true,
-    isExtra: true,
+    isDroppable: true,
     value: ({ protocol }) => protocol,
   },
   {
     key: 'node',
     title: 'Node ID',
     tip: 'Derived from the node’s key.',
-    isExtra: true,
+    isDroppable: true,
     value: ({ node_id: id }) => id,
   },
 ];

@@ -183,7 +183,7 @@ const nodeColumns: readonly Column<NodeView>[] = [
     key: 'lent',
     title: 'Lending',
     tip: 'Whether the node’s lending rules currently allow tasks, and if not, why.',
-    isExtra: true,
+    isDroppable: true,
     value: ({ lending }) => (lending?.is_open === false ? 'no' : 'yes'),
     cell: ({ lending }) =>
       lending?.is_open === false ? sanitise(`no: ${lending.reasons.join('; ')}`) : 'yes',
@@ -198,7 +198,7 @@ const nodeColumns: readonly Column<NodeView>[] = [
     key: 'labels',
     title: 'Labels',
     tip: 'User-defined labels, set with muster nodes label.',
-    isExtra: true,
+    isDroppable: true,
     value: ({ labels }) => labelsText(labels),
   },
   {
@@ -277,7 +277,7 @@ const nodeColumns: readonly Column<NodeView>[] = [
     key: 'platform',
     title: 'Platform',
     tip: 'Operating system and CPU architecture.',
-    isExtra: true,
+    isDroppable: true,
     value: (node) =>
       node.platform === null ? null : `${node.platform} ${node.architecture ?? ''}`.trim(),
   },
@@ -285,7 +285,7 @@ const nodeColumns: readonly Column<NodeView>[] = [
     key: 'tags',
     title: 'Tags',
     tip: 'Capabilities that tasks can require.',
-    isExtra: true,
+    isDroppable: true,
     value: ({ tags }) => tags.join(' '),
     cell: ({ tags }) => sanitise(tags.join(' ')),
   },
@@ -293,14 +293,14 @@ const nodeColumns: readonly Column<NodeView>[] = [
     key: 'version',
     title: 'Version',
     tip: 'Muster version on the node.',
-    isExtra: true,
+    isDroppable: true,
     value: ({ version }) => version,
   },
   {
     key: 'id',
     title: 'ID',
     tip: 'Derived from the node’s key.',
-    isExtra: true,
+    isDroppable: true,
     value: ({ id }) => id,
   },
 ];

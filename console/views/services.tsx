@@ -61,14 +61,14 @@ const columns: readonly Column<ServiceView>[] = [
     title: 'Version',
     tip: 'Incremented on every update.',
     isNumber: true,
-    isExtra: true,
+    isDroppable: true,
     value: ({ version }) => version,
   },
   {
     key: 'owner',
     title: 'Owner',
     tip: 'The user who created the service.',
-    isExtra: true,
+    isDroppable: true,
     value: ({ owner }) => owner,
   },
 ];

@@ -41,7 +41,7 @@ export const taskColumns: readonly Column<LiveTaskView>[] = [
     key: 'priority',
     title: 'Priority',
     tip: 'Urgent, high, normal or low. Higher priorities are scheduled first.',
-    isExtra: true,
+    isDroppable: true,
     value: ({ priority }) => priority,
   },
   {
@@ -56,7 +56,7 @@ export const taskColumns: readonly Column<LiveTaskView>[] = [
     title: 'Attempt',
     tip: 'Number of the latest attempt.',
     isNumber: true,
-    isExtra: true,
+    isDroppable: true,
     value: ({ attempt }) => attempt,
   },
   {
@@ -78,10 +78,10 @@ export const taskColumns: readonly Column<LiveTaskView>[] = [
     key: 'reason',
     title: 'Reason',
     tip: 'Why the task is in its current state.',
-    isExtra: true,
+    isDroppable: true,
     value: ({ reason }) => reason,
   },
-  { key: 'id', title: 'ID', tip: 'Task ID.', isExtra: true, value: ({ id }) => id },
+  { key: 'id', title: 'ID', tip: 'Task ID.', isDroppable: true, value: ({ id }) => id },
 ];
 
 /** Returns a running task's progress message as the note for its state badge. */

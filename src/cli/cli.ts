@@ -33,15 +33,18 @@ export class Cli {
   readonly paint: Paint;
   readonly cluster: string | undefined;
   /** The remote caller, or null if the command runs in the user's own process. */
-  readonly guest: RemoteCaller | null;
+  readonly remoteCaller: RemoteCaller | null;
   readonly #daemonCode: DaemonCode | null;
   #remote: MusterClient | undefined;
   #local: MusterClient | undefined;
 
-  constructor({ env, stdout, stderr, guest, daemonCode }: CliContext, options: GlobalOptions) {
+  constructor(
+    { env, stdout, stderr, remoteCaller, daemonCode }: CliContext,
+    options: GlobalOptions,
+  ) {
     this.env = env;
     this.#daemonCode = daemonCode;
-    this.guest = guest;
+    this.remoteCaller = remoteCaller;
     this.format = options.format;
     this.quiet = options.quiet;
     this.cluster = options.cluster;
@@ -69,7 +72,7 @@ export class Cli {
 
   /** Whether commands are sent to the local node. */
   async isLocal(): Promise<boolean> {
-    return this.guest === null && 'socketPath' in (await this.#defaultOptions());
+    return this.remoteCaller === null && 'socketPath' in (await this.#defaultOptions());
   }
 
   async #defaultOptions(): Promise<ConnectOptions> {
@@ -79,7 +82,7 @@ export class Cli {
 
   /** Returns the cached client for the target cluster, which `defaultConnectOptions` selects. */
   async client(): Promise<MusterClient> {
-    if (this.guest !== null) return this.#guestClient(this.guest);
+    if (this.remoteCaller !== null) return this.#remoteCallerClient(this.remoteCaller);
     const options = await this.#defaultOptions();
     const { connect } = await import('../client/connect.ts');
     this.#remote ??= await connect(options);
@@ -91,7 +94,7 @@ export class Cli {
     return await (await this.client()).request(route, ...input);
   }
 
-  async #guestClient({ connect: open }: RemoteCaller): Promise<MusterClient> {
+  async #remoteCallerClient({ connect: open }: RemoteCaller): Promise<MusterClient> {
     const { connectOver } = await import('../client/connect.ts');
     this.#remote ??= connectOver(open);
     return this.#remote;

@@ -29,7 +29,7 @@ export async function runCommandLine(
       exitCode = (await handler(cli, command.args, command.opts<never>())) ?? 0;
     };
   const isVersionRequest = /^(-V|--version)$/.test(argv[0] ?? '');
-  const isGuest = context.guest !== null;
+  const isGuest = context.remoteCaller !== null;
   // Build the whole tree for remote callers, so that a command they may not use is reported as
   // unknown.
   const program = await buildProgram(run, isVersionRequest ? ['version'] : isGuest ? [] : argv);

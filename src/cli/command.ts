@@ -118,7 +118,7 @@ export function globalOptions(command: Command): GlobalOptions {
  */
 export class MusterCommand extends Command {
   /** Flags hidden from remote callers. Null hides the whole command. */
-  hiddenFromGuests: readonly string[] | null = null;
+  hiddenFromRemoteCallers: readonly string[] | null = null;
 
   override createCommand(name?: string): MusterCommand {
     return new MusterCommand(name);
@@ -145,7 +145,7 @@ export class MusterCommand extends Command {
    * local machine must not be available remotely.
    */
   remoteAction(action: Parameters<Command['action']>[0], ...hiddenFlags: readonly string[]): this {
-    this.hiddenFromGuests = hiddenFlags;
+    this.hiddenFromRemoteCallers = hiddenFlags;
     return this.action(action);
   }
 
@@ -310,7 +310,7 @@ export function restrictToRemoteCommands(program: Command): void {
 
 /** Prunes the subtree and returns whether any command in it remains. */
 function prune(command: Command): boolean {
-  const hiddenFlags = command instanceof MusterCommand ? command.hiddenFromGuests : null;
+  const hiddenFlags = command instanceof MusterCommand ? command.hiddenFromRemoteCallers : null;
   const remaining = command.commands.filter(prune);
   replace(command.commands, remaining);
   if (hiddenFlags !== null) {

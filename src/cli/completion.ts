@@ -11,8 +11,8 @@ type Arguments = readonly string[];
 /**
  * Timeout for fetching names from the cluster. Short, because the user is waiting at the prompt.
  */
-const liveNamesMs = 2000;
-const liveTasksMax = 100;
+const nameLookupTimeoutMs = 2000;
+const suggestedTasksMax = 100;
 
 export async function printCompletion(cli: Cli, [shell = '']: Arguments): Promise<void> {
   await cli.out.write(completionScripts[shell] ?? '');
@@ -45,7 +45,7 @@ export async function printVersion(
  * @param argv `__complete -- WORD …`
  */
 export async function complete(cli: Cli, program: Command, argv: Arguments): Promise<void> {
-  if (cli.guest !== null) restrictToRemoteCommands(program);
+  if (cli.remoteCaller !== null) restrictToRemoteCommands(program);
   const { words: fixed, live, files } = candidatesFor(program, argv.slice(2));
   const all = [...fixed, ...(live ? await liveNames(cli, live) : [])];
   const lines = all.map(([word, description]) =>
@@ -58,7 +58,7 @@ export async function complete(cli: Cli, program: Command, argv: Arguments): Pro
 /** Fetches names from the cluster. Returns an empty list on error or timeout. */
 async function liveNames(cli: Cli, kind: LiveNames): Promise<readonly [string, string][]> {
   const names = kind === 'nodes' ? nodeNames(cli) : taskIds(cli);
-  const timeout = delay(liveNamesMs, [], { ref: false });
+  const timeout = delay(nameLookupTimeoutMs, [], { ref: false });
   return Promise.race([names.catch(() => []), timeout]);
 }
 
@@ -68,7 +68,7 @@ async function nodeNames(cli: Cli): Promise<[string, string][]> {
 }
 
 async function taskIds(cli: Cli): Promise<[string, string][]> {
-  const { items } = await (await cli.client()).first('GET /tasks', {}, liveTasksMax);
+  const { items } = await (await cli.client()).first('GET /tasks', {}, suggestedTasksMax);
   return items.flatMap(({ id, name, state, command }): [string, string][] => {
     const description = `${state}: ${shellWords(command)}`;
     const words = name ? [name, id] : [id];

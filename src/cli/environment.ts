@@ -37,7 +37,7 @@ export interface CliContext {
   readonly stdout: OutputStream;
   readonly stderr: OutputStream;
   /** The remote caller, or null if the command runs in the user's own process. */
-  readonly guest: RemoteCaller | null;
+  readonly remoteCaller: RemoteCaller | null;
   /** Null if commands may not start, restore or inspect a local node. */
   readonly daemonCode: DaemonCode | null;
 }
@@ -51,7 +51,7 @@ const cleanUpMsMax = 2000;
 export function currentProcessContext(daemonCode: DaemonCode): CliContext {
   const stdout = directOutput('stdout', 1);
   const stderr = directOutput('stderr', 2);
-  return { env: process.env, stdout, stderr, guest: null, daemonCode };
+  return { env: process.env, stdout, stderr, remoteCaller: null, daemonCode };
 }
 
 const writeOnce = promisify(write);
@@ -90,16 +90,16 @@ function directOutput(name: 'stdout' | 'stderr', descriptor: number): OutputStre
 
 /** Calls `interrupt` on every Ctrl-C instead of exiting. Returns an unsubscribe function. */
 export function onInterrupt(
-  guest: RemoteCaller | null,
+  remoteCaller: RemoteCaller | null,
   interrupt: (signal: NodeJS.Signals) => void,
 ): () => void {
-  if (guest === null) {
+  if (remoteCaller === null) {
     for (const signal of signals) process.on(signal, interrupt);
     return () => {
       for (const signal of signals) process.off(signal, interrupt);
     };
   }
-  return guest.onInterrupt(() => interrupt('SIGINT'));
+  return remoteCaller.onInterrupt(() => interrupt('SIGINT'));
 }
 
 /**
@@ -107,11 +107,11 @@ export function onInterrupt(
  * For a remote caller, Ctrl-C closes the connections instead, which makes `work` fail.
  */
 export function withInterruptCleanup<T>(
-  guest: RemoteCaller | null,
+  remoteCaller: RemoteCaller | null,
   work: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   const controller = new AbortController();
-  if (guest !== null) return work(controller.signal);
+  if (remoteCaller !== null) return work(controller.signal);
   const release = onInterrupt(null, (signal) => {
     // A second Ctrl-C exits immediately.
     release();

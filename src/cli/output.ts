@@ -20,7 +20,7 @@ export class OutputClosed extends Error {
 /**
  * Matches a control character, plus the rest of a colour (SGR) or erase-line sequence after ESC.
  */
-const controls = /\p{Cc}(\[[\d;:]{0,40}[mK])?/gu;
+const controlSequencePattern = /\p{Cc}(\[[\d;:]{0,40}[mK])?/gu;
 /** Matches an incomplete colour or erase-line sequence after ESC. */
 const partialSequence = /^(\[[\d;:]{0,40})?$/;
 
@@ -72,7 +72,9 @@ export class Output {
     const isPartial = escape >= 0 && partialSequence.test(text.slice(escape + 1));
     this.#pendingEscape = isPartial ? text.slice(escape) : '';
     await this.write(
-      text.slice(0, text.length - this.#pendingEscape.length).replace(controls, sanitise),
+      text
+        .slice(0, text.length - this.#pendingEscape.length)
+        .replace(controlSequencePattern, sanitise),
     );
   }
 }

@@ -8,7 +8,7 @@ const redrawMs = 100;
 const barWidth = 24;
 const clearLine = '\r\x1b[K';
 /** Transfers up to this size finish too quickly to need a progress bar. */
-const quietBytesMax = 1 << 20;
+const progressThresholdBytes = 1 << 20;
 
 export interface ProgressState {
   readonly label: string;
@@ -68,5 +68,7 @@ export function showProgress(
 
 /** Shows a progress bar for an upload or download, unless it is small. */
 export function showTransfer(cli: Cli, label: string, totalBytes: number): Progress {
-  return totalBytes > quietBytesMax ? showProgress(cli, label, totalBytes, formatSize) : silent;
+  return totalBytes > progressThresholdBytes
+    ? showProgress(cli, label, totalBytes, formatSize)
+    : silent;
 }

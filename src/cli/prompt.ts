@@ -7,7 +7,7 @@ import type { Cli } from './cli.ts';
 
 /** Whether the command is interactive, so that it can prompt the user. */
 export function canPrompt(cli: Cli): boolean {
-  return cli.guest === null && process.stdin.isTTY && cli.err.isTty;
+  return cli.remoteCaller === null && process.stdin.isTTY && cli.err.isTty;
 }
 
 /** Prompts on stderr. Returns an empty string on Ctrl-C, end of input or abort. */

@@ -36,7 +36,7 @@ export async function runRemoteCommand(line: RemoteCommand): Promise<number> {
   const listeners = new Set<() => void>();
   /** Once set, new connections fail with this error. */
   let disconnectError: MusterError | null = null;
-  const guest: RemoteCaller = {
+  const remoteCaller: RemoteCaller = {
     connect() {
       if (disconnectError !== null) throw disconnectError;
       const connection = line.connect();
@@ -70,7 +70,7 @@ export async function runRemoteCommand(line: RemoteCommand): Promise<number> {
       env: {},
       stdout,
       stderr,
-      guest,
+      remoteCaller,
       daemonCode: null,
     });
   } finally {

@@ -10,7 +10,7 @@ import { whyUnreachable } from '../cluster/discovery/interface-files.ts';
 import { discover as listen } from '../cluster/discovery/node/discover.ts';
 import { probePeerPorts, readMachineFacts } from '../cluster/doctor/machine-facts.ts';
 import type { DoctorReport } from '../cluster/doctor/model/diagnose.ts';
-import { type DoctorTools, examine as examineMachine } from '../cluster/doctor/node.ts';
+import { type DoctorTools, runDiagnostics as examineMachine } from '../cluster/doctor/node.ts';
 import { readMachineIds } from '../cluster/identity/local-identity.ts';
 import { assertNotMember, readMembershipStatus } from '../cluster/identity/membership-file.ts';
 import { hasContainerNetwork } from '../cluster/inventory/probes/machine-profile.ts';
@@ -52,7 +52,7 @@ export async function discover(
  * @param running The status reported by the local node, or null if it is not running.
  * @throws INVALID_CONFIG
  */
-export async function examine(running: RunningNodeView | null): Promise<DoctorReport> {
+export async function runDiagnostics(running: RunningNodeView | null): Promise<DoctorReport> {
   const userHome = ownHome();
   // A user without a node of their own examines root's node.
   const hasUserNode = process.env['MUSTER_HOME'] || existsSync(membershipPath(userHome));

@@ -43,12 +43,12 @@ export async function openControllerDeps(
   context: NodeContext,
   callbacks: NodeCallbacks,
 ): Promise<OpenControllerDeps> {
-  const { config, clock, random, log, boot, nodeLog, membership, ports, place } = context;
+  const { config, clock, random, log, boot, nodeLog, membership, ports, localAddresses } = context;
   const { env } = process;
   const blobs = new FileBlobs(join(home, 'blobs'), clock, limits.blobsKeepFreeBytes);
   const programs = new ExecutableBuildCache(join(home, 'programs'), clock, env);
   const ownProcess = new NodeProcess();
-  const authorities = new AuthorityStore(home, clock, place.domain);
+  const authorities = new AuthorityStore(home, clock, localAddresses.domain);
   const accounts = new PamAccounts({ service: textOf(config, 'pam.service') }, clock, log);
   const roles = hostRoles(config);
   let listener: TlsListener | null = null;
@@ -67,13 +67,13 @@ export async function openControllerDeps(
     passwords: new ScryptPasswords(),
     secretBox: await openSecretBox(join(home, secretsDirectory)),
     hostAccounts: textOf(config, 'pam.enabled') === 'on' ? { accounts, roles } : null,
-    filesKept: fileRetentionPolicy(config),
+    fileRetention: fileRetentionPolicy(config),
     stdinDirectory: join(home, 'stdin'),
     alertChannels: await alertChannels(config, clock, env),
     imageByDigest: async (name) =>
       (await import('../drivers/images/registry.ts')).nameByDigest(name, clock),
     neighbourhood: {
-      domain: place.domain,
+      domain: localAddresses.domain,
       isNodeAt: async (nodeId, to) =>
         isPermittedAddress(to.host) && (await isNodeAt(nodeId, to, context.credentials().caPem)),
       resolveName: (name) => lookUpHost(name, clock),
@@ -87,7 +87,7 @@ export async function openControllerDeps(
       return listener;
     },
     address() {
-      const [host = ''] = place.advertised();
+      const [host = ''] = localAddresses.advertised();
       return {
         node_id: context.identity.nodeId,
         link: addressText({ host, port: ports.link }),

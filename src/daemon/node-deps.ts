@@ -22,7 +22,7 @@ export function createNodeDeps(home: string, config: Config): NodeDeps {
     config,
     clock,
     random: createSystemRandom(),
-    place: localAddressesOf(config),
+    localAddresses: localAddressesOf(config),
     lan: new LanSockets({
       clock,
       bind: textOf(config, 'bind'),
@@ -39,7 +39,7 @@ export function createNodeDeps(home: string, config: Config): NodeDeps {
     resolve: resolveEndpoints,
     makeRequest: createCertificateRequest,
     joinClient: (address) => new HttpsJoinClient(address),
-    controllerAt: probeController,
+    probeControllerAt: probeController,
     startTime: () => nextStartTime(home, clock.wallNow()),
   };
 }

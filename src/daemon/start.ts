@@ -121,10 +121,10 @@ async function becomeMember(
       '../cluster/enrolment/controller/create-cluster.ts'
     );
     const { AuthorityStore } = await import('../cluster/pki/x509/authority-store.ts');
-    const authorities = new AuthorityStore(home, machine.clock, machine.place.domain);
+    const authorities = new AuthorityStore(home, machine.clock, machine.localAddresses.domain);
     membership = await createCluster(
       { ...machine, store, identity, makeAuthority: (...args) => authorities.first(...args) },
-      wantedCluster(config, machine.place),
+      wantedCluster(config, machine.localAddresses),
     );
   } else {
     const { joinCluster } = await import('../cluster/enrolment/node.ts');

@@ -69,11 +69,9 @@ export async function createWorkerDeps(
     dial: createTlsDialer(credentials),
     controllerServer: (target) => new HttpsControllerFiles({ clock, credentials, target, cache }),
     loginCommand,
-    async askTimeServer(host, signal) {
-      const { queryTimeServer: askTimeServer } = await import(
-        '../cluster/inventory/probes/sntp-client.ts'
-      );
-      return askTimeServer({ host }, { clock, random, signal });
+    async queryTimeServer(host, signal) {
+      const { queryTimeServer } = await import('../cluster/inventory/probes/sntp-client.ts');
+      return queryTimeServer({ host }, { clock, random, signal });
     },
     capacity: () => ({ cpus: usableCpus(), memoryBytes: usableMemoryBytes() }),
     isTermux: isTermux(env),

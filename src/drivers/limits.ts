@@ -17,7 +17,7 @@ export const driverLimits = {
    * Images in a node's container engine for which the node stores the documents that prove their
    * digests to other nodes. The oldest are deleted first.
    */
-  imageDocumentsKeptMax: 1000,
+  retainedImageManifestsMax: 1000,
   /**
    * Files that a task can always create. Above this number, a task is terminated if it has created
    * more files than the disk has free inodes.

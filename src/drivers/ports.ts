@@ -62,7 +62,7 @@ export interface ImageSource {
    * Requests the image from another node after the registry has failed. A string result explains
    * why no node can supply it.
    */
-  fromMember?(): Promise<SentImage | string>;
+  fetchFromPeerNode?(): Promise<SentImage | string>;
   /**
    * The account that owns the task. A peer's resolution of a tag is trusted only for that peer's
    * accounts.

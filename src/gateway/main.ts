@@ -58,7 +58,7 @@ class RunningGateway {
     return this.#ended.promise;
   }
 
-  heard(daemon: Socket): void {
+  onConnection(daemon: Socket): void {
     this.#daemons.add(daemon);
     daemon.on('error', () => {});
     daemon.once('close', () => {

@@ -27,7 +27,7 @@ export class ExecutableOperations {
   readonly endpoints: Operations<typeof endpoints, unknown> = {
     /** The hash is null while the build is in progress; the client should poll again. */
     show: async ({ platform }) => {
-      const file = await this.within(platform);
+      const file = await this.waitForFile(platform);
       return {
         name: executableFileName(platform),
         version,
@@ -42,7 +42,7 @@ export class ExecutableOperations {
   }
 
   /** Waits up to `waitMs` for the executable. Returns null if the build is still in progress. */
-  async within(platform: Platform): Promise<ExecutableFile | null> {
+  async waitForFile(platform: Platform): Promise<ExecutableFile | null> {
     const { promise: timeout, resolve } = Promise.withResolvers<null>();
     const cancel = this.#clock.after(waitMs, () => resolve(null));
     try {

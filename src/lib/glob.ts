@@ -7,7 +7,7 @@
  */
 
 /** Counts comparisons, so that the caller can yield or abort. */
-export interface Effort {
+export interface StepCounter {
   steps: number;
 }
 
@@ -67,7 +67,7 @@ export function literalNames(states: readonly PatternState[]): ReadonlySet<strin
 export function followPatterns(
   states: readonly PatternState[],
   name: string,
-  effort: Effort,
+  effort: StepCounter,
 ): readonly PatternState[] {
   const next: PatternState[] = [];
   const codes = Array.from(name, codeOf);
@@ -153,7 +153,11 @@ function toSet(codes: readonly number[], start: number) {
  * Matches one name. Only the most recent `*` ever needs to backtrack, which avoids exponential
  * time.
  */
-function matchesGlob({ letters, hasDot }: Glob, codes: readonly number[], effort: Effort): boolean {
+function matchesGlob(
+  { letters, hasDot }: Glob,
+  codes: readonly number[],
+  effort: StepCounter,
+): boolean {
   if (codes[0] === dot && !hasDot) return false;
   let at = 0;
   let position = 0;

@@ -23,7 +23,7 @@ export class TokenBucket {
   }
 
   /** Takes as many whole tokens as are available, up to `count`, and returns how many it took. */
-  takeSome(now: number, count: number): number {
+  takeUpTo(now: number, count: number): number {
     this.#fill(now);
     const taken = Math.min(count, Math.floor(this.#tokens));
     this.#tokens -= taken;

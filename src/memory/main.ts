@@ -103,7 +103,7 @@ class RunningMemory {
     return this.#ended.promise;
   }
 
-  heard(daemon: Socket): void {
+  onConnection(daemon: Socket): void {
     this.#daemons.add(daemon);
     this.#cancelOrphanCheck();
     daemon.on('error', () => {});

@@ -33,7 +33,7 @@ export function memoryModule(
   adapters: NodeWorkerDeps,
   { link, lending, measuring, worker }: MemoryModuleDeps,
 ): NodeModule {
-  const { config, clock, log, random, credentials, identity, place, ports } = context;
+  const { config, clock, log, random, credentials, identity, localAddresses, ports } = context;
 
   function create(processes: MemoryProcesses, gpu?: NodeMemoryDeps['gpu']): NodeMemory {
     const { text: port } = config['ports.memory'];
@@ -48,7 +48,7 @@ export function memoryModule(
       nodeId: identity.nodeId,
       place: { host: textOf(config, 'bind'), port: gpu ? 0 : configuredPort },
       lentBytes: lentBytes(context, 'memory.lend', adapters.capacity().memoryBytes),
-      server: `https://${addressText({ host: place.self, port: ports.https })}`,
+      server: `https://${addressText({ host: localAddresses.self, port: ports.https })}`,
       newTicket: () => toHex(random.bytes(16)),
       requestCluster: (request) => forwardToController(link, request),
       changed() {

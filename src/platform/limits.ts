@@ -6,7 +6,7 @@ export const platformLimits = {
    * Pending requests from one node. Further requests are rejected, and the control link is closed
    * if they continue.
    */
-  linkQuestionsMax: 2000,
+  linkPendingRequestsMax: 2000,
   /**
    * Send backlog of one control link. Above the limit, the node is assigned no work until the
    * backlog drains.
@@ -32,14 +32,14 @@ export const platformLimits = {
    * initial burst. Above this rate, the node's links are paused so that other nodes are served.
    * Messages are delayed, not lost.
    */
-  linkReadingMsPerSecond: 500,
-  /** Burst allowance, in milliseconds, for `linkReadingMsPerSecond`. */
-  linkReadingBurstMs: 50,
+  linkProcessingMsPerSecond: 500,
+  /** Burst allowance, in milliseconds, for `linkProcessingMsPerSecond`. */
+  linkProcessingBurstMs: 50,
   /**
    * Total size of the JSON request bodies that one API server is receiving. At the limit, the
    * oldest request of the client that is sending the most is aborted.
    */
-  requestBytesUnderWayMax: 256 << 20,
+  inFlightRequestBytesMax: 256 << 20,
   /** Size of a request body on endpoints that need no authentication, such as sign-in and join. */
   unauthenticatedRequestBytesMax: 64 << 10,
   /** Length of a node name. */
@@ -48,15 +48,15 @@ export const platformLimits = {
    * Attempts retained in a task's history; the oldest are deleted first. Services restart
    * indefinitely, so they can reach this limit.
    */
-  attemptsKeptMax: 200,
+  retainedAttemptsMax: 200,
   /**
    * Attempt deletion messages queued for disconnected nodes. At the limit, the oldest is dropped.
    */
-  messagesForAwayNodesMax: 10_000,
+  offlineNodeMessagesMax: 10_000,
   /** Length of a service name, which is a DNS label. */
   serviceNameLengthMax: 63,
   /** Entries in a gateway's access log. The oldest are dropped first. */
-  accessLinesMax: 1000,
+  accessLogEntriesMax: 1000,
   /** Maximum password length in characters. */
   passwordLengthMax: 256,
   /**
@@ -91,7 +91,7 @@ export const platformLimits = {
   /** IP addresses in a node's certificate. */
   nodeAddressesMax: 16,
   /** Writes queued for the controller's disk. Further writes are rejected with HTTP 429. */
-  waitingWritesMax: 250_000,
+  queuedWritesMax: 250_000,
   /**
    * Disk space that a controller reserves (5% of the disk if that is less) so that it can still
    * start, store results and delete data when the disk is full. New tasks are rejected when only

@@ -121,7 +121,7 @@ export const services = defineEndpoints('services', {
     input: {
       service: Type.Optional(name),
       limit: Type.Optional(
-        Type.Integer({ minimum: 1, maximum: platformLimits.accessLinesMax, default: 100 }),
+        Type.Integer({ minimum: 1, maximum: platformLimits.accessLogEntriesMax, default: 100 }),
       ),
     },
     output: Type.Array(refTo(AccessLogEntry)),

@@ -39,7 +39,7 @@ import type { Schedules } from './schedules/controller.ts';
 
 export interface TasksAdapters {
   readonly blobs: Blobs;
-  readonly filesKept: FileRetentionPolicy;
+  readonly fileRetention: FileRetentionPolicy;
   /** Absolute path of the directory that buffers the standard input of tasks. */
   readonly stdinDirectory: string;
   readonly alertChannels: readonly AlertChannel[];
@@ -51,7 +51,7 @@ type Context = ControllerContext & TasksAdapters;
 /** Sends notifications when tasks and job arrays finish. */
 export function notificationsModule(context: Context, { events }: { readonly events: Events }) {
   const { store, clock, log, cluster, alertChannels, consoleOrigin } = context;
-  const notices = new TaskNotifications({
+  const notifications = new TaskNotifications({
     store,
     clock,
     log,
@@ -59,8 +59,11 @@ export function notificationsModule(context: Context, { events }: { readonly eve
     cluster: { id: cluster.id, name: cluster.name },
     consoleOrigin,
   });
-  const module: ControllerModule = { start: () => notices.start(), stop: () => notices.stop() };
-  return { ...module, notices };
+  const module: ControllerModule = {
+    start: () => notifications.start(),
+    stop: () => notifications.stop(),
+  };
+  return { ...module, notifications };
 }
 
 interface QueueDeps {
@@ -70,14 +73,14 @@ interface QueueDeps {
   readonly users: Users;
   readonly accountOf: AccountOf;
   readonly events: Events;
-  readonly notices: TaskNotifications;
+  readonly notifications: TaskNotifications;
   later(): { readonly alerts: Alerts };
 }
 
 /** Runs the scheduler and the commit loop. */
 export function queueModule(context: Context, deps: QueueDeps) {
   const { store, clock, random, boot, log, ownProcess } = context;
-  const { reconcilers, volumes, users, accountOf, events, notices, later } = deps;
+  const { reconcilers, volumes, users, accountOf, events, notifications, later } = deps;
   const queue = new Queue({
     store,
     clock,
@@ -87,10 +90,10 @@ export function queueModule(context: Context, deps: QueueDeps) {
     volumes,
     accountOf,
     memoryBytes: ownProcess.memoryBytesMax,
-    happened(all) {
+    onEvents(all) {
       events.record(all);
       later().alerts.onClusterEvents(all);
-      notices.wake();
+      notifications.wake();
     },
     failed: (error) => log.error(...uncaughtErrorLogEntry(error)),
     onDropped: (dropped) =>
@@ -115,39 +118,47 @@ interface TasksDeps {
     readonly users: Users;
     readonly identities: Identities;
   };
-  readonly starters: {
+  readonly taskCreators: {
     readonly services: Services;
     readonly groups: Groups;
     readonly schedules: Schedules;
   };
   readonly secrets: Secrets;
   readonly volumes: Volumes;
-  readonly notices: TaskNotifications;
+  readonly notifications: TaskNotifications;
 }
 
 /** Serves tasks with their files, logs, images and standard input, and prunes their history. */
-export function tasksModule(context: Context, { accounts, starters, ...deps }: TasksDeps) {
-  const { store, clock, log, node, blobs, filesKept, stdinDirectory } = context;
+export function tasksModule(context: Context, { accounts, taskCreators, ...deps }: TasksDeps) {
+  const { store, clock, log, node, blobs, fileRetention, stdinDirectory } = context;
   const { queue, events, enrolment } = deps;
   const { keys, users, identities } = accounts;
   const { links } = queue;
 
   function neededFiles(): ReadonlySet<string> {
-    const { services, groups, schedules } = starters;
+    const { services, groups, schedules } = taskCreators;
     const forFutureTasks = [services, groups, schedules].flatMap((one) => one.neededFiles());
     return queue.neededFiles().union(new Set(forFutureTasks));
   }
 
-  const { accountBytesMax } = filesKept;
+  const { accountBytesMax } = fileRetention;
   const uploads = new Uploads({ blobs, clock, accountBytesMax, neededFiles });
   const stdin = new StdinSpool(stdinDirectory, queue, clock, uploads);
-  const retention = new Retention({ store, blobs, clock, log, filesKept, uploads, neededFiles });
+  const retention = new Retention({
+    store,
+    blobs,
+    clock,
+    log,
+    fileRetention,
+    uploads,
+    neededFiles,
+  });
   const logs = new Logs(queue, links, clock);
   /** Shared by the followers of task logs and node logs. */
   const logQuota = new CallerQuota(taskLimits.logFollowersMax);
   const tasks = new TaskOperations({
     ...deps,
-    ...starters,
+    ...taskCreators,
     keys,
     users,
     identities,
@@ -156,7 +167,7 @@ export function tasksModule(context: Context, { accounts, starters, ...deps }: T
     uploads,
     retention,
   });
-  const places = new CallerQuota(taskLimits.keptReadersMax);
+  const downloadQuota = new CallerQuota(taskLimits.retainedFileReadersMax);
   const operations = {
     tasks,
     files: new FileOperations({
@@ -168,7 +179,7 @@ export function tasksModule(context: Context, { accounts, starters, ...deps }: T
       retention,
       links,
       logs,
-      places,
+      downloadQuota,
     }),
     logs: new LogOperations(logs, tasks, logQuota),
     images: new Images({

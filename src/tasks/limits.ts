@@ -15,7 +15,7 @@ export const taskLimits = {
    */
   activeTasksMax: 250_000,
   /** Unfinished tasks per owner. The rest of `activeTasksMax` is left for other owners. */
-  ownActiveTasksMax: 225_000,
+  activeTasksPerOwnerMax: 225_000,
   /**
    * Size of a task specification as JSON, which must fit in one control link message. A larger
    * specification is rejected with HTTP 413.
@@ -62,12 +62,12 @@ export const taskLimits = {
    * Minimum time for which a task file is retained after its last use, even under disk pressure.
    * Its task may be about to be submitted, or its owner about to download it.
    */
-  filesSettleMs: 30 * 60_000,
+  fileRetentionMsMin: 30 * 60_000,
   /**
    * Uploaded files that a controller tracks, both for per-account usage and as inputs of tasks not
    * yet submitted. At the limit, the least recently used file is no longer tracked.
    */
-  uploadsCountedMax: 100_000,
+  trackedUploadsMax: 100_000,
   /** Files that one task can name as inputs or collect as outputs. */
   filesPerTaskMax: 1000,
   /**
@@ -117,7 +117,7 @@ export const taskLimits = {
   /** Length of a task name. */
   taskNameLengthMax: 128,
   /** Length of a node selector (`--on`). A longer selector is rejected with HTTP 400. */
-  whereLengthMax: 512,
+  selectorLengthMax: 512,
   /** Longest timeout, retry backoff or replace-after delay (30 days). */
   timeoutMsMax: 30 * 24 * 3600 * 1000,
   /** Longest grace period between SIGTERM and SIGKILL that a task can request (one hour). */
@@ -130,7 +130,7 @@ export const taskLimits = {
    * Node failures that occur immediately after a given task starts on the node. At the limit, the
    * task fails so that it cannot bring down more nodes.
    */
-  felledNodesMax: 2,
+  crashedNodesMax: 2,
   /** Listening ports per task. */
   portsPerTaskMax: 8,
   /** Length of a port name. */
@@ -145,7 +145,7 @@ export const taskLimits = {
    */
   diskFreeBytesMin: 8 << 20,
   /** Concurrent node-to-node image transfers through one controller. Further transfers wait. */
-  imagesSentMax: 8,
+  imageTransfersMax: 8,
   /** Finished attempts whose output a node retains. Short output is stored on the controller. */
   endedAttemptsMax: 10_000,
   /**
@@ -158,19 +158,19 @@ export const taskLimits = {
    * Work directories of finished attempts that a node retains because requested output files were
    * not stored. The oldest are deleted first. All are deleted when the disk is nearly full.
    */
-  keptWorkMax: 100,
-  /** Retention period for the work directories described under `keptWorkMax`. */
-  keptWorkMs: 24 * 3600 * 1000,
+  retainedWorkDirectoriesMax: 100,
+  /** Retention period for the work directories described under `retainedWorkDirectoriesMax`. */
+  workDirectoryRetentionMs: 24 * 3600 * 1000,
   /**
    * Time after startup or a clock change during which no file is deleted because of its age, since
    * the clock may be wrong.
    */
-  clockSettlesMs: 30 * 60 * 1000,
+  clockGracePeriodMs: 30 * 60 * 1000,
   /**
    * Concurrent downloads from one node's retained work directories. Further requests are rejected
    * with HTTP 429.
    */
-  keptReadersMax: 8,
+  retainedFileReadersMax: 8,
   /** Services that one task can reach by name. */
   linksPerTaskMax: 32,
   /** Length of a secret name. */
@@ -183,7 +183,7 @@ export const taskLimits = {
   /** Caches per task. */
   cachesPerTaskMax: 16,
   /** Caches per node that the scheduler tracks. The oldest entries are dropped first. */
-  cachesKnownMax: 1000,
+  trackedCachesMax: 1000,
   /** Volumes per task. */
   volumesPerTaskMax: 16,
   /** Secrets per task. */
@@ -194,7 +194,7 @@ export const taskLimits = {
    */
   logFollowersMax: 1000,
   /** Longest lifetime of an API key that has an expiry date (ten years). */
-  keyLifeMsMax: 10 * 365 * 24 * 3600 * 1000,
+  keyLifetimeMsMax: 10 * 365 * 24 * 3600 * 1000,
   /** Largest tail of an output stream that a client can request. */
   tailBytesMax: 1 << 20,
   /**
@@ -205,12 +205,12 @@ export const taskLimits = {
   /**
    * Streamed stdin data that the task's node has not yet read. At the limit, the sender is paused.
    */
-  stdinAheadBytesMax: 64 << 20,
+  stdinBufferBytesMax: 64 << 20,
   /**
    * How long a process that reads streamed stdin waits for the sender. After this time, the task is
    * cancelled.
    */
-  stdinSenderMs: 300_000,
+  stdinSenderTimeoutMs: 300_000,
   /** Items per page in a paginated list. */
   pageSizeMax: 100,
   /**
@@ -221,12 +221,12 @@ export const taskLimits = {
   /** Finished tasks retained in the history. The oldest are deleted first. */
   finishedTasksMax: 100_000,
   /** Audit log entries retained. The oldest are deleted first. */
-  auditLinesMax: 100_000,
+  auditEntriesMax: 100_000,
   /**
    * Finished tasks, and audit log entries, that each owner keeps regardless of other owners'
    * activity.
    */
-  ownHistoryMin: 1000,
+  historyPerOwnerMin: 1000,
   /**
    * Clients subscribed to one live list (the device list or one filtered task list). One caller may
    * use half. Further requests are rejected with HTTP 429.
@@ -240,7 +240,7 @@ export const taskLimits = {
    */
   progressBytesMax: 256,
   /** Task completion notifications awaiting delivery. Further notifications are dropped. */
-  noticesMax: 1000,
+  pendingNotificationsMax: 1000,
   /** Daemon log lines returned by one request. */
   logLinesShownMax: 10_000,
   /**
@@ -254,13 +254,13 @@ export const taskLimits = {
    */
   terminalsMax: 256,
   /** Terminal width in columns, or height in rows. */
-  terminalLengthMax: 1000,
+  terminalDimensionMax: 1000,
   /** Recent output of a task's terminal that is replayed to a client that reattaches. */
-  terminalRecentBytes: 64 << 10,
+  terminalReplayBytes: 64 << 10,
   /** Idle timeout. A terminal with no input or output for this long is closed. */
   terminalIdleMs: 3_600_000,
   /** Longest lifetime of a terminal, regardless of activity. */
-  terminalLifeMs: 24 * 3600 * 1000,
+  terminalLifetimeMs: 24 * 3600 * 1000,
   /** Arguments in a terminal command. */
   terminalArgumentsMax: 64,
   /** Total length of the arguments in a terminal command. */

@@ -27,13 +27,13 @@ interface TasksDeps {
   readonly link: LinkClient;
   readonly client: ControllerClient;
   readonly lending: Lending;
-  readonly measuring: MetricsSampler;
+  readonly metricsSampler: MetricsSampler;
 }
 
 export function tasksModule(
   { config, clock, log, membership }: NodeContext,
   adapters: NodeWorkerDeps,
-  { link, client, lending, measuring }: TasksDeps,
+  { link, client, lending, metricsSampler }: TasksDeps,
 ) {
   const { driver, gpus, directories, cache } = adapters;
   const retained = new RetainedFileSender({ directories, files: client, log });
@@ -59,11 +59,11 @@ export function tasksModule(
       link.request('region_access_request', { task_id, attempt, ...region }),
     sharedDirectory: (path, isWhole) =>
       adapters.sharedDirectories.find(path, lending.state.rules.directories ?? [], isWhole),
-    cannotWrite: () => void measuring.reportNow(),
+    onDiskUnwritable: () => void metricsSampler.reportNow(),
     register: () => link.renew(),
     send: (message) => link.send(message),
   });
-  const applyLending = () => worker.lent(lentNow(lending.state));
+  const applyLending = () => worker.updateLending(lentNow(lending.state));
   let cancelSweep: (() => void) | undefined;
 
   function scheduleSweep(): void {
@@ -106,7 +106,7 @@ export function tasksModule(
     },
     onConnected: () => worker.connected(),
     // Measures for the next heartbeat, because a heartbeat must never wait for the disk.
-    onHeartbeat: () => void freeDiskSpace().then(() => measuring.measure()),
+    onHeartbeat: () => void freeDiskSpace().then(() => metricsSampler.measure()),
     endWorkloads: () => worker.endAll(),
   };
   return { ...module, worker, applyLending };
@@ -133,7 +133,7 @@ function lentNow({
 }: LendingState): CurrentLending {
   return {
     capacity: { milliCpus: Math.floor(cpus * 1000), memoryBytes: memory_bytes },
-    closedBecause: isOpen ? null : reasons.join('; '),
+    closedReason: isOpen ? null : reasons.join('; '),
     whenClosed: rules.when_closed,
   };
 }

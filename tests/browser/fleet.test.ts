@@ -44,7 +44,7 @@ before(async () => {
   const json = { name: 'train llama', command: ['./train'], resources };
   await client.call('POST', '/api/v1/tasks', { key: await cluster.key('submitter'), json });
   await worker.run();
-  worker.measured({ system_metrics: { clock_drift_s: 12.4 }, gpus });
+  worker.reportMetrics({ system_metrics: { clock_drift_s: 12.4 }, gpus });
   browser = await launchBrowser();
   const holder = { name: 'anna', user: null, role: 'admin' } as const;
   const { secret } = await cluster.sessions.createLink(holder, audit);

@@ -120,7 +120,7 @@ for (const { name, cpus, memoryGib, gpus = [], usage, task } of machines) {
   }
   const [cpu_usage, memory_usage, disk_usage, temperature] = usage;
   const system_metrics = { cpu_usage, memory_usage, disk_usage, temperature };
-  worker.measured({ system_metrics, gpus: gpuMetrics });
+  worker.reportMetrics({ system_metrics, gpus: gpuMetrics });
 }
 const browser = await launchBrowser();
 const { secret } = await cluster.sessions.createLink(

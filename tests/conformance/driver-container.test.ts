@@ -126,14 +126,18 @@ describe('a container image', { skip: missing ?? false }, () => {
       sizeBytes: 1,
       node: 'nas',
     });
-    const fromMember = async () => ({ ...(await sent()), body: Readable.from([body]) });
-    const source = { name: '127.0.0.1:9/own/app:1', fromMember };
+    const fetchFromPeerNode = async () => ({ ...(await sent()), body: Readable.from([body]) });
+    const source = { name: '127.0.0.1:9/own/app:1', fetchFromPeerNode };
     const image = await driver.pullImage({ ...source, isolationLevel: 3 }, () => undefined);
     assert.equal(image, base?.image);
     const { stdout } = await world.run([], { ...base, image });
     assert.equal(stdout, 'its own\n');
     // The driver remembers the image even when no other node has it.
-    const alone = { name: source.name, isolationLevel: 3, fromMember: async () => 'nobody has it' };
+    const alone = {
+      name: source.name,
+      isolationLevel: 3,
+      fetchFromPeerNode: async () => 'nobody has it',
+    };
     assert.equal(await driver.pullImage(alone, () => undefined), image);
     const evil = Buffer.from(body).fill(7, 5000, 6000);
     const forged = async () => ({
@@ -142,7 +146,7 @@ describe('a container image', { skip: missing ?? false }, () => {
       body: Readable.from([evil]),
     });
     const forgedPull = driver.pullImage(
-      { ...source, isolationLevel: 3, fromMember: forged },
+      { ...source, isolationLevel: 3, fetchFromPeerNode: forged },
       () => undefined,
     );
     await assert.rejects(forgedPull, { code: 'UNAVAILABLE' });
@@ -213,8 +217,8 @@ describe('a container image', { skip: missing ?? false }, () => {
     const server = createServer((socket) => socket.end('found\n'));
     t.after(() => server.close());
     await until('the attempt registers its links', () => networks.linkedNetworks().length > 0);
-    for (const { links: targets, within } of networks.linkedNetworks()) {
-      for (const { address, port } of targets) within(() => server.listen(port, address));
+    for (const { links: targets, runInNamespace } of networks.linkedNetworks()) {
+      for (const { address, port } of targets) runInNamespace(() => server.listen(port, address));
     }
     await until(
       'the attempt reaches the service',
@@ -547,7 +551,7 @@ test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodma
   const registry = await startRegistry(t, await makeImage(t, { isOci: true }));
   const bring = (name: string) =>
     world.driver.pullImage(
-      { name, isolationLevel: 3, fromMember: async () => '' },
+      { name, isolationLevel: 3, fetchFromPeerNode: async () => '' },
       () => undefined,
     );
   await assert.rejects(bring(registry.name.replace(':1', ':2')), { code: 'NOT_FOUND' });
@@ -560,8 +564,13 @@ test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodma
   const sizeBytes = found?.sizeBytes ?? 0;
   const body = Buffer.concat(await (await world.driver.packImage('own/app:1')).toArray());
   execFileSync('podman', ['rmi', '--force', id], { env });
-  const fromMember = async () => ({ digest, sizeBytes, node: 'nas', body: Readable.from([body]) });
-  const source = { name: '127.0.0.1:9/own/app:1', isolationLevel: 3, fromMember };
+  const fetchFromPeerNode = async () => ({
+    digest,
+    sizeBytes,
+    node: 'nas',
+    body: Readable.from([body]),
+  });
+  const source = { name: '127.0.0.1:9/own/app:1', isolationLevel: 3, fetchFromPeerNode };
   const image = await world.driver.pullImage(source, () => undefined);
   assert.equal((await world.run([], { ...base, image })).stdout, 'its own\n');
 });

@@ -322,7 +322,7 @@ describe('an image in a sandbox', () => {
     const name = `${registry.name}@${registry.digest}`;
     await nas.pullImage({ name, isolationLevel: 2 }, silent);
     registry.fault = 'busy';
-    await assert.rejects(bring(world, { name, fromMember: async () => 'nobody has it' }), {
+    await assert.rejects(bring(world, { name, fetchFromPeerNode: async () => 'nobody has it' }), {
       details: /nobody has it$/,
     });
     const from = async (store: Pick<ImageStore, 'find' | 'pack'>, change = (it: Buffer) => it) => {
@@ -339,12 +339,12 @@ describe('an image in a sandbox', () => {
       'truncated archive': (bytes: Buffer) => bytes.subarray(0, 40_000),
     };
     for (const [corruption, change] of Object.entries(corruptions)) {
-      const pull = bring(world, { name, fromMember: () => from(nas, change) });
+      const pull = bring(world, { name, fetchFromPeerNode: () => from(nas, change) });
       const digestMismatch = { code: 'UNAVAILABLE', message: /the image from nas does not match/ };
       await assert.rejects(pull, digestMismatch, corruption);
     }
     const updates: string[] = [];
-    const image = await bring(world, { name, fromMember: () => from(nas) }, (it) =>
+    const image = await bring(world, { name, fetchFromPeerNode: () => from(nas) }, (it) =>
       updates.push(it),
     );
     const { stdout } = await world.run([], { image, isolationLevel: 2, env: {} });
@@ -356,7 +356,10 @@ describe('an image in a sandbox', () => {
       find: (it: string) => driver.findImage(it),
       pack: (it: string) => driver.packImage(it),
     };
-    await other.pullImage({ name, isolationLevel: 2, fromMember: () => from(second) }, silent);
+    await other.pullImage(
+      { name, isolationLevel: 2, fetchFromPeerNode: () => from(second) },
+      silent,
+    );
     assert.equal(await other.find(name.replace(/\w{4}$/, '0000')), null);
   });
 
@@ -370,7 +373,7 @@ describe('an image in a sandbox', () => {
     await machine.pullImage({ name: registry.name, isolationLevel: 2 }, silent);
     const found = await machine.find(registry.name);
     assert.equal(found?.digest, registry.digest);
-    const fromMember = async () => ({
+    const fetchFromPeerNode = async () => ({
       digest: registry.digest,
       sizeBytes: 1,
       node: 'laptop',
@@ -378,9 +381,9 @@ describe('an image in a sandbox', () => {
     });
     const noPeer = async () => 'nobody has it';
     const name = '127.0.0.1:9/shop/app:1';
-    const image = await bring(world, { name, account: 'ann', fromMember });
-    assert.equal(await bring(world, { name, account: 'ann', fromMember: noPeer }), image);
-    await assert.rejects(bring(world, { name, account: 'bob', fromMember: noPeer }));
+    const image = await bring(world, { name, account: 'ann', fetchFromPeerNode });
+    assert.equal(await bring(world, { name, account: 'ann', fetchFromPeerNode: noPeer }), image);
+    await assert.rejects(bring(world, { name, account: 'bob', fetchFromPeerNode: noPeer }));
     // The name must not be served to other nodes: they would trust this node, which may be the
     // controller.
     assert.equal(await world.driver.findImage(name), null);

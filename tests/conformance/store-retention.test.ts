@@ -91,7 +91,7 @@ storeTest(
     );
     await store.commit(lines.map((audit) => ({ kind: 'audit.append', audit })));
     const pruneTo = async (max: number) => {
-      while ((await store.prune({ finishedTasksMax: max, auditMax: max, ownMin: 80 })) > 0);
+      while ((await store.prune({ finishedTasksMax: max, auditMax: max, perOwnerMin: 80 })) > 0);
     };
     await pruneTo(200);
     // Each user keeps at least their newest 80 records.

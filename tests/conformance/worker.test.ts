@@ -73,13 +73,13 @@ class Rig {
       }),
       lend: ({ isolationLevels }) => ({
         capacity: { milliCpus: 1e9, memoryBytes: 2 ** 50 },
-        closedBecause: null,
+        closedReason: null,
         whenClosed: 'finish',
         drivers: new Set(['exec']),
         isolationLevels: new Set(isolationLevels),
       }),
       register: () => undefined,
-      cannotWrite: () => {
+      onDiskUnwritable: () => {
         this.fullCount += 1;
       },
       send: (message) => {

@@ -186,7 +186,7 @@ test('a member with too many outstanding requests is disconnected', () => {
   // A boot id that differs from the previous one would be rejected as a second daemon.
   link.lines([JSON.stringify({ ...register, data: { ...register.data, boot: undefined } })]);
   const routeRequest = hostileMessage(linkMessages.memory_route_request, random);
-  link.lines(Array.from({ length: platformLimits.linkQuestionsMax }, () => routeRequest));
+  link.lines(Array.from({ length: platformLimits.linkPendingRequestsMax }, () => routeRequest));
   assert.equal(isClosed, false);
   link.lines(Array.from({ length: 1000 }, () => routeRequest));
   assert.equal(isClosed, true);
@@ -265,7 +265,7 @@ test('a member can replicate regions only for owners who have accessed its memor
   assert.equal((await copyFor('user:anna')).message_type, 'error');
   const [copied, accessRequest] = await Promise.all([
     copyFor(identity.actor),
-    other.answer('memory_access_request', { ...memory, holding: 'none' }),
+    other.respond('memory_access_request', { ...memory, holding: 'none' }),
   ]);
   assert.equal(copied.message_type, 'ack', JSON.stringify(copied));
   // The backup node trusts this principal from the controller, not what the primary claims.

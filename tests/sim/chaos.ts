@@ -16,7 +16,7 @@ export class Chaos {
   /** The machine that is lost permanently, if any. */
   gone: Machine | null = null;
   readonly #world: World;
-  readonly #surroundings: SimEnvironment;
+  readonly #environment: SimEnvironment;
   readonly #controller: Controller;
   readonly #store: SimStore;
   readonly #newMachine: (index: number) => Machine;
@@ -26,13 +26,13 @@ export class Chaos {
   readonly #verdicts = new Map<string, GossipVerdict>();
 
   constructor(deps: {
-    surroundings: SimEnvironment;
+    environment: SimEnvironment;
     store: SimStore;
     newMachine: (index: number) => Machine;
   }) {
-    this.#surroundings = deps.surroundings;
-    this.#world = deps.surroundings.world;
-    this.#controller = deps.surroundings.controller;
+    this.#environment = deps.environment;
+    this.#world = deps.environment.world;
+    this.#controller = deps.environment.controller;
     this.#store = deps.store;
     this.#newMachine = deps.newMachine;
   }
@@ -46,7 +46,7 @@ export class Chaos {
   }
 
   start(): void {
-    const { faults } = this.#surroundings;
+    const { faults } = this.#environment;
     this.#every(faults.daemonCrashMs, () => this.#terminateDaemon('crash'));
     this.#every(faults.daemonStopMs, () => this.#terminateDaemon('stop'));
     this.#every(faults.daemonStallMs, () => this.#stallDaemon());
@@ -71,12 +71,12 @@ export class Chaos {
   /** Stops injecting faults and reverts all active ones, except for a permanently lost machine. */
   end(): void {
     this.#hasEnded = true;
-    const { goneForever } = this.#surroundings.faults;
+    const { permanentLoss } = this.#environment.faults;
     const last = this.machines.at(-1);
-    if (last && this.machines.length > 1 && this.#world.random.chance(goneForever)) {
+    if (last && this.machines.length > 1 && this.#world.random.chance(permanentLoss)) {
       this.gone = last;
     }
-    this.#surroundings.faults = noFaults;
+    this.#environment.faults = noFaults;
     this.#controller.faults = noFaults;
     for (const undo of this.#undo) undo();
     this.#controller.start();
@@ -84,8 +84,8 @@ export class Chaos {
     this.gone?.crash();
     for (const machine of this.machines) {
       if (machine === this.gone) continue;
-      Object.assign(machine.up, { stalledUntilMs: 0, extraMs: 0 });
-      Object.assign(machine.down, { stalledUntilMs: 0, extraMs: 0 });
+      Object.assign(machine.uplink, { stalledUntilMs: 0, extraMs: 0 });
+      Object.assign(machine.downlink, { stalledUntilMs: 0, extraMs: 0 });
       machine.boot();
       machine.startDaemon();
       this.#controller.drain(machine.id, false);
@@ -165,8 +165,8 @@ export class Chaos {
     const untilMs = this.#world.nowMs + this.#pauseMs();
     const which = this.#world.random.integer(1, 3);
     this.#world.note(machine.id, `partition ${['', 'up', 'down', 'both'][which]}`);
-    if (which & 1) machine.up.stalledUntilMs = untilMs;
-    if (which & 2) machine.down.stalledUntilMs = untilMs;
+    if (which & 1) machine.uplink.stalledUntilMs = untilMs;
+    if (which & 2) machine.downlink.stalledUntilMs = untilMs;
   }
 
   #slowDown(): void {
@@ -175,11 +175,11 @@ export class Chaos {
     const extraMs = random.integer(5000, 28_000);
     const which = random.integer(1, 3);
     this.#world.note(machine.id, `slow ${['', 'up', 'down', 'both'][which]} by ${extraMs} ms`);
-    if (which & 1) machine.up.extraMs = extraMs;
-    if (which & 2) machine.down.extraMs = extraMs;
+    if (which & 1) machine.uplink.extraMs = extraMs;
+    if (which & 2) machine.downlink.extraMs = extraMs;
     this.#undoAfter(this.#pauseMs(), () => {
-      machine.up.extraMs = 0;
-      machine.down.extraMs = 0;
+      machine.uplink.extraMs = 0;
+      machine.downlink.extraMs = 0;
     });
   }
 

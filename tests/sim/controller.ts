@@ -27,7 +27,7 @@ interface Waiter {
 }
 
 /** In-memory state of one controller process. A crash discards all of it. */
-interface Life {
+interface ControllerInstance {
   readonly host: Host;
   readonly startMs: number;
   readonly dispatcher: Dispatcher;
@@ -46,7 +46,7 @@ export class Controller {
   readonly #oracle: Oracle;
   readonly #store: SimStore;
   readonly #timing: Timing;
-  #life: Life | null = null;
+  #instance: ControllerInstance | null = null;
   #sessionCount = 0;
   #waiters: Waiter[] = [];
   #committing: Batch | null = null;
@@ -56,7 +56,7 @@ export class Controller {
   #isRunning = false;
   #hasFailed = false;
   #tick: Timer = { cancelled: false };
-  #ticksInARow = 0;
+  #consecutiveTicks = 0;
   /** Time at which the next tick is due, or null if none is scheduled. */
   #dueMs: number | null = null;
   #activeMs = 0;
@@ -78,32 +78,32 @@ export class Controller {
   }
 
   get isUp(): boolean {
-    return this.#life !== null;
+    return this.#instance !== null;
   }
 
   get dispatcher(): Dispatcher | undefined {
-    return this.#life?.dispatcher;
+    return this.#instance?.dispatcher;
   }
 
   get host(): Host | undefined {
-    return this.#life?.host;
+    return this.#instance?.host;
   }
 
   start(): void {
-    if (this.#life) return;
+    if (this.#instance) return;
     const host = new Host(this.#world, this.clock);
     const dispatcher = new Dispatcher(this.#timing);
     const mirror = new Mirror(this.#timing);
     const startMs = this.clock.now();
     const referee = new Referee(this.#world, this.#timing, dispatcher, mirror);
     const sessions = new Map<string, Session>();
-    this.#life = { host, startMs, dispatcher, mirror, referee, sessions, links: new Set() };
+    this.#instance = { host, startMs, dispatcher, mirror, referee, sessions, links: new Set() };
     this.#world.note('controller', 'starts');
     const members = [...this.#store.members.values()];
     for (const member of members) mirror.add(member.id, member.draining, 0);
     const tasks = this.#store.activeTasks();
     for (const { nodeId } of tasks) {
-      if (nodeId === null || mirror.sights.has(nodeId)) continue;
+      if (nodeId === null || mirror.observations.has(nodeId)) continue;
       mirror.add(nodeId, true, 0);
       mirror.after(0, { type: 'remove', nodeId });
     }
@@ -116,11 +116,11 @@ export class Controller {
    * persist.
    */
   crash(): void {
-    const life = this.#life;
-    if (!life) return;
+    const instance = this.#instance;
+    if (!instance) return;
     this.#world.note('controller', 'crashes');
-    life.host.kill();
-    for (const link of life.links) {
+    instance.host.kill();
+    for (const link of instance.links) {
       if (this.#world.random.chance(0.3)) link.cut();
       else link.closeByController();
     }
@@ -128,7 +128,7 @@ export class Controller {
     if (batch && !this.isDiskFull && this.#world.random.chance(0.5)) this.#apply(batch);
     this.#committing = null;
     this.#release = () => {};
-    this.#life = null;
+    this.#instance = null;
     this.#waiters = [];
     this.#isDue = false;
     this.#isRunning = false;
@@ -142,15 +142,15 @@ export class Controller {
    * member.
    */
   accept(machine: Machine, worker: Receiver): Session | null {
-    const life = this.#life;
-    if (!life || !this.#store.members.has(machine.id)) return null;
+    const instance = this.#instance;
+    if (!instance || !this.#store.members.has(machine.id)) return null;
     this.#sessionCount += 1;
-    const { host } = life;
+    const { host } = instance;
     const message = (received: LinkMessage) => this.#receive(session, received);
     const closed = () => this.#closed(session);
     const controller = { host, message, closed };
     const session: Session = new Session(this.#sessionCount, machine, { controller, worker });
-    life.links.add(session);
+    instance.links.add(session);
     return session;
   }
 
@@ -192,25 +192,25 @@ export class Controller {
   remove(nodeId: string): void {
     this.#world.note('controller', `removes ${nodeId}`);
     this.#store.members.delete(nodeId);
-    this.#life?.sessions.get(nodeId)?.closeByController();
-    this.#life?.sessions.delete(nodeId);
+    this.#instance?.sessions.get(nodeId)?.closeByController();
+    this.#instance?.sessions.delete(nodeId);
     this.#input({ type: 'remove', nodeId });
   }
 
   #moment(): Moment {
-    const startMs = this.#life?.startMs ?? 0;
+    const startMs = this.#instance?.startMs ?? 0;
     return { nowMs: this.clock.now() - startMs, wallMs: this.clock.wallNow() };
   }
 
   #receive(session: Session, message: LinkMessage): void {
-    const life = this.#life;
-    if (!life) return;
+    const instance = this.#instance;
+    if (!instance) return;
     const nodeId = session.machine.id;
     if (message.message_type === 'register') {
-      const isLate = session.id < (life.dispatcher.node(nodeId)?.lastSession ?? 0);
+      const isLate = session.id < (instance.dispatcher.node(nodeId)?.lastSession ?? 0);
       if (isLate || !this.#store.members.has(nodeId)) return session.closeByController();
-      const older = life.sessions.get(nodeId);
-      life.sessions.set(nodeId, session);
+      const older = instance.sessions.get(nodeId);
+      instance.sessions.set(nodeId, session);
       if (older && older !== session) older.closeByController();
       this.#input({ type: 'register', nodeId, session: session.id, data: message.data });
       const data = { original_message_id: message.message_id, result: { registered: true } };
@@ -219,40 +219,44 @@ export class Controller {
     const input = { type: 'message', nodeId, session: session.id, message } as const;
     this.#input(input);
     if (!this.#world.random.chance(this.faults.replay)) return;
-    life.host.after(this.#world.random.integer(0, replayMsMax), () => {
-      if (life.sessions.get(nodeId) !== session) this.#input(input);
+    instance.host.after(this.#world.random.integer(0, replayMsMax), () => {
+      if (instance.sessions.get(nodeId) !== session) this.#input(input);
     });
   }
 
   #closed(session: Session): void {
     const nodeId = session.machine.id;
     session.closeByController();
-    this.#life?.links.delete(session);
-    if (this.#life?.sessions.get(nodeId) === session) this.#life.sessions.delete(nodeId);
+    this.#instance?.links.delete(session);
+    if (this.#instance?.sessions.get(nodeId) === session) this.#instance.sessions.delete(nodeId);
     this.#input({ type: 'disconnect', nodeId, session: session.id });
   }
 
   #inputAndAwaitCommit(input: DispatcherInput, waiter: Waiter): void {
-    if (!this.#life) return;
+    if (!this.#instance) return;
     this.#waiters.push(waiter);
     this.#input(input);
   }
 
   #input(input: DispatcherInput): void {
-    const life = this.#life;
-    if (!life) return;
+    const instance = this.#instance;
+    if (!instance) return;
     const moment = this.#moment();
     const lateMs = this.#dueMs === null ? 0 : moment.nowMs - this.#dueMs;
     this.#dueMs = null;
     if (lateMs > this.#timing.stallMs) {
-      this.#handle(life, moment, { type: 'stalled', ms: moment.nowMs - this.#activeMs });
+      this.#handle(instance, moment, { type: 'stalled', ms: moment.nowMs - this.#activeMs });
     }
     this.#activeMs = moment.nowMs;
-    this.#handle(life, moment, input);
+    this.#handle(instance, moment, input);
     this.#schedule();
   }
 
-  #handle({ mirror, dispatcher }: Life, moment: Moment, input: DispatcherInput): void {
+  #handle(
+    { mirror, dispatcher }: ControllerInstance,
+    moment: Moment,
+    input: DispatcherInput,
+  ): void {
     // Time spent in a controller stall does not count against the nodes.
     if (input.type !== 'stalled') mirror.before(moment.nowMs);
     dispatcher.handle(moment, input);
@@ -269,40 +273,40 @@ export class Controller {
     this.#dueMs = null;
     if (this.#isRunning) return;
     this.#isRunning = true;
-    this.#life?.host.after(0, () => this.#run());
+    this.#instance?.host.after(0, () => this.#run());
   }
 
   #run(): void {
-    const life = this.#life;
-    if (!life) return;
+    const instance = this.#instance;
+    if (!instance) return;
     this.#isDue = false;
     this.#tick.cancelled = true;
     const moment = this.#moment();
-    const wakeAt = life.dispatcher.wakeAt();
-    const batch = life.dispatcher.drain(moment);
-    life.referee.drained(moment.nowMs, batch, wakeAt !== null && wakeAt <= moment.nowMs);
+    const wakeAt = instance.dispatcher.wakeAt();
+    const batch = instance.dispatcher.drain(moment);
+    instance.referee.drained(moment.nowMs, batch, wakeAt !== null && wakeAt <= moment.nowMs);
     const waiters = this.#waiters;
     this.#waiters = [];
-    this.#sendAll(life, batch.promptSends);
+    this.#sendAll(instance, batch.immediateSends);
     // As in production, the previous batch is released only when the next commit starts.
     this.#release();
     this.#release = () => {};
     const { inserts, updates, attempts } = batch;
     if (inserts.length + updates.length + attempts.length === 0) {
-      return this.#onCommitted(life, batch, waiters);
+      return this.#onCommitted(instance, batch, waiters);
     }
     this.#committing = batch;
     const { random } = this.#world;
     const commitMs = random.chance(0.9)
       ? random.integer(0, 5)
       : random.logarithmic(1, Math.max(2, this.faults.commitMs));
-    life.host.after(commitMs, () => {
+    instance.host.after(commitMs, () => {
       this.#committing = null;
       if (this.isDiskFull || random.chance(this.faults.commitFails)) {
-        return this.#onCommitFailed(life, batch, waiters);
+        return this.#onCommitFailed(instance, batch, waiters);
       }
       this.#apply(batch);
-      this.#onCommitted(life, batch, waiters);
+      this.#onCommitted(instance, batch, waiters);
     });
   }
 
@@ -311,45 +315,47 @@ export class Controller {
     this.#store.apply(batch);
   }
 
-  #onCommitted(life: Life, batch: Batch, waiters: readonly Waiter[]): void {
+  #onCommitted(instance: ControllerInstance, batch: Batch, waiters: readonly Waiter[]): void {
     for (const { id, state, attempt, nodeId } of [...batch.inserts, ...batch.updates]) {
       this.#world.note('controller', `stored: ${id}/${attempt} ${state} ${nodeId ?? ''}`);
     }
     this.#hasFailed = false;
     this.#release = () => {
       for (const waiter of waiters) waiter.stored();
-      this.#sendAll(life, batch.sends);
+      this.#sendAll(instance, batch.sends);
     };
     if (this.#isDue) return this.#run();
     this.#release();
     this.#release = () => {};
-    this.#scheduleTick(life);
+    this.#scheduleTick(instance);
   }
 
-  #onCommitFailed(life: Life, batch: Batch, waiters: readonly Waiter[]): void {
+  #onCommitFailed(instance: ControllerInstance, batch: Batch, waiters: readonly Waiter[]): void {
     this.#world.note('controller', 'a commit fails');
-    life.dispatcher.undrain(batch);
+    instance.dispatcher.requeueBatch(batch);
     for (const waiter of waiters) waiter.refused();
     this.#isDue = false;
     this.#hasFailed = true;
-    this.#scheduleTick(life);
+    this.#scheduleTick(instance);
   }
 
-  #scheduleTick(life: Life): void {
+  #scheduleTick(instance: ControllerInstance): void {
     this.#isRunning = false;
     const nowMs = this.#moment().nowMs;
-    const wakeAt = this.#hasFailed ? nowMs + commitRetryMs : life.dispatcher.wakeAt();
+    const wakeAt = this.#hasFailed ? nowMs + commitRetryMs : instance.dispatcher.wakeAt();
     if (wakeAt === null) return;
     this.#dueMs = Math.max(wakeAt, nowMs);
-    this.#ticksInARow = wakeAt <= nowMs ? this.#ticksInARow + 1 : 0;
-    if (this.#ticksInARow > 100) this.#world.fail('the dispatcher never becomes idle');
-    this.#tick = life.host.after(Math.max(0, wakeAt - nowMs), () => this.#input({ type: 'tick' }));
+    this.#consecutiveTicks = wakeAt <= nowMs ? this.#consecutiveTicks + 1 : 0;
+    if (this.#consecutiveTicks > 100) this.#world.fail('the dispatcher never becomes idle');
+    this.#tick = instance.host.after(Math.max(0, wakeAt - nowMs), () =>
+      this.#input({ type: 'tick' }),
+    );
   }
 
-  #sendAll(life: Life, sends: readonly Send[]): void {
+  #sendAll(instance: ControllerInstance, sends: readonly Send[]): void {
     for (const send of sends) {
-      const session = life.sessions.get(send.nodeId);
-      if (session?.id !== send.session || !life.dispatcher.isCurrent(send)) continue;
+      const session = instance.sessions.get(send.nodeId);
+      if (session?.id !== send.session || !instance.dispatcher.isCurrent(send)) continue;
       session.toWorker(send.draft);
     }
   }

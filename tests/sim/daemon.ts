@@ -12,7 +12,7 @@ import {
 } from '../../src/tasks/model/executor.ts';
 import { Host } from './host.ts';
 import type { Directory, Machine } from './machine.ts';
-import { noticeMsMax, type Process } from './process.ts';
+import { detectionMsMax, type Process } from './process.ts';
 import type { Session } from './session.ts';
 import { type AttemptKey, keyOf } from './store.ts';
 import type { Timer, World } from './world.ts';
@@ -26,7 +26,7 @@ interface TrackedAttempt {
   readonly assignment: Assignment;
   directory: Directory | null;
   isAborted: boolean;
-  isOver: boolean;
+  hasEnded: boolean;
 }
 
 /**
@@ -37,7 +37,7 @@ export class Daemon {
   readonly host: Host;
   readonly executor: Executor;
   readonly #world: World;
-  readonly #ongoing = new Map<string, TrackedAttempt>();
+  readonly #activeAttempts = new Map<string, TrackedAttempt>();
   readonly #rejected = new Set<string>();
   /** Send time of each unacknowledged registration and heartbeat, by message ID. */
   readonly #unacknowledged = new Map<string, number>();
@@ -46,19 +46,19 @@ export class Daemon {
    * Time since which the daemon has been able to enforce lease expiry. Infinity until it first has
    * a lease.
    */
-  watchesSinceMs = Number.POSITIVE_INFINITY;
+  enforcesLeaseSinceMs = Number.POSITIVE_INFINITY;
   #failures = 0;
   #timer: Timer = { cancelled: false };
-  #ticksInARow = 0;
+  #consecutiveTicks = 0;
 
   constructor(machine: Machine) {
-    const { world, timing } = machine.surroundings;
+    const { world, timing } = machine.environment;
     this.machine = machine;
     this.#world = world;
     this.host = new Host(world, machine.clock);
     const lending = {
       capacity: machine.capacity,
-      closedBecause: null,
+      closedReason: null,
       whenClosed: 'finish' as const,
       drivers: new Set(['exec']),
       isolationLevels: new Set([0]),
@@ -77,7 +77,7 @@ export class Daemon {
   }
 
   resume(sleptMs: number): void {
-    if (Number.isFinite(this.watchesSinceMs)) this.watchesSinceMs = this.#world.nowMs;
+    if (Number.isFinite(this.enforcesLeaseSinceMs)) this.enforcesLeaseSinceMs = this.#world.nowMs;
     this.host.resume(sleptMs);
   }
 
@@ -92,13 +92,13 @@ export class Daemon {
     this.kill();
   }
 
-  processStarts(process: Process): void {
-    if (this.#ongoing.has(process.key)) this.#deliverInput(1, () => this.#started(process));
+  processStarted(process: Process): void {
+    if (this.#activeAttempts.has(process.key)) this.#deliverInput(1, () => this.#started(process));
   }
 
-  processIsOver(process: Process): void {
-    if (!this.#ongoing.has(process.key)) return;
-    this.#deliverInput(this.#world.random.integer(1, noticeMsMax), () => this.#exited(process));
+  processEnded(process: Process): void {
+    if (!this.#activeAttempts.has(process.key)) return;
+    this.#deliverInput(this.#world.random.integer(1, detectionMsMax), () => this.#exited(process));
   }
 
   /** Delivers a process event as external input, not as a timer of the daemon. */
@@ -117,8 +117,8 @@ export class Daemon {
     const wakeAt = this.executor.wakeAt();
     if (wakeAt === null) return;
     const delayMs = wakeAt - this.machine.clock.now();
-    this.#ticksInARow = delayMs <= 0 ? this.#ticksInARow + 1 : 0;
-    if (this.#ticksInARow > 100)
+    this.#consecutiveTicks = delayMs <= 0 ? this.#consecutiveTicks + 1 : 0;
+    if (this.#consecutiveTicks > 100)
       this.#world.fail(`the executor of ${this.machine.id} never becomes idle`);
     this.#timer = this.host.after(Math.max(0, delayMs), () => this.#handle({ type: 'tick' }));
   }
@@ -152,37 +152,37 @@ export class Daemon {
     const key = `${data.task_id}/${data.attempt}`;
     if (this.#rejected.has(key) || !/^not enough free |in use$/.test(data.reason)) return;
     this.#rejected.add(key);
-    const ongoing = [...this.#ongoing.values()].filter(({ isOver }) => !isOver);
-    const specs = ongoing.map(({ assignment }) => assignment.spec);
-    this.machine.surroundings.oracle.rejects(this.machine, data, specs);
+    const activeAttempts = [...this.#activeAttempts.values()].filter(({ hasEnded }) => !hasEnded);
+    const specs = activeAttempts.map(({ assignment }) => assignment.spec);
+    this.machine.environment.oracle.rejects(this.machine, data, specs);
   }
 
   #track(assignment: Assignment): TrackedAttempt {
-    const ongoing: TrackedAttempt = {
+    const activeAttempts: TrackedAttempt = {
       assignment,
       directory: null,
       isAborted: false,
-      isOver: false,
+      hasEnded: false,
     };
-    this.#ongoing.set(keyOf(assignment), ongoing);
-    return ongoing;
+    this.#activeAttempts.set(keyOf(assignment), activeAttempts);
+    return activeAttempts;
   }
 
   #launch(assignment: Assignment): void {
     const { random } = this.#world;
-    const ongoing = this.#track(assignment);
-    const { unprepared } = this.machine.surroundings.faults;
+    const activeAttempts = this.#track(assignment);
+    const { unprepared } = this.machine.environment.faults;
     const prepareMs = this.#filesMs();
     this.host.after(random.integer(0, 3), () => {
-      ongoing.directory = { assignment, process: null };
-      this.machine.directories.set(keyOf(assignment), ongoing.directory);
+      activeAttempts.directory = { assignment, process: null };
+      this.machine.directories.set(keyOf(assignment), activeAttempts.directory);
       this.host.after(prepareMs, () => {
         const leaseMs = this.executor.leaseLeftMs(this.machine.clock.now(), assignment);
         if (leaseMs <= 0) return this.#unprepared(assignment, true);
-        const failure = ongoing.isAborted || random.chance(unprepared);
-        if (failure) this.#unprepared(assignment, !ongoing.isAborted && random.chance(0.5));
-        else if (ongoing.directory) {
-          ongoing.directory.process = this.machine.launch(assignment, leaseMs);
+        const failure = activeAttempts.isAborted || random.chance(unprepared);
+        if (failure) this.#unprepared(assignment, !activeAttempts.isAborted && random.chance(0.5));
+        else if (activeAttempts.directory) {
+          activeAttempts.directory.process = this.machine.launch(assignment, leaseMs);
         }
       });
     });
@@ -202,13 +202,13 @@ export class Daemon {
   }
 
   #adopt(directory: Directory): void {
-    const ongoing = this.#track(directory.assignment);
-    ongoing.directory = directory;
+    const activeAttempts = this.#track(directory.assignment);
+    activeAttempts.directory = directory;
     this.#handle({ type: 'adopted', assignment: directory.assignment });
     this.host.after(this.#world.random.integer(1, 20), () => {
       if (!directory.process) return this.#unprepared(directory.assignment, true);
       if (directory.process.startedMs >= 0) this.#started(directory.process);
-      if (directory.process.isOver) this.#exited(directory.process);
+      if (directory.process.hasEnded) this.#exited(directory.process);
     });
   }
 
@@ -221,14 +221,14 @@ export class Daemon {
   /** Returns a random duration for fetching inputs or storing outputs. */
   #filesMs(): number {
     const { random } = this.#world;
-    const { filesMs } = this.machine.surroundings.faults;
+    const { filesMs } = this.machine.environment.faults;
     return random.chance(0.3) ? random.logarithmic(10, filesMs) : random.integer(0, 30);
   }
 
   #ended({ assignment, exit }: Process): void {
     const { taskId, attempt } = assignment;
     const reason = exit === null ? 'its supervisor was lost' : 'the lease of the attempt expired';
-    const interrupted = exit?.isLeaseOver ?? true;
+    const interrupted = exit?.isLeaseExpired ?? true;
     const outcome = {
       exit_code: exit?.exitCode ?? null,
       ...(exit?.signal === undefined ? {} : { signal: exit.signal }),
@@ -240,28 +240,28 @@ export class Daemon {
   }
 
   #markEnded(key: AttemptKey): void {
-    const ongoing = this.#ongoing.get(keyOf(key));
-    if (ongoing) ongoing.isOver = true;
+    const activeAttempts = this.#activeAttempts.get(keyOf(key));
+    if (activeAttempts) activeAttempts.hasEnded = true;
   }
 
   #signal(command: Extract<ExecutorCommand, { type: 'signal' }>): void {
-    const ongoing = this.#ongoing.get(keyOf(command));
-    if (!ongoing) return;
-    ongoing.isAborted = true;
-    ongoing.directory?.process?.signal(command.signal);
+    const activeAttempts = this.#activeAttempts.get(keyOf(command));
+    if (!activeAttempts) return;
+    activeAttempts.isAborted = true;
+    activeAttempts.directory?.process?.signal(command.signal);
   }
 
   #renew(command: Extract<ExecutorCommand, { type: 'renew' }>): void {
-    const process = this.#ongoing.get(keyOf(command))?.directory?.process;
+    const process = this.#activeAttempts.get(keyOf(command))?.directory?.process;
     if (!process)
       this.#world.fail(`the lease of ${keyOf(command)} is renewed before its process exists`);
     process.renewLease(this.machine.clock.now() + command.remainingMs);
   }
 
   #retire(command: Extract<ExecutorCommand, { type: 'retire' }>): void {
-    const { oracle } = this.machine.surroundings;
+    const { oracle } = this.machine.environment;
     oracle.retired(this.machine, command);
-    this.#ongoing.delete(keyOf(command));
+    this.#activeAttempts.delete(keyOf(command));
     const { random } = this.#world;
     this.host.after(random.chance(0.1) ? 2000 : random.integer(0, 30), () => {
       this.machine.directories.delete(keyOf(command));
@@ -269,9 +269,12 @@ export class Daemon {
   }
 
   #dial(): void {
-    const { controller, world } = this.machine.surroundings;
-    const isBlocked = Math.max(this.machine.up.stalledUntilMs, this.machine.down.stalledUntilMs);
-    const roundTripMs = this.machine.up.delayMs() + this.machine.down.delayMs();
+    const { controller, world } = this.machine.environment;
+    const isBlocked = Math.max(
+      this.machine.uplink.stalledUntilMs,
+      this.machine.downlink.stalledUntilMs,
+    );
+    const roundTripMs = this.machine.uplink.delayMs() + this.machine.downlink.delayMs();
     const waitMs = isBlocked > world.nowMs ? 10_000 : roundTripMs;
     this.host.after(waitMs, () => {
       if (isBlocked > world.nowMs) return this.#retry();
@@ -289,7 +292,7 @@ export class Daemon {
     this.#world.note(this.machine.id, `link ${session.id} is open`);
     this.link = session;
     this.#unacknowledged.clear();
-    const { tags, capacity, surroundings } = this.machine;
+    const { tags, capacity, environment } = this.machine;
     const sentMs = this.machine.clock.now();
     const messageId = session.toController({
       message_type: 'register',
@@ -312,7 +315,7 @@ export class Daemon {
         drivers: ['exec'],
         isolation_levels: [0],
         attempts: this.executor.attempts(),
-        heartbeat_ms: surroundings.timing.heartbeatMs,
+        heartbeat_ms: environment.timing.heartbeatMs,
         addresses: [],
         https_port: 0,
       },
@@ -337,7 +340,7 @@ export class Daemon {
   }
 
   #scheduleHeartbeat(): void {
-    this.host.after(this.machine.surroundings.timing.heartbeatMs, () => {
+    this.host.after(this.machine.environment.timing.heartbeatMs, () => {
       this.#heartbeat('online');
       this.#scheduleHeartbeat();
     });
@@ -365,14 +368,14 @@ export class Daemon {
       if (sentMs !== undefined) {
         this.#unacknowledged.delete(message.data.original_message_id);
         this.#failures = 0;
-        this.watchesSinceMs = Math.min(this.watchesSinceMs, this.#world.nowMs);
+        this.enforcesLeaseSinceMs = Math.min(this.enforcesLeaseSinceMs, this.#world.nowMs);
         this.#handle({ type: 'lease', sentMs });
         if (isRegistration(message)) this.#handle({ type: 'connected' });
         return;
       }
     }
     if (message.message_type === 'task_cancel') {
-      this.machine.surroundings.oracle.cancelDelivered(this, message.data);
+      this.machine.environment.oracle.cancelDelivered(this, message.data);
     }
     this.#handle({ type: 'message', message });
   }

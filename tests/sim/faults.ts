@@ -52,7 +52,7 @@ export interface Faults {
   /** Maximum time to fetch inputs or store outputs. */
   readonly filesMs: number;
   /** Probability that one machine is lost permanently. */
-  readonly goneForever: number;
+  readonly permanentLoss: number;
   /** Maximum clock drift, as a fraction. */
   readonly clockError: number;
 }
@@ -91,7 +91,7 @@ export function randomFaults(random: Random): Faults {
     replay: sometimes(random.float() * 0.5, 0),
     unprepared: sometimes(random.float() * 0.3, 0),
     filesMs: sometimes(60_000, 50),
-    goneForever: sometimes(0.5, 0),
+    permanentLoss: sometimes(0.5, 0),
     clockError: sometimes(0.01, 0.0002),
   };
 }
@@ -122,6 +122,6 @@ export const noFaults: Faults = {
   replay: 0,
   unprepared: 0,
   filesMs: 50,
-  goneForever: 0,
+  permanentLoss: 0,
   clockError: 0.0001,
 };

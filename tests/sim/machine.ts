@@ -33,10 +33,10 @@ export class Machine {
   readonly capacity: Resources;
   readonly tags: readonly string[];
   readonly clock: Clock;
-  readonly up: Lane;
-  readonly down: Lane;
+  readonly uplink: Lane;
+  readonly downlink: Lane;
   readonly directories = new Map<string, Directory>();
-  readonly surroundings: SimEnvironment;
+  readonly environment: SimEnvironment;
   kernel: Host;
   daemon: Daemon | null = null;
   isOn = true;
@@ -45,21 +45,21 @@ export class Machine {
   readonly #processes = new Set<Process>();
 
   constructor(
-    surroundings: SimEnvironment,
+    environment: SimEnvironment,
     id: string,
     shape: { capacity: Resources; tags: string[] },
   ) {
-    const { random } = surroundings.world;
-    this.surroundings = surroundings;
+    const { random } = environment.world;
+    this.environment = environment;
     this.id = id;
     this.capacity = shape.capacity;
     this.tags = shape.tags;
-    const { clockError, delayMs } = surroundings.faults;
-    this.clock = new Clock(surroundings.world, 1 + (2 * random.float() - 1) * clockError);
-    this.kernel = new Host(surroundings.world, this.clock);
+    const { clockError, delayMs } = environment.faults;
+    this.clock = new Clock(environment.world, 1 + (2 * random.float() - 1) * clockError);
+    this.kernel = new Host(environment.world, this.clock);
     const slowestMs = random.logarithmic(0.2, Math.max(0.3, delayMs));
-    this.up = this.#lane(slowestMs * random.float());
-    this.down = this.#lane(slowestMs * random.float());
+    this.uplink = this.#lane(slowestMs * random.float());
+    this.downlink = this.#lane(slowestMs * random.float());
   }
 
   get processes(): Iterable<Process> {
@@ -72,7 +72,7 @@ export class Machine {
 
   startDaemon(): void {
     if (!this.isOn || this.daemon) return;
-    this.surroundings.world.note(this.id, 'daemon starts');
+    this.environment.world.note(this.id, 'daemon starts');
     this.daemon = new Daemon(this);
     this.daemon.start();
   }
@@ -80,14 +80,14 @@ export class Machine {
   /** Kills the daemon. Its connection closes, so the controller detects this immediately. */
   crashDaemon(): void {
     if (!this.daemon) return;
-    this.surroundings.world.note(this.id, 'daemon is killed');
+    this.environment.world.note(this.id, 'daemon is killed');
     this.daemon.kill();
     this.daemon = null;
   }
 
   stopDaemon(): void {
     if (!this.daemon) return;
-    this.surroundings.world.note(this.id, 'daemon stops gracefully');
+    this.environment.world.note(this.id, 'daemon stops gracefully');
     this.daemon.stop();
     this.daemon = null;
   }
@@ -95,7 +95,7 @@ export class Machine {
   /** Simulates a power failure. Connections are dropped without being closed. */
   crash(): void {
     if (!this.isOn) return;
-    this.surroundings.world.note(this.id, 'loses power');
+    this.environment.world.note(this.id, 'loses power');
     this.isOn = false;
     this.daemon?.link?.cut(true);
     this.daemon?.kill();
@@ -106,15 +106,15 @@ export class Machine {
 
   boot(): void {
     if (this.isOn) return;
-    this.surroundings.world.note(this.id, 'boots');
+    this.environment.world.note(this.id, 'boots');
     this.isOn = true;
-    this.kernel = new Host(this.surroundings.world, this.clock);
+    this.kernel = new Host(this.environment.world, this.clock);
     this.startDaemon();
   }
 
   /** Suspends the machine and returns a function that resumes it. */
   sleep(): () => void {
-    const { world } = this.surroundings;
+    const { world } = this.environment;
     const { kernel, daemon } = this;
     const sinceMs = world.nowMs;
     world.note(this.id, 'is suspended');
@@ -132,25 +132,25 @@ export class Machine {
    * Starts a process as the driver would. From then on, the process is independent of the daemon.
    */
   launch(assignment: Assignment, leaseMs: number): Process {
-    this.surroundings.oracle.launches(this, keyOf(assignment));
-    const process = new Process(this.surroundings.world, this, assignment, leaseMs);
+    this.environment.oracle.launches(this, keyOf(assignment));
+    const process = new Process(this.environment.world, this, assignment, leaseMs);
     this.#processes.add(process);
     return process;
   }
 
-  processStarts(process: Process): void {
-    this.surroundings.oracle.processStarts(process);
-    this.daemon?.processStarts(process);
+  processStarted(process: Process): void {
+    this.environment.oracle.processStarted(process);
+    this.daemon?.processStarted(process);
   }
 
-  processIsOver(process: Process): void {
+  processEnded(process: Process): void {
     this.#processes.delete(process);
-    this.surroundings.oracle.processIsOver(process);
-    this.daemon?.processIsOver(process);
+    this.environment.oracle.processEnded(process);
+    this.daemon?.processEnded(process);
   }
 
   #lane(meanMs: number): Lane {
-    const { random } = this.surroundings.world;
+    const { random } = this.environment.world;
     return { delayMs: () => random.exponential(meanMs), extraMs: 0, stalledUntilMs: 0 };
   }
 }

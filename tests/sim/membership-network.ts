@@ -42,12 +42,12 @@ export class SeededRandom implements SwimRandom {
   }
 }
 
-/** A membership change that the node `by` reported for the member `about`. */
+/** A membership change that the node `by` reported for the member `subject`. */
 export interface ObservedChange {
   readonly at: number;
   readonly by: string;
   readonly change: MemberChange;
-  readonly about: string;
+  readonly subject: string;
 }
 
 interface SimNode {
@@ -76,7 +76,7 @@ interface ScheduledEvent {
 export class MembershipNetwork {
   readonly seed: number;
   readonly nodes = new Map<string, SimNode>();
-  readonly sightings: ObservedChange[] = [];
+  readonly observedChanges: ObservedChange[] = [];
   /** Delivered user events, each as "NODE received EVENT". */
   readonly events: string[] = [];
   /** Fraction of packets that are lost, from 0 to 1. */
@@ -236,7 +236,12 @@ export class MembershipNetwork {
     else if (output.type === 'answer') this.#responseHandlers.get(output.exchange)?.(output.bytes);
     else if (output.type === 'member') {
       const { change, member } = output;
-      this.sightings.push({ at: this.#now, by: node.serf.name, change, about: member.name });
+      this.observedChanges.push({
+        at: this.#now,
+        by: node.serf.name,
+        change,
+        subject: member.name,
+      });
     } else if (output.type === 'userEvent') {
       this.events.push(`${node.serf.name} received ${output.name}`);
     }

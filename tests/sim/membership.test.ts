@@ -38,9 +38,9 @@ function cluster(seed: number, size: number): MembershipNetwork {
 }
 
 function failuresOf(network: MembershipNetwork): readonly string[] {
-  return network.sightings
+  return network.observedChanges
     .filter(({ change }) => change === 'failed')
-    .map(({ at, by, about }) => `${Math.round(at)}: ${by} failed ${about}`);
+    .map(({ at, by, subject }) => `${Math.round(at)}: ${by} failed ${subject}`);
 }
 
 for (const seed of seeds) {
@@ -117,7 +117,7 @@ test('the same seed produces the same membership changes', () => {
     network.lossShare = 0.3;
     network.crash('n4');
     network.run(minute);
-    return network.sightings;
+    return network.observedChanges;
   };
   assert.deepEqual(runOnce(), runOnce());
 });
@@ -126,13 +126,13 @@ test('a node that leaves during a join is seen as left by all nodes, including i
   for (const seed of seeds) {
     const network = cluster(seed, 10);
     network.run(10_000);
-    const before = network.sightings.length;
+    const before = network.observedChanges.length;
     network.join('n5', 'n1');
     const leaving = network.get('n5');
     leaving.serf.leave();
     network.settle(leaving);
     network.run(30_000);
-    const changes = network.sightings.slice(before).filter(({ about }) => about === 'n5');
+    const changes = network.observedChanges.slice(before).filter(({ subject }) => subject === 'n5');
     assert.deepEqual(
       changes.map(({ change }) => change),
       Array.from({ length: 10 }, () => 'leave'),
@@ -296,12 +296,14 @@ for (const [kind] of forgedMessages(0, '')) {
       const seen = node.serf.members().find(({ name }) => name === 'n3');
       assert.equal(seen?.tags.get('role'), 'new', `${node.serf.name} sees its new tags`);
     }
-    const before = network.sightings.length;
+    const before = network.observedChanges.length;
     serf.leave();
     network.settle(network.get('n3'));
     network.run(minute);
     // A node that misses the leave reports a failure until the next push/pull.
-    const last = new Map(network.sightings.slice(before).map(({ by, change }) => [by, change]));
+    const last = new Map(
+      network.observedChanges.slice(before).map(({ by, change }) => [by, change]),
+    );
     assert.deepEqual(
       [...last.values()],
       names.map(() => 'leave'),

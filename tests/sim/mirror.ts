@@ -16,15 +16,15 @@ export interface NodeObservation {
   wasRemoved: boolean;
   stopping: boolean;
   /** Time of the last heartbeat or registration, or of the controller's start if there was none. */
-  heardMs: number;
-  wasHeard: boolean;
+  lastSeenMs: number;
+  wasSeen: boolean;
   /** Time at which the last link closed. Infinity if no link has closed yet. */
   closedMs: number;
   /**
    * Whether, at any time since the last drain, the lease had expired and no shutdown grace period
    * applied.
    */
-  isOver: boolean;
+  wasLeaseExpired: boolean;
   gossip: GossipVerdict;
   /** Time at which gossip changed to the current verdict. */
   gossipMs: number;
@@ -35,7 +35,7 @@ export interface NodeObservation {
   /** Longest time past lease expiry since the last drain. */
   overdueMs: number;
   /** Longest time without a link since the last drain, except during a shutdown grace period. */
-  awayMs: number;
+  disconnectedMs: number;
 }
 
 /** Tolerance for floating-point error in sums of times. */
@@ -46,7 +46,7 @@ const roundingMs = 0.001;
  * dispatcher's decisions can be checked.
  */
 export class Mirror {
-  readonly sights = new Map<string, NodeObservation>();
+  readonly observations = new Map<string, NodeObservation>();
   readonly #timing: Timing;
 
   constructor(timing: Timing) {
@@ -54,35 +54,36 @@ export class Mirror {
   }
 
   add(nodeId: string, draining: boolean, nowMs: number): void {
-    this.sights.set(nodeId, {
+    this.observations.set(nodeId, {
       session: null,
       draining,
       removed: false,
       wasRemoved: false,
       stopping: false,
-      heardMs: nowMs,
-      wasHeard: false,
+      lastSeenMs: nowMs,
+      wasSeen: false,
       closedMs: Number.POSITIVE_INFINITY,
-      isOver: false,
+      wasLeaseExpired: false,
       gossip: 'unknown',
       gossipMs: nowMs,
       wasDead: false,
       overdueMs: Number.NEGATIVE_INFINITY,
-      awayMs: 0,
+      disconnectedMs: 0,
     });
   }
 
   /** Call before the dispatcher handles the input. */
   before(nowMs: number): void {
     const { leaseMs, reconnectMs, stoppingMs } = this.#timing;
-    for (const sight of this.sights.values()) {
+    for (const sight of this.observations.values()) {
       const laterMs = nowMs + roundingMs;
-      const overdueMs = laterMs - sight.heardMs - (sight.wasHeard ? leaseMs : reconnectMs);
-      const awayMs = sight.session === null ? laterMs - sight.closedMs : 0;
-      const isInGracePeriod = sight.stopping && sight.session === null && awayMs < stoppingMs;
+      const overdueMs = laterMs - sight.lastSeenMs - (sight.wasSeen ? leaseMs : reconnectMs);
+      const disconnectedMs = sight.session === null ? laterMs - sight.closedMs : 0;
+      const isInGracePeriod =
+        sight.stopping && sight.session === null && disconnectedMs < stoppingMs;
       sight.overdueMs = Math.max(sight.overdueMs, overdueMs);
-      sight.isOver ||= overdueMs >= 0 && !isInGracePeriod;
-      if (!isInGracePeriod) sight.awayMs = Math.max(sight.awayMs, awayMs);
+      sight.wasLeaseExpired ||= overdueMs >= 0 && !isInGracePeriod;
+      if (!isInGracePeriod) sight.disconnectedMs = Math.max(sight.disconnectedMs, disconnectedMs);
       sight.wasDead ||= this.#deadMs(sight) <= laterMs;
     }
   }
@@ -91,10 +92,10 @@ export class Mirror {
    * Returns the time at which gossip and link silence mark the node dead, or Infinity if they do
    * not.
    */
-  #deadMs({ session, stopping, gossip, gossipMs, heardMs }: NodeObservation): number {
+  #deadMs({ session, stopping, gossip, gossipMs, lastSeenMs }: NodeObservation): number {
     if (session !== null) {
       if (gossip !== 'failed') return Number.POSITIVE_INFINITY;
-      return Math.max(gossipMs, heardMs + this.#timing.silentMs);
+      return Math.max(gossipMs, lastSeenMs + this.#timing.silentMs);
     }
     const isFailed = gossip === 'failed' || gossip === 'unsure';
     return isFailed && !stopping ? gossipMs : Number.POSITIVE_INFINITY;
@@ -103,21 +104,21 @@ export class Mirror {
   after(nowMs: number, input: DispatcherInput): void {
     this.#apply(nowMs, input);
     // Gossip verdicts and closed links take effect immediately.
-    for (const sight of this.sights.values()) {
+    for (const sight of this.observations.values()) {
       sight.wasDead ||= this.#deadMs(sight) <= nowMs + roundingMs;
     }
   }
 
   #apply(nowMs: number, input: DispatcherInput): void {
     if (input.type === 'stalled') {
-      for (const sight of this.sights.values()) {
-        sight.heardMs += input.ms;
+      for (const sight of this.observations.values()) {
+        sight.lastSeenMs += input.ms;
         sight.closedMs += input.ms;
       }
       return;
     }
     if (input.type === 'gossip') {
-      for (const [nodeId, sight] of this.sights) {
+      for (const [nodeId, sight] of this.observations) {
         const verdict = input.verdicts.get(nodeId) ?? 'unknown';
         const gossip = sight.gossip === 'left' && verdict === 'unknown' ? 'left' : verdict;
         if (gossip !== sight.gossip) Object.assign(sight, { gossip, gossipMs: nowMs });
@@ -126,13 +127,13 @@ export class Mirror {
     }
     if (input.type === 'member') {
       const { id, draining } = input.member;
-      const known = this.sights.get(id);
+      const known = this.observations.get(id);
       if (known?.removed) Object.assign(known, { gossip: 'unknown', gossipMs: nowMs });
       if (known) Object.assign(known, { removed: false, draining });
       else this.add(id, draining, nowMs);
       return;
     }
-    const sight = 'nodeId' in input ? this.sights.get(input.nodeId) : undefined;
+    const sight = 'nodeId' in input ? this.observations.get(input.nodeId) : undefined;
     if (!sight) return;
     if (input.type === 'remove') {
       Object.assign(sight, { removed: true, wasRemoved: true, session: null });
@@ -142,11 +143,11 @@ export class Mirror {
     }
     if (input.type === 'register' && !sight.removed) {
       Object.assign(sight, { session: input.session, stopping: false });
-      Object.assign(sight, { heardMs: nowMs, wasHeard: true });
+      Object.assign(sight, { lastSeenMs: nowMs, wasSeen: true });
     }
     if (input.type !== 'message' || input.session !== sight.session) return;
     if (input.message.message_type !== 'heartbeat') return;
-    Object.assign(sight, { heardMs: nowMs, wasHeard: true });
+    Object.assign(sight, { lastSeenMs: nowMs, wasSeen: true });
     if (input.message.data.status === 'stopping') sight.stopping = true;
   }
 
@@ -155,7 +156,7 @@ export class Mirror {
    */
   dueMs(sight: NodeObservation, { spec, cancelReason }: Readonly<TaskRecord>): number {
     const { leaseMs, reconnectMs, exclusiveMarginMs, stoppingMs } = this.#timing;
-    const leaseEndMs = sight.heardMs + (sight.wasHeard ? leaseMs : reconnectMs);
+    const leaseEndMs = sight.lastSeenMs + (sight.wasSeen ? leaseMs : reconnectMs);
     if (spec.on_disconnect === 'exclusive') return leaseEndMs + exclusiveMarginMs;
     if (sight.removed) return 0;
     if (spec.on_disconnect === 'wait' && cancelReason === null) return Number.POSITIVE_INFINITY;
@@ -167,8 +168,12 @@ export class Mirror {
 
   /** Resets the per-drain state after the referee has checked a batch. */
   drained(): void {
-    for (const sight of this.sights.values()) {
-      Object.assign(sight, { isOver: false, overdueMs: Number.NEGATIVE_INFINITY, awayMs: 0 });
+    for (const sight of this.observations.values()) {
+      Object.assign(sight, {
+        wasLeaseExpired: false,
+        overdueMs: Number.NEGATIVE_INFINITY,
+        disconnectedMs: 0,
+      });
       sight.wasRemoved = sight.removed;
       sight.wasDead = false;
     }

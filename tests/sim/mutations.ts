@@ -60,13 +60,13 @@ export const mutations: readonly Mutation[] = [
     name: 'results are acknowledged before they are stored',
     file: dispatcher,
     from: 'this.#send(node, ackDraft(message.message_id, { accepted: task !== undefined }));\n  }\n\n  /** Treats an assignment',
-    to: 'this.#outbox.sendPromptly({ nodeId: node.id, session: node.session ?? 0, draft: ackDraft(message.message_id, {}) });\n  }\n\n  /** Treats an assignment',
+    to: 'this.#outbox.sendImmediately({ nodeId: node.id, session: node.session ?? 0, draft: ackDraft(message.message_id, {}) });\n  }\n\n  /** Treats an assignment',
   },
   {
     name: 'assignments are sent before they are stored',
     file: controller,
-    from: 'this.#sendAll(life, batch.promptSends);',
-    to: 'this.#sendAll(life, [...batch.promptSends, ...batch.sends]);',
+    from: 'this.#sendAll(instance, batch.immediateSends);',
+    to: 'this.#sendAll(instance, [...batch.immediateSends, ...batch.sends]);',
   },
   {
     name: 'submissions are acknowledged before they are stored',
@@ -77,7 +77,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'a batch is dropped after a failed commit',
     file: controller,
-    from: 'life.dispatcher.undrain(batch);',
+    from: 'instance.dispatcher.requeueBatch(batch);',
     to: '',
   },
   {
@@ -352,21 +352,21 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'a silent node counts as online',
     file: liveness,
-    from: 'nowMs - lastHeardMs <= silentMs',
+    from: 'nowMs - lastContactMs <= silentMs',
     to: 'true',
   },
   // Gossip
   {
     name: 'gossip marks a node dead although its link is active',
     file: liveness,
-    from: "return gossip === 'failed' ? lastHeardMs + silentMs + 1",
-    to: "return gossip === 'failed' ? lastHeardMs",
+    from: "return gossip === 'failed' ? lastContactMs + silentMs + 1",
+    to: "return gossip === 'failed' ? lastContactMs",
   },
   {
     name: 'an isolated observer marks nodes with open links dead',
     file: liveness,
-    from: "return gossip === 'failed' ? lastHeardMs + silentMs + 1",
-    to: "return gossip === 'failed' || gossip === 'unsure' ? lastHeardMs + silentMs + 1",
+    from: "return gossip === 'failed' ? lastContactMs + silentMs + 1",
+    to: "return gossip === 'failed' || gossip === 'unsure' ? lastContactMs + silentMs + 1",
   },
   {
     name: 'gossip marks a node dead during a graceful shutdown',

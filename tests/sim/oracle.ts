@@ -14,7 +14,7 @@ import { isTerminal } from '../../src/tasks/model/states.ts';
 import { endedAttempts } from '../../src/tasks/testing/cluster.ts';
 import type { Daemon } from './daemon.ts';
 import type { Machine } from './machine.ts';
-import { killMsMax, noticeMsMax, type Process, watchdogMs } from './process.ts';
+import { detectionMsMax, killMsMax, type Process, watchdogMs } from './process.ts';
 import { type AttemptKey, keyOf, type SimStore } from './store.ts';
 import type { World } from './world.ts';
 
@@ -22,7 +22,7 @@ import type { World } from './world.ts';
 const lateMsMax = 60_000;
 const missingAttemptReason = 'the node reconnected without the attempt';
 /** Time within which a resumed machine must kill attempts whose lease has expired. */
-const wakingMs = 2 * watchdogMs + killMsMax;
+const killAfterResumeMs = 2 * watchdogMs + killMsMax;
 
 /**
  * Records every response to a client, every commit and every process. Fails the simulation as soon
@@ -113,7 +113,7 @@ export class Oracle {
         'stopped responding right after the task started there',
       );
       const lossesMin = hasCrashedNodes
-        ? taskLimits.felledNodesMax - 1
+        ? taskLimits.crashedNodesMax - 1
         : taskLimits.lostAttemptsMax;
       if (task.losses < lossesMin) mismatch(`only ${task.losses} attempts were lost`);
       return;
@@ -125,15 +125,15 @@ export class Oracle {
     if (!run) return mismatch(`${key} was never started`);
     if (run.machine.id !== task.nodeId)
       mismatch(`${key} ran on ${run.machine.id}, not ${task.nodeId}`);
-    if (!run.isOver) mismatch(`${key} is still running`);
+    if (!run.hasEnded) mismatch(`${key} is still running`);
     if (task.outcome?.exit_code !== (run.exit?.exitCode ?? null))
       mismatch('its process had a different exit code');
     if (task.state === 'timeout' && run.exit) {
       const timeoutMs = task.spec.timeout_ms ?? Number.POSITIVE_INFINITY;
       const ranMs = run.endedMs - run.startedMs;
-      if (ranMs < timeoutMs * 0.98 - noticeMsMax)
+      if (ranMs < timeoutMs * 0.98 - detectionMsMax)
         mismatch(`it ran for only ${ranMs} of ${timeoutMs} ms`);
-    } else if (task.state !== 'timeout' && (run.exit?.isLeaseOver ?? true)) {
+    } else if (task.state !== 'timeout' && (run.exit?.isLeaseExpired ?? true)) {
       mismatch('the exit status of its process is unknown');
     } else if ((task.state === 'completed') !== (run.exit?.exitCode === 0)) {
       mismatch(`its process ended with ${run.exit?.exitCode ?? run.exit?.signal}`);
@@ -160,7 +160,7 @@ export class Oracle {
     }
   }
 
-  processStarts(process: Process): void {
+  processStarted(process: Process): void {
     const { key, machine, assignment } = process;
     const { taskId, attempt } = assignment;
     const task = this.#store.tasks.get(taskId);
@@ -183,10 +183,10 @@ export class Oracle {
       this.#world.fail(`${both} run concurrently on one machine`);
     if (process.assignment.spec.on_disconnect !== 'exclusive') return;
     const isExcused = [process, other].some(
-      ({ machine }) => machine.isAsleep || machine.wokeMs + wakingMs > this.#world.nowMs,
+      ({ machine }) => machine.isAsleep || machine.wokeMs + killAfterResumeMs > this.#world.nowMs,
     );
     if (!isExcused) this.#world.fail(`exclusive attempts ${both} run concurrently`);
-    this.#world.after(wakingMs, () => {
+    this.#world.after(killAfterResumeMs, () => {
       if (process.isAlive && other.isAlive) this.#checkOverlap(process, other);
     });
   }
@@ -205,10 +205,10 @@ export class Oracle {
   /**
    * Called when a supervisor enforces lease expiry. Fails if the daemon should have done so first.
    */
-  supervisorEnds({ key, machine }: Process): void {
+  supervisorKilled({ key, machine }: Process): void {
     const { daemon } = machine;
     if (!daemon || daemon.host.isPaused) return;
-    if (this.#world.nowMs - daemon.watchesSinceMs < 2 * watchdogMs) return;
+    if (this.#world.nowMs - daemon.enforcesLeaseSinceMs < 2 * watchdogMs) return;
     // Suspend delays the daemon's timers, whereas the supervisor reads the clock.
     if (this.#world.nowMs - machine.wokeMs < lateMsMax) return;
     this.#world.fail(`${machine.id} did not stop ${key} when its lease expired`);
@@ -255,7 +255,7 @@ export class Oracle {
     }
   }
 
-  processIsOver(process: Process): void {
+  processEnded(process: Process): void {
     this.#live.get(process.assignment.taskId)?.delete(process);
   }
 

@@ -30,13 +30,13 @@ export interface Exit {
   readonly signal?: string;
   readonly runMs: number;
   /** Whether the supervisor killed the process because its lease expired. */
-  readonly isLeaseOver: boolean;
+  readonly isLeaseExpired: boolean;
 }
 
 /** Maximum time for a supervisor to detect lease expiry. */
 export const watchdogMs = 1000;
 /** Maximum time for a daemon to detect that a process has exited. */
-export const noticeMsMax = 20;
+export const detectionMsMax = 20;
 /** Maximum time for a daemon to act after lease expiry. */
 const daemonMsMax = 100;
 /** Maximum time for the kernel to kill a process. */
@@ -75,7 +75,7 @@ export class Process {
     return this.startedMs >= 0 && this.endedMs < 0;
   }
 
-  get isOver(): boolean {
+  get hasEnded(): boolean {
     return this.endedMs >= 0;
   }
 
@@ -84,7 +84,7 @@ export class Process {
   }
 
   signal(signal: Signal): void {
-    if (this.isOver) return;
+    if (this.hasEnded) return;
     this.#isSignalled = true;
     if (this.startedMs < 0) {
       this.#waitingSignals.push(signal);
@@ -105,10 +105,10 @@ export class Process {
    * power.
    */
   vanish(): void {
-    if (this.isOver) return;
+    if (this.hasEnded) return;
     this.endedMs = this.#world.nowMs;
     this.#world.note(this.machine.id, `process ${this.key} vanished`);
-    this.machine.processIsOver(this);
+    this.machine.processEnded(this);
   }
 
   /** Time since the lease expired. Negative while the lease is valid. */
@@ -117,16 +117,20 @@ export class Process {
   }
 
   #start(): void {
-    if (this.isOver) return;
+    if (this.hasEnded) return;
     if (this.#overdueMs >= 0) {
-      return this.#end({ exitCode: null, signal: 'SIGKILL', runMs: 0, isLeaseOver: true });
+      return this.#end({ exitCode: null, signal: 'SIGKILL', runMs: 0, isLeaseExpired: true });
     }
     if (this.#leaseUntilMs !== null) this.#watch();
     this.startedMs = this.#world.nowMs;
     this.#world.note(this.machine.id, `process ${this.key} starts`);
-    this.machine.processStarts(this);
+    this.machine.processStarted(this);
     this.machine.kernel.after(this.#behaviour.runMs, () => {
-      this.#end({ exitCode: this.#behaviour.exitCode, runMs: this.#ranMs(), isLeaseOver: false });
+      this.#end({
+        exitCode: this.#behaviour.exitCode,
+        runMs: this.#ranMs(),
+        isLeaseExpired: false,
+      });
     });
     for (const signal of this.#waitingSignals) this.signal(signal);
   }
@@ -135,21 +139,21 @@ export class Process {
    * The supervisor's watchdog, which checks the lease every second, and thus soon after a resume.
    */
   #watch(): void {
-    if (this.isOver) return;
+    if (this.hasEnded) return;
     if (this.#overdueMs >= 0) {
       if (!this.#isSignalled && this.#overdueMs > daemonMsMax)
-        this.machine.surroundings.oracle.supervisorEnds(this);
+        this.machine.environment.oracle.supervisorKilled(this);
       this.#die('SIGKILL', killMsMax, true);
     }
     this.machine.kernel.after(watchdogMs, () => this.#watch());
   }
 
-  #die(signal: string, slowestMs: number, isLeaseOver = false): void {
+  #die(signal: string, slowestMs: number, isLeaseExpired = false): void {
     if (this.#isDying && signal !== 'SIGKILL') return;
     this.#isDying = true;
     const delayMs = this.#world.random.logarithmic(1, slowestMs);
     this.machine.kernel.after(delayMs, () => {
-      this.#end({ exitCode: null, signal, runMs: this.#ranMs(), isLeaseOver });
+      this.#end({ exitCode: null, signal, runMs: this.#ranMs(), isLeaseExpired });
     });
   }
 
@@ -158,7 +162,7 @@ export class Process {
     this.#isDying = true;
     const delayMs = this.#world.random.integer(1, 1000);
     this.machine.kernel.after(delayMs, () =>
-      this.#end({ exitCode, runMs: this.#ranMs(), isLeaseOver: false }),
+      this.#end({ exitCode, runMs: this.#ranMs(), isLeaseExpired: false }),
     );
   }
 
@@ -167,13 +171,13 @@ export class Process {
   }
 
   #end(exit: Exit): void {
-    if (this.isOver) return;
+    if (this.hasEnded) return;
     this.endedMs = this.#world.nowMs;
     this.exit = exit;
     this.#world.note(
       this.machine.id,
       `process ${this.key} ends with ${exit.exitCode ?? exit.signal}`,
     );
-    this.machine.processIsOver(this);
+    this.machine.processEnded(this);
   }
 }

@@ -51,14 +51,14 @@ export class Referee {
     const key = keyOf({ taskId, attempt });
     if (this.#assigned.has(key) || !this.#dispatcher.isCurrent({ nodeId, session, draft })) return;
     this.#assigned.add(key);
-    const sight = this.#mirror.sights.get(nodeId);
+    const sight = this.#mirror.observations.get(nodeId);
     const failAssignment = (detail: string) =>
       this.#world.fail(`${key} is assigned to ${nodeId}, ${detail}`);
     if (!sight || sight.removed) return failAssignment('which is not a member');
     if (sight.draining) failAssignment('which is drained');
     if (sight.session !== session) failAssignment('whose link is closed');
     if (sight.stopping) failAssignment('which is stopping');
-    const silentMs = nowMs - sight.heardMs;
+    const silentMs = nowMs - sight.lastSeenMs;
     // With an overdue tick, the dispatcher handles pending input before it checks deadlines.
     if (silentMs > this.#timing.silentMs + 1 && !isTickOverdue)
       failAssignment(`silent for ${silentMs} ms`);
@@ -67,7 +67,7 @@ export class Referee {
   /** Checks that an attempt is not marked lost earlier than its `on_disconnect` policy allows. */
   #checkLoss(attempt: AttemptRecord, tasks: ReadonlyMap<string, TaskRecord>): void {
     const task = tasks.get(attempt.taskId);
-    const sight = this.#mirror.sights.get(attempt.nodeId);
+    const sight = this.#mirror.observations.get(attempt.nodeId);
     if (attempt.reason === 'the node reconnected without the attempt' || !task || !sight) return;
     const { on_disconnect: onDisconnect = 'reschedule', replace_after_ms: replaceMs } = task.spec;
     const failEarlyLoss = (detail: string) =>
@@ -82,9 +82,11 @@ export class Referee {
     }
     if (sight.wasRemoved) return;
     if (onDisconnect === 'wait' && task.cancelReason === null) failEarlyLoss('instead of waiting');
-    const wasAway = sight.awayMs >= (replaceMs ?? Number.POSITIVE_INFINITY);
-    if (!sight.isOver && !sight.wasDead && !wasAway) {
-      failEarlyLoss(`${sight.overdueMs} ms after lease expiry, ${sight.awayMs} ms without a link`);
+    const wasAway = sight.disconnectedMs >= (replaceMs ?? Number.POSITIVE_INFINITY);
+    if (!sight.wasLeaseExpired && !sight.wasDead && !wasAway) {
+      failEarlyLoss(
+        `${sight.overdueMs} ms after lease expiry, ${sight.disconnectedMs} ms without a link`,
+      );
     }
   }
 
@@ -99,7 +101,7 @@ export class Referee {
       if (task.state !== 'assigned' && task.state !== 'running') continue;
       const nodeId = task.nodeId ?? '';
       placedCount += 1;
-      const sight = this.#mirror.sights.get(nodeId);
+      const sight = this.#mirror.observations.get(nodeId);
       if (sight && this.#mirror.dueMs(sight, task) + lateMsMax < nowMs) {
         this.#world.fail(`${task.id} should have been marked lost on ${nodeId}`);
       }

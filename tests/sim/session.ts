@@ -4,7 +4,7 @@ import { type Receiver, Wire } from './link.ts';
 import type { Machine } from './machine.ts';
 
 /** Maximum time for one side to detect a half-open connection. */
-const noticeMsMax = 120_000;
+const detectionMsMax = 120_000;
 
 /** One connection between a daemon and the controller. */
 export class Session {
@@ -18,11 +18,11 @@ export class Session {
     machine: Machine,
     ends: { readonly controller: Receiver; readonly worker: Receiver },
   ) {
-    const { world } = machine.surroundings;
+    const { world } = machine.environment;
     this.id = id;
     this.machine = machine;
-    this.#up = new Wire(world, machine.up, ends.controller);
-    this.#down = new Wire(world, machine.down, ends.worker);
+    this.#up = new Wire(world, machine.uplink, ends.controller);
+    this.#down = new Wire(world, machine.downlink, ends.worker);
   }
 
   /** Sends a message to the controller and returns its ID. */
@@ -47,11 +47,11 @@ export class Session {
    * @param silently If true, the controller is slow to detect the break.
    */
   cut(silently = false): void {
-    const { world, faults } = this.machine.surroundings;
+    const { world, faults } = this.machine.environment;
     const { random } = world;
     world.note(this.machine.id, `link ${this.id} breaks`);
     const noticeMs = (isLate: boolean) =>
-      isLate ? random.integer(0, noticeMsMax) : random.integer(0, 100);
+      isLate ? random.integer(0, detectionMsMax) : random.integer(0, 100);
     this.#up.break(noticeMs(silently || random.chance(faults.halfOpen)));
     this.#down.break(noticeMs(random.chance(faults.halfOpen)));
   }

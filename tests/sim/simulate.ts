@@ -76,14 +76,14 @@ function runScenario(world: World, seed: number, faults: Faults): Summary {
   const store = new SimStore(world);
   const oracle = new Oracle(world, store);
   const controller = new Controller({ world, oracle, store, timing, faults });
-  const surroundings: SimEnvironment = { world, oracle, controller, timing, faults };
+  const environment: SimEnvironment = { world, oracle, controller, timing, faults };
   const newMachine = (index: number) => {
     const milliCpus = index === 0 ? 4000 : random.pick([500, 1000, 2000, 8000]);
     const memoryBytes = index === 0 ? 2 ** 32 : random.pick([1, 2, 8]) * 2 ** 30;
     const capacity = { milliCpus, memoryBytes };
-    return new Machine(surroundings, `n${index}`, { capacity, tags: [] });
+    return new Machine(environment, `n${index}`, { capacity, tags: [] });
   };
-  const chaos = new Chaos({ surroundings, store, newMachine });
+  const chaos = new Chaos({ environment, store, newMachine });
   const workload = new Workload(world, controller, store);
   controller.start();
   for (let count = random.integer(1, 5); count > 0; count--) chaos.join();

@@ -40,7 +40,8 @@ export class World {
     (a, b) => a.atMs < b.atMs || (a.atMs === b.atMs && a.order < b.order),
     (event) => !event.cancelled,
   );
-  readonly #trace: { readonly atMs: number; readonly who: string; readonly what: string }[] = [];
+  readonly #trace: { readonly atMs: number; readonly actor: string; readonly action: string }[] =
+    [];
   #noteCount = 0;
 
   constructor(seed: number) {
@@ -55,8 +56,8 @@ export class World {
   }
 
   /** Adds an entry to the failure trace. */
-  note(who: string, what: string): void {
-    this.#trace[this.#noteCount % traceLength] = { atMs: this.nowMs, who, what };
+  note(actor: string, action: string): void {
+    this.#trace[this.#noteCount % traceLength] = { atMs: this.nowMs, actor, action };
     this.#noteCount += 1;
   }
 
@@ -66,7 +67,7 @@ export class World {
     throw new SimFailure(
       `at ${seconds(this.nowMs)} s: ${message}`,
       notes.map(
-        ({ atMs, who, what }) => `${seconds(atMs).padStart(11)}  ${who.padEnd(10)} ${what}`,
+        ({ atMs, actor, action }) => `${seconds(atMs).padStart(11)}  ${actor.padEnd(10)} ${action}`,
       ),
     );
   }

@@ -20,7 +20,7 @@ export async function runCliInProcess(argv: readonly string[], env: Environment)
   const stderr = new BufferedOutput();
   // Keep the command from reading the test process's standard input.
   const args = argv[0] === 'run' ? ['run', '--no-stdin', ...argv.slice(1)] : argv;
-  const context = { env, stdout, stderr, guest: null, daemonCode: null };
+  const context = { env, stdout, stderr, remoteCaller: null, daemonCode: null };
   const exitCode = await runCommandLine(args, context);
   return {
     exitCode,

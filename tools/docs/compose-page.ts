@@ -20,7 +20,9 @@ export function composePage(): string {
     '',
     '| Service key | Support |',
     '|---|---|',
-    ...Object.entries(serviceKeys).map(([key, { about }]) => `| \`${key}\` | ${about} |`),
+    ...Object.entries(serviceKeys).map(
+      ([key, { description }]) => `| \`${key}\` | ${description} |`,
+    ),
     '| `x-…` | ignored |',
     '',
     'The supported top-level keys are `services`, `name` (see below), `volumes` (without `driver_opts`) and `secrets` (with `file`,',

@@ -63,7 +63,7 @@ export const keys = defineEndpoints('keys', {
         }),
         expires_in_ms: Type.Integer({
           minimum: 1000,
-          maximum: taskLimits.keyLifeMsMax,
+          maximum: taskLimits.keyLifetimeMsMax,
           description: 'lifetime of the key; default: no expiry',
         }),
       }),

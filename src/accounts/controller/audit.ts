@@ -240,7 +240,7 @@ export interface Call extends EndpointContext {
 /** Returns middleware that enforces an endpoint's required role and audits its changes. */
 export function auditMiddleware(audit: Audit): EndpointMiddleware<Call> {
   return async (it, input, context, work) => {
-    const { caller, life } = context;
+    const { caller, abortSignal } = context;
     // The input has already been validated against the endpoint's schema.
     const line = it.audit?.(input as never);
     if (line === undefined) {
@@ -250,7 +250,7 @@ export function auditMiddleware(audit: Audit): EndpointMiddleware<Call> {
     }
     const role = roleFor(it.role, input, caller);
     return await audit.change(caller, role, line, (commit, known) =>
-      work({ caller: known, life, commit }),
+      work({ caller: known, abortSignal, commit }),
     );
   };
 }

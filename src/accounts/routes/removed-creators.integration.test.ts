@@ -92,7 +92,7 @@ test('a pending operation fails if the caller loses its role in the meantime', a
   const caller: Caller = {
     principal: { kind: 'key', actor: 'key:x', keyId: 'x', role: 'admin', user: null },
     source: 'test',
-    mayStill: () => isAdmin,
+    isStillAuthorised: () => isAdmin,
   };
   const { endpoints: answers } = cluster;
   // Both operations wait before they commit: one hashes the password, one queues behind joins and

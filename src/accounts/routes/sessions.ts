@@ -209,8 +209,8 @@ async function signIn(
   const { caller } = request;
   const account = credentials.name;
   const address = caller.source;
-  const isKnownThere = signin.isSignedInFrom(account, address);
-  return await guard.attempt({ account, address, isKnownThere }, () =>
+  const isKnownAddress = signin.isSignedInFrom(account, address);
+  return await guard.attempt({ account, address, isKnownAddress }, () =>
     signin.signIn(caller, credentials, request.headers['user-agent'] ?? null),
   );
 }

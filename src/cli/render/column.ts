@@ -21,7 +21,7 @@ export interface Column<Row> {
   /** The column may be truncated on a narrow terminal. */
   readonly mayShrink?: boolean;
   /** The column is dropped if the table still does not fit, starting with the last such column. */
-  readonly isExtra?: boolean;
+  readonly isDroppable?: boolean;
 }
 
 /** Describes how to display one kind of item. */

@@ -65,9 +65,9 @@ test('rows become key-value blocks when the table cannot fit', () => {
 
 test('extra columns are dropped, last first, before falling back to blocks', () => {
   const more: readonly Column<Row>[] = [
-    { key: 'one', value: () => 'first extra', isExtra: true },
+    { key: 'one', value: () => 'first extra', isDroppable: true },
     ...columns,
-    { key: 'two', value: () => 'second extra', isExtra: true },
+    { key: 'two', value: () => 'second extra', isDroppable: true },
   ];
   const rows = [{ name: 'a-long-name', size: 1 }];
   const at = (width: number) => renderTable(more, rows, { paint, width }).split('\n')[0];

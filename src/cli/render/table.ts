@@ -43,7 +43,7 @@ export function tableText<Row>(
     ),
   );
   if (width !== undefined && !shrink(columns, widths, width)) {
-    const extra = columns.findLastIndex(({ isExtra }) => isExtra);
+    const extra = columns.findLastIndex(({ isDroppable }) => isDroppable);
     return extra < 0 ? null : tableText(columns.toSpliced(extra, 1), rows, options);
   }
   const toLine = (texts: readonly string[], style: (text: string, index: number) => string) =>

@@ -23,7 +23,7 @@ const findingView: View<Finding> = {
 
 /** Runs the checks and prints the report. Returns 1 if there is a blocker. */
 export async function runDoctorCommand(cli: Cli): Promise<number> {
-  const { examine: run } = await cli.daemonCode.commands();
+  const { runDiagnostics: run } = await cli.daemonCode.commands();
   const report = await run(await queryNode(cli));
   if (cli.format === 'json') {
     await cli.writeJson(report);

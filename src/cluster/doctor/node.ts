@@ -89,7 +89,7 @@ export interface DoctorTools {
  * Checks this machine and its network, with or without a running daemon. Takes a few seconds, and
  * cannot hang because every step has a timeout.
  */
-export async function examine(
+export async function runDiagnostics(
   machine: NodeDeps,
   tools: DoctorTools,
   live: RunningNodeView | null,
@@ -136,7 +136,7 @@ async function gatherMachine(
 }
 
 async function gatherClock(
-  { config, clock, place }: NodeDeps,
+  { config, clock, localAddresses }: NodeDeps,
   tools: DoctorTools,
   localMember: LocalMember | null,
 ): Promise<ClockFacts> {
@@ -152,7 +152,7 @@ async function gatherClock(
     }),
   );
   const { node, certificate_pem: pem, ca_pem: ca } = localMember?.membership ?? {};
-  const names = node && ca ? lanNames(node.name, place.domain()) : [];
+  const names = node && ca ? lanNames(node.name, localAddresses.domain()) : [];
   return {
     now: clock.wallNow(),
     answers,
@@ -174,7 +174,7 @@ async function gatherNetwork(
   const snapshot = new Snapshot(snapshotText, true);
   const localNode = live?.members.find(({ node_id: id }) => id === localMember?.identity.nodeId);
   const localAddress = splitHostPort(localNode?.address ?? '') ?? null;
-  const advertised = localAddress?.host ?? machine.place.reachable()[0] ?? null;
+  const advertised = localAddress?.host ?? machine.localAddresses.reachable()[0] ?? null;
   const known =
     live === null ? peersFromFiles(snapshot, localMember) : peersFromMembers(live, localNode);
   // Without access to the node's credentials, the doctor cannot probe peers on its behalf.

@@ -47,9 +47,14 @@ export async function joinCluster(
   codeOrAddress: string,
   onDigits: (digits: string, clusterName: string) => void,
 ): Promise<JoinAnswer> {
-  const { config, clock, random, place, makeRequest, joinClient } = machine;
-  const name = config.name.text ?? place.hostName;
-  const applicant: Applicant = { identity, makeRequest, name, addresses: place.advertised() };
+  const { config, clock, random, localAddresses, makeRequest, joinClient } = machine;
+  const name = config.name.text ?? localAddresses.hostName;
+  const applicant: Applicant = {
+    identity,
+    makeRequest,
+    name,
+    addresses: localAddresses.advertised(),
+  };
   if (/^\s*muster1/i.test(codeOrAddress)) {
     const code = decodeJoinCode(codeOrAddress);
     if (!code.ok) {

@@ -34,11 +34,11 @@ export function inventoryModule(
   adapters: NodeWorkerDeps,
   { link, later }: InventoryDeps,
 ) {
-  const { probe, gpus, driver, directories, askTimeServer } = adapters;
+  const { probe, gpus, driver, directories, queryTimeServer } = adapters;
   const drift = new ClockDrift({
     clock,
     servers: listOf(config, 'ntp.servers'),
-    queryServer: askTimeServer,
+    queryServer: queryTimeServer,
   });
   const measuring = new MetricsSampler({
     probe,

@@ -186,7 +186,7 @@ export const nodes = defineEndpoints('nodes', {
       ...nodeFilter,
       where: Type.Optional(
         Type.String({
-          maxLength: taskLimits.whereLengthMax,
+          maxLength: taskLimits.selectorLengthMax,
           description:
             'node selector, as in `requirements.node` of a task: `vram>8g os:debian -rack:2`',
         }),

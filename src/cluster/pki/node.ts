@@ -102,9 +102,12 @@ export class NodeCertificate {
       this.#addressKey = '';
       return;
     }
-    const place = [...this.#context.place.certifiable(), ...namesOf(this.#context)].join();
-    this.#checkCount = place === this.#addressKey ? this.#checkCount + 1 : 1;
-    this.#addressKey = place;
+    const addressKey = [
+      ...this.#context.localAddresses.certifiable(),
+      ...namesOf(this.#context),
+    ].join();
+    this.#checkCount = addressKey === this.#addressKey ? this.#checkCount + 1 : 1;
+    this.#addressKey = addressKey;
     const isBackoffOver = (this.#checkCount & (this.#checkCount - 1)) === 0;
     if (!isBackoffOver || this.#namesAll()) return;
     void this.#serialise(async () => {
@@ -124,8 +127,8 @@ export class NodeCertificate {
    * Returns true if the certificate lists all local addresses and names, or if there is no network.
    */
   #namesAll(): boolean {
-    const { place, membership } = this.#context;
-    const addresses = place.certifiable();
+    const { localAddresses, membership } = this.#context;
+    const addresses = localAddresses.certifiable();
     return addresses.length === 0 || namesAll(membership(), addresses, namesOf(this.#context));
   }
 
@@ -197,9 +200,9 @@ export class NodeCertificate {
 
   /** Returns the new certificate as PEM. Rejects with UNAVAILABLE if no controller is reachable. */
   async #certify(request: DataOf<'renew'>): Promise<string> {
-    const { place, ports, membership, clock } = this.#context;
+    const { localAddresses, ports, membership, clock } = this.#context;
     const controller = this.#callbacks.controller();
-    const addresses = place.certifiable();
+    const addresses = localAddresses.certifiable();
     if (controller) return await controller.certify(request, addresses, namesOf(this.#context));
     // A control link requires a valid certificate.
     if (!isValidAt(validityOf(membership().certificate_pem), clock.wallNow())) {
@@ -252,12 +255,15 @@ export class NodeCertificate {
 }
 
 /** Returns the node's DNS names on the local network. */
-function namesOf({ place, membership }: NodeContext): readonly string[] {
+function namesOf({ localAddresses, membership }: NodeContext): readonly string[] {
   const { node } = membership();
   // Only a controller may add its host name. Other members get only their cluster-assigned name.
   const mayUseHostName = node.roles.includes('controller');
-  const names = new Set([node.name, ...(mayUseHostName ? [cleanNodeName(place.hostName)] : [])]);
-  const domain = place.domain();
+  const names = new Set([
+    node.name,
+    ...(mayUseHostName ? [cleanNodeName(localAddresses.hostName)] : []),
+  ]);
+  const domain = localAddresses.domain();
   return [...names].flatMap((name) => lanNames(name, domain));
 }
 

@@ -57,7 +57,7 @@ export function addTextRoutes(
 /** Registers `/text/*`, for shell scripts and text browsers. */
 function textRoutes(app: App, endpoints: ControllerEndpoints, stopping: AbortSignal): void {
   const call = <Where extends Route>(request: FastifyRequest, at: Where, input: InputOf<Where>) =>
-    endpoints.invoke(at, input, { caller: request.caller, life: () => stopping });
+    endpoints.invoke(at, input, { caller: request.caller, abortSignal: () => stopping });
   const schemaOf = (summary: string) => ({
     ...routeMetadata('text', summary, 'viewer', 'Use the Accept header to request CSV or TSV.'),
     response: contentResponses('lines', ...Object.values(textFormats)),

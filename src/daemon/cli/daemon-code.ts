@@ -24,7 +24,7 @@ interface CommandsModule {
     onHeard: (found: DiscoveryView) => void,
   ): Promise<DiscoveryView>;
   /** @param running State reported by the local node, or null if it is not running. */
-  examine(running: RunningNodeView | null): Promise<DoctorReport>;
+  runDiagnostics(running: RunningNodeView | null): Promise<DoctorReport>;
 }
 
 interface ConfigModule {

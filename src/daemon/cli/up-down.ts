@@ -92,7 +92,7 @@ export async function startNode(
   let node = '';
   let warning: string | undefined;
   const onReport = (report: DaemonReport): void => {
-    if ('digits' in report) printDigits(cli, report);
+    if ('digits' in report) printVerificationCode(cli, report);
     if ('request' in report) printJoinRequest(cli, report.request);
     if ('ready' in report) ({ created, node, warning } = report);
   };
@@ -125,7 +125,10 @@ function secretsOf({ gossipKey }: StartOptions, target?: string): Record<string,
   };
 }
 
-function printDigits(cli: Cli, { digits, cluster }: { digits: string; cluster: string }): void {
+function printVerificationCode(
+  cli: Cli,
+  { digits, cluster }: { digits: string; cluster: string },
+): void {
   const text =
     `Requested to join cluster ${printable(cluster)}. On one of its nodes, compare the digits and approve:\n\n` +
     `  ${digitsText(digits)}    ${commandName()} nodes approve\n`;

@@ -92,42 +92,42 @@ export function createControllerModules(
   const accounts = accountsModule(context, { ca, enrolment, later: () => ({ queue }) });
   const { audit, identities, accountOf } = accounts;
 
-  const notifications = notificationsModule(context, { events });
-  const { notices } = notifications;
+  const notifier = notificationsModule(context, { events });
+  const { notifications } = notifier;
   const scheduling = () => ({ queue, tasks: tasks.operations.tasks });
   const volumes = volumesModule(context, {
     accountOf,
-    later: () => ({ ...scheduling(), ...starters }),
+    later: () => ({ ...scheduling(), ...taskCreators }),
   });
   const services = servicesModule(context, {
     volumes: volumes.volumes,
     later: () => ({ ...scheduling(), gateways: gateway.gateways }),
   });
-  const arrays = arraysModule(context, { notices, later: scheduling });
+  const arrays = arraysModule(context, { notifications, later: scheduling });
   const schedules = schedulesModule(context, { later: scheduling });
-  const starters = {
+  const taskCreators = {
     services: services.services,
     groups: arrays.groups,
     schedules: schedules.schedules,
   };
   const scheduler = queueModule(context, {
-    reconcilers: [services.services, arrays.groups, schedules.schedules, notices],
+    reconcilers: [services.services, arrays.groups, schedules.schedules, notifications],
     volumes: volumes.volumes,
     users: accounts.users,
     accountOf,
     events,
-    notices,
+    notifications,
     later: () => ({ alerts: alerts.alerts }),
   });
   const { queue } = scheduler;
-  const secrets = secretsModule(context, { starters, queue, later: scheduling });
+  const secrets = secretsModule(context, { taskCreators, queue, later: scheduling });
   const tasks = tasksModule(context, {
     queue,
     events,
     enrolment,
     accounts,
-    starters,
-    notices,
+    taskCreators,
+    notifications,
     secrets: secrets.secrets,
     volumes: volumes.volumes,
   });
@@ -194,7 +194,7 @@ export function createControllerModules(
     tasks,
     terminals,
     alerts,
-    notifications,
+    notifier,
     inventory,
     cluster,
     nodeLogs,

@@ -53,7 +53,7 @@ export function createWorkerModules(
   const tasks = tasksModule(context, adapters, {
     link,
     client,
-    measuring,
+    metricsSampler: measuring,
     lending: lending.lending,
   });
   const { worker } = tasks;

@@ -109,7 +109,7 @@ function countFailures(guard: SigninGuard): NonNullable<EndpointMiddleware[strin
   return async ({ caller }, input, handle) => {
     const user = userOf(caller);
     if (user === null || !('name' in input) || input.name !== user) return await handle();
-    const attempt = { account: user, address: caller.source, isKnownThere: false };
+    const attempt = { account: user, address: caller.source, isKnownAddress: false };
     return await guard.attempt(attempt, handle);
   };
 }

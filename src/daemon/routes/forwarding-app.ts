@@ -40,9 +40,9 @@ interface ForwardingAppDeps extends AppDeps {
   /** The id of the local node. */
   readonly nodeId: string;
   /** Endpoints that concern only this machine. */
-  readonly own: EndpointDispatcher;
+  readonly localEndpoints: EndpointDispatcher;
   /** Endpoints that this node serves to local callers, so that they work without a controller. */
-  readonly seenHere: EndpointDispatcher;
+  readonly localFallback: EndpointDispatcher;
   readonly ownLog: LocalLogOperations;
   /** The devices to show while no controller is reachable. */
   readonly fleet: KnownFleet;
@@ -53,7 +53,7 @@ interface ForwardingAppDeps extends AppDeps {
 
 export function createForwardingApp(deps: ForwardingAppDeps): App {
   const app = createApp(deps);
-  app.register(async (api: App) => endpointRoutes(api, deps.own, deps.stopping), {
+  app.register(async (api: App) => endpointRoutes(api, deps.localEndpoints, deps.stopping), {
     prefix: '/api/v1',
   });
   healthRoutes(app, () => ({ healthy: true, message: null }));
@@ -85,7 +85,7 @@ function forwardRest(app: App, deps: ForwardingAppDeps): void {
     const forwardRequest = () => forward(deps, request, reply);
     return await sendDevices({ fleet: deps.fleet, callers, forwardRequest }, request, reply);
   });
-  for (const { route: at } of deps.seenHere.endpoints()) {
+  for (const { route: at } of deps.localFallback.endpoints()) {
     const [, path = ''] = at.split(' ');
     app.get(`/api/v1${path}`, options, async (request, reply) => {
       if (request.caller.source !== 'local') {
@@ -93,7 +93,7 @@ function forwardRest(app: App, deps: ForwardingAppDeps): void {
         return reply;
       }
       const call = contextForCaller(deps.authenticator.caller(request.raw));
-      return success(request, await deps.seenHere.invokeUntyped(at, {}, call));
+      return success(request, await deps.localFallback.invokeUntyped(at, {}, call));
     });
   }
 }

@@ -53,8 +53,11 @@ export function createForwardingServer(options: ForwardingServerOptions): ApiSer
       bodies,
       forwarder,
       nodeId: options.self().id,
-      own: new EndpointHandlers(roleCheckMiddleware).add(host, hostOperations(options.daemon)),
-      seenHere: new EndpointHandlers(roleCheckMiddleware)
+      localEndpoints: new EndpointHandlers(roleCheckMiddleware).add(
+        host,
+        hostOperations(options.daemon),
+      ),
+      localFallback: new EndpointHandlers(roleCheckMiddleware)
         .add(members, memberOperations(options))
         .add(network, networkOperations(options)),
       ownLog: new LocalLogOperations(options.nodeLog),

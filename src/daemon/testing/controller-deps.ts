@@ -39,7 +39,7 @@ const testPrograms: ExecutableFiles = {
 };
 
 /** Weak scrypt parameters, for speed. */
-const cheap = { n: 16, r: 1, p: 1 };
+const weakScryptParameters = { n: 16, r: 1, p: 1 };
 
 /** Creates a cluster in the store, which must be open, and returns adapters for its controller. */
 export async function testControllerDeps(
@@ -64,9 +64,9 @@ export async function testControllerDeps(
     boot: 'abcdef',
     node: () => ({ ...membership.node, version: '1.2.3' }),
     nodeLog: testNodeLog,
-    passwords: new ScryptPasswords(cheap),
+    passwords: new ScryptPasswords(weakScryptParameters),
     secretBox: await openSecretBox(join(home, 'secrets')),
-    filesKept: { bytesMax: null, accountBytesMax: null, ageMsMax: 30 * 24 * 3600 * 1000 },
+    fileRetention: { bytesMax: null, accountBytesMax: null, ageMsMax: 30 * 24 * 3600 * 1000 },
     hostAccounts: null,
     neighbourhood: { domain: () => null, isNodeAt: async () => false, resolveName: async () => [] },
     programs: testPrograms,

@@ -105,7 +105,7 @@ export class TestWorker {
   }
 
   /** Reports metrics. */
-  measured(data: DataOf<'metrics'>): void {
+  reportMetrics(data: DataOf<'metrics'>): void {
     this.#send({ message_type: 'metrics', data });
   }
 
@@ -136,7 +136,7 @@ export class TestWorker {
   }
 
   /** Responds to the next request of this type. */
-  async answer(
+  async respond(
     kind: 'retained_list_request' | 'memory_access_request',
     result: unknown,
   ): Promise<object> {

@@ -127,17 +127,17 @@ interface Attempt {
   record: ContainerRecord;
   readonly stdin: Writable | null;
   /** Resolves when the container is running or has failed to start. */
-  readonly begun: PromiseWithResolvers<void>;
+  readonly launched: PromiseWithResolvers<void>;
   /** Pid of the container's init process, or 0 if not yet known. */
   pid: number;
   /** The most recent measurement. */
   usage: Usage;
   /** Serialises lease renewals. */
-  renewing: Promise<void>;
+  leaseRenewal: Promise<void>;
   /** SIGKILL was requested. The engine may have been unavailable and missed the request. */
   isKilled?: boolean;
-  endedBecause?: string;
-  interruptedBecause?: string;
+  killReason?: string;
+  interruptReason?: string;
 }
 
 /**
@@ -163,14 +163,14 @@ export class ContainerDriver implements Driver {
     this.#isStopped = false;
     this.#bootId = await readBootId();
     // Only root can read and delete the files that a container leaves behind.
-    if (process.getuid?.() !== 0) return capabilitiesOf({ isThere: false, problem: undefined });
+    if (process.getuid?.() !== 0) return capabilitiesOf({ isUsable: false, problem: undefined });
     return capabilitiesOf(await this.#host.start((now) => events.changed?.(capabilitiesOf(now))));
   }
 
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#host.stop();
-    for (const { begun } of this.#attempts.values()) begun.resolve();
+    for (const { launched } of this.#attempts.values()) launched.resolve();
     this.#attempts.clear();
   }
 
@@ -219,9 +219,9 @@ export class ContainerDriver implements Driver {
       },
       pid: 0,
       usage: {},
-      renewing: Promise.resolve(),
+      leaseRenewal: Promise.resolve(),
       stdin: client.stdin,
-      begun: Promise.withResolvers<void>(),
+      launched: Promise.withResolvers<void>(),
     };
     await writeRecord(attempt);
     if (launch.leased) {
@@ -308,11 +308,11 @@ export class ContainerDriver implements Driver {
     }
     // `launch` wrote this file, in a directory that the daemon owns.
     const record = JSON.parse(text) as ContainerRecord;
-    const begun = Promise.withResolvers<void>();
-    const fresh = { pid: 0, usage: {}, renewing: Promise.resolve() };
-    const attempt: Attempt = { key, directory, record, stdin: null, begun, ...fresh };
+    const launched = Promise.withResolvers<void>();
+    const fresh = { pid: 0, usage: {}, leaseRenewal: Promise.resolve() };
+    const attempt: Attempt = { key, directory, record, stdin: null, launched, ...fresh };
     this.#options.volumes.adopt(record.volumes ?? [], basename(directory));
-    if (record.stdin) attempt.interruptedBecause = stdinDisconnected;
+    if (record.stdin) attempt.interruptReason = stdinDisconnected;
     this.#attempts.set(basename(directory), attempt);
     const ageMs = Math.max(0, this.#options.clock.wallNow() - record.startedAt);
     setImmediate(() => void this.#watch(attempt, ageMs));
@@ -340,8 +340,8 @@ export class ContainerDriver implements Driver {
       if (state?.Pid) this.#connect(attempt.record, state.Pid);
       if (state && state.Status !== 'created') this.#events?.started(key, startedAt, ageMs);
       attempt.pid = state?.Pid ?? 0;
-      attempt.begun.resolve();
-      if (attempt.interruptedBecause !== undefined) await this.signal(key, 'SIGKILL');
+      attempt.launched.resolve();
+      if (attempt.interruptReason !== undefined) await this.signal(key, 'SIGKILL');
       do {
         while (isCopying()) {
           await pause(clock, pollMs);
@@ -389,8 +389,8 @@ export class ContainerDriver implements Driver {
   async #reattach(attempt: Attempt, state: ContainerState | null): Promise<boolean> {
     const { record, directory } = attempt;
     if (state?.Status !== 'running' && state?.Status !== 'paused') return false;
-    if (record.stdin) attempt.interruptedBecause ??= stdinDisconnected;
-    if (attempt.isKilled || attempt.interruptedBecause !== undefined) return false;
+    if (record.stdin) attempt.interruptReason ??= stdinDisconnected;
+    if (attempt.isKilled || attempt.interruptReason !== undefined) return false;
     // Docker and Podman cannot attach to a paused container.
     if (state.Status === 'running') {
       const place = { directory, name: record.name, bootId: this.#bootId };
@@ -427,10 +427,10 @@ export class ContainerDriver implements Driver {
     const isTooLong = ['stdout', 'stderr'].some(
       (stream) => statSync(join(attempt.directory, stream)).size > outputBytes,
     );
-    if (!isTooLong || attempt.endedBecause !== undefined) return;
+    if (!isTooLong || attempt.killReason !== undefined) return;
     if (attempt.record.losesOldest && (await discardOldestOutput(attempt.directory, outputBytes)))
       return;
-    attempt.endedBecause = outputReason(outputBytes);
+    attempt.killReason = outputReason(outputBytes);
     void this.signal(attempt.key, 'SIGKILL').catch(() => undefined);
   }
 
@@ -452,9 +452,9 @@ export class ContainerDriver implements Driver {
     const isOver = state !== null && !['running', 'created', 'paused'].includes(state.Status);
     const isKnown = isOver && (await this.#exitedByItself(attempt, state));
     const neverRan = state?.Status === 'created' || (state?.Error ?? '') !== '';
-    const interruptedBecause =
-      attempt.interruptedBecause ?? (isKnown || neverRan ? undefined : 'the container was lost');
-    const { endedBecause } = attempt;
+    const interruptReason =
+      attempt.interruptReason ?? (isKnown || neverRan ? undefined : 'the container was lost');
+    const { killReason } = attempt;
     return exitReport({
       record: {
         isolationLevel: containerLevel,
@@ -471,10 +471,10 @@ export class ContainerDriver implements Driver {
         terminated: false,
         childrenCpuMs: undefined,
       },
-      ...(endedBecause !== undefined && { endedBecause }),
-      ...(interruptedBecause !== undefined && { interruptedBecause }),
-      ...(neverRan && { complaint: state?.Error ?? '' }),
-      isUnwritten: false,
+      ...(killReason !== undefined && { killReason }),
+      ...(interruptReason !== undefined && { interruptReason }),
+      ...(neverRan && { startError: state?.Error ?? '' }),
+      isOutputLost: false,
       oomKills: state?.OOMKilled ? 1 : 0,
       forksRefused: 0,
       startedAt: record.startedAt,
@@ -518,7 +518,7 @@ export class ContainerDriver implements Driver {
   async signal(key: AttemptKey, signal: string): Promise<void> {
     const attempt = this.#find(key);
     if (attempt && signal === 'SIGKILL') attempt.isKilled = true;
-    await attempt?.begun.promise;
+    await attempt?.launched.promise;
     if (!attempt || this.#isStopped) return;
     const { name, terminal, stopSignal = 'SIGTERM' } = attempt.record;
     const signalName = (signal === 'SIGTERM' ? stopSignal : signal).slice(3);
@@ -534,7 +534,7 @@ export class ContainerDriver implements Driver {
 
   async setPaused(key: AttemptKey, isPaused: boolean): Promise<void> {
     const attempt = this.#find(key);
-    await attempt?.begun.promise;
+    await attempt?.launched.promise;
     if (!attempt || this.#isStopped) return;
     await this.#host.engine?.request([isPaused ? 'pause' : 'unpause', attempt.record.name]);
   }
@@ -543,8 +543,8 @@ export class ContainerDriver implements Driver {
     const attempt = this.#find(key);
     if (!attempt) return;
     const endsAt = leaseEnd(remainingMs);
-    const renewed = attempt.renewing.then(() => writeLease(attempt.directory, endsAt));
-    attempt.renewing = renewed.catch(() => undefined);
+    const renewed = attempt.leaseRenewal.then(() => writeLease(attempt.directory, endsAt));
+    attempt.leaseRenewal = renewed.catch(() => undefined);
     await renewed;
   }
 
@@ -636,10 +636,10 @@ async function commandBesideWithRetry(pid: number, clock: Clock): Promise<readon
   }
 }
 
-function capabilitiesOf({ isThere, problem }: EngineStatus): DriverCapabilities {
+function capabilitiesOf({ isUsable, problem }: EngineStatus): DriverCapabilities {
   return {
     driver: 'container',
-    isolationLevels: isThere ? [containerLevel] : [],
+    isolationLevels: isUsable ? [containerLevel] : [],
     ownUid: true,
     limits: 'cgroup-v1',
     notes: problem === undefined ? [] : [`container: ${problem}`],

@@ -20,7 +20,7 @@ export interface EngineHostDeps {
 
 export interface EngineStatus {
   /** Whether containers can be started now. */
-  readonly isThere: boolean;
+  readonly isUsable: boolean;
   /** Why the engine is unavailable, or which feature containers lack. */
   readonly problem: string | undefined;
 }
@@ -69,7 +69,7 @@ export class EngineHost {
     // Podman has no daemon, so its availability does not change.
     if (!isAvailable || found.program === 'docker') this.#schedulePoll(isAvailable);
     return {
-      isThere: isAvailable,
+      isUsable: isAvailable,
       problem: isAvailable ? this.#network.problem : (found ?? undefined),
     };
   }
@@ -107,7 +107,7 @@ export class EngineHost {
     const isAvailable = problem === null;
     if (this.#isStopped || isAvailable === wasAvailable) return isAvailable;
     if (isAvailable && this.#engine === null) await this.#use(docker);
-    this.#changed({ isThere: isAvailable, problem: problem ?? this.#network.problem });
+    this.#changed({ isUsable: isAvailable, problem: problem ?? this.#network.problem });
     return isAvailable;
   }
 }

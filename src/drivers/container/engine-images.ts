@@ -34,7 +34,7 @@ const documentsPrefix = 'documents-';
  * Timeout for fetching manifests from a registry. The fetch runs in the background, so no caller
  * can cancel it.
  */
-const documentsMs = 60_000;
+const manifestFetchTimeoutMs = 60_000;
 const documentsFile = (digest: string) => `${documentsPrefix}${digest.replace('sha256:', '')}`;
 
 /** The engine's local images, obtained from registries, other nodes and archive files. */
@@ -93,7 +93,7 @@ export class EngineImages {
    * @param problem The registry's error, which is thrown if neither is available.
    */
   async #fetchFromPeer(
-    { name, fromMember, abort, account = '' }: ImageSource,
+    { name, fetchFromPeerNode, abort, account = '' }: ImageSource,
     onProgress: (progress: string) => void,
     problem: unknown,
   ): Promise<string> {
@@ -102,7 +102,7 @@ export class EngineImages {
     if (reference === undefined) throw problem;
     // A peer's resolution of a tag is trusted only for the account that requested it.
     const lastName = musterTag(digestOf(`${canonicalImageName(reference)}\n${account}`));
-    const image = (await fromMember?.()) ?? '';
+    const image = (await fetchFromPeerNode?.()) ?? '';
     if (typeof image === 'string') {
       const last = await idOf(engine, lastName);
       if (last !== null) return last;
@@ -187,7 +187,7 @@ export class EngineImages {
     try {
       // Written by `#keepDocuments`.
       if (text !== '') return JSON.parse(text) as readonly string[];
-      const stop = AbortSignal.timeout(documentsMs);
+      const stop = AbortSignal.timeout(manifestFetchTimeoutMs);
       const repository = new Repository(reference, this.#clock, stop);
       const { documents } = await manifestsOf(repository, digest);
       await this.#saveDocuments(digest, documents);
@@ -203,7 +203,7 @@ export class EngineImages {
       mode: 0o600,
     });
     const all = (await readdir(directory)).filter((name) => name.startsWith(documentsPrefix));
-    if (all.length <= driverLimits.imageDocumentsKeptMax) return;
+    if (all.length <= driverLimits.retainedImageManifestsMax) return;
     const ages = all.map(async (name) => {
       const { mtimeMs } = await stat(join(directory, name));
       return { name, mtimeMs };

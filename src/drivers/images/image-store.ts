@@ -45,7 +45,7 @@ import { openRegistryImage } from './registry-image.ts';
  * An image that is not in use is deleted this long after its last use, or sooner if the disk is
  * nearly full.
  */
-const unusedMs = 7 * 24 * 3600 * 1000;
+const unusedRetentionMs = 7 * 24 * 3600 * 1000;
 
 /** Paths that the sandbox mounts over. They are created in the image's root during extraction. */
 const mountPoints = ['/proc', '/dev', '/sys/fs/cgroup', '/tmp', '/var/tmp', '/run', '/work'];
@@ -203,7 +203,7 @@ export class ImageStore {
    * Resolves a name through its registry every time, because tags can move. If that fails, falls
    * back to the last known digest or to another node.
    */
-  async #ofName({ name, abort, fromMember, account = '' }: ImageSource): Promise<Origin> {
+  async #ofName({ name, abort, fetchFromPeerNode, account = '' }: ImageSource): Promise<Origin> {
     const reference = parseImageName(name);
     if (!reference) throw new Error('invalid image name');
     const repository = new Repository(reference, this.#clock, abort);
@@ -218,7 +218,7 @@ export class ImageStore {
       const digest = await this.#recordedDigest(reference);
       if (this.#has(idOf(digest)) && toMusterError(error).code === 'UNAVAILABLE')
         return ofRegistry(repository, digest);
-      const image = (await fromMember?.()) ?? '';
+      const image = (await fetchFromPeerNode?.()) ?? '';
       if (typeof image !== 'string') {
         await this.#recordDigest(reference, image.digest, account);
         return ofPeer(image);
@@ -343,7 +343,7 @@ export class ImageStore {
    */
   async #sweep(): Promise<void> {
     const isFull = this.#isFull();
-    const before = this.#clock.wallNow() - (isFull ? 60_000 : unusedMs);
+    const before = this.#clock.wallNow() - (isFull ? 60_000 : unusedRetentionMs);
     for (const id of await readdir(this.#directory)) {
       if (id === 'names' || this.#downloads.has(id.replace(/\.new$/, ''))) continue;
       const directory = join(this.#directory, id);

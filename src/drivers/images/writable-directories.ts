@@ -22,7 +22,7 @@ export interface WritableDirectories {
   /** Writable copies, as subdirectory of the target and path in the image. */
   readonly copied: readonly (readonly [directory: string, place: string])[];
   /** Files and directories within the copies that are still mounted read-only from the image. */
-  readonly shown: readonly string[];
+  readonly readOnlyPaths: readonly string[];
 }
 
 /**
@@ -39,7 +39,7 @@ export async function copyWritableDirectories(
   imagePaths: readonly string[],
   target: string,
 ): Promise<WritableDirectories> {
-  const shown: string[] = [];
+  const readOnlyPaths: string[] = [];
   const copied: (readonly [string, string])[] = [];
   await mkdir(target, { recursive: true });
   let copies = 0;
@@ -47,7 +47,7 @@ export async function copyWritableDirectories(
     const names = await readdir(join(root, imagePath));
     await mkdir(to, { recursive: true });
     const isLarge = names.length > namesMax || copies + names.length > copiesMax;
-    if (isLarge) return void shown.push(imagePath);
+    if (isLarge) return void readOnlyPaths.push(imagePath);
     copies += names.length;
     // Skip names that are not valid UTF-8, which cannot be passed to the sandbox as arguments.
     for (const name of names.filter((each) => !each.includes('\ufffd'))) {
@@ -60,7 +60,7 @@ export async function copyWritableDirectories(
       else if (found.size <= fileBytesMax) await copyFile(from, at, constants.COPYFILE_FICLONE);
       else {
         await writeFile(at, '');
-        shown.push(within);
+        readOnlyPaths.push(within);
       }
     }
   };
@@ -69,7 +69,7 @@ export async function copyWritableDirectories(
     await copy(imagePath, join(target, String(index)));
     copied.push([String(index), imagePath]);
   }
-  return { copied, shown };
+  return { copied, readOnlyPaths };
 }
 
 export function isWithin(imagePath: string, outer: string): boolean {
@@ -81,7 +81,7 @@ export function isWithin(imagePath: string, outer: string): boolean {
  * read-only because a file there could make the tools that enter the sandbox load the attempt's
  * code.
  */
-const provided = ['/dev', '/etc', '/proc', '/run', '/sys', '/tmp', '/work'];
+const excludedDirectories = ['/dev', '/etc', '/proc', '/run', '/sys', '/tmp', '/work'];
 
 /**
  * Selects the directories to copy, omitting those within a provided directory, a mount or another
@@ -89,7 +89,7 @@ const provided = ['/dev', '/etc', '/proc', '/run', '/sys', '/tmp', '/work'];
  */
 export function directoriesToCopy(written: readonly string[], others: readonly string[]): string[] {
   const imagePaths = [...new Set(written.map((path) => posix.join('/', path, '/').slice(0, -1)))];
-  const taken = [...provided, ...others];
+  const taken = [...excludedDirectories, ...others];
   return imagePaths.filter(
     (imagePath) =>
       imagePath !== '' &&

@@ -86,7 +86,7 @@ export class LoopbackPorts implements LocalPorts {
       const sockets = await socketsAt([port]);
       const isTaken = isRoot
         ? sockets.some(({ uid }) => uid !== gid)
-        : await this.#belongToOthers(port, sockets, directory);
+        : await this.#areOwnedByOtherAttempt(port, sockets, directory);
       if (isTaken) return `port ${port} is in use by another process`;
     }
     return null;
@@ -96,7 +96,7 @@ export class LoopbackPorts implements LocalPorts {
    * With a shared uid, finds the attempt that holds the sockets. The result is cached, because this
    * is slow.
    */
-  async #belongToOthers(
+  async #areOwnedByOtherAttempt(
     port: number,
     sockets: readonly Socket[],
     directory: string,

@@ -17,7 +17,7 @@ import type { LinkedNetwork, LinkedNetworks } from '../../lib/ports/network.ts';
 import { openCLibrary } from '../../lib/system/libc.ts';
 import { readProcessStat } from '../../lib/system/process-table.ts';
 
-const linksName = /^links-(\d+)$/;
+const linksFilePattern = /^links-(\d+)$/;
 
 /** The target of a node port: a port in the network namespace of a process. */
 interface PortTarget {
@@ -54,7 +54,7 @@ export class AttemptNetworks implements LinkedNetworks {
   /** Removes the mappings of processes that have exited. */
   clean(): void {
     for (const name of this.#names()) {
-      const isLive = linksName.test(name) ? this.#linked(name) : this.has(Number(name));
+      const isLive = linksFilePattern.test(name) ? this.#linked(name) : this.has(Number(name));
       if (!isLive) rmSync(join(this.#directory, name), { force: true });
     }
   }
@@ -76,7 +76,7 @@ export class AttemptNetworks implements LinkedNetworks {
   }
 
   /** Whether all linked services accept connections in the process's namespace. */
-  areOpen(pid: number): boolean {
+  areLinksListening(pid: number): boolean {
     const linked = this.#linked(`links-${pid}`);
     if (linked === undefined) return true;
     return linked.links.every(({ address, port }) => {
@@ -88,10 +88,14 @@ export class AttemptNetworks implements LinkedNetworks {
 
   linkedNetworks(): readonly LinkedNetwork[] {
     return this.#names().flatMap((name) => {
-      const linked = linksName.test(name) ? this.#linked(name) : undefined;
+      const linked = linksFilePattern.test(name) ? this.#linked(name) : undefined;
       if (linked === undefined) return [];
       const { pid, startTicks, links } = linked;
-      return { id: `${pid}:${startTicks}`, links, within: (work) => within(pid, startTicks, work) };
+      return {
+        id: `${pid}:${startTicks}`,
+        links,
+        runInNamespace: (work) => within(pid, startTicks, work),
+      };
     });
   }
 
@@ -101,7 +105,7 @@ export class AttemptNetworks implements LinkedNetworks {
   }
 
   #linked(name: string) {
-    const pid = Number(linksName.exec(name)?.[1]);
+    const pid = Number(linksFilePattern.exec(name)?.[1]);
     const [startTicks = '', ...hosts] = this.#read(name).split(' ');
     const stat = readProcessStat(pid);
     if (stat?.startTicks !== Number(startTicks) || stat.isZombie) return undefined;

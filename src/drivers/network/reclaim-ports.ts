@@ -17,7 +17,7 @@ import { type Socket, socketsAt, tcpTables } from './listening-sockets.ts';
 import { attemptsOf, processesWithSocket } from './port-owners.ts';
 
 /** Limits the wait for the kernel to release the ports of killed processes. */
-const freeTries = 100;
+const releasePollsMax = 100;
 const freePollMs = 20;
 
 /**
@@ -40,7 +40,7 @@ export async function reclaimPorts(
   if (sockets.length === 0 && !isHidden) return [];
   const kill = process.getuid?.() === 0 ? killByUid : killByMarker;
   const killed = await kill(directory, isHidden ? undefined : sockets);
-  for (let tries = 0; killed.length > 0 && tries < freeTries; tries++) {
+  for (let tries = 0; killed.length > 0 && tries < releasePollsMax; tries++) {
     if (!(await areTaken(host, ports))) break;
     await pause(clock, freePollMs);
   }

@@ -20,8 +20,8 @@ const pollMs = 1000;
  * Older attempts are sampled less often, which is safe because the kernel tracks each process's
  * peak memory.
  */
-const youngMs = 10_000;
-const oldSampleEvery = 5;
+const frequentSamplingMs = 10_000;
+const pollsPerSlowSample = 5;
 /** Poll interval for adopted attempts, which have no pipe to report their exit. */
 const adoptedPollMs = 250;
 
@@ -81,8 +81,10 @@ export class AttemptWatch {
     const failed = (error: unknown) => this.#deps.failed(error);
     void this.#deps.disk.measure(mature).catch(failed);
     try {
-      const isSampled = this.#polls % oldSampleEvery === 0;
-      const sampled = mature.filter(({ startedMs }) => isSampled || now - startedMs < youngMs);
+      const isSampled = this.#polls % pollsPerSlowSample === 0;
+      const sampled = mature.filter(
+        ({ startedMs }) => isSampled || now - startedMs < frequentSamplingMs,
+      );
       if (sampled.length > 0) {
         const table = await readProcessTable();
         for (const attempt of sampled) {

@@ -40,7 +40,7 @@ export interface AttemptFacts {
   readonly group: AttemptGroup | undefined;
   readonly stdin: StdinStream | undefined;
   /** Resolves when the command is about to be executed, or when the attempt ends before that. */
-  readonly begun: PromiseWithResolvers<void>;
+  readonly launched: PromiseWithResolvers<void>;
   /** CPU time of the runner's children before this attempt. */
   readonly cpuMsBefore: number;
   /** Wall-clock start time in ms, for display. */
@@ -57,11 +57,11 @@ export class Attempt {
   mainPid: number | undefined;
   hasEnded = false;
   /** Set when the driver kills the attempt for exceeding a limit. */
-  endedBecause: string | undefined;
+  killReason: string | undefined;
   /** Set when the attempt must be reported as interrupted, regardless of the runner's report. */
-  interruptedBecause: string | undefined;
+  interruptReason: string | undefined;
   /** Serialises lease renewals. */
-  renewing: Promise<void> = Promise.resolve();
+  leaseRenewal: Promise<void> = Promise.resolve();
   /** Highest memory and latest CPU time seen in samples; undefined before the first. */
   sampledMemoryPeakBytes: number | undefined;
   /** Memory at the latest sample. */

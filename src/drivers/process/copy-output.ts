@@ -35,9 +35,9 @@ const append = promisify(appendFile);
  * Poll interval for an ended attempt whose pipes are still open, which means that a process evaded
  * cleanup.
  */
-const heldPollMs = 500;
+const openPipePollMs = 500;
 /** After this many polls without new data, the attempt's output is considered complete. */
-const heldPollsMax = 4;
+const openPipePollsMax = 4;
 /**
  * The most that a pipe can buffer unless root raises the limit. Further data was written after the
  * attempt ended.
@@ -59,8 +59,8 @@ const appendFlags =
 interface CopyJob {
   readonly runnerPid: number;
   readonly streams: readonly CopiedStream[];
-  endLooks: NodeJS.Timeout | undefined;
-  isHeld: boolean;
+  endPollTimer: NodeJS.Timeout | undefined;
+  isPipeStillOpen: boolean;
 }
 
 interface CopiedStream {
@@ -109,7 +109,7 @@ async function serve(request: OutputRequest): Promise<void> {
       ...files.map((path) => ({ path, flags: appendFlags })),
     ]);
     const streams = [startReading(out, stdout), startReading(err, stderr)];
-    jobs.set(pipes, { runnerPid, streams, endLooks: undefined, isHeld: false });
+    jobs.set(pipes, { runnerPid, streams, endPollTimer: undefined, isPipeStillOpen: false });
     sendToDaemon({ kind: 'ready', pipes });
     const areComplete = await Promise.all(streams.map(copy));
     // An empty marker file can be created even on a full disk.
@@ -198,7 +198,7 @@ async function copy(stream: CopiedStream): Promise<boolean> {
 /** Drains the pipes of an attempt that has ended. */
 function finish(pipes: string): void {
   const job = jobs.get(pipes);
-  if (!job || job.endLooks) return;
+  if (!job || job.endPollTimer) return;
   // Open and close each pipe, so that the reader sees EOF even if the attempt never opened it.
   for (const path of pipePathsOf(pipes)) {
     try {
@@ -211,22 +211,22 @@ function finish(pipes: string): void {
   const readBefore = read();
   let readLast = readBefore;
   let idlePolls = 0;
-  job.endLooks = setInterval(() => {
+  job.endPollTimer = setInterval(() => {
     const isIdle = read() === readLast && !job.streams.some(({ isWriting }) => isWriting);
     readLast = read();
     idlePolls = isIdle ? idlePolls + 1 : 0;
-    if (idlePolls < heldPollsMax && readLast - readBefore <= 2 * pipeBytesMax) return;
-    job.isHeld = true;
+    if (idlePolls < openPipePollsMax && readLast - readBefore <= 2 * pipeBytesMax) return;
+    job.isPipeStillOpen = true;
     for (const { reader } of job.streams) void reader.cancel().catch(() => undefined);
-  }, heldPollMs);
+  }, openPipePollMs);
 }
 
 /** Keeps the pipes for reuse, unless a process may still have them open. */
 function release(pipes: string): void {
   const job = jobs.get(pipes);
   jobs.delete(pipes);
-  clearInterval(job?.endLooks);
-  if (!hasDaemon || !job || job.isHeld) return remove(pipes);
+  clearInterval(job?.endPollTimer);
+  if (!hasDaemon || !job || job.isPipeStillOpen) return remove(pipes);
   for (const path of pipePathsOf(pipes)) {
     if (process.getuid?.() === 0) lchownSync(path, 0, 0);
     chmodSync(path, 0o600);

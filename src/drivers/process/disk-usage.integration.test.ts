@@ -29,7 +29,7 @@ function attemptIn(directory: string): Attempt {
     adoptedFrom: undefined,
     group: undefined,
     stdin: undefined,
-    begun: Promise.withResolvers(),
+    launched: Promise.withResolvers(),
     cpuMsBefore: 0,
     startedAt: 0,
     startedMs: 0,

@@ -39,11 +39,11 @@ export async function endAttempt(
   end: FoundEnd,
 ): Promise<DriverExit> {
   const { clock, log } = deps;
-  const { begun, stdin, group } = attempt.facts;
+  const { launched, stdin, group } = attempt.facts;
   const logFailure = (message: string) => (error: unknown) => {
     log.error(message, { attempt: attempt.name, problem: String(error) });
   };
-  begun.resolve();
+  launched.resolve();
   const endedAt = Math.min(end.endedAt, attempt.wallNow(clock));
   try {
     const unreadBytes = stdin?.unreadBytes() ?? 0;
@@ -138,8 +138,8 @@ function fallbackExit(attempt: Attempt, { report, endedAt }: FoundEnd): DriverEx
   return exitReport({
     record: attempt.facts.record,
     report,
-    ...(report ? {} : { interruptedBecause: 'the exit status could not be determined' }),
-    isUnwritten: false,
+    ...(report ? {} : { interruptReason: 'the exit status could not be determined' }),
+    isOutputLost: false,
     oomKills: 0,
     forksRefused: 0,
     startedAt: attempt.startedAt,

@@ -217,7 +217,10 @@ async function rejectRootTask(pid: number): Promise<void> {
  * the daemon's privileges.
  */
 function userEntryCommand(host: ExecHost, attempt: Attempt): string[] {
-  return [...(attempt.facts.uid === undefined ? [] : host.showAttempts), ...asUser(host, attempt)];
+  return [
+    ...(attempt.facts.uid === undefined ? [] : host.mountAttemptsPrefix),
+    ...asUser(host, attempt),
+  ];
 }
 
 function asUser(host: ExecHost, { facts: { uid } }: Attempt): string[] {

@@ -59,7 +59,7 @@ import { selfTest } from './self-test.ts';
 import { outputReason } from './settle-attempt.ts';
 import { SharedUidSweep } from './shared-uid-sweep.ts';
 import { type AttemptSignal, signalAttempt, signalHandlersFirst } from './signal-attempt.ts';
-import { openSlots, uidsPerDaemon } from './uid-range.ts';
+import { uidsPerDaemon, unsandboxedSlotOffset } from './uid-range.ts';
 import { VolumeDirectories } from './volumes.ts';
 
 /** How long an attempt waits for its linked services to become reachable. */
@@ -156,7 +156,7 @@ export class ExecDriver implements Driver {
         clock,
       });
     } catch (error) {
-      return this.#incapable(toMusterError(error));
+      return this.#unavailableCapabilities(toMusterError(error));
     }
     this.#runtimeOrNull = this.#createRuntime(host, events);
     this.#cgroups = host.cgroups;
@@ -175,7 +175,7 @@ export class ExecDriver implements Driver {
    * The capabilities to report when a prerequisite is missing: no isolation levels, and a note with
    * the reason.
    */
-  #incapable({ message, details, suggestion }: MusterError): DriverCapabilities {
+  #unavailableCapabilities({ message, details, suggestion }: MusterError): DriverCapabilities {
     const note = [message, details, suggestion].filter(Boolean).join('; ');
     return {
       driver: this.name,
@@ -196,7 +196,7 @@ export class ExecDriver implements Driver {
       start: (slot, network, onGone) => startRunner(host, slot, network, onGone),
       clock,
       firstSlot: host.firstSlot,
-      openSlots: host.uidBase === undefined ? 0 : openSlots,
+      unsandboxedSlotOffset: host.uidBase === undefined ? 0 : unsandboxedSlotOffset,
       mayHaveLeftovers: mayHaveLeft,
       removeLeftovers: async (slot) =>
         !mayHaveLeft(slot) || (await removeLeftovers(host, (host.uidBase ?? 0) + slot)),
@@ -259,7 +259,7 @@ export class ExecDriver implements Driver {
       if (slot >= 0 && slot < uidsPerDaemon) this.#runtime.pool.reserve(slot);
     }
     const leftoverOwners = await findLeftoverOwners(uidBase, uidsPerDaemon);
-    void this.#runtime.pool.tidy([...leftoverOwners].map((uid) => uid - uidBase));
+    void this.#runtime.pool.cleanSlots([...leftoverOwners].map((uid) => uid - uidBase));
   }
 
   async #cleanGroups(): Promise<void> {
@@ -274,10 +274,10 @@ export class ExecDriver implements Driver {
     this.#runtime.watch.stop();
     const closed = this.#runtime.pool.close();
     for (const attempt of this.#attempts.values()) {
-      const { runner, stdin, begun } = attempt.facts;
+      const { runner, stdin, launched } = attempt.facts;
       runner?.retire();
       stdin?.abandon();
-      begun.resolve();
+      launched.resolve();
     }
     await closed;
     while (this.#ending.size > 0) await Promise.allSettled(this.#ending);
@@ -351,7 +351,10 @@ export class ExecDriver implements Driver {
     await runner.ready;
     this.#options.networks?.link(runner.pid, links);
     const deadline = this.#clock.now() + linkMsMax;
-    while (this.#options.networks?.areOpen(runner.pid) === false && this.#clock.now() < deadline) {
+    while (
+      this.#options.networks?.areLinksListening(runner.pid) === false &&
+      this.#clock.now() < deadline
+    ) {
       await pause(this.#clock, linkPollMs);
     }
   }
@@ -374,7 +377,7 @@ export class ExecDriver implements Driver {
 
   async #prepare(requested: Launch, runner: Runner, events: DriverEvents): Promise<Attempt> {
     await checkMounts(requested);
-    const begun = Promise.withResolvers<void>();
+    const launched = Promise.withResolvers<void>();
     const name = attemptName(requested.key);
     const caches = this.#volumes.claimCaches(requested.caches, name);
     const launch = requested.caches
@@ -389,7 +392,7 @@ export class ExecDriver implements Driver {
         cgroups: this.#cgroups,
         outputs: this.#runtime.outputs,
       };
-      prepared = await prepareAttempt(deps, launch, runner, begun.promise);
+      prepared = await prepareAttempt(deps, launch, runner, launched.promise);
     } catch (error) {
       await this.#volumes.close(volumes, name);
       throw error;
@@ -407,7 +410,7 @@ export class ExecDriver implements Driver {
       uid: this.#uidOf(runner.slot),
       runner,
       adoptedFrom: undefined,
-      begun,
+      launched,
       cpuMsBefore: runner.childrenCpuMs,
       startedAt: this.#clock.wallNow(),
       startedMs: this.#clock.now(),
@@ -415,13 +418,13 @@ export class ExecDriver implements Driver {
   }
 
   #execute(attempt: Attempt, runner: Runner): void {
-    const { key, directory, record, events, begun } = attempt.facts;
+    const { key, directory, record, events, launched } = attempt.facts;
     const flags = record.leased ? 'l' : '-';
     runner.execute(directoryName(this.#runtime.host, directory), flags, attempt.name, {
       started: (mainPid) => {
         attempt.mainPid = mainPid;
         attempt.begin(this.#clock);
-        begun.resolve();
+        launched.resolve();
         events.started(key, attempt.startedAt, 0);
       },
       ended: (report) => {
@@ -429,7 +432,7 @@ export class ExecDriver implements Driver {
         this.#end(attempt, { report, endedAt: attempt.wallNow(this.#clock) });
       },
       refused: () => {
-        attempt.interruptedBecause = 'another supervisor claimed the attempt, or the disk is full';
+        attempt.interruptReason = 'another supervisor claimed the attempt, or the disk is full';
         this.#end(attempt, { report: undefined, endedAt: attempt.wallNow(this.#clock) });
       },
       died: () => this.#endOfSupervisor(attempt),
@@ -472,8 +475,8 @@ export class ExecDriver implements Driver {
     const uid = slot === undefined ? undefined : this.#uidOf(slot);
     if (record.cpuIds) this.#runtime.host.cpuPins.keep(attemptName(key), record.cpuIds);
     this.#volumes.adopt(Object.values(record.volumes ?? {}), attemptName(key));
-    const begun = Promise.withResolvers<void>();
-    begun.resolve();
+    const launched = Promise.withResolvers<void>();
+    launched.resolve();
     return new Attempt({
       key,
       directory,
@@ -485,7 +488,7 @@ export class ExecDriver implements Driver {
       adoptedFrom: claim.identity,
       group: record.grouped ? this.#runtime.host.cgroups?.open(attemptName(key), uid) : undefined,
       stdin: undefined,
-      begun,
+      launched,
       cpuMsBefore: claim.childrenCpuMs,
       startedAt: found.claimedAt,
       startedMs: this.#clock.now() - this.#ageMs(found),
@@ -510,7 +513,7 @@ export class ExecDriver implements Driver {
     const ageMs = this.#clock.now() - attempt.startedMs;
     attempt.facts.events.started(attempt.facts.key, attempt.startedAt, ageMs);
     if (hasAllStdin) return void this.#pollAdopted(attempt);
-    attempt.interruptedBecause = 'standard input was disconnected by a restart';
+    attempt.interruptReason = 'standard input was disconnected by a restart';
     const supervisor = supervisorPid(attempt, this.#runtime.host.bootId);
     if (supervisor !== undefined) sendSignal(supervisor, 'SIGKILL');
     this.#end(attempt, { report: undefined, endedAt: attempt.wallNow(this.#clock) });
@@ -536,12 +539,12 @@ export class ExecDriver implements Driver {
     void findEnd(attempt.facts.directory, endedAt)
       .catch((): FoundEnd => ({ report: undefined, endedAt }))
       .then((end) => {
-        if (!end.report) attempt.interruptedBecause ??= this.#lostBecause(attempt);
+        if (!end.report) attempt.interruptReason ??= this.#lossReason(attempt);
         this.#end(attempt, end);
       });
   }
 
-  #lostBecause(attempt: Attempt): string {
+  #lossReason(attempt: Attempt): string {
     return this.#isOfOtherBoot(attempt)
       ? 'the machine was restarted'
       : 'the supervisor process was killed';
@@ -560,7 +563,7 @@ export class ExecDriver implements Driver {
 
   /** Kills an attempt for exceeding a limit that the kernel does not enforce. */
   #killForLimit(attempt: Attempt, reason: string): void {
-    attempt.endedBecause ??= reason;
+    attempt.killReason ??= reason;
     this.signal(attempt.facts.key, 'SIGKILL').catch((error: unknown) => {
       this.#log.error('failed to kill attempt', {
         attempt: attempt.name,
@@ -574,7 +577,7 @@ export class ExecDriver implements Driver {
     if (attempt.hasEnded || this.#isStopped) return;
     attempt.hasEnded = true;
     if (end.report?.terminated && this.#isOfOtherBoot(attempt)) {
-      attempt.interruptedBecause ??= 'the machine was shut down';
+      attempt.interruptReason ??= 'the machine was shut down';
     }
     const effective = endAttempt(this.#runtime.ending, attempt, end).then((exit) => {
       this.#attempts.delete(attempt.name);
@@ -608,7 +611,7 @@ export class ExecDriver implements Driver {
   /** Waits until there is a process to signal. A no-op when the attempt has ended. */
   async signal(key: AttemptKey, signal: AttemptSignal): Promise<void> {
     const attempt = this.#attempts.get(attemptName(key));
-    await attempt?.facts.begun.promise;
+    await attempt?.facts.launched.promise;
     if (!attempt || attempt.hasEnded || this.#isStopped) return;
     const isEnd = signal === 'SIGTERM' || signal === 'SIGINT' || signal === 'SIGHUP';
     const { stopSignal = 'SIGTERM' } = attempt.facts.record;
@@ -626,7 +629,7 @@ export class ExecDriver implements Driver {
   /** Waits until there is a process to stop. A no-op when the attempt has ended. */
   async setPaused(key: AttemptKey, isPaused: boolean): Promise<void> {
     const attempt = this.#attempts.get(attemptName(key));
-    await attempt?.facts.begun.promise;
+    await attempt?.facts.launched.promise;
     if (!attempt || attempt.hasEnded || this.#isStopped) return;
     const { host } = this.#runtime;
     if (isPaused) await pauseAttempt(host, this.#clock, attempt);
@@ -637,8 +640,8 @@ export class ExecDriver implements Driver {
     const attempt = this.#attempts.get(attemptName(key));
     if (!attempt || attempt.hasEnded || !attempt.facts.record.leased) return;
     const endsAt = leaseEnd(remainingMs);
-    const renewed = attempt.renewing.then(() => writeLease(attempt.facts.directory, endsAt));
-    attempt.renewing = renewed.catch(() => undefined);
+    const renewed = attempt.leaseRenewal.then(() => writeLease(attempt.facts.directory, endsAt));
+    attempt.leaseRenewal = renewed.catch(() => undefined);
     await renewed;
   }
 

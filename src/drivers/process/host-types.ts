@@ -25,7 +25,7 @@ export interface SandboxHost {
    */
   readonly processCountWrapper: readonly string[] | undefined;
   /** Whether bwrap can limit the size of a tmpfs. */
-  readonly hasSizes: boolean;
+  readonly supportsTmpfsSize: boolean;
 }
 
 /** The host's facilities as the driver uses them. The self-test determines which of them work. */
@@ -37,7 +37,7 @@ export interface ExecHost {
    * A command prefix that mounts it at `visibleDirectory`. Empty if all users can already access
    * it.
    */
-  readonly showAttempts: readonly string[];
+  readonly mountAttemptsPrefix: readonly string[];
   /** First uid of the attempts, or undefined when they run as the daemon's user. */
   readonly uidBase: number | undefined;
   /** The first of the `taskLimits.attemptsPerNodeMax` runner slots for this run of the daemon. */

@@ -75,7 +75,7 @@ export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
     return {
       ...common,
       visibleDirectory: attemptsDirectory,
-      showAttempts: [],
+      mountAttemptsPrefix: [],
       uidBase: undefined,
       runnerCommand,
       sandbox,
@@ -86,10 +86,20 @@ export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
   const visibleDirectory = isClosed ? mountPoint : attemptsDirectory;
   if (isClosed) await makeDirectory(mountPoint);
   const uidBase = settings.uidBase ?? (await claimUidRange(attemptsDirectory));
-  const showAttempts = isClosed ? mountAttemptsCommand({ programs, sh, attemptsDirectory }) : [];
-  const runnerCommand = uidRunnerCommand({ programs, sh, uidBase, showAttempts });
+  const mountAttemptsPrefix = isClosed
+    ? mountAttemptsCommand({ programs, sh, attemptsDirectory })
+    : [];
+  const runnerCommand = uidRunnerCommand({ programs, sh, uidBase, mountAttemptsPrefix });
   const { sandbox, notes } = await prepareSandbox(settings, programs, visibleDirectory);
-  return { ...common, visibleDirectory, showAttempts, uidBase, runnerCommand, sandbox, notes };
+  return {
+    ...common,
+    visibleDirectory,
+    mountAttemptsPrefix,
+    uidBase,
+    runnerCommand,
+    sandbox,
+    notes,
+  };
 }
 
 function required(program: string | undefined, name: string, suggestion: string): string {
@@ -146,17 +156,17 @@ function uidRunnerCommand({
   programs,
   sh,
   uidBase,
-  showAttempts,
+  mountAttemptsPrefix,
 }: Omit<RunnerSettings, 'attemptsDirectory'> & {
   readonly uidBase: number;
-  readonly showAttempts: readonly string[];
+  readonly mountAttemptsPrefix: readonly string[];
 }): ExecHost['runnerCommand'] {
   const setpriv = required(programs.setpriv, 'setpriv', 'apt install util-linux');
   return (slot) => {
     const uid = String(uidBase + slot);
     const ids = ['--reuid', uid, '--regid', uid, '--clear-groups', '--no-new-privs'];
     const runner = [sh, `${driverDirectoryName}/runner.sh`, uid];
-    const [program, ...others] = [...showAttempts, setpriv];
+    const [program, ...others] = [...mountAttemptsPrefix, setpriv];
     return [program, ...others, ...ids, '--', ...runner];
   };
 }
@@ -182,7 +192,7 @@ async function prepareSandbox(
   const system = await prepareSystemView(join(driverDirectory, 'etc'));
   const visibleDriverDirectory = join(visibleDirectory, driverDirectoryName);
   const processCountWrapper = await findProcessCountWrapper(programs);
-  const hasSizes = await run(bwrap, ['--help']).then(
+  const supportsTmpfsSize = await run(bwrap, ['--help']).then(
     ({ stdout }) => stdout.includes('--size '),
     () => false,
   );
@@ -196,11 +206,13 @@ async function prepareSandbox(
       hiddenDirectories: [...hiddenDirectories, attemptsDirectory],
       hasEmptyNetworks: await canMakeNetworks(programs),
       processCountWrapper,
-      hasSizes,
+      supportsTmpfsSize,
     },
     notes: [
       ...(isUncounted ? [`limits: ${noProcessLimitNote}`] : []),
-      ...(hasSizes ? [] : ['limits: before bubblewrap 0.7, /dev/shm may take half of the memory']),
+      ...(supportsTmpfsSize
+        ? []
+        : ['limits: before bubblewrap 0.7, /dev/shm may take half of the memory']),
     ],
   };
 }

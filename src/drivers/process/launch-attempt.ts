@@ -37,14 +37,14 @@ export interface PrepareDeps {
  * Populates the attempt directory and creates the cgroup. Cleans up on failure.
  *
  * @param runner The runner that will execute the attempt.
- * @param begun Resolves when the command has opened its stdin.
+ * @param launched Resolves when the command has opened its stdin.
  * @throws A system error, or CONFLICT if the directory has already been launched.
  */
 export async function prepareAttempt(
   { host, cgroups, outputs }: PrepareDeps,
   launch: Launch,
   runner: Runner,
-  begun: Promise<void>,
+  launched: Promise<void>,
 ): Promise<PreparedAttempt> {
   const uid = host.uidBase === undefined ? undefined : host.uidBase + runner.slot;
   const { directory } = launch;
@@ -70,7 +70,7 @@ export async function prepareAttempt(
       ...(secretsFolder === undefined ? {} : { secretsFolder }),
     };
     const rlimits = await processLimits(host, launch, group !== undefined, uid);
-    if (launch.stdin) stdin = await StdinStream.create(directory, host.programs.mkfifo, begun);
+    if (launch.stdin) stdin = await StdinStream.create(directory, host.programs.mkfifo, launched);
     if (launch.leased) await writeLease(directory, leaseEnd(launch.leaseMs ?? firstLeaseMs));
     const name = directoryName(host, directory);
     const { network } = runner;

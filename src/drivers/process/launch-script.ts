@@ -91,7 +91,7 @@ function checkLease(file: (name: string) => string): string[] {
  * per byte, so the pid comes from /proc/self. If the daemon is dead the write fails harmlessly,
  * because SIGPIPE is ignored and stderr is still the runner's.
  */
-const announcement = [
+const reportPidScript = [
   'cd -P /proc/self',
   "trap '' PIPE",
   'echo "started ${PWD#/proc/}" >&3',
@@ -113,7 +113,7 @@ export function renderLaunchScript(settings: LaunchSettings): string {
     `trap ${shellQuote(`echo "$?" >${file(`${runnerDirectory}/failed`)}`)} EXIT`,
     ...(record.stdin ? openFifo(file('stdin')) : ['exec </dev/null']),
     `exec 3>&1 >>${shellQuote(stdout)}`,
-    ...announcement,
+    ...reportPidScript,
     ...pinned(settings),
     `exec 3>&- 2>>${shellQuote(stderr)}`,
     ...settings.joinFiles.map((path) => `echo 0 >${shellQuote(path)} || exit`),
@@ -132,7 +132,7 @@ export function renderLaunchScript(settings: LaunchSettings): string {
 }
 
 /**
- * Pins the CPUs, taking the pid from the directory that `announcement` entered. On failure, all
+ * Pins the CPUs, taking the pid from the directory that `reportPidScript` entered. On failure, all
  * CPUs stay usable.
  */
 function pinned({ record: { cpuIds }, taskset }: LaunchSettings): string[] {

@@ -7,7 +7,8 @@ import { openCLibrary } from '../../lib/system/libc.ts';
 export type OutputStream = 'stdout' | 'stderr';
 
 /** The file that holds the offset of the first retained byte of a truncated log. */
-const beginFile = (directory: string, stream: OutputStream) => join(directory, `${stream}.begins`);
+const startOffsetFile = (directory: string, stream: OutputStream) =>
+  join(directory, `${stream}.begins`);
 /** Maximum distance to search for the end of a line. */
 const lineBytesMax = 64 << 10;
 /** FALLOC_FL_PUNCH_HOLE, FALLOC_FL_KEEP_SIZE. */
@@ -16,7 +17,7 @@ const punchHole = 2 | 1;
 /** The offset of the first retained byte. */
 export function firstRetainedOffset(directory: string, stream: OutputStream): number {
   try {
-    return Number(readFileSync(beginFile(directory, stream), 'latin1')) || 0;
+    return Number(readFileSync(startOffsetFile(directory, stream), 'latin1')) || 0;
   } catch {
     return 0;
   }
@@ -50,7 +51,7 @@ export async function discardOldestOutput(
       fallocate: { args: ['int', 'int', 'u64', 'u64'], returns: 'int' },
     });
     // Record the offset first, so that a concurrent reader skips the hole.
-    writeFileSync(beginFile(directory, stream), String(begin));
+    writeFileSync(startOffsetFile(directory, stream), String(begin));
     if (fallocate(file.fd, punchHole, 0, begin) !== 0) return false;
   }
   return true;

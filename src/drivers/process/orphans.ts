@@ -71,7 +71,7 @@ const directoryBytesMax = 64 << 10;
  * File timestamps are coarse, so a directory modified this recently could change again with the
  * same mtime.
  */
-const settledMs = 50;
+const mtimeGranularityMs = 50;
 
 interface SeenDirectory {
   readonly changedMs: number;
@@ -126,7 +126,7 @@ export class LeftoverWatch {
       if (entry.isDirectory() && (entry.mode & 0o002) !== 0) open.push(`${path}/${name}`);
     }
     if (this.#seen.size > 100) this.#seen.clear();
-    if (this.#clock.wallNow() - changedMs > settledMs) this.#seen.set(path, seen);
+    if (this.#clock.wallNow() - changedMs > mtimeGranularityMs) this.#seen.set(path, seen);
     return seen;
   }
 }

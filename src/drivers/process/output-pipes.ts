@@ -24,7 +24,7 @@ import type { Runner } from './runner.ts';
 /** Each copier has a directory for its pipes, named after its pid and start time. */
 const directoryPattern = /^pipes-(\d+)-(\d+)$/;
 /** How long to wait for an earlier daemon's copier to write the last bytes. */
-const lastBytesMsMax = 5000;
+const flushTimeoutMs = 5000;
 const pollMs = 10;
 /** How long to wait for an idle copier to exit. */
 const closeMsMax = 1000;
@@ -134,7 +134,7 @@ export class OutputPipes {
    * Waits for an earlier daemon's copier, which removes the pipes when it has copied everything.
    */
   async #untilGone(pipes: string): Promise<void> {
-    const deadlineMs = this.#clock.now() + lastBytesMsMax;
+    const deadlineMs = this.#clock.now() + flushTimeoutMs;
     const [path] = pipePathsOf(pipes);
     const [, pid] = directoryPattern.exec(basename(dirname(path))) ?? [];
     if (isCopierAlive(dirname(path))) sendSignal(Number(pid), 'SIGCONT');

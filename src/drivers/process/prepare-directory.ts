@@ -151,16 +151,16 @@ export async function writeStartFiles(settings: DirectorySettings): Promise<void
       image,
       workDirectory: join(visibleDirectory, 'work'),
       temporaryDirectory: join(visibleDirectory, 'tmp'),
-      groupDirectory: group?.shownDirectory,
+      groupDirectory: group?.exposedDirectory,
       env,
       network: launch.network,
       resolverFile: settings.network === 'online' ? sandbox.resolverFile : undefined,
       hostsFile: launch.links && join(visibleDirectory, 'hosts'),
       newNetwork: !launch.network && settings.network === 'host',
       devices: await openDevices(settings, visibleDirectory),
-      shown: shownDirectories(record),
+      readOnlyMounts: shownDirectories(record),
       ...sandboxMounts(settings),
-      hasSizes: sandbox.hasSizes,
+      supportsTmpfsSize: sandbox.supportsTmpfsSize,
       memoryBytes: launch.memoryBytes,
       workdir: work,
       hiddenDirectories: sandbox.hiddenDirectories,
@@ -321,7 +321,7 @@ async function imageOf(host: ExecHost, launch: Launch, visibleDirectory: string)
     );
   }
   const copies = join(directory, writableCopiesDirectory);
-  const { copied, shown } = await copyWritableDirectories(
+  const { copied, readOnlyPaths } = await copyWritableDirectories(
     imageRoot,
     directoriesToCopy(written, mountPaths),
     copies,
@@ -343,7 +343,7 @@ async function imageOf(host: ExecHost, launch: Launch, visibleDirectory: string)
   return {
     root: join(host.visibleDirectory, imagesDirectory, root),
     user,
-    own: { copied: own, shown },
+    writableCopies: { copied: own, readOnlyPaths },
     // Use the image's home directory if the attempt can write to it.
     ...(isHome && { home: user.home }),
     directory: imageWorkdir ?? '/work',

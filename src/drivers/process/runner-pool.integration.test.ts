@@ -10,7 +10,7 @@ import { RunnerPool } from './runner-pool.ts';
 /** Creates a pool of real runners that share the test's uid. */
 function makePool(
   t: TestContext,
-  openSlots = 0,
+  unsandboxedSlotOffset = 0,
   removeLeftovers: (slot: number) => Promise<boolean> = async () => true,
   dirty: ReadonlySet<number> = new Set(),
 ): RunnerPool {
@@ -22,7 +22,7 @@ function makePool(
   return new RunnerPool({
     clock: createSystemClock(),
     firstSlot: 0,
-    openSlots,
+    unsandboxedSlotOffset,
     mayHaveLeftovers: (slot) => dirty.has(slot),
     removeLeftovers,
     start: async (slot, network, onGone) => {
@@ -131,7 +131,7 @@ test('leftovers from an earlier daemon are deleted before their uid is reused', 
   const cleaned: number[] = [];
   const pool = makePool(t, 5000, async (slot) => cleaned.push(slot) > 0);
   const taken = await pool.acquire('host');
-  const tidied = pool.tidy([5000, 5001, 5002]);
+  const tidied = pool.cleanSlots([5000, 5001, 5002]);
   const next = await pool.acquire('host');
   await tidied;
   assert.notEqual(next.slot, taken.slot);

@@ -25,7 +25,7 @@ const closeMsMax = 1000;
  * How long an ending attempt waits for its leftovers to be deleted. Longer deletions continue in
  * the background.
  */
-const leaveMsMax = 1000;
+const leftoverCleanupWaitMs = 1000;
 
 export interface RunnerPoolDeps {
   /** Starts a runner, passing `onGone` to its constructor. */
@@ -38,7 +38,7 @@ export interface RunnerPoolDeps {
    * over its runner with a debugger, or give other users access to its uid. 0 if all attempts share
    * a uid.
    */
-  readonly openSlots: number;
+  readonly unsandboxedSlotOffset: number;
   /**
    * Whether the slot's uid may have left files or IPC objects. Called often, so it must be cheap.
    */
@@ -102,7 +102,7 @@ export class RunnerPool {
    * Deletes the leftovers in slots whose attempts ended without a daemon. Resolves when they are
    * clean.
    */
-  async tidy(slots: Iterable<number>): Promise<void> {
+  async cleanSlots(slots: Iterable<number>): Promise<void> {
     for (const slot of slots) if (!this.#holders.has(slot)) this.#dirty.add(slot);
     // Clean one slot at a time without blocking launches. `#start` cleans a slot that is taken in
     // the meantime.
@@ -115,7 +115,7 @@ export class RunnerPool {
 
   /**
    * Releases the slot of an ended attempt. Resolves when any cleanup of the slot has finished, but
-   * waits at most `leaveMsMax` milliseconds.
+   * waits at most `leftoverCleanupWaitMs` milliseconds.
    * @param runner The attempt's runner, or undefined if an earlier daemon started it.
    */
   async releaseSlot(slot: number, runner: Runner | undefined): Promise<void> {
@@ -126,15 +126,16 @@ export class RunnerPool {
     const cleanup = this.#cleanups.get(slot);
     if (!cleanup) return;
     const timeout = Promise.withResolvers<void>();
-    const cancel = this.#deps.clock.after(leaveMsMax, timeout.resolve);
+    const cancel = this.#deps.clock.after(leftoverCleanupWaitMs, timeout.resolve);
     await Promise.race([timeout.promise, cleanup]);
     cancel();
   }
 
   #vacate(slot: number, holder: Holder): void {
     if (this.#holders.get(slot) !== holder) return;
-    const { openSlots } = this.#deps;
-    if (openSlots > 0 && slot >= openSlots) void this.#removeLeftovers(slot);
+    const { unsandboxedSlotOffset } = this.#deps;
+    if (unsandboxedSlotOffset > 0 && slot >= unsandboxedSlotOffset)
+      void this.#removeLeftovers(slot);
     else this.#holders.delete(slot);
   }
 
@@ -165,7 +166,7 @@ export class RunnerPool {
   }
 
   async #take(network: RunnerNetwork, { isSandboxed, account }: RunnerUser): Promise<Runner> {
-    const first = this.#deps.firstSlot + (isSandboxed ? 0 : this.#deps.openSlots);
+    const first = this.#deps.firstSlot + (isSandboxed ? 0 : this.#deps.unsandboxedSlotOffset);
     const isInRange = ({ runner }: IdleRunner) => isAmong(runner.slot, first);
     const at = this.#idle.findLastIndex(
       (idle) =>
@@ -213,8 +214,9 @@ export class RunnerPool {
     if (runner.isGone) return this.#vacate(runner.slot, runner);
     if (this.#isClosed) return runner.retire();
     const { network, pid } = runner;
-    const { firstSlot, openSlots } = this.#deps;
-    const isExposed = openSlots > 0 && isAmong(runner.slot, firstSlot + openSlots);
+    const { firstSlot, unsandboxedSlotOffset } = this.#deps;
+    const isExposed =
+      unsandboxedSlotOffset > 0 && isAmong(runner.slot, firstSlot + unsandboxedSlotOffset);
     const account = isExposed ? this.#accounts.get(runner) : undefined;
     const isNetworkClean = network === 'host' || (network === 'empty' && isNetworkIdle(pid));
     // If the attempt may have left something behind, retire the runner so that the slot is cleaned
@@ -268,8 +270,8 @@ export class RunnerPool {
 
   /** Whether the slot belongs to this run of the daemon. Slots of earlier runs are not reused. */
   #isOurs(slot: number): boolean {
-    const { firstSlot, openSlots } = this.#deps;
-    return isAmong(slot, firstSlot) || isAmong(slot, firstSlot + openSlots);
+    const { firstSlot, unsandboxedSlotOffset } = this.#deps;
+    return isAmong(slot, firstSlot) || isAmong(slot, firstSlot + unsandboxedSlotOffset);
   }
 
   /**

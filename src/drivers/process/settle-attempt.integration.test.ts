@@ -31,7 +31,7 @@ function exitOf(
       childrenCpuMs: 0,
       ...report,
     },
-    isUnwritten: false,
+    isOutputLost: false,
     oomKills: 0,
     forksRefused: 0,
     startedAt: 1,
@@ -73,8 +73,8 @@ test('OOM kills are reported even if the command succeeds', () => {
 });
 
 test('an attempt that the driver killed has failed, even if it exited with 0', () => {
-  const endedBecause = 'output limit of 10 bytes exceeded';
-  assert.deepEqual(exitOf(0, { endedBecause }), [null, undefined, endedBecause]);
+  const killReason = 'output limit of 10 bytes exceeded';
+  assert.deepEqual(exitOf(0, { killReason }), [null, undefined, killReason]);
 });
 
 test('an expired lease and a failed start are reported as reasons', () => {
@@ -84,20 +84,20 @@ test('an expired lease and a failed start are reported as reasons', () => {
     'the lease of the attempt expired',
   ]);
   const reason = 'the command could not be started: not found';
-  const failed = exitOf(127, { complaint: 'not found' }, { failed: true });
+  const failed = exitOf(127, { startError: 'not found' }, { failed: true });
   assert.deepEqual(failed, [127, undefined, reason]);
 });
 
 test('bwrap exec failures map to shell statuses, and setup failures to null', () => {
-  const status = (complaint: string) => exitOf(1, { complaint }, { failed: true })[0];
+  const status = (startError: string) => exitOf(1, { startError }, { failed: true })[0];
   assert.equal(status('bwrap: execvp nosuch: No such file or directory'), 127);
   assert.equal(status('bwrap: execvp /etc/passwd: Permission denied'), 126);
   assert.equal(status("bwrap: Can't mount proc on /newroot/proc: Operation not permitted"), null);
 });
 
 test('an interrupted attempt has neither status nor signal, whatever was reported', () => {
-  const interruptedBecause = 'the supervisor process was killed';
-  assert.deepEqual(exitOf(0, { interruptedBecause }), [null, undefined, interruptedBecause]);
+  const interruptReason = 'the supervisor process was killed';
+  assert.deepEqual(exitOf(0, { interruptReason }), [null, undefined, interruptReason]);
 });
 
 test('start errors from bwrap and runc are reworded for the user', () => {
@@ -114,8 +114,8 @@ test('start errors from bwrap and runc are reworded for the user', () => {
       /\/x is not a directory/,
     ],
   ] as const;
-  for (const [complaint, expected] of cases) {
-    const [, , reason] = exitOf(1, { complaint }, { failed: true });
+  for (const [startError, expected] of cases) {
+    const [, , reason] = exitOf(1, { startError }, { failed: true });
     assert.match(String(reason), expected);
     assert.doesNotMatch(String(reason), /bwrap|runc/);
   }

@@ -24,7 +24,7 @@ const scriptPosition = /^\S*(\/start|runner\.sh): (exec: )?(line )?\d+: (exec: )
  * Errors that are the node's fault. Excludes memory and process exhaustion, which the task's own
  * limits can cause.
  */
-const machineProblem =
+const nodeFaultPattern =
   /No space left|quota exceeded|Read-only file system|Input\/output error|open files in system/i;
 
 /**
@@ -44,27 +44,27 @@ export async function settleAttempt(
   // Lower levels use the shell's CPU accounting. It misses a sandbox, because bwrap does not wait
   // for its init.
   const cpuMs = record.isolationLevel >= 2 ? metered?.cpuMs : undefined;
-  const isUnwritten = existsSync(join(directory, unwrittenFile));
+  const isOutputLost = existsSync(join(directory, unwrittenFile));
   const oomKills = Math.max(group?.oomKills ?? 0, metered?.oomKills ?? 0);
   const [isExceeded, problem] = await Promise.all([
     truncateOutputs(directory, record.losesOldest ? Number.POSITIVE_INFINITY : record.outputBytes),
-    report && startProblem(attempt, report, isUnwritten),
+    report && startProblem(attempt, report, isOutputLost),
   ]);
   // The command never ran, so its stderr should be empty. The error is reported in the reason
   // instead.
   if (problem !== undefined) await truncate(join(directory, 'stderr'), 0);
-  const endedBecause =
-    attempt.endedBecause ?? (isExceeded ? outputReason(record.outputBytes) : undefined);
-  const interruptedBecause =
-    attempt.interruptedBecause ??
+  const killReason =
+    attempt.killReason ?? (isExceeded ? outputReason(record.outputBytes) : undefined);
+  const interruptReason =
+    attempt.interruptReason ??
     (problem === undefined ? undefined : startInterruption(attempt, problem));
   return exitReport({
     record,
     report: problem === undefined ? report : report && { ...report, failed: true },
-    ...(endedBecause === undefined ? {} : { endedBecause }),
-    ...(interruptedBecause === undefined ? {} : { interruptedBecause }),
-    ...(problem === undefined ? {} : { complaint: problem }),
-    isUnwritten,
+    ...(killReason === undefined ? {} : { killReason }),
+    ...(interruptReason === undefined ? {} : { interruptReason }),
+    ...(problem === undefined ? {} : { startError: problem }),
+    isOutputLost,
     oomKills,
     forksRefused: group?.forksRefused ?? 0,
     startedAt: attempt.startedAt,
@@ -87,7 +87,7 @@ function startInterruption(
 ): string | undefined {
   if (adoptedFrom) return 'the daemon stopped while the attempt was starting';
   // An empty message means that the disk was too full to write it.
-  if (problem !== '' && !machineProblem.test(problem)) return undefined;
+  if (problem !== '' && !nodeFaultPattern.test(problem)) return undefined;
   return `the node could not start the attempt: ${problem || 'writing its files failed'}`;
 }
 
@@ -121,12 +121,12 @@ function finalUsage(
 async function startProblem(
   { facts: { directory, record } }: Attempt,
   report: RunnerReport,
-  isUnwritten: boolean,
+  isOutputLost: boolean,
 ): Promise<string | undefined> {
   const errorText = async () => (await readHead(join(directory, 'stderr'))).trim();
   if (report.failed) return (await errorText()).replace(scriptPosition, '');
   // A wrapper fails with a status that the command could also return, so check for other evidence.
-  if (record.isolationLevel >= 2 && (report.status === 1 || isUnwritten)) {
+  if (record.isolationLevel >= 2 && (report.status === 1 || isOutputLost)) {
     const sandboxStatus = await readHead(join(directory, runnerDirectory, 'sandbox'));
     if (commandRan(sandboxStatus)) return undefined;
     const text = await errorText();
@@ -182,15 +182,15 @@ export interface AttemptFindings {
   /** Undefined when the runner died before it could write one. */
   readonly report: RunnerReport | undefined;
   /** Why the driver killed the attempt, e.g. `output limit of 5 bytes exceeded`. */
-  readonly endedBecause?: string;
+  readonly killReason?: string;
   /** Why the real exit status is unknown, e.g. `its supervisor was killed`. */
-  readonly interruptedBecause?: string;
+  readonly interruptReason?: string;
   /** Some output could not be written because the disk was full. */
-  readonly isUnwritten: boolean;
+  readonly isOutputLost: boolean;
   readonly oomKills: number;
   readonly forksRefused: number;
   /** The shell's or bwrap's error message, if the command could not be executed. */
-  readonly complaint?: string;
+  readonly startError?: string;
   readonly startedAt: number;
   readonly endedAt: number;
   readonly usage: Usage;
@@ -207,7 +207,7 @@ const signalNames = new Map(
 export function exitReport(end: AttemptFindings): DriverExit {
   const { report, startedAt, endedAt, usage } = end;
   const base = { startedAt, endedAt, usage, isolationLevel: end.record.isolationLevel };
-  const retryReason = leaseReason(end) ?? end.interruptedBecause;
+  const retryReason = leaseReason(end) ?? end.interruptReason;
   if (retryReason !== undefined) {
     return { ...base, exitCode: null, reason: retryReason, interrupted: true };
   }
@@ -216,14 +216,14 @@ export function exitReport(end: AttemptFindings): DriverExit {
   const reason = reasonOf(end, signal);
   // An attempt that exceeded a limit has failed, even if it exited before it could be killed.
   const neverRan = report?.failed === true;
-  const hidden = signal !== undefined || end.endedBecause !== undefined;
+  const hidden = signal !== undefined || end.killReason !== undefined;
   const exitCode = neverRan ? notExecutedStatus(end) : status;
   return {
     ...base,
     exitCode: hidden ? null : exitCode,
     ...(signal === undefined || neverRan ? {} : { signal }),
     ...(reason === undefined ? {} : { reason }),
-    ...(neverRan && end.endedBecause === undefined ? { neverRan } : {}),
+    ...(neverRan && end.killReason === undefined ? { neverRan } : {}),
     interrupted: false,
   };
 }
@@ -232,8 +232,8 @@ export function exitReport(end: AttemptFindings): DriverExit {
  * An expired lease counts as an interruption, whatever the exit status, because it is not the
  * command's fault.
  */
-function leaseReason({ report, endedBecause }: AttemptFindings): string | undefined {
-  return report?.leaseEnded && endedBecause === undefined
+function leaseReason({ report, killReason }: AttemptFindings): string | undefined {
+  return report?.leaseEnded && killReason === undefined
     ? 'the lease of the attempt expired'
     : undefined;
 }
@@ -242,7 +242,7 @@ function leaseReason({ report, endedBecause }: AttemptFindings): string | undefi
  * The shell's status for a command that is missing (127) or not executable (126). Null if the start
  * failed for another reason.
  */
-function notExecutedStatus({ report, complaint: errorText = '' }: AttemptFindings): number | null {
+function notExecutedStatus({ report, startError: errorText = '' }: AttemptFindings): number | null {
   if (report?.status === 126 || report?.status === 127) return report.status;
   const [, problem] = /^bwrap: execvp .*: (.*)$/.exec(errorText) ?? [];
   if (problem === undefined) return null;
@@ -293,11 +293,11 @@ const directoryErrors: Readonly<Record<string, string>> = {
 
 function reasonOf(end: AttemptFindings, signal: string | undefined): string | undefined {
   const { record, report } = end;
-  if (end.endedBecause !== undefined) return end.endedBecause;
-  if (report?.failed) return notStarted + explainStartError(end.complaint || 'unknown reason');
+  if (end.killReason !== undefined) return end.killReason;
+  if (report?.failed) return notStarted + explainStartError(end.startError || 'unknown reason');
   // Also when the command itself came to a good end: what was killed may have been its work.
   if (end.oomKills > 0) return `${oomSummary(end)}: ${oomCause(record)}`;
-  if (end.isUnwritten) return 'some output could not be written: the disk of the node is full';
+  if (end.isOutputLost) return 'some output could not be written: the disk of the node is full';
   if (report?.status === 0) return undefined;
   if (end.forksRefused > 0 && record.pids !== undefined) {
     return `process limit of ${record.pids} reached`;

@@ -20,9 +20,9 @@ const generations = 2;
  * leave a setuid program that gives its uid to any local user, so sandboxed attempts never use
  * these uids.
  */
-export const openSlots = generations * taskLimits.attemptsPerNodeMax;
+export const unsandboxedSlotOffset = generations * taskLimits.attemptsPerNodeMax;
 /** The size of one daemon's uid range. */
-export const uidsPerDaemon = 2 * openSlots;
+export const uidsPerDaemon = 2 * unsandboxedSlotOffset;
 const rangeCount = Math.floor((lastUid - firstUid) / uidsPerDaemon);
 
 /**

@@ -16,7 +16,7 @@ const filesDirectory = 'files';
  * Temporary name of the files directory during a chown, so that an interrupted chown is detected
  * and repeated.
  */
-const changingDirectory = 'changing';
+const chownTempDirectory = 'changing';
 
 /**
  * User-named volumes cannot start with this prefix, so caches are reachable only through
@@ -142,7 +142,7 @@ export class VolumeDirectories {
 
   async #assign(directory: string, uid: number | undefined): Promise<void> {
     const files = join(directory, filesDirectory);
-    const changing = join(directory, changingDirectory);
+    const changing = join(directory, chownTempDirectory);
     await mkdir(directory, { recursive: true });
     await chmod(join(this.#attemptsDirectory, volumesDirectory), 0o711);
     const owner = (await ownerOf(files)) ?? (await ownerOf(changing));

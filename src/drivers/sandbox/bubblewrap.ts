@@ -9,7 +9,7 @@ export interface SandboxImage {
   readonly root: string;
   readonly user: { readonly uid: number; readonly gid: number };
   /** Writable copies that replace directories of the image. */
-  readonly own: WritableDirectories;
+  readonly writableCopies: WritableDirectories;
 }
 
 export interface SandboxSettings {
@@ -36,7 +36,7 @@ export interface SandboxSettings {
   /** Devices to add to bwrap's default set, as host path and sandbox path. */
   readonly devices: readonly (readonly [file: string, place: string])[];
   /** Read-only host directories, keyed by sandbox path. */
-  readonly shown: Readonly<Record<string, string>>;
+  readonly readOnlyMounts: Readonly<Record<string, string>>;
   /** Writable host directories, as host path and sandbox path. */
   readonly volumes: readonly (readonly [directory: string, place: string])[];
   /** Read-only host directories, including their submounts, as host path and sandbox path. */
@@ -45,7 +45,7 @@ export interface SandboxSettings {
    * Whether bwrap can limit the size of a tmpfs. Only then is /dev made read-only, with a separate
    * /dev/shm.
    */
-  readonly hasSizes: boolean;
+  readonly supportsTmpfsSize: boolean;
   /** Size limit for each tmpfs. Undefined: the kernel's default of half the memory. */
   readonly memoryBytes: number | undefined;
   /** The command's working directory. */
@@ -81,10 +81,12 @@ export function bubblewrapArguments(settings: SandboxSettings): string[] {
     ...['--proc', '/proc', '--dev', '/dev'],
     ...settings.devices.flatMap(([file, mountPath]) => ['--dev-bind-try', file, mountPath]),
     ...forDevices.flatMap((path) => ['--ro-bind-try', path, path]),
-    ...(settings.hasSizes ? ['--perms', '1777', ...tmpfsOptions('/dev/shm', settings)] : []),
+    ...(settings.supportsTmpfsSize
+      ? ['--perms', '1777', ...tmpfsOptions('/dev/shm', settings)]
+      : []),
     ...['--bind', settings.temporaryDirectory, '/tmp'],
     ...groupDirectory.flatMap((path) => ['--ro-bind', path, '/sys/fs/cgroup']),
-    ...Object.entries(settings.shown).flatMap(([mountPath, directory]) => [
+    ...Object.entries(settings.readOnlyMounts).flatMap(([mountPath, directory]) => [
       '--ro-bind',
       directory,
       mountPath,
@@ -93,7 +95,7 @@ export function bubblewrapArguments(settings: SandboxSettings): string[] {
     // These come last so that no other mount point is resolved inside them. `checkMounts` rejects nesting.
     ...settings.volumes.flatMap(([directory, mountPath]) => ['--bind', directory, mountPath]),
     ...settings.mounts.flatMap(([directory, mountPath]) => ['--ro-bind', directory, mountPath]),
-    ...(settings.hasSizes ? ['--remount-ro', '/dev'] : []),
+    ...(settings.supportsTmpfsSize ? ['--remount-ro', '/dev'] : []),
     ...['--remount-ro', '/'],
     ...['--seccomp', String(settings.seccompFd)],
     ...['--json-status-fd', String(settings.statusFd)],
@@ -118,13 +120,16 @@ function systemMounts(settings: SandboxSettings): string[] {
   ];
 }
 
-function imageMounts({ root, own }: SandboxImage, settings: SandboxSettings): string[] {
+function imageMounts(
+  { root, writableCopies: own }: SandboxImage,
+  settings: SandboxSettings,
+): string[] {
   const hosts = settings.hostsFile === undefined ? [] : ['/etc/hosts'];
   const network = settings.network ? imageNetworkFiles : hosts;
   return [
     ...['--ro-bind', root, '/'],
     ...own.copied.flatMap(([directory, mountPath]) => ['--bind', directory, mountPath]),
-    ...own.shown.flatMap((mountPath) => ['--ro-bind', `${root}${mountPath}`, mountPath]),
+    ...own.readOnlyPaths.flatMap((mountPath) => ['--ro-bind', `${root}${mountPath}`, mountPath]),
     ...tmpfsOptions('/run', settings),
     ...['--bind', settings.temporaryDirectory, '/var/tmp'],
     ...network.flatMap((path) => ['--ro-bind-try', sourceOf(path, settings), path]),
@@ -135,8 +140,11 @@ function imageMounts({ root, own }: SandboxImage, settings: SandboxSettings): st
  * Mounts a tmpfs with a size limit, because no rlimit covers its files. The kernel rounds the size
  * up to a page.
  */
-function tmpfsOptions(mountPath: string, { hasSizes, memoryBytes }: SandboxSettings): string[] {
-  const isBounded = hasSizes && memoryBytes !== undefined;
+function tmpfsOptions(
+  mountPath: string,
+  { supportsTmpfsSize, memoryBytes }: SandboxSettings,
+): string[] {
+  const isBounded = supportsTmpfsSize && memoryBytes !== undefined;
   return [...(isBounded ? ['--size', String(memoryBytes)] : []), '--tmpfs', mountPath];
 }
 

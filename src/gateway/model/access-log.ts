@@ -58,7 +58,7 @@ export const GatewayReport = Type.Object({
   connections: Count,
   services: Type.Record(name, ServiceCounts, { maxProperties: gatewayLimits.servicesMax }),
   /** The most recent requests, oldest first. */
-  lines: Type.Array(AccessLine, { maxItems: platformLimits.accessLinesMax }),
+  lines: Type.Array(AccessLine, { maxItems: platformLimits.accessLogEntriesMax }),
   /**
    * Published ports that the gateway cannot listen on, with the reason. Absent if there are none.
    */

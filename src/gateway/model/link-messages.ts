@@ -37,7 +37,7 @@ export const gatewayMessages = defineMessages({
   access_log_request: {
     data: {
       /** The number of most recent requests to return. */
-      lines: Type.Integer({ minimum: 0, maximum: platformLimits.accessLinesMax }),
+      lines: Type.Integer({ minimum: 0, maximum: platformLimits.accessLogEntriesMax }),
       /** Limits the log to one service. */
       service: Type.Optional(text(platformLimits.serviceNameLengthMax)),
     },

@@ -63,7 +63,7 @@ export class AccessLog {
     this.#count += 1;
     record.number = this.#count;
     this.#recent[this.#next] = record;
-    this.#next = (this.#next + 1) % platformLimits.accessLinesMax;
+    this.#next = (this.#next + 1) % platformLimits.accessLogEntriesMax;
   }
 
   /** Drops the counters of services that no longer exist. */

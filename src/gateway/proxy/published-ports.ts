@@ -279,7 +279,7 @@ export class LinkedPorts {
       ).on('error', () => undefined),
       place: { host, port, reusePort: true },
     }));
-    network.within(() => {
+    network.runInNamespace(() => {
       for (const { server, place } of servers) server.listen(place);
     });
     return servers.map(({ server }) => server);

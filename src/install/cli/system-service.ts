@@ -68,7 +68,7 @@ export async function uninstallService(
 
 /** One step of `muster uninstall`: its description and the function that performs it. */
 export interface Removal {
-  readonly what: string;
+  readonly description: string;
   remove(): Promise<unknown>;
 }
 
@@ -80,7 +80,7 @@ export async function serviceRemovals(cli: Cli): Promise<readonly Removal[]> {
   const scope = scopeOf({});
   const place = unitLocation(cli, scope);
   if (!(await hasUnit(place, unitText(cli, scope)))) return [];
-  return [{ what: join(place.directory, unitName), remove: () => uninstallUnit(place) }];
+  return [{ description: join(place.directory, unitName), remove: () => uninstallUnit(place) }];
 }
 
 /** Restarts the node's systemd service if it is active. Resolves with whether it was. */

@@ -48,12 +48,12 @@ export async function uninstall(
   ];
   const stays = [
     ...(hasData && !data ? [`${cli.home} (keys and data; pass --data to delete it too)`] : []),
-    ...program.stays,
+    ...program.retained,
   ];
   await printList(
     cli,
     'The following will be removed:',
-    removals.map(({ what }) => what),
+    removals.map(({ description }) => description),
   );
   await printList(cli, 'The following will be kept:', stays);
   if (removals.length === 0) return 0;
@@ -72,13 +72,13 @@ interface LocalNode {
   /** Whether this is the cluster's only controller, which holds all of its state. */
   readonly isController: boolean;
   /** Names of the other nodes, or null if the controller is unreachable. */
-  readonly others: readonly string[] | null;
+  readonly otherNodeNames: readonly string[] | null;
   readonly tasks: readonly TaskView[];
 }
 
 async function inspectLocalNode(cli: Cli, membership: Membership | null): Promise<LocalNode> {
   const isController = await succeeds(stat(join(cli.home, 'ca', 'ca.key')));
-  const unknown = { isController, others: null, tasks: [] };
+  const unknown = { isController, otherNodeNames: null, tasks: [] };
   const client = await cli.localClient();
   try {
     // Every node serves this endpoint without the controller.
@@ -92,7 +92,7 @@ async function inspectLocalNode(cli: Cli, membership: Membership | null): Promis
     const nodes = await client.all('GET /nodes');
     const tasks = await client.all('GET /tasks', { node: nodeId, state: 'assigned,running' });
     const others = nodes.filter(({ id, state }) => id !== nodeId && state !== 'left');
-    return { isUp: true, isController, others: others.map(({ name }) => name), tasks };
+    return { isUp: true, isController, otherNodeNames: others.map(({ name }) => name), tasks };
   } catch (error) {
     // The controller is unreachable.
     if (toMusterError(error).code !== 'UNAVAILABLE') throw error;
@@ -100,7 +100,7 @@ async function inspectLocalNode(cli: Cli, membership: Membership | null): Promis
   }
 }
 
-function assertSafeToRemove({ isController, others, tasks }: LocalNode): void {
+function assertSafeToRemove({ isController, otherNodeNames: others, tasks }: LocalNode): void {
   if (isController && others === null) {
     throw new MusterError('CONFLICT', 'this node is the cluster’s controller and is not running', {
       details: 'cannot check whether other nodes depend on it',
@@ -141,11 +141,16 @@ function nodeRemovals(
   return data && !isController
     ? [
         {
-          what: `the local node, which will leave its cluster${withTasks}`,
+          description: `the local node, which will leave its cluster${withTasks}`,
           remove: () => leave(cli, [], { force, yes: true }),
         },
       ]
-    : [{ what: `the local node${withTasks}`, remove: () => down(cli, [], { killTasks: true }) }];
+    : [
+        {
+          description: `the local node${withTasks}`,
+          remove: () => down(cli, [], { killTasks: true }),
+        },
+      ];
 }
 
 /** Returns the step that deletes the data directory. Rejects if it may contain unrelated files. */
@@ -167,14 +172,14 @@ async function dataRemoval(cli: Cli): Promise<Removal> {
     });
   }
   const remove = async () => (await cli.daemonCode.commands()).removeState(home);
-  return { what: `${home} (keys, results, volumes and all other data)`, remove };
+  return { description: `${home} (keys, results, volumes and all other data)`, remove };
 }
 
 interface Installation {
   /** The target of `muster` symlinks on the PATH. */
   readonly path: string;
   readonly removals: readonly Removal[];
-  readonly stays: readonly string[];
+  readonly retained: readonly string[];
 }
 
 /**
@@ -185,11 +190,11 @@ async function inspectInstallation(): Promise<Installation> {
   if (isSingleExecutable(import.meta.url)) {
     const path = await realpath(process.execPath);
     if (await succeeds(access(dirname(path), constants.W_OK)))
-      return { path, removals: [executableRemoval(path)], stays: [] };
+      return { path, removals: [executableRemoval(path)], retained: [] };
     return {
       path,
       removals: [],
-      stays: [`the executable; remove it with: sudo rm ${shellWords([path])}`],
+      retained: [`the executable; remove it with: sudo rm ${shellWords([path])}`],
     };
   }
   const directory = resolve(import.meta.dirname, '../../..');
@@ -199,7 +204,7 @@ async function inspectInstallation(): Promise<Installation> {
   return {
     path: join(directory, 'muster'),
     removals: [],
-    stays: [`the executable; remove it with: ${removeCommand}`],
+    retained: [`the executable; remove it with: ${removeCommand}`],
   };
 }
 
@@ -217,13 +222,13 @@ async function linksTo({ env }: Cli, path: string): Promise<readonly Removal[]> 
 }
 
 function executableRemoval(path: string): Removal {
-  const { what, remove } = fileRemoval(path);
+  const { description, remove } = fileRemoval(path);
   return {
-    what,
+    description,
     remove: async () => void (await Promise.all([remove(), removeUpgradeTemporaries(path)])),
   };
 }
 
 function fileRemoval(path: string): Removal {
-  return { what: path, remove: () => rm(path, { force: true }) };
+  return { description: path, remove: () => rm(path, { force: true }) };
 }

@@ -53,7 +53,9 @@ export async function upgrade(
     return cli.note(`already up to date: Muster ${version}`);
   }
   if (isBefore(candidate.version, version) && !mayBeOlder) throw downgradeError(candidate);
-  await withInterruptCleanup(cli.guest, (signal) => replace(cli, executable, candidate, signal));
+  await withInterruptCleanup(cli.remoteCaller, (signal) =>
+    replace(cli, executable, candidate, signal),
+  );
   await cli.note(`upgraded ${executable} from Muster ${version} to ${candidate.version}`);
   if (await restartService(cli)) return cli.note('restarted the local node');
   await cli.note(

@@ -100,13 +100,13 @@ export class CgroupsV2 implements Cgroups {
 
 class V2Group implements AttemptGroup {
   readonly directory: string;
-  readonly shownDirectory: string;
+  readonly exposedDirectory: string;
   readonly joinFiles: readonly string[];
   readonly #clock: Clock;
 
   constructor(directory: string, clock: Clock) {
     this.directory = directory;
-    this.shownDirectory = directory;
+    this.exposedDirectory = directory;
     this.#clock = clock;
     this.joinFiles = [join(directory, 'cgroup.procs')];
   }

@@ -49,7 +49,7 @@ export interface AttemptGroup {
    * Directory to expose as `/sys/fs/cgroup`, so that programs can read their limits. Undefined in
    * v1.
    */
-  readonly shownDirectory?: string;
+  readonly exposedDirectory?: string;
   usage(): GroupUsage;
   /** Sends SIGKILL to every process in the group until it is empty. */
   kill(): Promise<void>;

@@ -155,7 +155,7 @@ export interface LinkedNetwork {
    * Runs `work` so that the sockets it creates belong to this network. Returns undefined if the
    * network no longer exists.
    */
-  within<Result>(work: () => Result): Result | undefined;
+  runInNamespace<Result>(work: () => Result): Result | undefined;
 }
 
 export interface LinkedNetworks {

@@ -114,14 +114,14 @@ export async function serveDaemonConnections(
   home: string,
   kind: Kind,
   clock: Clock,
-  deps: { readonly ended: Promise<void>; heard(daemon: Socket): void },
+  deps: { readonly ended: Promise<void>; onConnection(daemon: Socket): void },
 ): Promise<void> {
   const path = socketPath(home, kind, process.pid);
   const daemons = new Set<Socket>();
   const server = createServer((socket) => {
     daemons.add(socket);
     socket.once('close', () => daemons.delete(socket));
-    deps.heard(socket);
+    deps.onConnection(socket);
   });
   server.maxConnections = daemonsMax;
   await rm(path, { force: true });

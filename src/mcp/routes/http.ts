@@ -47,7 +47,8 @@ export function addMcpRoutes(server: RouteContext, operations: ToolContext['oper
         caller,
         log,
         life: signal,
-        callEndpoint: (at, input) => endpoints.invoke(at, input, { caller, life: () => signal }),
+        callEndpoint: (at, input) =>
+          endpoints.invoke(at, input, { caller, abortSignal: () => signal }),
       };
       const response = await serveMcp(mcpRequest, body, context, version);
       reply.code(response.status).headers(Object.fromEntries(response.headers));

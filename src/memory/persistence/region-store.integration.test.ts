@@ -220,14 +220,14 @@ test('a wrong wall clock at startup does not expire leases', async (context) => 
       // The second region's lease has expired.
       wallNow: () => system.wallNow() + 2000 + offMs,
       after(delayMs, callback) {
-        if (delayMs !== taskLimits.clockSettlesMs) return system.after(delayMs, callback);
+        if (delayMs !== taskLimits.clockGracePeriodMs) return system.after(delayMs, callback);
         settle = callback;
         return () => {};
       },
     });
     const { regions, anna } = second;
     const survivors = handles.map((handle) => {
-      regions.freeExpired(now() + taskLimits.clockSettlesMs / 1000);
+      regions.freeExpired(now() + taskLimits.clockGracePeriodMs / 1000);
       return regions.find(handle, anna, rights.read) >= 0;
     });
     assert.deepEqual(survivors, [true, true]);

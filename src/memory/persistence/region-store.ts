@@ -16,7 +16,7 @@ import type { PersistedChange, PersistedRegion, RegionsEngine, RegionsFile } fro
 /** Maximum number of chunks per transaction. Copying them blocks all clients. */
 const chunksMax = 128;
 const retryMs = 1000;
-const settlesSeconds = taskLimits.clockSettlesMs / 1000;
+const settlesSeconds = taskLimits.clockGracePeriodMs / 1000;
 /** The fraction of the disk that persistent regions must leave free. */
 const reservedShare = 0.05;
 
@@ -79,7 +79,9 @@ export class RegionStore {
   async open(): Promise<void> {
     const { regions, clock, report } = this.#deps;
     const restored = new Map<PersistedRegion, number>();
-    this.#stopTimer = clock.after(taskLimits.clockSettlesMs, () => this.#correctLeases(restored));
+    this.#stopTimer = clock.after(taskLimits.clockGracePeriodMs, () =>
+      this.#correctLeases(restored),
+    );
     const exists = await succeeds(stat(this.#path));
     if (!exists) return;
     try {

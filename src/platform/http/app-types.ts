@@ -29,7 +29,7 @@ declare module 'fastify' {
     /** The daemon's log. Fastify's own `log` is disabled. */
     readonly daemonLog: Log;
     /** Returns whether the caller still has the permissions that it had when the request began. */
-    mayStill(request: { readonly raw: IncomingMessage; readonly caller: Caller }): boolean;
+    isStillAuthorised(request: { readonly raw: IncomingMessage; readonly caller: Caller }): boolean;
   }
 
   interface FastifyRequest {
@@ -47,7 +47,7 @@ declare module 'fastify' {
     /** The handler checks the role itself, so that it can record a denial in the audit log. */
     readonly checksRole?: boolean;
     /** A missing body is treated as `{}`. */
-    readonly takesNoBody?: boolean;
+    readonly isBodyOptional?: boolean;
   }
 
   interface FastifySchema {

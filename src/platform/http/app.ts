@@ -53,7 +53,9 @@ export function createApp({ authenticator, bodies, clock, log }: AppDeps): App {
   app.decorate('clock', clock);
   app.decorate('bodies', bodies);
   app.decorate('daemonLog', log);
-  app.decorate('mayStill', ({ raw, caller }) => isStillAuthorised(authenticator, raw, caller));
+  app.decorate('isStillAuthorised', ({ raw, caller }) =>
+    isStillAuthorised(authenticator, raw, caller),
+  );
   app.decorateRequest('caller');
   app.setErrorHandler(handleError);
   app.addHook('onRoute', (route) => {
@@ -116,7 +118,10 @@ function authenticate(authenticator: Authenticator, request: FastifyRequest): vo
     return;
   }
   const caller = authenticator.caller(raw);
-  request.caller = { ...caller, mayStill: () => server.mayStill({ raw, caller }) };
+  request.caller = {
+    ...caller,
+    isStillAuthorised: () => server.isStillAuthorised({ raw, caller }),
+  };
   requireSignedIn(request.caller);
   if (!config.checksScopes) requireScope(request.caller, schema?.tags?.[0]);
   if (!config.checksRole) requireAccess(request.caller, schema?.needs ?? 'admin');
@@ -130,9 +135,9 @@ function isStillAuthorised(
   if (caller.principal === null) return true;
   const { role } = caller.principal;
   try {
-    const { principal, mayStill } = authenticator.caller(raw);
+    const { principal, isStillAuthorised: recheck } = authenticator.caller(raw);
     // An in-process request depends on the permissions of the request that started it.
-    if (mayStill?.() === false) return false;
+    if (recheck?.() === false) return false;
     return principal !== null && (role === null || hasRole(principal.role, role));
   } catch {
     return false;

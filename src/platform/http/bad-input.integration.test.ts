@@ -514,7 +514,7 @@ test('only the client with too many incomplete bodies has a request aborted', as
   const otherKey = await cluster.key('operator');
   other.write(`${head('POST', '/api/v1/tasks', otherKey)}${type}`);
   const greedy: TLSSocket[] = [];
-  for (let started = 0; started * length <= platformLimits.requestBytesUnderWayMax; started++) {
+  for (let started = 0; started * length <= platformLimits.inFlightRequestBytesMax; started++) {
     const raw = await rawConnection();
     raw.write(`${head('POST', '/api/v1/tasks')}${type}`);
     greedy.push(raw.resume());

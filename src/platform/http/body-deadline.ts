@@ -15,7 +15,7 @@ export class BodyDeadline {
   readonly #timing: ServerTiming;
   /** The start time (monotonic ms) of each pending body, oldest first. */
   readonly #waiting = new Map<IncomingMessage, number>();
-  readonly #bytes = new FairShare<IncomingMessage>(platformLimits.requestBytesUnderWayMax);
+  readonly #bytes = new FairShare<IncomingMessage>(platformLimits.inFlightRequestBytesMax);
   #stopTimer: (() => void) | null = null;
 
   constructor(clock: Clock, timing: ServerTiming) {

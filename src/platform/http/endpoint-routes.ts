@@ -37,7 +37,7 @@ export function endpointRoutes(
     app.route({
       method,
       url,
-      config: { checksRole: true, takesNoBody: method === 'POST' },
+      config: { checksRole: true, isBodyOptional: method === 'POST' },
       schema: schemaOf(endpoint, method, url),
       handler: async (request, reply) => {
         const { params, query, body, caller } = request;
@@ -45,7 +45,7 @@ export function endpointRoutes(
         const input = Object.assign({}, method === 'POST' ? body : query, params);
         const getSignal = () => requestAbortSignal(reply, stopping);
         const data = await wrap(request, input, () =>
-          dispatcher.invokeUntyped(endpoint.route, input, { caller, life: getSignal }),
+          dispatcher.invokeUntyped(endpoint.route, input, { caller, abortSignal: getSignal }),
         );
         if (endpoint.creates) reply.statusCode = 201;
         if (!endpoint.isPaged) return success(request, data);

@@ -99,7 +99,7 @@ export class Forwarder {
         signal,
       });
       try {
-        return await exchange.answer(body);
+        return await exchange.response(body);
       } catch (error) {
         if (signal.aborted) throw toMusterError(signal.reason);
         failures.push({ at: target.https, error: tlsError(error) ?? toMusterError(error) });
@@ -194,7 +194,7 @@ class Exchange {
   }
 
   /** Resolves when the response headers arrive, which may be before the request body has ended. */
-  answer(body: LazyBody): Promise<IncomingMessage> {
+  response(body: LazyBody): Promise<IncomingMessage> {
     return new Promise((resolve, reject) => {
       const sent = sendRequest(this.#origin, this.#options);
       let hasResponse = false;

@@ -58,7 +58,7 @@ test('a stalled reader is disconnected and does not delay other readers', async 
   /** Produces 100 kB of updates, with new random values each time. */
   const change = () => {
     for (const worker of workers) {
-      worker.measured({
+      worker.reportMetrics({
         system_metrics: {},
         gpus: Array.from({ length: platformLimits.devicesPerNodeMax }, (_, id) => ({
           id,

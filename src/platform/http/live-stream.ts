@@ -45,14 +45,14 @@ export async function sendLive(
   let stopHeartbeat = () => {};
   const beat = () => {
     stopHeartbeat = request.server.clock.after(heartbeatMs, () => {
-      void reader.beat().catch(() => finished.abort());
+      void reader.sendHeartbeat().catch(() => finished.abort());
       beat();
     });
   };
   try {
     await follow(
       {
-        begun: () => {
+        onSubscribed: () => {
           disableIdleTimeout(request.raw);
           reader.open();
           beat();
@@ -106,14 +106,14 @@ class Reader {
   /** Waits on backpressure. Rejects with UNAVAILABLE if the client disconnects or stalls. */
   async send(frame: Frame): Promise<void> {
     this.#isIdle = false;
-    const { plain, packed } = encodeFrame(frame);
-    const bytes = this.#isGzip ? await packed() : plain();
+    const { plain, compressed } = encodeFrame(frame);
+    const bytes = this.#isGzip ? await compressed() : plain();
     if (this.#closed.aborted || this.#reply.raw.write(bytes)) return;
     await this.#drained();
   }
 
   /** Sends a heartbeat if no frame was sent since the previous call. */
-  async beat(): Promise<void> {
+  async sendHeartbeat(): Promise<void> {
     if (this.#isIdle && !this.#reply.raw.writableNeedDrain) await this.send(heartbeat);
     this.#isIdle = true;
   }
@@ -145,7 +145,7 @@ interface FrameBytes {
    * Deflate blocks that can follow `gzipHeader`. They end on a byte boundary and have no
    * back-references to earlier frames, so the same bytes are valid in every client's stream.
    */
-  packed(): Promise<Buffer>;
+  compressed(): Promise<Buffer>;
 }
 
 /** A gzip header (RFC 1952, 2.3): deflate, no file name, no timestamp, unknown OS. */
@@ -170,7 +170,7 @@ function newBytes({ event, id, data }: Frame): FrameBytes {
   const plain = () => (plainBytes ??= Buffer.from(`event: ${event}\n${idLine}data: ${data}\n\n`));
   return {
     plain,
-    packed: () => (gzipBytes ??= compress(plain(), { finishFlush: constants.Z_SYNC_FLUSH })),
+    compressed: () => (gzipBytes ??= compress(plain(), { finishFlush: constants.Z_SYNC_FLUSH })),
   };
 }
 

@@ -27,7 +27,7 @@ const { cluster, client } = await startCluster();
 const key = await cluster.key('viewer');
 const member = await cluster.join('pi');
 const worker = new TestWorker(cluster, member);
-worker.measured({ system_metrics: { cpu_usage: 12.3 }, gpus: [gpu] });
+worker.reportMetrics({ system_metrics: { cpu_usage: 12.3 }, gpus: [gpu] });
 
 /** Opens the device stream. `next` returns its events one at a time. */
 async function open(from = client, headers: Readonly<Record<string, string>> = {}) {
@@ -76,7 +76,10 @@ test('a stream starts with a snapshot of rounded values and continues with chang
       used_by: [],
     },
   ]);
-  worker.measured({ system_metrics: { cpu_usage: 12.4 }, gpus: [{ ...gpu, utilization: 90 }] });
+  worker.reportMetrics({
+    system_metrics: { cpu_usage: 12.4 },
+    gpus: [{ ...gpu, utilization: 90 }],
+  });
   for (;;) {
     const { event, json } = await next();
     assert.equal(event, 'device_update');
@@ -119,7 +122,7 @@ test('a stream resumes from Last-Event-ID, or reports a gap if it cannot', async
   const first = await open();
   const { id } = await first.next();
   first.close();
-  worker.measured({ system_metrics: { cpu_usage: 77 }, gpus: [gpu] });
+  worker.reportMetrics({ system_metrics: { cpu_usage: 77 }, gpus: [gpu] });
   const again = await open(client, { 'last-event-id': id });
   assert.equal((await again.next()).event, 'device_update');
   again.close();
@@ -164,7 +167,10 @@ test('a GPU lists the tasks and other processes that use it', async () => {
   const { id, owner } = submitted.json.data as TaskView; // The route returns this type.
   await rigWorker.run();
   const processes = ['blender', 'blender'].map((name, at) => ({ pid: 7 + at, name }));
-  rigWorker.measured({ system_metrics: {}, gpus: gpus.map((each) => ({ ...each, processes })) });
+  rigWorker.reportMetrics({
+    system_metrics: {},
+    gpus: gpus.map((each) => ({ ...each, processes })),
+  });
   const { json } = await client.call('GET', '/api/v1/devices?page_size=100', { key });
   const device = (json.data as DeviceView[]).find(({ name }) => name === 'rig');
   const otherProcess = { task_id: null, name: 'blender', owner: null };

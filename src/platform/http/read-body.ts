@@ -42,7 +42,7 @@ export function limitBodies(app: App): void {
   });
   app.addHook('preValidation', (request, _reply, done) => {
     if (app.bodies.done(request.raw) > slowBodyMs) requireStillAuthorised(request.caller);
-    if (request.routeOptions.config.takesNoBody) request.body ??= {};
+    if (request.routeOptions.config.isBodyOptional) request.body ??= {};
     done();
   });
 }

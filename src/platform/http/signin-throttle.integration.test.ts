@@ -8,8 +8,8 @@ import { FailedSignins, SigninGuard } from './signin-throttle.ts';
 function setup() {
   const clock = new ManualClock();
   const guard = new SigninGuard(clock, new FailedSignins(clock));
-  const signIn = (address: string, isRight: boolean, isKnownThere = false) =>
-    guard.attempt({ account: 'alice', address, isKnownThere }, async () => {
+  const signIn = (address: string, isRight: boolean, isKnownAddress = false) =>
+    guard.attempt({ account: 'alice', address, isKnownAddress }, async () => {
       if (!isRight) throw new MusterError('UNAUTHENTICATED', 'incorrect user name or password');
     });
   /**

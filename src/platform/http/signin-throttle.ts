@@ -23,7 +23,7 @@ export class SigninGuard {
   readonly #clock: Clock;
   readonly #addresses: FailedSignins;
   /** Counts of failed and pending attempts. */
-  readonly #guesses = new Map<string, { count: number; readonly untilMs: number }>();
+  readonly #attemptCounts = new Map<string, { count: number; readonly untilMs: number }>();
 
   /** @param addresses The per-address throttle, which is shared with other credential types. */
   constructor(clock: Clock, addresses: FailedSignins) {
@@ -33,17 +33,21 @@ export class SigninGuard {
 
   /**
    * Runs `work` and counts a failure if it rejects with UNAUTHENTICATED. The account limits do not
-   * apply if `isKnownThere` is set, which means that the user already has a session from that
+   * apply if `isKnownAddress` is set, which means that the user already has a session from that
    * address.
    * @throws RESOURCE_EXHAUSTED after too many failures from the address or for the account.
    */
   async attempt<Result>(
-    origin: { readonly account: string; readonly address: string; readonly isKnownThere: boolean },
+    origin: {
+      readonly account: string;
+      readonly address: string;
+      readonly isKnownAddress: boolean;
+    },
     work: () => Promise<Result>,
   ): Promise<Result> {
-    const { account, address, isKnownThere } = origin;
+    const { account, address, isKnownAddress } = origin;
     return await this.#addresses.attempt(address, async () => {
-      if (isKnownThere) return await work();
+      if (isKnownAddress) return await work();
       const sourceKey = `${account} ${sourceOf(address)}`;
       const accountKey = account;
       this.#check(sourceKey, perAddressMax);
@@ -51,7 +55,7 @@ export class SigninGuard {
       for (const name of [sourceKey, accountKey]) this.#count(name, 1);
       try {
         const result = await work();
-        this.#guesses.delete(sourceKey);
+        this.#attemptCounts.delete(sourceKey);
         this.#count(accountKey, -1);
         return result;
       } catch (error) {
@@ -63,7 +67,7 @@ export class SigninGuard {
   }
 
   #check(name: string, countMax: number): void {
-    const known = this.#guesses.get(name);
+    const known = this.#attemptCounts.get(name);
     const remainingMs = (known?.untilMs ?? 0) - this.#clock.now();
     if (known === undefined || remainingMs <= 0 || known.count < countMax) return;
     const details = `the limit is ${countMax} failed sign-ins per hour`;
@@ -76,13 +80,13 @@ export class SigninGuard {
 
   #count(name: string, change: 1 | -1): void {
     const nowMs = this.#clock.now();
-    const known = this.#guesses.get(name);
+    const known = this.#attemptCounts.get(name);
     if (known !== undefined && nowMs < known.untilMs) known.count += change;
     else if (change === 1) {
-      this.#guesses.delete(name);
-      this.#guesses.set(name, { count: 1, untilMs: nowMs + hourMs });
-      const [oldest = name] = this.#guesses.keys();
-      if (this.#guesses.size > countersMax) this.#guesses.delete(oldest);
+      this.#attemptCounts.delete(name);
+      this.#attemptCounts.set(name, { count: 1, untilMs: nowMs + hourMs });
+      const [oldest = name] = this.#attemptCounts.keys();
+      if (this.#attemptCounts.size > countersMax) this.#attemptCounts.delete(oldest);
     }
   }
 }

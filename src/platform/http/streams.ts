@@ -75,7 +75,7 @@ export function watchPermissions(request: FastifyRequest, onLost: () => void): (
   // An unauthenticated client has no permissions to lose.
   if (caller.principal === null) return () => {};
   const check = () => {
-    if (!server.mayStill(request)) return onLost();
+    if (!server.isStillAuthorised(request)) return onLost();
     cancel = server.clock.after(recheckIntervalMs, check);
   };
   let cancel = server.clock.after(recheckIntervalMs, check);

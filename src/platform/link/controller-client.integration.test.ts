@@ -26,7 +26,7 @@ test('requests time out when the controller accepts the connection and then stal
     credentials: () => credentials,
     target: () => ({ nodeId: 'controller', host: '127.0.0.1', port }),
     cache: new FileBlobs('/nowhere', clock),
-    answerMs: 50,
+    responseTimeoutMs: 50,
   });
   t.after(() => files.stop());
   const timedOut = { code: 'TIMEOUT' };

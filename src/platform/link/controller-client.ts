@@ -32,7 +32,7 @@ interface ControllerFilesOptions {
   /** The cache of input files, shared by all tasks on this node. */
   readonly cache: Blobs & { pathOf(sha256: string): string };
   /** How long to wait for a stalled controller. Default: 30 s. */
-  readonly answerMs?: number;
+  readonly responseTimeoutMs?: number;
 }
 
 const defaultResponseTimeoutMs = 30_000;
@@ -50,7 +50,7 @@ export class HttpsControllerFiles implements ControllerClient {
   }
 
   get #responseTimeoutMs(): number {
-    return this.#options.answerMs ?? defaultResponseTimeoutMs;
+    return this.#options.responseTimeoutMs ?? defaultResponseTimeoutMs;
   }
 
   async stop(): Promise<void> {

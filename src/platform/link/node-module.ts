@@ -26,7 +26,7 @@ export function linkModule(
   { dial }: NodeWorkerDeps,
   { controllers, modules, later }: LinkModuleDeps,
 ) {
-  const { identity, boot, config, clock, random, log, place, ports } = context;
+  const { identity, boot, config, clock, random, log, localAddresses, ports } = context;
   let handlers = mergeLinkHandlers<void>([]);
   let connectedTo: string | null = null;
 
@@ -37,7 +37,10 @@ export function linkModule(
   ): ControllerTarget | null {
     const target = splitHostPort(controller[kind]);
     if (!target) return null;
-    const local = controller.node_id === identity.nodeId && { host: place.self, port: ports[kind] };
+    const local = controller.node_id === identity.nodeId && {
+      host: localAddresses.self,
+      port: ports[kind],
+    };
     return { nodeId: controller.node_id, ...target, ...local };
   }
 

@@ -45,7 +45,7 @@ export interface NodeDeps {
   readonly config: Config;
   readonly clock: Clock;
   readonly random: RandomSource;
-  readonly place: LocalAddresses;
+  readonly localAddresses: LocalAddresses;
   /** The local networks that the configuration selects. */
   readonly lan: Lan;
   readonly beaconCrypto: BeaconCrypto;
@@ -68,7 +68,7 @@ export interface NodeDeps {
    * Returns the boot id and uptime of the controller with this identity at the address, or null if
    * none responds.
    */
-  controllerAt(
+  probeControllerAt(
     nodeId: string,
     to: Endpoint,
     credentials: TlsCredentials,
@@ -105,7 +105,7 @@ export interface NodeWorkerDeps {
   /** Prepares a command, or a shell if it is empty, to run as the daemon's user. */
   loginCommand(command: readonly string[]): TerminalCommand;
   /** Returns how far the server's clock is ahead of the local clock. */
-  askTimeServer(host: string, signal: AbortSignal): Promise<{ readonly offsetMs: number }>;
+  queryTimeServer(host: string, signal: AbortSignal): Promise<{ readonly offsetMs: number }>;
   /** The resources that the machine can lend. */
   capacity(): { readonly cpus: number; readonly memoryBytes: number };
   readonly isTermux: boolean;

@@ -91,7 +91,7 @@ export interface Retention {
    * How many of each owner's newest tasks and audit entries other owners cannot displace. Default:
    * 0.
    */
-  readonly ownMin?: number;
+  readonly perOwnerMin?: number;
   /**
    * Size limit for finished tasks. Above it, the largest owner's oldest are deleted. Absent: no
    * limit.
@@ -105,7 +105,7 @@ export interface Retention {
  * - INTERNAL: the file is corrupt.
  * - UNAVAILABLE: the store is not open.
  *
- * `commit` may also reject with RESOURCE_EXHAUSTED (`platformLimits.waitingWritesMax`), or with
+ * `commit` may also reject with RESOURCE_EXHAUSTED (`platformLimits.queuedWritesMax`), or with
  * INVALID_ARGUMENT if an id contains NUL or a lone surrogate. In other text, these characters are
  * replaced by U+FFFD.
  */

@@ -342,15 +342,15 @@ function optionalJson(value: unknown): string | null {
 
 /**
  * Returns how many of each owner's rows may be pruned from an oversized table. Each owner's newest
- * `ownMin` rows are protected from the activity of other owners. With many owners, the protected
+ * `perOwnerMin` rows are protected from the activity of other owners. With many owners, the protected
  * number is reduced so that the table can always shrink to `max`.
  * @param held The number of rows of each owner.
  */
 export function evictableRows(
   held: ReadonlyMap<string, number>,
-  { max, ownMin }: { readonly max: number; readonly ownMin: number },
+  { max, perOwnerMin }: { readonly max: number; readonly perOwnerMin: number },
 ): Map<string, number> {
-  const protectedRows = Math.min(ownMin, Math.floor(max / Math.max(1, held.size)));
+  const protectedRows = Math.min(perOwnerMin, Math.floor(max / Math.max(1, held.size)));
   return new Map(
     [...held]
       .map(([owner, rows]) => [owner, rows - protectedRows] as const)

@@ -226,7 +226,7 @@ async function accessLog(
   service: string | undefined,
   { follow, lines = accessLinesDefault }: { readonly follow: boolean; readonly lines?: number },
 ): Promise<void> {
-  const limit = follow ? platformLimits.accessLinesMax : lines;
+  const limit = follow ? platformLimits.accessLogEntriesMax : lines;
   let known: ReadonlySet<string> | undefined;
   for (;;) {
     const entries = await client.request('GET /access-log', { service, limit });

@@ -118,7 +118,7 @@ function defineLogs(services: MusterCommand, run: Run): void {
     )
     .number('-n, --lines <n>', 'number of access log entries (default: 100)', {
       min: 1,
-      max: platformLimits.accessLinesMax,
+      max: platformLimits.accessLogEntriesMax,
     })
     .remoteAction(run(async () => (await import('./actions.ts')).serviceLogs));
 }

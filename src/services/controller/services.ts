@@ -148,7 +148,7 @@ export class Services implements Reconciler {
   }
 
   reconcile(at: Moment, tasks: Dispatcher, changed: ReconcileChanges): ReconcileResult {
-    const { isFleetChanged, changedGroups, places } = changed;
+    const { isFleetChanged, changedGroups, slotBudget: places } = changed;
     const due = new Set([...this.#due].flatMap(([id, atMs]) => (atMs <= at.nowMs ? [id] : [])));
     if (due.size === 0 && changedGroups.size === 0 && !isFleetChanged) return noChanges;
     const result: ReconcileResult = { start: [], stop: [], steps: [] };
@@ -185,8 +185,8 @@ export class Services implements Reconciler {
       if (service.isEach || !isExclusive) return member;
       const spec = tasks.task(member.taskId)?.spec ?? service.spec;
       const number = replicaNumberOf(service, spec);
-      const hasPlace = member.state === 'queued' && openNodesFor(spec, tasks).length > 0;
-      return { ...member, hasPlace, home: number === undefined ? null : String(number) };
+      const hasEligibleNode = member.state === 'queued' && openNodesFor(spec, tasks).length > 0;
+      return { ...member, hasEligibleNode, slot: number === undefined ? null : String(number) };
     });
     const places = service.isEach
       ? placesOf(service, tasks)
@@ -198,8 +198,8 @@ export class Services implements Reconciler {
       out.steps.push(this.#services.put(old.name, old));
       return this.#reconcileOne(at, tasks, old, inQueue, out);
     }
-    const againMs = Math.min(steps.againMs, nextReadyInMs(tasks, id, at));
-    if (Number.isFinite(againMs)) this.#due.set(id, at.nowMs + againMs);
+    const reconcileAfterMs = Math.min(steps.reconcileAfterMs, nextReadyInMs(tasks, id, at));
+    if (Number.isFinite(reconcileAfterMs)) this.#due.set(id, at.nowMs + reconcileAfterMs);
     if (steps.isSettled && !isProven && shape.replicas > 0) {
       out.steps.push(
         this.#services.put(service.name, { ...service, isProven: true, provenAt: at.wallMs }),
@@ -343,8 +343,8 @@ function placesOf({ spec }: ServiceRecord, tasks: DispatcherView): ReplicaSlots 
 }
 
 function openNodesFor(spec: TaskSpec, tasks: DispatcherView) {
-  const isOpen = ({ draining, closedBecause }: ReturnType<DispatcherView['nodesFor']>[number]) =>
-    !draining && closedBecause === null;
+  const isOpen = ({ draining, closedReason }: ReturnType<DispatcherView['nodesFor']>[number]) =>
+    !draining && closedReason === null;
   return tasks.nodesFor(spec).filter(isOpen);
 }
 
@@ -375,7 +375,7 @@ export function membersOf(
     const outcome = record.state === 'pending' ? record.outcome : null;
     const now = record.reason ?? (outcome && describeExit(outcome));
     // While a replica is restarting, report why its previous attempt ended.
-    const why = now ?? (isReady || failures === 0 ? null : task.endedBefore);
+    const why = now ?? (isReady || failures === 0 ? null : task.previousAttemptEnd);
     const times = failures > 1 && !isReady ? `${failures} times in a row` : null;
     const node = record.nodeId === null ? undefined : tasks.node(record.nodeId);
     const isPlaced = record.state === 'assigned' || record.state === 'running';
@@ -384,12 +384,12 @@ export function membersOf(
       generation: record.group?.generation ?? 0,
       state: record.state,
       isReady,
-      isEnding: record.cancelReason !== null,
-      isLeaving: isPlaced && node !== undefined && (node.draining || node.closedBecause !== null),
+      isStopping: record.cancelReason !== null,
+      mustMove: isPlaced && node !== undefined && (node.draining || node.closedReason !== null),
       failures,
       reason:
         why && times ? `${why} (${times})` : (why ?? (times && `the replica exited ${times}`)),
-      home: record.nodeId ?? pinOf(record.spec),
+      slot: record.nodeId ?? pinOf(record.spec),
       ageMs: at.wallMs - record.createdAt,
     };
   });

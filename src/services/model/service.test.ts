@@ -99,11 +99,11 @@ function member(of: Partial<GroupMember> = {}): GroupMember {
     generation: 1,
     state: 'running',
     isReady: true,
-    isEnding: false,
-    isLeaving: false,
+    isStopping: false,
+    mustMove: false,
     failures: 0,
     reason: null,
-    home: null,
+    slot: null,
     ageMs: 1000,
     ...of,
   };
@@ -118,7 +118,7 @@ const shape = (replicas: number, generation = 1, isUpdating = generation > 1) =>
 test('the reconciler converges on the desired replica count', () => {
   assert.equal(reconcile(shape(3), []).start, 3);
   assert.equal(reconcile(shape(3), [member()]).start, 2);
-  assert.equal(reconcile(shape(3), [member({ isEnding: true })]).start, 3);
+  assert.equal(reconcile(shape(3), [member({ isStopping: true })]).start, 3);
   assert.equal(reconcile(shape(0), [member(), member()]).stop.length, 2);
 });
 
@@ -137,7 +137,7 @@ test('an update is rolled back when the first new replica fails', () => {
 });
 
 test('a replica on a draining node is replaced before it is stopped', () => {
-  const leaving = member({ isLeaving: true });
+  const leaving = member({ mustMove: true });
   const first = reconcile(shape(1), [leaving]);
   assert.deepEqual([first.start, first.stop], [1, []]);
   assert.deepEqual(reconcile(shape(1), [leaving, member()]).stop, [leaving.taskId]);
@@ -148,7 +148,7 @@ test('an old replica is stopped after a timeout if the new one cannot be schedul
   const waiting = (ageMs: number) =>
     member({ generation: 2, state: 'queued', isReady: false, ageMs });
   const early = reconcile(shape(1, 2), [old, waiting(10_000)]);
-  assert.deepEqual([early.stop, early.againMs], [[], 20_000]);
+  assert.deepEqual([early.stop, early.reconcileAfterMs], [[], 20_000]);
   assert.deepEqual(reconcile(shape(1, 2), [old, waiting(30_000)]).stop, [old.taskId]);
 });
 
@@ -193,28 +193,31 @@ test('a rolling update stays available, adds at most one replica and terminates'
 test('an each-node service follows the matching nodes and updates one node at a time', () => {
   const places = { here: ['a', 'b'], away: ['c'] };
   assert.deepEqual(reconcileEach(shape(1), places, []).startOn, ['a', 'b']);
-  const all = ['a', 'b', 'c', 'd'].map((home) => member({ home }));
+  const all = ['a', 'b', 'c', 'd'].map((slot) => member({ slot }));
   const [onA, onB, , onD] = all;
   // Node c is offline and may return with its replica. Node d no longer matches.
   const moved = reconcileEach(shape(1), places, all);
   assert.deepEqual([moved.startOn, moved.stop, moved.isSettled], [[], [onD?.taskId], false]);
   const update = reconcileEach(shape(1, 2), places, all.slice(0, 2));
   assert.deepEqual([update.startOn, update.stop], [['a'], []]);
-  const fresh = member({ home: 'a', generation: 2 });
+  const fresh = member({ slot: 'a', generation: 2 });
   const next = reconcileEach(shape(1, 2), places, [...all.slice(0, 2), fresh]);
   assert.deepEqual([next.startOn, next.stop], [[], [onA?.taskId]]);
   assert.ok(onB);
   assert.deepEqual(reconcileEach(shape(1, 2), places, [onB, fresh]).startOn, ['b']);
   // The next node waits until the previous replica is ready, unless that one cannot be scheduled.
-  const starting = member({ home: 'a', generation: 2, isReady: false });
+  const starting = member({ slot: 'a', generation: 2, isReady: false });
   const early = reconcileEach(shape(1, 2), places, [onB, starting]);
-  assert.deepEqual([early.startOn, early.againMs], [[], Number.POSITIVE_INFINITY]);
+  assert.deepEqual([early.startOn, early.reconcileAfterMs], [[], Number.POSITIVE_INFINITY]);
   const queued = { ...starting, state: 'queued' } as const;
-  assert.equal(reconcileEach(shape(1, 2), places, [onB, queued]).againMs, 29_000);
+  assert.equal(reconcileEach(shape(1, 2), places, [onB, queued]).reconcileAfterMs, 29_000);
   const unscheduled = { ...queued, ageMs: 30_000 };
   assert.deepEqual(reconcileEach(shape(1, 2), places, [onB, unscheduled]).startOn, ['b']);
   // A replica that only waits for its predecessor to release a volume still blocks the next node.
-  const waiting = reconcileEach(shape(1, 2), places, [onB, { ...unscheduled, hasPlace: true }]);
-  assert.deepEqual([waiting.startOn, waiting.stop, waiting.againMs], [[], [], Infinity]);
+  const waiting = reconcileEach(shape(1, 2), places, [
+    onB,
+    { ...unscheduled, hasEligibleNode: true },
+  ]);
+  assert.deepEqual([waiting.startOn, waiting.stop, waiting.reconcileAfterMs], [[], [], Infinity]);
   assert.equal(reconcileEach(shape(0), places, all).stop.length, 3);
 });

@@ -243,7 +243,7 @@ export function stateOf(
 }
 
 /** The desired state of a service. */
-interface ServiceShape {
+interface DesiredState {
   /** The current generation. Replicas of any other generation are replaced. */
   readonly generation: number;
   /** The desired replica count. 0 means that the service is stopped. */
@@ -264,9 +264,9 @@ export interface GroupMember {
   /** The replica can serve requests. */
   readonly isReady: boolean;
   /** The replica has been cancelled and is stopping. */
-  readonly isEnding: boolean;
+  readonly isStopping: boolean;
   /** The replica must move, because its node is draining or has been reclaimed by its owner. */
-  readonly isLeaving: boolean;
+  readonly mustMove: boolean;
   /** Number of recent unexpected exits. */
   readonly failures: number;
   /** Why the replica is not running or not ready. */
@@ -275,13 +275,13 @@ export interface GroupMember {
    * The replica's slot: the id of the node that it runs on or is pinned to, or its replica number
    * if the service has volumes. Null if it has none yet.
    */
-  readonly home: string | null;
+  readonly slot: string | null;
   /** Time since the task was created. */
   readonly ageMs: number;
   /**
    * For a queued replica: a suitable node is available, and will run it once resources are free.
    */
-  readonly hasPlace?: boolean;
+  readonly hasEligibleNode?: boolean;
 }
 
 /** The actions that move a service towards its desired state. */
@@ -295,7 +295,7 @@ interface Steps {
   /** The desired state is reached, and no replica of an earlier generation remains. */
   readonly isSettled: boolean;
   /** Delay before reconciling again even if nothing changes, or Infinity. */
-  readonly againMs: number;
+  readonly reconcileAfterMs: number;
 }
 
 /**
@@ -307,11 +307,11 @@ const unscheduledTimeoutMs = 30_000;
  * Decides which replicas to start and stop. In a rolling update, an old replica stops only once its
  * replacement is ready, and there is at most one extra replica.
  */
-export function reconcile(shape: ServiceShape, members: readonly GroupMember[]): Steps {
+export function reconcile(shape: DesiredState, members: readonly GroupMember[]): Steps {
   const { generation, replicas, isUpdating, isExclusive = false } = shape;
-  const live = members.filter(({ isEnding }) => !isEnding);
+  const live = members.filter(({ isStopping }) => !isStopping);
   if (replicas === 0) return { ...noSteps, stop: idsOf(live), isSettled: members.length === 0 };
-  const isCurrent = (member: GroupMember) => member.generation === generation && !member.isLeaving;
+  const isCurrent = (member: GroupMember) => member.generation === generation && !member.mustMove;
   const current = live.filter(isCurrent);
   const old = live.filter((member) => !isCurrent(member));
   const broken = current.find(({ isReady, failures }) => !isReady && failures > 0);
@@ -338,7 +338,7 @@ export function reconcile(shape: ServiceShape, members: readonly GroupMember[]):
     stop: idsOf(stop),
     failure: null,
     isSettled: live.length === replicas && ready === replicas,
-    againMs:
+    reconcileAfterMs:
       unscheduled && serving.length > 0 && !isStuck
         ? unscheduledTimeoutMs - unscheduled.ageMs
         : Infinity,
@@ -358,44 +358,50 @@ export interface ReplicaSlots {
  * slot at a time, and continues when the new replica is ready.
  */
 export function reconcileEach(
-  shape: ServiceShape,
+  shape: DesiredState,
   { here, away }: ReplicaSlots,
   members: readonly GroupMember[],
 ): Omit<Steps, 'start'> & { readonly startOn: readonly string[] } {
   const slotShape = { ...shape, replicas: Math.min(1, shape.replicas) };
-  const at = (home: string | null) => members.filter((member) => member.home === home);
-  const isPlaced = ({ home }: GroupMember) => home !== null && [...here, ...away].includes(home);
-  const stray = members.filter((member) => !member.isEnding && !isPlaced(member));
+  const at = (slot: string | null) => members.filter((member) => member.slot === slot);
+  const isPlaced = ({ slot }: GroupMember) => slot !== null && [...here, ...away].includes(slot);
+  const stray = members.filter((member) => !member.isStopping && !isPlaced(member));
   const isCurrent = ({ generation }: GroupMember) => generation === shape.generation;
   // A replica that stays queued because its node is unavailable does not block the update. One that
   // only waits for its predecessor to stop does block it; otherwise every slot would be taken down
   // in turn.
-  const mayBeLate = ({ state, hasPlace = false }: GroupMember) => state === 'queued' && !hasPlace;
+  const mayBeLate = ({ state, hasEligibleNode = false }: GroupMember) =>
+    state === 'queued' && !hasEligibleNode;
   const starting = here.flatMap(at).filter((member) => {
     const isLate = mayBeLate(member) && member.ageMs >= unscheduledTimeoutMs;
-    return isCurrent(member) && !member.isReady && !member.isEnding && !isLate;
+    return isCurrent(member) && !member.isReady && !member.isStopping && !isLate;
   });
   const lateMs = starting.filter(mayBeLate).map(({ ageMs }) => unscheduledTimeoutMs - ageMs);
   let isReplacing = starting.length > 0;
-  const steps = here.flatMap((home) => {
-    const slotMembers = at(home);
+  const steps = here.flatMap((slot) => {
+    const slotMembers = at(slot);
     const isOld = slotMembers.some((member) => !isCurrent(member));
     const isWaiting =
       isOld && !slotMembers.some(isCurrent) && isReplacing && slotShape.replicas > 0;
     if (isWaiting) {
-      return [{ home, ...noSteps, againMs: Math.min(Number.POSITIVE_INFINITY, ...lateMs) }];
+      return [
+        { slot, ...noSteps, reconcileAfterMs: Math.min(Number.POSITIVE_INFINITY, ...lateMs) },
+      ];
     }
     isReplacing ||= isOld;
-    return [{ home, ...reconcile(slotShape, slotMembers) }];
+    return [{ slot, ...reconcile(slotShape, slotMembers) }];
   });
   const failure = steps.find((step) => step.failure !== null)?.failure ?? null;
   if (failure !== null) return { ...noSteps, startOn: [], failure };
   return {
-    startOn: steps.flatMap(({ home, start }) => (start > 0 ? [home] : [])),
+    startOn: steps.flatMap(({ slot, start }) => (start > 0 ? [slot] : [])),
     stop: [...idsOf(stray), ...steps.flatMap(({ stop }) => stop)],
     failure: null,
     isSettled: stray.length === 0 && steps.every(({ isSettled }) => isSettled),
-    againMs: Math.min(Number.POSITIVE_INFINITY, ...steps.map(({ againMs }) => againMs)),
+    reconcileAfterMs: Math.min(
+      Number.POSITIVE_INFINITY,
+      ...steps.map(({ reconcileAfterMs }) => reconcileAfterMs),
+    ),
   };
 }
 
@@ -404,7 +410,7 @@ const noSteps: Steps = {
   stop: [],
   failure: null,
   isSettled: false,
-  againMs: Number.POSITIVE_INFINITY,
+  reconcileAfterMs: Number.POSITIVE_INFINITY,
 };
 
 const isReady = (member: GroupMember) => member.isReady;

@@ -20,17 +20,17 @@ export interface SecretsAdapters {
 }
 
 interface SecretsModuleDeps {
-  readonly starters: TaskCreators;
+  readonly taskCreators: TaskCreators;
   readonly queue: Queue;
   later(): { readonly tasks: TaskOperations };
 }
 
 export function secretsModule(
   { store, clock, secretBox }: ControllerContext & SecretsAdapters,
-  { starters, queue, later }: SecretsModuleDeps,
+  { taskCreators, queue, later }: SecretsModuleDeps,
 ) {
   const secrets = new Secrets({
-    ...starters,
+    ...taskCreators,
     store,
     clock,
     box: secretBox,

@@ -50,7 +50,7 @@ export class Volumes {
   /** Ordered from least to most recently used. */
   readonly #caches = new Collection<CacheRecord>('caches');
   /** The node of each volume, for the scheduler. */
-  readonly places = new VolumeLocations();
+  readonly locations = new VolumeLocations();
 
   constructor(store: Store, clock: Clock, accountOf: AccountOf, projectOf: ProjectOf) {
     this.#projectOf = projectOf;
@@ -61,7 +61,7 @@ export class Volumes {
 
   async start(): Promise<void> {
     await Promise.all([this.#volumes.load(this.#store), this.#caches.load(this.#store)]);
-    for (const { name, nodeId } of this.all) this.places.put(name, nodeId);
+    for (const { name, nodeId } of this.all) this.locations.put(name, nodeId);
   }
 
   get all(): readonly VolumeRecord[] {
@@ -130,7 +130,7 @@ export class Volumes {
 
   async remove({ name }: VolumeRecord, commit: AuditedCommit): Promise<void> {
     await commit.commit(this.#store, [], [this.#volumes.delete(name)]);
-    this.places.delete(name);
+    this.locations.delete(name);
   }
 
   async removeCache({ account, name, nodeId }: CacheRecord, commit: AuditedCommit): Promise<void> {

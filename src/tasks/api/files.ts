@@ -28,7 +28,7 @@ const pruneInput = {
   unused_ms: Type.Optional(
     Type.Integer({
       minimum: 0,
-      maximum: taskLimits.keyLifeMsMax,
+      maximum: taskLimits.keyLifetimeMsMax,
       description:
         'only files unused for at least this long; default: all inputs, and outputs unused for 30 minutes',
     }),

@@ -9,15 +9,15 @@ import { Groups } from './controller/arrays.ts';
 import { GroupOperations } from './controller/operations.ts';
 
 interface ArraysDeps {
-  readonly notices: TaskNotifications;
+  readonly notifications: TaskNotifications;
   later(): { readonly queue: Queue; readonly tasks: TaskOperations };
 }
 
 export function arraysModule(
   { store, clock, blobs }: ControllerContext & { readonly blobs: Blobs },
-  { notices, later }: ArraysDeps,
+  { notifications, later }: ArraysDeps,
 ) {
-  const groups = new Groups(store, () => later().queue.wake(), notices);
+  const groups = new Groups(store, () => later().queue.wake(), notifications);
   let created: GroupOperations | undefined;
   /** Available once all modules have been constructed. */
   const operations = () => {

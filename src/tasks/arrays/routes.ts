@@ -41,7 +41,7 @@ function groupArchiveRoutes(app: App, groups: GroupOperations, stopping: AbortSi
         'content-disposition': `attachment; filename="${archive.name}"`,
       };
       const read = (write: ResponseChunkWriter, signal: AbortSignal) =>
-        archive.read({ take: write, life: signal });
+        archive.read({ take: write, signal });
       return await sendChunks(reply, headers, read, stopping);
     },
   );

@@ -58,7 +58,7 @@ export class TaskFollower {
     this.#cli = cli;
     this.#attach = attach;
     this.#client = client;
-    this.#release = onInterrupt(cli.guest, (signal) => this.#interrupt(signal));
+    this.#release = onInterrupt(cli.remoteCaller, (signal) => this.#interrupt(signal));
   }
 
   /** Whether this command cancelled the task. */
@@ -177,7 +177,7 @@ export class TaskFollower {
 
   #startResponseTimer(signal: NodeJS.Signals): void {
     // For a remote caller, `runRemoteCommand` enforces the timeout.
-    if (this.#cli.guest !== null) return;
+    if (this.#cli.remoteCaller !== null) return;
     this.#responseTimer ??= setTimeout(() => {
       this.#cli
         .note('muster: the controller is not responding; the task may still be running')
@@ -253,7 +253,7 @@ export class TaskFollower {
  * until it closes.
  */
 export async function takesStdin(cli: Cli, { stdin, detach }: RunOptions): Promise<boolean> {
-  if (cli.guest !== null) return false;
+  if (cli.remoteCaller !== null) return false;
   if (stdin !== undefined) return stdin;
   const source = stdinSource();
   if (source === 'other' || !detach) return source !== 'other';

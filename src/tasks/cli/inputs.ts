@@ -49,11 +49,11 @@ function insidePath(path: string): string {
  *   sockets.
  */
 export async function collectInputs(
-  { guest }: Pick<Cli, 'guest'>,
+  { remoteCaller }: Pick<Cli, 'remoteCaller'>,
   flags: readonly string[],
   onSkipped: (localPath: string) => void = () => {},
 ): Promise<readonly Input[]> {
-  if (guest !== null && flags.length > 0) {
+  if (remoteCaller !== null && flags.length > 0) {
     throw new MusterError(
       'INVALID_ARGUMENT',
       'local files cannot be uploaded from a remote command line',

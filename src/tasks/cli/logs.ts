@@ -99,8 +99,8 @@ async function showTail(cli: Cli, id: string, query: StreamQuery, lines: number)
 }
 
 async function followTail(cli: Cli, id: string, query: StreamQuery, lines: number): Promise<void> {
-  const { bytes, isWhole } = await readTail(cli, id, query, lines);
-  if (isWhole) return await followLogs(cli, id, query);
+  const { bytes, isComplete } = await readTail(cli, id, query, lines);
+  if (isComplete) return await followLogs(cli, id, query);
   // Request one more byte, the preceding newline, and skip to the first newline: if the task wrote
   // more in the meantime, the tail starts in the middle of a line.
   await followLogs(cli, id, { ...query, tailBytes: bytes.length + 1 }, true);
@@ -112,7 +112,7 @@ async function readTail(
   id: string,
   query: StreamQuery,
   lines: number,
-): Promise<{ readonly bytes: Buffer; readonly isWhole: boolean }> {
+): Promise<{ readonly bytes: Buffer; readonly isComplete: boolean }> {
   const client = await cli.client();
   for (
     let tailBytes = tailBytesMin;
@@ -123,7 +123,7 @@ async function readTail(
     const start = startOfLines(end, lines);
     const isAll = end.length < tailBytes;
     if (start === undefined && !isAll && tailBytes < taskLimits.tailBytesMax) continue;
-    return { bytes: end.subarray(start ?? 0), isWhole: isAll && (start ?? 0) === 0 };
+    return { bytes: end.subarray(start ?? 0), isComplete: isAll && (start ?? 0) === 0 };
   }
 }
 

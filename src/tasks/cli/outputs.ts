@@ -91,7 +91,7 @@ export async function fetchOutputs(
       const open = () => client.readOutput(taskId, file.path);
       const isWanted = (path: string) => globs.length === 0 || matchesPatterns(globs, path);
       const options = { onBytes: bar.add, isWanted };
-      await withInterruptCleanup<unknown>(cli.guest, (signal) =>
+      await withInterruptCleanup<unknown>(cli.remoteCaller, (signal) =>
         file.packed_files === undefined
           ? saveOutput(open, file, directory, { ...options, signal })
           : saveOutputs(open, file, directory, { ...options, signal }),
@@ -126,7 +126,7 @@ export async function fetchRetainedFiles(
     return !exists && matchesPatterns([glob], path);
   };
   try {
-    await withInterruptCleanup(cli.guest, (signal) =>
+    await withInterruptCleanup(cli.remoteCaller, (signal) =>
       saveOutputs(async () => archive, { path: glob, size_bytes: sizeBytes }, directory, {
         isWanted,
         signal,

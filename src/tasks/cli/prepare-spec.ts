@@ -18,7 +18,7 @@ export async function prepareSpec(
   const env = await readEnvironment(cli, options);
   const skipped: string[] = [];
   const image = imageFile(options.image);
-  const mayUploadProgram = options.image === undefined && cli.guest === null;
+  const mayUploadProgram = options.image === undefined && cli.remoteCaller === null;
   const program = mayUploadProgram ? localProgram(command, options) : undefined;
   if (program !== undefined) printStatus(cli, `muster: uploading ${program}`);
   const implicitInputs = [program && `${program}:${program}`, image?.input].filter(

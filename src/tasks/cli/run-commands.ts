@@ -67,13 +67,13 @@ export function define(program: MusterCommand, run: Run): void {
   ).passThroughOptions();
   defineRun(plan);
   for (const option of plan.options) {
-    if (!placeGroups.has(option.helpGroupHeading ?? '')) option.hideHelp();
+    if (!placementFlagGroups.has(option.helpGroupHeading ?? '')) option.hideHelp();
   }
   plan.remoteAction(run(async () => (await import('./actions.ts')).plan));
 }
 
 /** Flag groups that affect placement. The help of `plan` shows only these. */
-const placeGroups = new Set(['Placement:', 'Resources and isolation:']);
+const placementFlagGroups = new Set(['Placement:', 'Resources and isolation:']);
 
 function defineRun(command: MusterCommand): void {
   definePlacementFlags(command);

@@ -141,7 +141,7 @@ test('directories are expanded, symlinks are followed, and a file can go into a 
   await writeFile(join(directory, 'd/sub/a'), 'a');
   await symlink('b', join(directory, 'd/link'));
   const paths = async (flag: string) =>
-    (await collectInputs({ guest: null }, [flag])).map(({ file }) => file.path);
+    (await collectInputs({ remoteCaller: null }, [flag])).map(({ file }) => file.path);
   assert.deepEqual(await paths(join(directory, 'd')), ['d/b', 'd/link', 'd/sub/a']);
   assert.deepEqual(await paths(`${join(directory, 'd')}/:in/x/`), [
     'in/x/b',
@@ -158,7 +158,7 @@ test('file names need not be valid UTF-8', async (t) => {
   await mkdir(Buffer.from(`${directory}/d\xe9`, 'latin1'));
   await writeFile(Buffer.from(`${directory}/d\xe9/caf\xe9`, 'latin1'), 'menu');
   await writeFile(join(directory, 'ü'), '');
-  const inputs = await collectInputs({ guest: null }, [`${directory}:.`]);
+  const inputs = await collectInputs({ remoteCaller: null }, [`${directory}:.`]);
   assert.deepEqual(
     inputs.map(({ file }) => [file.path, file.size_bytes]),
     [
@@ -176,7 +176,7 @@ test('special files are skipped and reported inside a directory, but rejected wh
   await symlink('nowhere', link);
   await writeFile(join(directory, 'file'), '');
   const skipped: string[] = [];
-  const inputs = await collectInputs({ guest: null }, [`${directory}:.`], (path) =>
+  const inputs = await collectInputs({ remoteCaller: null }, [`${directory}:.`], (path) =>
     skipped.push(path),
   );
   assert.deepEqual(
@@ -184,40 +184,46 @@ test('special files are skipped and reported inside a directory, but rejected wh
     ['file'],
   );
   assert.deepEqual(skipped, [link, pipe]);
-  await assert.rejects(collectInputs({ guest: null }, [pipe]), { code: 'INVALID_ARGUMENT' });
-  await assert.rejects(collectInputs({ guest: null }, [link]), { code: 'NOT_FOUND' });
+  await assert.rejects(collectInputs({ remoteCaller: null }, [pipe]), { code: 'INVALID_ARGUMENT' });
+  await assert.rejects(collectInputs({ remoteCaller: null }, [link]), { code: 'NOT_FOUND' });
 });
 
 test('inputs that collide, escape, form cycles or exceed the limit are rejected', async (t) => {
   const directory = await makeDirectory(t);
   await writeFile(join(directory, 'a'), 'a');
   const a = join(directory, 'a');
-  await assert.rejects(collectInputs({ guest: null }, [a, `${a}:a`]), /the same destination/);
+  await assert.rejects(
+    collectInputs({ remoteCaller: null }, [a, `${a}:a`]),
+    /the same destination/,
+  );
   for (const path of ['..', '../x', '/etc/x', '', 'x/../../y']) {
     await assert.rejects(
-      collectInputs({ guest: null }, [`${a}:${path}`]),
+      collectInputs({ remoteCaller: null }, [`${a}:${path}`]),
       /must be inside the work directory/,
       path,
     );
   }
-  await assert.rejects(collectInputs({ guest: null }, [join(directory, 'none')]), {
+  await assert.rejects(collectInputs({ remoteCaller: null }, [join(directory, 'none')]), {
     code: 'NOT_FOUND',
   });
   await mkdir(join(directory, 'round'));
   await symlink('.', join(directory, 'round/again'));
   await writeFile(join(directory, 'round/f'), '');
-  await assert.rejects(collectInputs({ guest: null }, [join(directory, 'round')]), {
+  await assert.rejects(collectInputs({ remoteCaller: null }, [join(directory, 'round')]), {
     code: 'INVALID_ARGUMENT',
   });
   for (const name of ['left', 'right']) await symlink('.', join(directory, 'round', name));
   await rm(join(directory, 'round/f'));
-  await assert.rejects(collectInputs({ guest: null }, [join(directory, 'round')]), {
+  await assert.rejects(collectInputs({ remoteCaller: null }, [join(directory, 'round')]), {
     code: 'INVALID_ARGUMENT',
   });
   await mkdir(join(directory, 'many'));
   for (let i = 0; i <= taskLimits.filesPerTaskMax; i++)
     await writeFile(join(directory, `many/${i}`), '');
-  await assert.rejects(collectInputs({ guest: null }, [join(directory, 'many')]), /too many files/);
+  await assert.rejects(
+    collectInputs({ remoteCaller: null }, [join(directory, 'many')]),
+    /too many files/,
+  );
 });
 
 test('only matching outputs are selected, and unmatched globs are reported', () => {

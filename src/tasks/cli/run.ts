@@ -101,7 +101,7 @@ export async function run(
   const hint = end.exit_code === 127 ? shellHint(command) : undefined;
   if (hint) await cli.note(hint);
   // A remote caller's files are not on this machine.
-  else if (end.state === 'failed' && end.exit_code && cli.guest === null) {
+  else if (end.state === 'failed' && end.exit_code && cli.remoteCaller === null) {
     const sent = spec.inputs?.map(({ path }) => path) ?? [];
     const [file] = forgottenFiles(command, sent, isFile);
     if (file) await cli.note(`muster: ${file} was not uploaded; add --input ${file}`);

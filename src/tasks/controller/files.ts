@@ -47,7 +47,7 @@ export interface FileOperationsDeps {
   readonly links: Links;
   readonly logs: Logs;
   /** Limits concurrent downloads of retained files from each node. */
-  readonly places: CallerQuota;
+  readonly downloadQuota: CallerQuota;
 }
 
 /** Authorises and serves uploads and downloads of task files. */
@@ -100,8 +100,8 @@ export class FileOperations {
     if (principal.kind === 'node') {
       const task = await this.#deps.tasks.find(taskId ?? '').catch(() => undefined);
       const owner = task?.nodeId === principal.nodeId ? task.owner : principal.actor;
-      const isBounded = this.#deps.identities.roleOfOwner(owner) !== 'admin';
-      return await uploads.store({ account: owner, isBounded }, sha256, content);
+      const isQuotaEnforced = this.#deps.identities.roleOfOwner(owner) !== 'admin';
+      return await uploads.store({ account: owner, isQuotaEnforced }, sha256, content);
     }
     const stored = await uploads.store(senderOf(caller), sha256, content);
     uploads.expect(principal.actor, sha256);
@@ -133,7 +133,7 @@ export class FileOperations {
     taskId: string,
     selection: RetainedSelection,
   ): Promise<RetainedContent> {
-    const { tasks, logs, places } = this.#deps;
+    const { tasks, logs, downloadQuota } = this.#deps;
     const task = await tasks.findAuthorised(caller, taskId);
     const { stream_bytes: sizeBytes } = await this.#queryRetained(task, selection);
     const nodeId = task.nodeId ?? '';
@@ -151,7 +151,7 @@ export class FileOperations {
           if (remainingBytes < 0) throw sizeMismatch();
           await onChunk(chunk);
         };
-        await places.withSlot(
+        await downloadQuota.withSlot(
           caller,
           () => logs.receive(nodeId, buildRequest, signal, forwardChunk),
           nodeId,
@@ -207,7 +207,7 @@ export class FileOperations {
 }
 
 function senderOf({ principal }: AuthenticatedCaller): Sender {
-  return { account: principal.actor, isBounded: principal.role !== 'admin' };
+  return { account: principal.actor, isQuotaEnforced: principal.role !== 'admin' };
 }
 
 function retainedRequest(

@@ -87,7 +87,7 @@ export class Images {
     const requester = nodes.find(({ id }) => id === nodeId);
     const others = nodes.filter((node) => {
       const isSameArchitecture = node.profile?.architecture === requester?.profile?.architecture;
-      const isLent = queue.dispatcher.node(node.id)?.closedBecause === null;
+      const isLent = queue.dispatcher.node(node.id)?.closedReason === null;
       const isOpen = isLent || this.#rank(node, task) === 0;
       return node.id !== nodeId && node.state === 'online' && isSameArchitecture && isOpen;
     });
@@ -170,7 +170,7 @@ export class Images {
   async #acquireSlot(nodeId: string, signal: AbortSignal): Promise<void> {
     const sender = this.#senders.get(nodeId) ?? { count: 0, waiting: [] };
     this.#senders.set(nodeId, sender);
-    if (sender.count >= taskLimits.imagesSentMax) {
+    if (sender.count >= taskLimits.imageTransfersMax) {
       const { promise, resolve } = Promise.withResolvers<void>();
       sender.waiting.push(resolve);
       signal.addEventListener('abort', () => resolve(), { once: true });

@@ -56,7 +56,7 @@ interface SharedFeed {
   /** The caller that opened the feed. */
   readonly owner: string;
   /** Aborted when the feed is evicted. */
-  readonly over: AbortController;
+  readonly eviction: AbortController;
 }
 
 /** Serves live pages of the task list. Clients that request the same page share one feed. */
@@ -83,7 +83,7 @@ export class LiveTaskOperations {
     follower: FrameFollower,
     signal: AbortSignal,
   ): Promise<void> {
-    const { feed, over: evicted } = this.#feedFor(caller.principal.actor, filter, page);
+    const { feed, eviction: evicted } = this.#feedFor(caller.principal.actor, filter, page);
     const combined = AbortSignal.any([signal, evicted.signal]);
     await this.#quota.withSlot(caller, () => feed.follow(lastId, follower, combined));
   }
@@ -93,7 +93,7 @@ export class LiveTaskOperations {
     let shared = this.#feeds.get(key);
     if (shared === undefined) {
       this.#evictIfFull(owner);
-      shared = { feed: this.#newFeed(filter, page), owner, over: new AbortController() };
+      shared = { feed: this.#newFeed(filter, page), owner, eviction: new AbortController() };
     }
     // Keep the map ordered from least to most recently used.
     this.#feeds.delete(key);
@@ -120,14 +120,14 @@ export class LiveTaskOperations {
   #evictIfFull(requester: string): void {
     if (this.#feeds.size < taskLimits.liveTaskListsMax) return;
     for (const [key, { feed }] of this.#feeds) {
-      if (feed.followers === 0) return void this.#feeds.delete(key);
+      if (feed.followerCount === 0) return void this.#feeds.delete(key);
     }
     const shares = Map.groupBy(this.#feeds, ([, { owner }]) => owner);
     const ownCount = shares.get(requester)?.length ?? 0;
     const [largest = []] = [...shares.values()].toSorted((a, b) => b.length - a.length);
     const [oldest] = largest;
     if (oldest !== undefined && largest.length > ownCount + 1) {
-      const [key, { over: evicted }] = oldest;
+      const [key, { eviction: evicted }] = oldest;
       this.#feeds.delete(key);
       return evicted.abort();
     }

@@ -38,13 +38,13 @@ export function nodeStatus(
     reserved: live?.reserved ?? noResources,
     machine: registration?.machine ?? null,
     metrics: live?.metrics ?? {},
-    gpus: live?.shownGpus ?? [],
+    gpus: live?.reportedGpus ?? [],
     gpuCount: live?.gpus.count ?? 0,
     gpusHeld: live?.gpus.heldCount ?? 0,
     loads: live?.loads ?? [],
     holdersOf: (uuid) => live?.gpus.reservations.holdersOf(uuid) ?? [],
     attemptCount: live?.attemptCount ?? 0,
-    lastSeenAt: live?.lastHeardWallMs ?? null,
+    lastSeenAt: live?.lastContactWallMs ?? null,
     joinedAt: record.joinedAt,
     labels: record.labels ?? {},
   };
@@ -59,5 +59,5 @@ function stateOf(
   if (live === undefined) return { state: 'offline', cause: 'state not known yet' };
   const { state, cause } = live.liveness(nowMs);
   // Keep the cause from the time of the transition, so that its elapsed times do not keep changing.
-  return { state, cause: (state === live.shown && live.shownCause) || cause };
+  return { state, cause: (state === live.publishedState && live.publishedCause) || cause };
 }

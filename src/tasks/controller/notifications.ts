@@ -63,12 +63,12 @@ export interface TaskNotificationsDeps {
 export class TaskNotifications implements Reconciler {
   readonly #deps: TaskNotificationsDeps;
   readonly #pending = new Collection<Notice>('notices');
-  readonly #feeders: readonly ChannelSender<readonly [id: string, notice: Notice]>[];
+  readonly #senders: readonly ChannelSender<readonly [id: string, notice: Notice]>[];
 
   constructor(deps: TaskNotificationsDeps) {
     this.#deps = deps;
     const { clock, log } = deps;
-    this.#feeders = deps.channels.map(
+    this.#senders = deps.channels.map(
       (channel) =>
         new ChannelSender({
           channel,
@@ -76,8 +76,8 @@ export class TaskNotifications implements Reconciler {
           log,
           undelivered: () =>
             this.#pending.all().filter(([, notice]) => notice.channel === channel.name),
-          recordDelivery: (notices) => this.#forget(notices.map(([id]) => id)),
-          messageOf: (notices) => this.#message(notices.map(([, notice]) => notice)),
+          recordDelivery: (notifications) => this.#forget(notifications.map(([id]) => id)),
+          messageOf: (notifications) => this.#message(notifications.map(([, notice]) => notice)),
         }),
     );
   }
@@ -88,12 +88,12 @@ export class TaskNotifications implements Reconciler {
   }
 
   async stop(): Promise<void> {
-    await Promise.all(this.#feeders.map((feeder) => feeder.stop()));
+    await Promise.all(this.#senders.map((feeder) => feeder.stop()));
   }
 
   /** Starts delivering pending notifications. Call it after a commit. */
   wake(): void {
-    if (this.#pending.size > 0) for (const feeder of this.#feeders) feeder.wake();
+    if (this.#pending.size > 0) for (const feeder of this.#senders) feeder.wake();
   }
 
   /** Throws INVALID_ARGUMENT if the spec names a notification channel that is not configured. */
@@ -140,7 +140,7 @@ export class TaskNotifications implements Reconciler {
   ): readonly Step[] {
     const names = this.#deps.channels.map(({ name }) => name);
     const selected = names.filter((name) => notify.some((one) => one === name || one === 'all'));
-    const capacity = taskLimits.noticesMax - this.#pending.size;
+    const capacity = taskLimits.pendingNotificationsMax - this.#pending.size;
     return selected.slice(0, Math.max(0, capacity)).map((channel) => {
       return this.#pending.put(`${id}/${channel}`, { channel, path, text: printable(text) });
     });
@@ -152,15 +152,15 @@ export class TaskNotifications implements Reconciler {
     await this.#deps.store.commit(steps.map(({ write }) => write));
   }
 
-  #message(notices: readonly Notice[]): AlertMessage {
+  #message(notifications: readonly Notice[]): AlertMessage {
     const { cluster, consoleOrigin } = this.#deps;
-    const [first = { text: '' }, ...others] = notices;
+    const [first = { text: '' }, ...others] = notifications;
     const link = ({ path }: Notice) => `${consoleOrigin()}${path}`;
     return {
       // Keep the first notification's text, because a bare count would hide a failure.
       title: others.length === 0 ? first.text : `${first.text}, and ${others.length} more`,
       // The text of a single notification is already in the title.
-      text: notices
+      text: notifications
         .map((one) => (others.length === 0 ? link(one) : `${one.text}: ${link(one)}`))
         .join('\n'),
       cluster,

@@ -251,7 +251,7 @@ test('one owner cannot fill the whole queue', async () => {
   });
   await queue.start();
   const waiting = { ...spec, queue_if_unsatisfiable: true };
-  const all = Array.from({ length: queueCapacityFor(memoryBytes).own }, () => waiting);
+  const all = Array.from({ length: queueCapacityFor(memoryBytes).perOwner }, () => waiting);
   const [first] = await queue.submit('greedy', all);
   await assert.rejects(queue.submit('greedy', [waiting]), { code: 'RESOURCE_EXHAUSTED' });
   await queue.submit('modest', [waiting]);
@@ -262,8 +262,8 @@ test('one owner cannot fill the whole queue', async () => {
 test('a large spec counts as several tasks against the queue limit', () => {
   const env = Object.fromEntries(['A', 'B', 'C'].map((name) => [name, 'x'.repeat(4096)]));
   const left = (places: number) => ({
-    placesTaken: 0,
-    placesTakenBy: () => taskLimits.ownActiveTasksMax - places,
+    usedSlots: 0,
+    slotsUsedBy: () => taskLimits.activeTasksPerOwnerMax - places,
   });
   const large = queueCapacityFor(8 * 2 ** 30);
   checkQueueCapacity(left(4), large, 'greedy', [{ ...spec, env }]);
@@ -272,7 +272,7 @@ test('a large spec counts as several tasks against the queue limit', () => {
   });
   checkQueueCapacity(left(3), large, 'greedy', [spec, spec, spec]);
   // A machine with 1 GiB has a lower limit, with the same share per owner.
-  assert.deepEqual(queueCapacityFor(2 ** 30), { all: 65_536, own: 58_982 });
+  assert.deepEqual(queueCapacityFor(2 ** 30), { total: 65_536, perOwner: 58_982 });
 });
 
 test('an unknown node name or selector is rejected with a suggestion', async () => {
@@ -385,7 +385,7 @@ test('node and task events are emitted in order with their causes', async () => 
     store,
     clock: createSystemClock(),
     random: createSystemRandom(),
-    happened: (events) => {
+    onEvents: (events) => {
       for (const { kind, what, cause } of events) emitted.push(`${kind} ${what}: ${cause}`);
     },
   });
@@ -413,7 +413,7 @@ test('an unexpected error aborts one turn, and the queue keeps working', async (
     store,
     clock: createSystemClock(),
     random: createSystemRandom(),
-    happened: (events) => {
+    onEvents: (events) => {
       if (isBroken && events.some(({ kind }) => kind === 'task')) throw new Error('a defect');
     },
     failed: (error) => failures.push(error),

@@ -64,7 +64,7 @@ const commitMessagesMax = 256;
  * Missed heartbeats after which a daemon with an open link is presumed dead, as after a power
  * failure.
  */
-const otherDaemonHeartbeats = 2;
+const presumedDeadHeartbeats = 2;
 
 export type CancelSignal = DataOf<'task_cancel'>['signal'];
 
@@ -76,7 +76,7 @@ export interface StoreHealth {
 
 /** Records which node holds each volume. */
 interface VolumeTracker {
-  readonly places: ConstructorParameters<typeof Dispatcher>[1];
+  readonly locations: ConstructorParameters<typeof Dispatcher>[1];
   /** Returns the steps that record the volumes and caches that these tasks have created. */
   stepsForPlacedTasks(tasks: readonly TaskRecord[]): readonly Step[];
 }
@@ -119,7 +119,7 @@ export class Queue {
     /** This machine's memory, which determines the queue limits. Default: unlimited. */
     memoryBytes?: number;
     /** Receives cluster events. */
-    happened?: (events: readonly ClusterEvent[]) => void;
+    onEvents?: (events: readonly ClusterEvent[]) => void;
     /**
      * Receives unexpected errors that aborted one message or one turn. If absent, they are thrown.
      */
@@ -135,7 +135,7 @@ export class Queue {
       onDropped: deps.onDropped,
       nameOf: (nodeId) => this.#members.get(nodeId)?.name,
     });
-    this.#emitEvents = deps.happened ?? (() => {});
+    this.#emitEvents = deps.onEvents ?? (() => {});
     this.#onError = deps.failed ?? raise;
     this.#store = deps.store;
     this.#clock = deps.clock;
@@ -143,7 +143,7 @@ export class Queue {
     // The sequence is part of an id's prefix. A random start avoids repeating prefixes after a
     // restart.
     this.#sequence = deps.random.uint32() % 2 ** 20;
-    this.#dispatcher = new Dispatcher(deps.timing, deps.volumes?.places, deps.accountOf);
+    this.#dispatcher = new Dispatcher(deps.timing, deps.volumes?.locations, deps.accountOf);
     this.#reconcilers = deps.reconcilers ?? [];
     this.#capacity = queueCapacityFor(deps.memoryBytes ?? Number.POSITIVE_INFINITY);
     this.#volumes = deps.volumes ?? null;
@@ -384,8 +384,8 @@ export class Queue {
     const live = this.#dispatcher.node(nodeId);
     const known = live?.registration;
     if (!open || !live || !known?.boot || !boot || boot === known.boot) return null;
-    const silentMs = this.#clock.now() - live.lastHeardMs;
-    if (silentMs >= otherDaemonHeartbeats * known.heartbeat_ms) return null;
+    const silentMs = this.#clock.now() - live.lastContactMs;
+    if (silentMs >= presumedDeadHeartbeats * known.heartbeat_ms) return null;
     // The advertised address is more useful, because both links may come from the same address.
     return known.addresses[0] ?? open.address;
   }
@@ -492,7 +492,7 @@ export class Queue {
   }
 
   /** Resolves once all work that is due has been decided and committed. Rejects like `submit`. */
-  async decided(): Promise<void> {
+  async flush(): Promise<void> {
     await this.#inputDurably({ type: 'tick' });
   }
 
@@ -515,15 +515,15 @@ export class Queue {
     ];
     undo.push(...derived.map((step) => step.apply()));
     const steps = [...reconciled, ...derived];
-    this.#sendAll(batch.promptSends);
+    this.#sendAll(batch.immediateSends);
     const writes = [...writesOf(batch), ...steps.map(({ write }) => write)];
     if (writes.length > 0) this.#fleetVersion += 1;
     return {
       writes,
-      isMoreToCome: this.#messages.length > 0,
+      hasMoreInput: this.#messages.length > 0,
       release: () => this.#release(batch),
       rollBack: () => {
-        this.#dispatcher.undrain(batch);
+        this.#dispatcher.requeueBatch(batch);
         for (const takeBack of undo.toReversed()) takeBack();
         this.#isFleetChanged = true;
         this.#fleetVersion += 1;
@@ -540,8 +540,8 @@ export class Queue {
     const isFleetChanged = this.#isFleetChanged;
     this.#isFleetChanged = false;
     const changedGroups = this.#dispatcher.takeChangedGroups();
-    const places = new QueueSlotBudget(this.#dispatcher, this.#capacity);
-    const changed = { isFleetChanged, changedGroups, places };
+    const slotBudget = new QueueSlotBudget(this.#dispatcher, this.#capacity);
+    const changed = { isFleetChanged, changedGroups, slotBudget };
     return this.#reconcilers.flatMap((one) => {
       const { start, stop, steps, ended = [] } = one.reconcile(at, this.#dispatcher, changed);
       for (const group of ended) this.#dispatcher.handle(at, { type: 'ended', ...group });

@@ -41,7 +41,7 @@ export interface ReconcileChanges {
   /** Ids of the groups in which a task has changed. */
   readonly changedGroups: ReadonlySet<string>;
   /** The remaining queue capacity for new tasks. */
-  readonly places: QueueSlotBudget;
+  readonly slotBudget: QueueSlotBudget;
 }
 
 /** Starts and stops tasks to reach a desired state. Runs in every turn of the commit loop. */

@@ -37,7 +37,7 @@ const log = { debug() {}, info() {}, warn() {}, error() {} };
  */
 async function survivingAges(
   daysAgo: readonly number[],
-  filesKept: FileRetentionPolicy,
+  fileRetention: FileRetentionPolicy,
   { isDiskLow = false, isLater = false } = {},
 ) {
   const clock = new ManualClock();
@@ -55,7 +55,15 @@ async function survivingAges(
   await store.open();
   Object.defineProperty(blobs, 'isDiskLow', { value: isDiskLow });
   const neededFiles = () => new Set(hashes.slice(0, 1));
-  const retention = new Retention({ store, blobs, uploads, clock, log, filesKept, neededFiles });
+  const retention = new Retention({
+    store,
+    blobs,
+    uploads,
+    clock,
+    log,
+    fileRetention,
+    neededFiles,
+  });
   await retention.run();
   if (isLater) {
     clock.advance(hourMs);
@@ -97,9 +105,9 @@ test('a clock jump in either direction, at startup or later, deletes no files', 
   const blobs = await blobsOf(skewedClock);
   const store = createMemoryStore();
   await store.open();
-  const filesKept = { bytesMax: null, accountBytesMax: null, ageMsMax: dayMs };
+  const fileRetention = { bytesMax: null, accountBytesMax: null, ageMsMax: dayMs };
   const neededFiles = () => new Set<string>();
-  const deps = { store, blobs, uploads, clock: skewedClock, log, filesKept, neededFiles };
+  const deps = { store, blobs, uploads, clock: skewedClock, log, fileRetention, neededFiles };
   const sha256 = createHash('sha256').update('output').digest('hex');
   const put = () => blobs.put(sha256, Readable.from([Buffer.from('output')]), sizeBytes);
   yearsAhead = 0;
@@ -126,9 +134,17 @@ test('files of a deleted task are removed even while other deletions keep arrivi
   await blobs.put(sha256, Readable.from([Buffer.from('output')]), sizeBytes);
   const store = createMemoryStore();
   await store.open();
-  const filesKept = { bytesMax: null, accountBytesMax: null, ageMsMax: dayMs };
+  const fileRetention = { bytesMax: null, accountBytesMax: null, ageMsMax: dayMs };
   const neededFiles = () => new Set<string>();
-  const retention = new Retention({ store, blobs, uploads, clock, log, filesKept, neededFiles });
+  const retention = new Retention({
+    store,
+    blobs,
+    uploads,
+    clock,
+    log,
+    fileRetention,
+    neededFiles,
+  });
   retention.start();
   clock.advance(10_000);
   retention.release([sha256]);
@@ -150,8 +166,8 @@ test('the scan for referenced files reads tasks in small pages', async () => {
     pageLimits.push(page.limit);
     return await read(filter, page);
   };
-  const filesKept = { bytesMax: null, accountBytesMax: null, ageMsMax: dayMs };
-  const deps = { store, blobs: await blobsOf(clock), uploads, clock, log, filesKept };
+  const fileRetention = { bytesMax: null, accountBytesMax: null, ageMsMax: dayMs };
+  const deps = { store, blobs: await blobsOf(clock), uploads, clock, log, fileRetention };
   await new Retention({ ...deps, neededFiles: () => new Set() }).prunable();
   assert.ok(pageLimits.length > 0 && Math.max(...pageLimits) <= 100, pageLimits.join());
 });

@@ -63,7 +63,7 @@ export interface RetentionDeps {
   readonly uploads: Pick<Uploads, 'isAwaited' | 'release'>;
   readonly clock: Clock;
   readonly log: Log;
-  readonly filesKept: FileRetentionPolicy;
+  readonly fileRetention: FileRetentionPolicy;
   /** Hashes of the files needed by active tasks and by tasks that will be created later. */
   neededFiles(): ReadonlySet<string>;
 }
@@ -150,7 +150,7 @@ export class Retention {
       const name = referenced.get(sha256);
       // An unreferenced file may belong to a task that is about to be submitted or to finish.
       const isYoung = name === undefined || (name === 'output' && unusedMs === undefined);
-      const settleMs = isYoung ? taskLimits.filesSettleMs : 0;
+      const settleMs = isYoung ? taskLimits.fileRetentionMsMin : 0;
       const isFree = !needed.has(sha256) && !uploads.isAwaited(sha256);
       return isFree && usedAt < now - Math.max(unusedMs ?? 0, settleMs);
     });
@@ -191,18 +191,18 @@ export class Retention {
 
   /** The disk space that task files may use, in bytes. */
   get bytesMax(): number {
-    const { blobs, filesKept } = this.#deps;
-    return filesKept.bytesMax ?? Math.floor(blobs.usage.diskBytes * diskShare);
+    const { blobs, fileRetention } = this.#deps;
+    return fileRetention.bytesMax ?? Math.floor(blobs.usage.diskBytes * diskShare);
   }
 
   /** Runs one pruning round. It writes nothing if there is nothing to prune. */
   async run(): Promise<void> {
     const { store, blobs, clock } = this.#deps;
     const finishedTasksMax = taskLimits.finishedTasksMax;
-    const auditMax = taskLimits.auditLinesMax;
-    const ownMin = taskLimits.ownHistoryMin;
+    const auditMax = taskLimits.auditEntriesMax;
+    const perOwnerMin = taskLimits.historyPerOwnerMin;
     const bytesMax = Math.min(taskLimits.historyBytesMax, blobs.usage.diskBytes * diskShare);
-    const bounds = { finishedTasksMax, auditMax, ownMin, bytesMax };
+    const bounds = { finishedTasksMax, auditMax, perOwnerMin, bytesMax };
     while (!this.#isStopped && (await store.prune(bounds)) > 0);
     const isFull = blobs.isDiskLow || blobs.usage.bytes > this.bytesMax;
     if (!isFull && clock.now() - this.#blobsSweptMs < sweepBlobsMs) return;
@@ -211,7 +211,7 @@ export class Retention {
   }
 
   async #evictFiles(): Promise<void> {
-    const { blobs, clock, filesKept, log } = this.#deps;
+    const { blobs, clock, fileRetention, log } = this.#deps;
     const isAgeKnown = await this.#isAgeKnown();
     const files = await blobs.list();
     const { bytes } = blobs.usage;
@@ -219,13 +219,13 @@ export class Retention {
     const now = clock.wallNow();
     const toDelete = selectEvictions(files, this.#deps.neededFiles(), {
       bytesMax: Math.min(this.bytesMax, lowDiskTarget),
-      usedBefore: isAgeKnown ? now - filesKept.ageMsMax : Number.NEGATIVE_INFINITY,
-      settledBefore: now - taskLimits.filesSettleMs,
+      usedBefore: isAgeKnown ? now - fileRetention.ageMsMax : Number.NEGATIVE_INFINITY,
+      settledBefore: now - taskLimits.fileRetentionMsMin,
     });
     if (toDelete.size === 0) return;
     // The sweep skips files that were used after they were listed.
     const deleted = await this.#sweep(
-      now - taskLimits.filesSettleMs,
+      now - taskLimits.fileRetentionMsMin,
       (sha256) => !toDelete.has(sha256),
     );
     log.info('deleted old task files', sizeOfFiles(deleted));
@@ -244,7 +244,7 @@ export class Retention {
     if (Math.abs(aheadMs - before) > clockJumpMs) {
       this.#wall = { aheadMs, sinceMs: nowMs, wasSet: Number.isFinite(before) };
     }
-    if (nowMs - this.#wall.sinceMs < taskLimits.clockSettlesMs) return false;
+    if (nowMs - this.#wall.sinceMs < taskLimits.clockGracePeriodMs) return false;
     if (this.#wall.wasSet) for (const { sha256 } of await blobs.list()) await blobs.stat(sha256);
     this.#wall.wasSet = false;
     return true;

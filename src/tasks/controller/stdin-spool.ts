@@ -2,7 +2,7 @@
  * Spools streamed stdin on the controller's disk, between the submitter and the node.
  *
  * States of a spool: `awaited` (no sender yet), `open` (receiving), `complete` (EOF is durable),
- * `broken` (interrupted; the task is cancelled) and `over` (the task has finished; the files are
+ * `broken` (interrupted; the task is cancelled) and `ended` (the task has finished; the files are
  * deleted).
  *
  * Invariants: a spool has at most one sender. It returns from `open` to `awaited` only if no byte
@@ -26,7 +26,7 @@ const readBytesMax = 64 << 10;
 const uncheckedBytesMax = 1 << 20;
 
 /** The state of a spool; see the file header. */
-type Phase = 'awaited' | 'open' | 'complete' | 'broken' | 'over';
+type Phase = 'awaited' | 'open' | 'complete' | 'broken' | 'ended';
 
 interface Spool {
   readonly taskId: string;
@@ -34,7 +34,7 @@ interface Spool {
   /** Bytes written to the file. */
   sizeBytes: number;
   /** The offset of the furthest reader. */
-  takenBytes: number;
+  consumedBytes: number;
   readonly changes: Notifier;
 }
 
@@ -71,7 +71,7 @@ export class StdinSpool {
     for (const file of files) {
       const taskId = file.replace(endSuffix, '');
       const spool = isTaskId(taskId) ? await this.#spool(taskId) : undefined;
-      if (spool === undefined || spool.phase === 'over') {
+      if (spool === undefined || spool.phase === 'ended') {
         await rm(join(this.#directory, file), { force: true });
       } else if (file === taskId) {
         await this.#restore(spool, files.has(taskId + endSuffix));
@@ -94,7 +94,7 @@ export class StdinSpool {
    */
   async write(taskId: string, content: Readable, sender: Sender): Promise<number> {
     const spool = await this.#spool(taskId);
-    if (spool.phase === 'over') throw taskEnded();
+    if (spool.phase === 'ended') throw taskEnded();
     if (spool.phase !== 'awaited') {
       throw new MusterError('CONFLICT', 'the stdin of this task was already sent', {
         details: `the stream is ${spool.phase}`,
@@ -133,8 +133,8 @@ export class StdinSpool {
           const chunk = await readAt(file, offset, spool.sizeBytes);
           offset += chunk.length;
           yield chunk;
-          if (offset > spool.takenBytes) {
-            spool.takenBytes = offset;
+          if (offset > spool.consumedBytes) {
+            spool.consumedBytes = offset;
             spool.changes.notify();
           }
         } else if (spool.phase === 'complete') return;
@@ -148,7 +148,7 @@ export class StdinSpool {
 
   /** Waits for a change, and enforces the timeout for a sender to connect. */
   async #waitForChange(spool: Spool, changed: Promise<void>): Promise<void> {
-    const cancelTimeout = this.#clock.after(taskLimits.stdinSenderMs, () =>
+    const cancelTimeout = this.#clock.after(taskLimits.stdinSenderTimeoutMs, () =>
       this.#onSenderTimeout(spool),
     );
     try {
@@ -191,7 +191,7 @@ export class StdinSpool {
       await this.#syncDirectory();
     } finally {
       await file.close();
-      if (spool.phase === 'over') await this.#removeFiles(spool);
+      if (spool.phase === 'ended') await this.#removeFiles(spool);
     }
     if (spool.phase === 'open') spool.phase = 'complete';
     spool.changes.notify();
@@ -219,24 +219,24 @@ export class StdinSpool {
     }
   }
 
-  /** Backpressure: resolves once the readers are within `stdinAheadBytesMax` of the sender. */
+  /** Backpressure: resolves once the readers are within `stdinBufferBytesMax` of the sender. */
   async #waitForReaders(spool: Spool): Promise<void> {
     for (;;) {
       const changed = spool.changes.next();
       this.#checkWritable(spool);
-      if (spool.sizeBytes - spool.takenBytes <= taskLimits.stdinAheadBytesMax) return;
+      if (spool.sizeBytes - spool.consumedBytes <= taskLimits.stdinBufferBytesMax) return;
       await changed;
     }
   }
 
   #checkWritable(spool: Spool): void {
-    if (spool.phase === 'over') throw taskEnded();
+    if (spool.phase === 'ended') throw taskEnded();
     if (this.#isStopped) throw stopping();
   }
 
   #onSenderTimeout(spool: Spool): void {
     if (spool.phase !== 'awaited') return;
-    const reason = `no input was sent within ${taskLimits.stdinSenderMs / 60_000} minutes`;
+    const reason = `no input was sent within ${taskLimits.stdinSenderTimeoutMs / 60_000} minutes`;
     void this.#onStreamFailure(spool, new MusterError('TIMEOUT', reason));
   }
 
@@ -245,7 +245,7 @@ export class StdinSpool {
    * Never rejects.
    */
   async #onStreamFailure(spool: Spool, failure: MusterError): Promise<void> {
-    if (spool.phase === 'over' || this.#isStopped) return;
+    if (spool.phase === 'ended' || this.#isStopped) return;
     spool.phase = spool.phase === 'open' && spool.sizeBytes === 0 ? 'awaited' : 'broken';
     spool.changes.notify();
     if (spool.phase === 'broken') await this.#cancel(spool, failure.message);
@@ -257,14 +257,14 @@ export class StdinSpool {
   }
 
   #checkReadable(spool: Spool, signal: AbortSignal): void {
-    if (spool.phase === 'over') throw taskEnded();
+    if (spool.phase === 'ended') throw taskEnded();
     if (signal.aborted || this.#isStopped) throw stopping();
     if (spool.phase === 'broken') {
       throw new MusterError('UNAVAILABLE', 'the stdin of this task was cut off');
     }
   }
 
-  /** The task's spool, created on first use. Its phase is `over` if the task has finished. */
+  /** The task's spool, created on first use. Its phase is `ended` if the task has finished. */
   async #spool(taskId: string): Promise<Spool> {
     const known = this.#spools.get(taskId);
     if (known !== undefined) return known;
@@ -272,7 +272,7 @@ export class StdinSpool {
       taskId,
       phase: 'awaited',
       sizeBytes: 0,
-      takenBytes: 0,
+      consumedBytes: 0,
       changes: new Notifier(),
     };
     this.#spools.set(taskId, spool);
@@ -286,7 +286,7 @@ export class StdinSpool {
 
   #drop(spool: Spool, unwatch: () => void): void {
     unwatch();
-    spool.phase = 'over';
+    spool.phase = 'ended';
     spool.changes.notify();
     this.#spools.delete(spool.taskId);
     void this.#removeFiles(spool);

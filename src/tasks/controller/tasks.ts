@@ -67,7 +67,7 @@ export interface TaskOperationsDeps extends TaskCreators {
   readonly secrets: Pick<Secrets, 'find'>;
   readonly volumes: Pick<Volumes, 'find' | 'all'>;
   readonly groups: Pick<Groups, 'all' | 'find' | 'unfinished'>;
-  readonly notices: Pick<TaskNotifications, 'checkChannels'>;
+  readonly notifications: Pick<TaskNotifications, 'checkChannels'>;
 }
 
 /** Validates, authorises and executes task requests. */
@@ -214,9 +214,9 @@ export class TaskOperations {
       };
     },
     /** Resolves when the task finishes, the timeout expires or the client disconnects. */
-    wait: async ({ id, timeout_ms: timeoutMs = waitMsMax }, { caller, life }) => {
+    wait: async ({ id, timeout_ms: timeoutMs = waitMsMax }, { caller, abortSignal }) => {
       const task = await this.find(id, caller);
-      await this.#waitUntilEnded(task.id, timeoutMs, life());
+      await this.#waitUntilEnded(task.id, timeoutMs, abortSignal());
       return await this.#detail(caller, await this.find(task.id));
     },
     cancel: async ({ id, signal }, { caller }) => {
@@ -252,18 +252,18 @@ export class TaskOperations {
     return { items: items.map((task) => this.view(task)), total };
   }
 
-  async #waitUntilEnded(id: string, timeoutMs: number, life: AbortSignal): Promise<void> {
+  async #waitUntilEnded(id: string, timeoutMs: number, abortSignal: AbortSignal): Promise<void> {
     const { queue, clock } = this.#deps;
     const { promise, resolve } = Promise.withResolvers<void>();
     const stopWatching = queue.watch(id, ({ state }) => {
       if (isTerminal(state)) resolve();
     });
     const stopTimer = clock.after(Math.min(timeoutMs, waitMsMax), resolve);
-    life.addEventListener('abort', () => resolve(), { once: true });
+    abortSignal.addEventListener('abort', () => resolve(), { once: true });
     try {
       // The task may have finished before the watch was registered.
       const now = await queue.task(id);
-      if (now !== undefined && !isTerminal(now.state) && !life.aborted) await promise;
+      if (now !== undefined && !isTerminal(now.state) && !abortSignal.aborted) await promise;
     } finally {
       stopWatching();
       stopTimer();
@@ -323,7 +323,7 @@ export class TaskOperations {
   async check(spec: TaskSpec, where = '', sizes: FileSizes = new Map()): Promise<void> {
     const specError = checkSpec(spec, where);
     if (specError !== undefined) throw specError;
-    this.#deps.notices.checkChannels(spec);
+    this.#deps.notifications.checkChannels(spec);
     for (const input of spec.inputs ?? []) await this.#checkInput(input, where, sizes);
   }
 

@@ -15,9 +15,9 @@ const directories: string[] = [];
 after(() => Promise.all(directories.map((directory) => rm(directory, { recursive: true }))));
 
 const mib = 1 << 20;
-const alice = { account: 'user:alice', isBounded: true };
-const bob = { account: 'user:bob', isBounded: true };
-const admin = { account: 'user:root', isBounded: false };
+const alice = { account: 'user:alice', isQuotaEnforced: true };
+const bob = { account: 'user:bob', isQuotaEnforced: true };
+const admin = { account: 'user:root', isQuotaEnforced: false };
 
 async function uploadsOf(accountBytesMax: number | null, freeBytes = Infinity) {
   const clock = new ManualClock();
@@ -51,7 +51,7 @@ test('an account that reaches its quota does not block other accounts', async ()
   uploads.release([first]);
   const running = await send(alice, mib);
   needed.add(running);
-  clock.advance(taskLimits.filesSettleMs + 1);
+  clock.advance(taskLimits.fileRetentionMsMin + 1);
   await send(alice, 1.5 * mib);
   await assert.rejects(send(alice, 1.5 * mib), { code: 'STORAGE_FULL' });
 });
@@ -81,6 +81,6 @@ test('a file is awaited until every expected submission arrives or times out', a
   uploads.submitted(alice.account, new Set(['file']));
   assert.equal(uploads.isAwaited('file'), false);
   uploads.expect(bob.account, 'file');
-  clock.advance(taskLimits.filesSettleMs);
+  clock.advance(taskLimits.fileRetentionMsMin);
   assert.equal(uploads.isAwaited('file'), false);
 });

@@ -25,7 +25,7 @@ export interface Sender {
   /** In the same format as a task's owner. */
   readonly account: string;
   /** Whether the quota applies. Admins are exempt. */
-  readonly isBounded: boolean;
+  readonly isQuotaEnforced: boolean;
 }
 
 interface Share {
@@ -44,7 +44,7 @@ interface Share {
 interface Awaited {
   count: number;
   /** When the account last did so, in monotonic ms. */
-  readonly askedMs: number;
+  readonly requestedAtMs: number;
 }
 
 /**
@@ -112,11 +112,11 @@ export class Uploads {
   expect(account: string, sha256: string): void {
     const awaited = this.#awaited.get(sha256) ?? new Map<string, Awaited>();
     const count = (awaited.get(account)?.count ?? 0) + 1;
-    awaited.set(account, { count, askedMs: this.#deps.clock.now() });
+    awaited.set(account, { count, requestedAtMs: this.#deps.clock.now() });
     this.#awaited.delete(sha256);
     this.#awaited.set(sha256, awaited);
     const [oldest = sha256] = this.#awaited.keys();
-    if (this.#awaited.size > taskLimits.uploadsCountedMax) this.#awaited.delete(oldest);
+    if (this.#awaited.size > taskLimits.trackedUploadsMax) this.#awaited.delete(oldest);
   }
 
   /** Records that the account has submitted a task with these files. */
@@ -133,16 +133,18 @@ export class Uploads {
 
   /** Whether any account is about to submit a task with this file. */
   isAwaited(sha256: string): boolean {
-    const since = this.#deps.clock.now() - taskLimits.filesSettleMs;
-    return [...(this.#awaited.get(sha256)?.values() ?? [])].some(({ askedMs }) => askedMs > since);
+    const since = this.#deps.clock.now() - taskLimits.fileRetentionMsMin;
+    return [...(this.#awaited.get(sha256)?.values() ?? [])].some(
+      ({ requestedAtMs }) => requestedAtMs > since,
+    );
   }
 
   /**
    * Charges additional bytes of `name` to the sender. Throws STORAGE_FULL if that exceeds the
    * quota.
    */
-  charge({ account, isBounded }: Sender, name: string, bytes: number): void {
-    if (!isBounded) return;
+  charge({ account, isQuotaEnforced }: Sender, name: string, bytes: number): void {
+    if (!isQuotaEnforced) return;
     const share = this.#shares.get(name) ?? {
       account,
       bytes: 0,
@@ -176,7 +178,7 @@ export class Uploads {
     const before = this.#accountBytes.get(share.account) ?? 0;
     this.#accountBytes.set(share.account, before + share.bytes);
     const [oldest = name] = this.#shares.keys();
-    if (this.#shares.size > taskLimits.uploadsCountedMax) this.release([oldest]);
+    if (this.#shares.size > taskLimits.trackedUploadsMax) this.release([oldest]);
   }
 
   #touch(name: string, share: Share): void {
@@ -211,7 +213,7 @@ export class Uploads {
    * them.
    */
   #forgetSettled(): void {
-    const settledMs = this.#deps.clock.now() - taskLimits.filesSettleMs;
+    const settledMs = this.#deps.clock.now() - taskLimits.fileRetentionMsMin;
     let needed: ReadonlySet<string> | undefined;
     for (const [name, share] of this.#shares) {
       if (share.usedMs > settledMs) return;

@@ -401,14 +401,14 @@ test('a command that fails to start is diagnosed with a suggested fix', async ()
   for (const [name, content] of Object.entries(files))
     await writeFile(join(directory, 'work', name), content);
   const diagnose = (program: string, exitCode: number, neverRan = true) =>
-    directories.whyNotStarted(directory, {
+    directories.explainStartFailure(directory, {
       command: [program],
       files: ['windows'],
       exitCode,
       neverRan,
     });
   const diagnoseAlone = (program: string, exitCode = 127) =>
-    directories.whyNotStarted(directory, {
+    directories.explainStartFailure(directory, {
       command: [program],
       files: [],
       exitCode,
@@ -480,16 +480,23 @@ test('files that could not be stored are retained for a day, across restarts', a
   const kept = join(root, 'ended', 'a.1', 'work', 'result');
   assert.equal(await readFile(kept, 'utf8'), 'precious');
   timers.length = 0;
-  const wrong = { ...slow, wallNow: () => slow.wallNow() + 10 * taskLimits.keptWorkMs };
+  const wrong = {
+    ...slow,
+    wallNow: () => slow.wallNow() + 10 * taskLimits.workDirectoryRetentionMs,
+  };
   await new FileAttemptDirectories({ root, clock: wrong }).start();
   assert.equal(
     timers.shift()?.ms,
-    taskLimits.clockSettlesMs,
+    taskLimits.clockGracePeriodMs,
     'expiry waits for the clock to settle',
   );
   await new FileAttemptDirectories({ root, clock: slow }).start();
   const [end] = timers;
-  assert.ok(end && end.ms > taskLimits.keptWorkMs - 3_600_000 && end.ms <= taskLimits.keptWorkMs);
+  assert.ok(
+    end &&
+      end.ms > taskLimits.workDirectoryRetentionMs - 3_600_000 &&
+      end.ms <= taskLimits.workDirectoryRetentionMs,
+  );
   end.act();
   await until('the file is deleted', () =>
     stat(kept).then(

@@ -39,7 +39,7 @@ import type {
   UnfinishedAttempt,
 } from '../ports/attempt-directories.ts';
 import { archiveOf, collectFiles, fileChunks, missingOutputs, packFiles } from './collect-files.ts';
-import { whyNotStarted } from './failed-start.ts';
+import { explainStartFailure } from './failed-start.ts';
 import { followFile } from './follow-file.ts';
 import { RetainedLogs, RetainedWork } from './retained-outputs.ts';
 
@@ -65,7 +65,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
   readonly #root: string;
   readonly #clock: Clock;
   readonly #ended: RetainedLogs;
-  readonly #keptWork: RetainedWork;
+  readonly #retainedWork: RetainedWork;
   #isWritable = true;
   #moveCount = 0;
   /** Cancels the timer that empties the trash. Null if no emptying is scheduled. */
@@ -75,18 +75,18 @@ export class FileAttemptDirectories implements AttemptDirectories {
   constructor(deps: FileAttemptDirectoriesDeps) {
     this.#root = deps.root;
     this.#clock = deps.clock;
-    this.#keptWork = new RetainedWork({
-      place: join(deps.root, 'ended'),
+    this.#retainedWork = new RetainedWork({
+      directory: join(deps.root, 'ended'),
       clock: deps.clock,
       discard: (directory) => this.clearWork(directory),
     });
     this.#ended = new RetainedLogs({
-      place: join(deps.root, 'ended'),
+      directory: join(deps.root, 'ended'),
       countMax: deps.endedMax ?? taskLimits.endedAttemptsMax,
       bytesMax: deps.endedBytesMax ?? taskLimits.endedOutputBytesMax,
       sizeBytes: (directory) => {
         const kept = (stream: OutputStream) =>
-          this.sizeBytes(directory, stream) - this.beginBytes(directory, stream);
+          this.sizeBytes(directory, stream) - this.startOffsetBytes(directory, stream);
         return kept('stdout') + kept('stderr');
       },
       discard: (directory) => this.#discard(directory),
@@ -102,13 +102,13 @@ export class FileAttemptDirectories implements AttemptDirectories {
     // A discarded working directory is still owned by its uid, which a later attempt may reuse.
     await chmod(join(this.#root, 'trash'), 0o700);
     await this.#ended.start();
-    await this.#keptWork.start();
+    await this.#retainedWork.start();
     if ((await readdir(join(this.#root, 'trash'))).length > 0) void this.#emptyTrash();
     await this.reclaimSpace();
   }
 
   stop(): void {
-    this.#keptWork.stop();
+    this.#retainedWork.stop();
     if (this.#cancelEmptying) void this.#emptyTrash();
   }
 
@@ -124,8 +124,8 @@ export class FileAttemptDirectories implements AttemptDirectories {
     this.#cleanup = (async () => {
       await before;
       if (this.#cancelEmptying) await this.#emptyTrash();
-      if (await this.#keptWork.discardAll()) await this.#emptyTrash();
-      if (await this.#ended.makeRoom()) await this.#emptyTrash();
+      if (await this.#retainedWork.discardAll()) await this.#emptyTrash();
+      if (await this.#ended.evictForSpace()) await this.#emptyTrash();
     })();
     await this.#cleanup;
     return !this.#ended.isDiskLow();
@@ -147,8 +147,8 @@ export class FileAttemptDirectories implements AttemptDirectories {
     }
   }
 
-  roomBytes(): number {
-    return this.#ended.roomBytes();
+  headroomBytes(): number {
+    return this.#ended.headroomBytes();
   }
 
   async create(assignment: Assignment): Promise<string> {
@@ -245,7 +245,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     return found?.isFile() ? found.size : 0;
   }
 
-  beginBytes(directory: string, stream: OutputStream): number {
+  startOffsetBytes(directory: string, stream: OutputStream): number {
     return firstRetainedOffset(directory, stream);
   }
 
@@ -281,7 +281,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     await Promise.all(unneeded.map((name) => this.#discard(join(directory, name))));
     const ended = this.#endedDirectory(key);
     await rename(directory, ended);
-    if (keep.work) await this.#keptWork.add(ended);
+    if (keep.work) await this.#retainedWork.add(ended);
     await this.#ended.add(ended);
   }
 
@@ -291,8 +291,8 @@ export class FileAttemptDirectories implements AttemptDirectories {
     return { path: 'outputs.tar', absolutePath, sizeBytes, mode: 0o644 };
   }
 
-  whyNotStarted(directory: string, failed: FailedStart): Promise<string | undefined> {
-    return whyNotStarted(join(directory, 'work'), failed);
+  explainStartFailure(directory: string, failed: FailedStart): Promise<string | undefined> {
+    return explainStartFailure(join(directory, 'work'), failed);
   }
 
   async missing(directory: string, globs: readonly string[], paths: readonly string[]) {
@@ -305,7 +305,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     isPattern: boolean,
   ): Promise<readonly ProducedFile[]> {
     const directory = this.#endedDirectory(key);
-    if (!this.#keptWork.has(directory) || !(await exists(join(directory, 'work'))))
+    if (!this.#retainedWork.has(directory) || !(await exists(join(directory, 'work'))))
       throw notRetained();
     const pattern = isPattern ? path : exactPattern(path);
     const found = await collectFiles(join(directory, 'work'), [pattern]);
@@ -330,7 +330,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
 
   async delete(key: AttemptKey): Promise<void> {
     const directory = this.#endedDirectory(key);
-    this.#keptWork.forget(directory);
+    this.#retainedWork.forget(directory);
     this.#ended.forget(directory);
     if (await exists(directory)) await this.#discard(directory);
   }

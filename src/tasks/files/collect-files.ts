@@ -64,7 +64,7 @@ export async function collectFiles(
 interface PendingDirectory {
   /** Relative to the root. Empty for the root itself. */
   readonly directory: string;
-  readonly places: readonly PatternState[];
+  readonly patternStates: readonly PatternState[];
   /**
    * The resolved paths of the directories that led here, ending with this one. Used to detect
    * symlink cycles.
@@ -86,28 +86,30 @@ async function* candidates(
   directoryBytesMax: number,
 ): AsyncGenerator<Candidate> {
   const todo: PendingDirectory[] = [
-    { directory: '', places: startPatterns(globs), ancestors: [''] },
+    { directory: '', patternStates: startPatterns(globs), ancestors: [''] },
   ];
   const effort = { steps: 0 };
   let pauseAt = stepsPerTurn;
   for (let visit = todo.pop(); visit !== undefined; visit = todo.pop()) {
-    const isAll = visit.places.some(isFullyMatched);
+    const isAll = visit.patternStates.some(isFullyMatched);
     const realDirectory = visit.ancestors.at(-1) ?? '';
     const directory = localPath(root, realDirectory);
-    const names = literalNames(visit.places);
+    const names = literalNames(visit.patternStates);
     // Listing reads the whole directory at once, so reject very large ones.
     const found = names ? undefined : await lstat(directory).catch(() => undefined);
     if (found && found.size > directoryBytesMax) throw searchTooLarge(globs);
     for await (const entry of names ? namedEntries(directory, names) : listEntries(directory)) {
       const { name } = entry;
       effort.steps += stepsPerEntry;
-      const places = isAll ? visit.places : followPatterns(visit.places, name, effort);
+      const patternStates = isAll
+        ? visit.patternStates
+        : followPatterns(visit.patternStates, name, effort);
       if (effort.steps > taskLimits.outputSearchStepsMax) throw searchTooLarge(globs);
       if (effort.steps > pauseAt) {
         await nextTurn();
         pauseAt = effort.steps + stepsPerTurn;
       }
-      if (places.length === 0) continue;
+      if (patternStates.length === 0) continue;
       const path = join(visit.directory, name);
       const inside = join(realDirectory, name);
       const target = entry.isLink
@@ -117,8 +119,8 @@ async function* candidates(
       if (entry.isLink && visit.ancestors.includes(target.realPath)) continue;
       const { realPath, isDirectory } = target;
       if (isDirectory)
-        todo.push({ directory: path, places, ancestors: [...visit.ancestors, realPath] });
-      else if (places.some(isFullyMatched)) yield { path, realPath };
+        todo.push({ directory: path, patternStates, ancestors: [...visit.ancestors, realPath] });
+      else if (patternStates.some(isFullyMatched)) yield { path, realPath };
     }
   }
 }

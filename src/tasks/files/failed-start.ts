@@ -23,7 +23,7 @@ const elfMachines = new Map([
 ]);
 
 /** Returns the cause and a suggested fix for the submitter, or undefined if no cause is found. */
-export async function whyNotStarted(
+export async function explainStartFailure(
   root: string,
   { command, files, exitCode, neverRan }: FailedStart,
 ): Promise<string | undefined> {

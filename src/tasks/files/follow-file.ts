@@ -27,14 +27,14 @@ const startErrorPattern = /^(bwrap|\S*runner\.sh|\S*\/start): [^\n]*\n?$/;
  * Destroying the stream closes the file.
  *
  * @param path The path, or a pair: the current path and the path to which the file may be moved.
- * @param beginBytes Returns the offset of the first retained byte. Earlier bytes read as zeros.
+ * @param startOffsetBytes Returns the offset of the first retained byte. Earlier bytes read as zeros.
  */
 export function followFile(
   path: string | readonly [now: string, later: string],
   offsetBytes: number,
   ended: Promise<void> | null,
   clock: Clock,
-  beginBytes: () => number = () => 0,
+  startOffsetBytes: () => number = () => 0,
 ): Readable {
   const [now, later] = typeof path === 'string' ? [path, path] : path;
   const stop = new AbortController();
@@ -42,7 +42,12 @@ export function followFile(
   stream.once('close', () => stop.abort());
   // Errors are reported on the returned stream.
   pipeline(
-    chunks(now, offsetBytes, ended, { stop: stop.signal, clock, beginBytes, laterPath: later }),
+    chunks(now, offsetBytes, ended, {
+      stop: stop.signal,
+      clock,
+      startOffsetBytes,
+      laterPath: later,
+    }),
     stream,
     () => {},
   );
@@ -56,11 +61,11 @@ async function* chunks(
   deps: {
     readonly stop: AbortSignal;
     readonly clock: Clock;
-    readonly beginBytes: () => number;
+    readonly startOffsetBytes: () => number;
     readonly laterPath: string;
   },
 ): AsyncGenerator<Buffer> {
-  const { stop, clock, beginBytes, laterPath } = deps;
+  const { stop, clock, startOffsetBytes, laterPath } = deps;
   let hasEnded = ended === null;
   // A change during a read resolves this promise, so no change is missed.
   let change = Promise.withResolvers<void>();
@@ -88,8 +93,8 @@ async function* chunks(
         const buffer = Buffer.allocUnsafe(chunkBytes);
         const bytesRead = file ? (await file.read(buffer, 0, chunkBytes, position)).bytesRead : 0;
         if (bytesRead === 0) break;
-        if (buffer[0] === 0 && position < beginBytes()) {
-          position = beginBytes();
+        if (buffer[0] === 0 && position < startOffsetBytes()) {
+          position = startOffsetBytes();
           continue;
         }
         const isFirst = position === 0 && !wasEnded;

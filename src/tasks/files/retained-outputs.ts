@@ -6,15 +6,15 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import { taskLimits } from '../limits.ts';
 
 /** Maximum fraction of the disk that the logs of finished attempts may use. */
-const shareMax = 1 / 10;
+const diskShareMax = 1 / 10;
 /** The low-disk threshold is this fraction of the disk, clamped to the two bounds below. */
-const lowShare = 1 / 20;
-const lowBytesMin = 2 * taskLimits.diskFreeBytesMin;
-const lowBytesMax = 128 << 20;
+const lowDiskShare = 1 / 20;
+const lowDiskBytesMin = 2 * taskLimits.diskFreeBytesMin;
+const lowDiskBytesMax = 128 << 20;
 
 export interface RetainedLogsDeps {
   /** The directory that holds one subdirectory per finished attempt. */
-  readonly place: string;
+  readonly directory: string;
   readonly countMax: number;
   readonly bytesMax: number;
   /** The size of the logs in an attempt's directory. */
@@ -38,7 +38,7 @@ export class RetainedLogs {
 
   /** Loads the directories that a previous daemon retained. */
   async start(): Promise<void> {
-    for (const directory of await byAge(this.#deps.place)) this.#remember(directory);
+    for (const directory of await byAge(this.#deps.directory)) this.#remember(directory);
   }
 
   async add(directory: string): Promise<void> {
@@ -55,16 +55,16 @@ export class RetainedLogs {
 
   /** Whether free disk space is below the eviction threshold. */
   isDiskLow(): boolean {
-    return this.roomBytes() < 0;
+    return this.headroomBytes() < 0;
   }
 
   /** Bytes that can be written before the eviction threshold is reached. */
-  roomBytes(): number {
+  headroomBytes(): number {
     return -this.#missingBytes();
   }
 
   /** Evicts logs until enough disk space is free. Resolves with whether any were evicted. */
-  async makeRoom(): Promise<boolean> {
+  async evictForSpace(): Promise<boolean> {
     let missingBytes = this.#missingBytes();
     const willEvict = missingBytes > 0 && this.#retained.size > 0;
     while (missingBytes > 0 && this.#retained.size > 0) missingBytes -= await this.#discardOldest();
@@ -83,7 +83,7 @@ export class RetainedLogs {
   #isFull(): boolean {
     if (this.#retained.size > this.#deps.countMax) return true;
     if (this.#retained.size <= 1) return false;
-    return this.#bytes > Math.min(this.#deps.bytesMax, shareMax * this.#disk().sizeBytes);
+    return this.#bytes > Math.min(this.#deps.bytesMax, diskShareMax * this.#disk().sizeBytes);
   }
 
   /**
@@ -101,7 +101,7 @@ export class RetainedLogs {
   async #discardOldest(name = this.#retained.keys().next().value): Promise<number> {
     if (name === undefined) return 0;
     const bytes = this.#retained.get(name) ?? 0;
-    const directory = join(this.#deps.place, name);
+    const directory = join(this.#deps.directory, name);
     this.forget(directory);
     await this.#deps.discard(directory);
     return bytes;
@@ -109,13 +109,16 @@ export class RetainedLogs {
 
   #missingBytes(): number {
     const { sizeBytes, freeBytes } = this.#disk();
-    const thresholdBytes = Math.min(Math.max(lowShare * sizeBytes, lowBytesMin), lowBytesMax);
+    const thresholdBytes = Math.min(
+      Math.max(lowDiskShare * sizeBytes, lowDiskBytesMin),
+      lowDiskBytesMax,
+    );
     return thresholdBytes - freeBytes;
   }
 
   /** A synchronous call is cheap here, because the kernel responds without disk I/O. */
   #disk(): { readonly sizeBytes: number; readonly freeBytes: number } {
-    const { blocks, bavail, frsize } = statfsSync(this.#deps.place);
+    const { blocks, bavail, frsize } = statfsSync(this.#deps.directory);
     // Some file systems report a size of 0.
     if (blocks === 0) return { sizeBytes: Infinity, freeBytes: Infinity };
     return { sizeBytes: blocks * frsize, freeBytes: bavail * frsize };
@@ -134,7 +137,7 @@ async function byAge(place: string): Promise<string[]> {
 
 export interface RetainedWorkDeps {
   /** The directory that holds one subdirectory per finished attempt. */
-  readonly place: string;
+  readonly directory: string;
   readonly clock: Clock;
   /** Deletes the working files in an attempt's directory. */
   discard(directory: string): Promise<void>;
@@ -156,7 +159,7 @@ export class RetainedWork {
 
   /** Loads the directories that a previous daemon retained. */
   async start(): Promise<void> {
-    const { place } = this.#deps;
+    const { directory: place } = this.#deps;
     for (const name of await readdir(place)) {
       const directory = join(place, name);
       const work = await stat(join(directory, 'work')).catch(() => undefined);
@@ -173,9 +176,10 @@ export class RetainedWork {
    */
   #keepSince(directory: string, sinceMs: number): void {
     const { clock } = this.#deps;
-    const remainingMs = () => Math.max(0, sinceMs + taskLimits.keptWorkMs - clock.wallNow());
+    const remainingMs = () =>
+      Math.max(0, sinceMs + taskLimits.workDirectoryRetentionMs - clock.wallNow());
     if (remainingMs() > 0) return this.#keep(directory, remainingMs());
-    const cancel = clock.after(taskLimits.clockSettlesMs, () =>
+    const cancel = clock.after(taskLimits.clockGracePeriodMs, () =>
       this.#keep(directory, remainingMs()),
     );
     this.#retained.set(directory, cancel);
@@ -187,9 +191,9 @@ export class RetainedWork {
   }
 
   async add(directory: string): Promise<void> {
-    this.#keep(directory, taskLimits.keptWorkMs);
+    this.#keep(directory, taskLimits.workDirectoryRetentionMs);
     const [oldest = directory] = this.#retained.keys();
-    if (this.#retained.size > taskLimits.keptWorkMax) await this.#discard(oldest);
+    if (this.#retained.size > taskLimits.retainedWorkDirectoriesMax) await this.#discard(oldest);
   }
 
   /** Deletes all retained working directories, and resolves with whether there were any. */

@@ -277,7 +277,7 @@ test('messages that controllers do not send are ignored', () => {
 function lending(overrides: Partial<Lending>): Lending {
   return {
     capacity: { milliCpus: 4000, memoryBytes: 2 ** 32 },
-    closedBecause: null,
+    closedReason: null,
     whenClosed: 'finish',
     drivers: new Set(['exec']),
     isolationLevels: new Set([0]),

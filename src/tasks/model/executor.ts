@@ -58,7 +58,7 @@ interface TrackedAttempt {
   stale: boolean;
   result: AttemptResult | null;
   /** Whether the result has been replaced with a minimal one that any controller can parse. */
-  isPlain: boolean;
+  isMinimalResult: boolean;
   /** When to send the result again. */
   resendAtMs: number;
 }
@@ -302,7 +302,7 @@ export class Executor {
       timeoutLeftMs: null,
       stale: false,
       result: null,
-      isPlain: false,
+      isMinimalResult: false,
       resendAtMs: Number.POSITIVE_INFINITY,
     };
     this.#tracked.set(assignment.taskId, tracked);
@@ -314,8 +314,8 @@ export class Executor {
   #rejectionReason(nowMs: number, demand: Demand, assignment: Assignment): string | null {
     const { spec, gpus = [] } = assignment;
     const { resources, driver, isolationLevels: needed } = demand;
-    const { capacity, closedBecause, drivers, isolationLevels } = this.#lending;
-    if (closedBecause !== null) return closedBecause;
+    const { capacity, closedReason, drivers, isolationLevels } = this.#lending;
+    if (closedReason !== null) return closedReason;
     const total = addResources(this.#reserved, resources);
     if (total.milliCpus > capacity.milliCpus) return 'not enough free CPUs';
     if (total.memoryBytes > capacity.memoryBytes) return 'not enough free memory';
@@ -343,20 +343,20 @@ export class Executor {
 
   /** Returns, pauses or resumes an attempt according to the current lending state. */
   #applyLending(nowMs: number, tracked: TrackedAttempt): void {
-    const { closedBecause, whenClosed } = this.#lending;
+    const { closedReason, whenClosed } = this.#lending;
     if (tracked.ending || !mayRun(tracked)) return;
     // Return a service instead of pausing it: its clients could otherwise hang for hours.
     const isService = tracked.assignment.spec.lifetime === 'service';
-    if (closedBecause !== null && (whenClosed === 'return' || (isService && this.#shouldPause))) {
-      return this.#end(nowMs, tracked, 'returned', closedBecause, 'SIGTERM');
+    if (closedReason !== null && (whenClosed === 'return' || (isService && this.#shouldPause))) {
+      return this.#end(nowMs, tracked, 'returned', closedReason, 'SIGTERM');
     }
     if (!this.#shouldPause) return this.#resume(nowMs, tracked);
     if (tracked.phase === 'running') this.#pause(nowMs, tracked);
   }
 
   get #shouldPause(): boolean {
-    const { closedBecause, whenClosed } = this.#lending;
-    return closedBecause !== null && whenClosed === 'pause';
+    const { closedReason, whenClosed } = this.#lending;
+    return closedReason !== null && whenClosed === 'pause';
   }
 
   #pause(nowMs: number, tracked: TrackedAttempt): void {
@@ -446,8 +446,8 @@ export class Executor {
   #onParseError(nowMs: number, error: DataOf<'error'>): void {
     const [taskId = '', attempt, kind] = error.original_message_id?.split('/') ?? [];
     const tracked = this.#current({ taskId, attempt: Number(attempt) });
-    if (kind !== 'result' || !tracked?.result || tracked.isPlain) return;
-    tracked.isPlain = true;
+    if (kind !== 'result' || !tracked?.result || tracked.isMinimalResult) return;
+    tracked.isMinimalResult = true;
     tracked.result = minimalResult(tracked.result, error.detail ?? error.message);
     this.#sendResult(nowMs, tracked);
   }
@@ -579,7 +579,7 @@ function isExclusive(tracked: TrackedAttempt): boolean {
 export interface CurrentLending {
   readonly capacity: Resources;
   /** Why the node accepts no new attempts, or null if it accepts them. */
-  readonly closedBecause: string | null;
+  readonly closedReason: string | null;
   /** What happens to running attempts while lending is closed. */
   readonly whenClosed: CloseAction;
 }

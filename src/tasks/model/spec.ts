@@ -345,7 +345,7 @@ export const TaskSpec = Type.Object(
         {
           ...optional({
             node: text(
-              taskLimits.whereLengthMax,
+              taskLimits.selectorLengthMax,
               'node name, id or selector, such as `vram>8g os:debian -rack:2`',
             ),
             platform: name(32, 'linux, darwin, android …'),

@@ -58,7 +58,7 @@ test('a failure caused by missing network access suggests --network', async () =
       }),
       collect: async () => [],
       missing: async () => [],
-      whyNotStarted: async () => undefined,
+      explainStartFailure: async () => undefined,
     };
     const exit = { exitCode: 6, isolationLevel };
     const { signal } = new AbortController();

@@ -23,7 +23,7 @@ export interface Collected {
   /** The outcome contains all of stdout and stderr. */
   readonly isOutputComplete: boolean;
   /** The command succeeded, but some declared outputs are missing or could not be stored. */
-  readonly lacksOutputs: boolean;
+  readonly hasMissingOutputs: boolean;
 }
 
 /**
@@ -62,17 +62,17 @@ export async function collectOutcome(
     ? await storeInMemory(deps, assignment, directory, stopping)
     : undefined;
   const lacking = stored.problem ?? missing ?? memoryError;
-  const lacksOutputs = isDone && lacking !== undefined;
-  const retentionNote = lacksOutputs
+  const hasMissingOutputs = isDone && lacking !== undefined;
+  const retentionNote = hasMissingOutputs
     ? `; its files are retained on ${deps.nodeName()} for a day: muster fetch ${assignment.taskId}`
     : '';
   const outputError = lacking === undefined ? undefined : lacking.slice(0, 3900) + retentionNote;
   const reason = ownReason ?? outputError ?? readError;
   // Free the working directory now, because storing the result may need space on this same disk.
-  if (globs.length === 0 && !lacksOutputs && !(await deps.directories.reclaimSpace()))
+  if (globs.length === 0 && !hasMissingOutputs && !(await deps.directories.reclaimSpace()))
     await deps.directories.clearWork(directory);
   return {
-    lacksOutputs,
+    hasMissingOutputs,
     isOutputComplete: readError === undefined && isComplete(stdout) && isComplete(stderr),
     outcome: {
       exit_code: exit.exitCode,
@@ -84,7 +84,7 @@ export async function collectOutcome(
       ...(exit.signal === undefined ? {} : { signal: exit.signal }),
       ...(reason === undefined ? {} : { reason: reason.slice(0, 4000) }),
       ...(stored.outputs === undefined ? {} : { outputs: stored.outputs }),
-      ...(lacksOutputs ? { lacks_outputs: true } : {}),
+      ...(hasMissingOutputs ? { lacks_outputs: true } : {}),
     },
   };
 }
@@ -181,7 +181,7 @@ async function diagnoseFailure(
   const files = inputs.map(({ path }) => path);
   const diagnosis =
     image === undefined &&
-    (await directories.whyNotStarted(directory, { command, files, exitCode, neverRan }));
+    (await directories.explainStartFailure(directory, { command, files, exitCode, neverRan }));
   if (diagnosis) return neverRan ? notStarted + diagnosis : diagnosis;
   if (reason !== undefined || network || isolationLevel < isolationLevels.sandbox) return undefined;
   const isOffline = offline.test(Buffer.from(stderr.tail_base64, 'base64').toString());
@@ -263,7 +263,7 @@ export class RetainedFileSender {
    * finishes.
    */
   async #withReaderSlot<Result>(work: () => Promise<Result>): Promise<Result> {
-    if (this.#count >= taskLimits.keptReadersMax) throw tooManyReaders();
+    if (this.#count >= taskLimits.retainedFileReadersMax) throw tooManyReaders();
     this.#count += 1;
     try {
       return await work();
@@ -291,7 +291,7 @@ function tooManyReaders(): MusterError {
     'RESOURCE_EXHAUSTED',
     'too many concurrent reads of retained files on this node',
     {
-      details: `the limit is ${taskLimits.keptReadersMax}`,
+      details: `the limit is ${taskLimits.retainedFileReadersMax}`,
       suggestion: 'try again in a few seconds',
     },
   );

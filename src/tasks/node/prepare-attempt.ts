@@ -49,7 +49,7 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
       throwIfAborted(abort);
       await directories.placeInput(directory, path, source, 0o644);
     };
-    const where = { directory, signal: abort, roomBytes: () => directories.roomBytes() };
+    const where = { directory, signal: abort, roomBytes: () => directories.headroomBytes() };
     await unlessAborted(
       abort,
       (await deps.regionFiles()).fetch(regionAccess, handle, where, place),
@@ -60,7 +60,7 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
     deps.send({ message_type: 'task_progress', data: { task_id, attempt, message } });
   };
   const { isolationLevel } = preparation;
-  const fromMember = async () => {
+  const fetchFromPeerNode = async () => {
     try {
       return await files.openImage(assignment.taskId, assignment.attempt);
     } catch (error) {
@@ -68,7 +68,7 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
       return errorText(error);
     }
   };
-  const origin = archive ? { archive } : { fromMember };
+  const origin = archive ? { archive } : { fetchFromPeerNode };
   const { account = '' } = assignment;
   const source = { name: imageName ?? '', isolationLevel, abort, account, ...origin };
   const image =

@@ -39,7 +39,7 @@ export interface WorkerDeps {
     region: { readonly handle?: string; readonly size_bytes: number },
   ): Promise<RegionAccess>;
   /** Called when an attempt cannot start because the disk is full or not writable. */
-  cannotWrite(): void;
+  onDiskUnwritable(): void;
   /** Registers with the controllers again, to report changed capabilities. */
   register(): void;
   /** Returns false if the control link is down. The executor then resends the message later. */

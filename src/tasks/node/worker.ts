@@ -32,12 +32,12 @@ interface ActiveAttempt {
   /** Aborted to cancel the launch before the process has started. */
   readonly abort: AbortController;
   /** Aborted to stop waiting for output uploads. Null until the process has exited. */
-  storing: AbortController | null;
+  uploadAbort: AbortController | null;
   readonly ended: PromiseWithResolvers<void>;
   /** Whether the result contains all of stdout and stderr. */
   isOutputComplete: boolean;
   /** Whether some declared outputs are missing or exist only on this node. */
-  lacksOutputs: boolean;
+  hasMissingOutputs: boolean;
   /** When the process started, on the monotonic clock. This may predate the current daemon. */
   startedMs: number;
   pauses: Pauses;
@@ -64,7 +64,7 @@ const endAllTimeoutMs = 20_000;
 /** Manages the directories, inputs, processes, outputs and results of this node's attempts. */
 export class Worker {
   readonly #deps: WorkerDeps;
-  readonly #ongoing = new Map<string, ActiveAttempt>();
+  readonly #activeAttempts = new Map<string, ActiveAttempt>();
   #executor: Executor | null = null;
   #capabilities: DriverCapabilities | null = null;
   #cancelTimer: () => void = () => {};
@@ -110,7 +110,7 @@ export class Worker {
     this.#isStopped = true;
     this.#stopping.abort();
     this.#cancelTimer();
-    for (const { health, progress } of this.#ongoing.values()) {
+    for (const { health, progress } of this.#activeAttempts.values()) {
       health?.stop();
       progress?.stop();
     }
@@ -125,12 +125,12 @@ export class Worker {
    */
   async endAll(): Promise<void> {
     const { driver, directories, clock } = this.#deps;
-    const closedBecause = 'the node is being stopped';
-    const lent = { capacity: noResources, closedBecause, whenClosed: 'return' } as const;
+    const closedReason = 'the node is being stopped';
+    const lent = { capacity: noResources, closedReason, whenClosed: 'return' } as const;
     this.#handle({ type: 'lent', lent });
     const timeout = Promise.withResolvers<void>();
     const cancel = clock.after(endAllTimeoutMs, timeout.resolve);
-    const exits = [...this.#ongoing.values()].map(async ({ assignment, ended }) => {
+    const exits = [...this.#activeAttempts.values()].map(async ({ assignment, ended }) => {
       // The executor resends a signal that could not be delivered.
       await driver.signal(assignment, 'SIGKILL').catch(() => undefined);
       await ended.promise;
@@ -164,7 +164,7 @@ export class Worker {
   attempts(): DataOf<'register'>['attempts'] {
     const attempts = this.#executor?.attempts() ?? [];
     return attempts.map((attempt) => {
-      const { health } = this.#ongoing.get(attempt.task_id) ?? {};
+      const { health } = this.#activeAttempts.get(attempt.task_id) ?? {};
       return health?.readiness ? { ...attempt, readiness: health.readiness } : attempt;
     });
   }
@@ -174,7 +174,7 @@ export class Worker {
    * start.
    */
   running(): readonly AttemptKey[] {
-    return [...this.#ongoing.values()]
+    return [...this.#activeAttempts.values()]
       .filter(({ directory }) => directory !== null)
       .map(({ assignment: { taskId, attempt } }) => ({ taskId, attempt }));
   }
@@ -197,7 +197,7 @@ export class Worker {
   }
 
   /** Applies a change in the resources that the owner lends. */
-  lent(lent: CurrentLending): void {
+  updateLending(lent: CurrentLending): void {
     this.#handle({ type: 'lent', lent });
   }
 
@@ -212,7 +212,7 @@ export class Worker {
     }
     if (message.message_type === 'task_cancel') {
       const { task_id: taskId, attempt } = message.data;
-      this.#find({ taskId, attempt })?.storing?.abort();
+      this.#find({ taskId, attempt })?.uploadAbort?.abort();
     }
     this.#handle({ type: 'message', message });
   }
@@ -248,7 +248,7 @@ export class Worker {
       case 'launch':
         return void this.#logErrors(command.assignment, this.#launch(command.assignment));
       case 'signal':
-        this.#ongoing.get(command.taskId)?.abort.abort();
+        this.#activeAttempts.get(command.taskId)?.abort.abort();
         return void driver.signal(command, command.signal).catch(report);
       case 'renew':
         return void driver.renewLease(command, command.remainingMs).catch(report);
@@ -269,27 +269,27 @@ export class Worker {
   }
 
   #track(assignment: Assignment): ActiveAttempt {
-    const ongoing: ActiveAttempt = {
+    const activeAttempts: ActiveAttempt = {
       assignment,
       health: null,
       progress: null,
       directory: null,
       abort: new AbortController(),
-      storing: null,
+      uploadAbort: null,
       ended: Promise.withResolvers<void>(),
       isOutputComplete: false,
-      lacksOutputs: false,
+      hasMissingOutputs: false,
       startedMs: this.#deps.clock.now(),
       pauses: { totalMs: 0, ranMs: null },
       pausing: Promise.resolve(),
     };
-    this.#ongoing.set(assignment.taskId, ongoing);
-    return ongoing;
+    this.#activeAttempts.set(assignment.taskId, activeAttempts);
+    return activeAttempts;
   }
 
   async #launch(assigned: Assignment): Promise<void> {
     this.#lastActivityAt = this.#deps.clock.wallNow();
-    const ongoing = this.#track(assigned);
+    const activeAttempts = this.#track(assigned);
     let assignment = assigned;
     try {
       const isolationLevel = this.#levelOf(assigned);
@@ -297,14 +297,14 @@ export class Worker {
       const ports = hostPortsOf(assigned, hasOwnNetwork);
       const others = hasOwnNetwork ? this.#portsInUse() : undefined;
       if (ports) assignment = { ...assigned, ports: await this.#deps.ports.choose(ports, others) };
-      ongoing.assignment = assignment;
-      ongoing.directory = await this.#deps.directories.create(assignment);
+      activeAttempts.assignment = assignment;
+      activeAttempts.directory = await this.#deps.directories.create(assignment);
       await prepareAttempt(this.#deps, {
         assignment,
-        directory: ongoing.directory,
+        directory: activeAttempts.directory,
         isolationLevel,
         hasOwnNetwork,
-        abort: ongoing.abort.signal,
+        abort: activeAttempts.abort.signal,
         stopping: this.#stopping.signal,
         leaseLeftMs: () => this.#executor?.leaseLeftMs(this.#deps.clock.now(), assignment) ?? 0,
       });
@@ -314,7 +314,7 @@ export class Worker {
   }
 
   #portsInUse(): ReadonlySet<number> {
-    const all = [...this.#ongoing.values()];
+    const all = [...this.#activeAttempts.values()];
     return new Set(all.flatMap(({ assignment: { ports = {} } }) => Object.values(ports)));
   }
 
@@ -342,28 +342,28 @@ export class Worker {
     const reason = [problem.message, problem.details].filter(Boolean).join(': ').slice(0, 4000);
     // Report this immediately, or the node would keep receiving tasks until its next heartbeat.
     if (problem.code === 'STORAGE_FULL' || !this.#deps.directories.isWritable)
-      this.#deps.cannotWrite();
-    this.#ongoing.get(taskId)?.ended.resolve();
+      this.#deps.onDiskUnwritable();
+    this.#activeAttempts.get(taskId)?.ended.resolve();
     this.#handle({ type: 'unprepared', taskId, attempt, reason, lost });
   }
 
   #find({ taskId, attempt }: AttemptKey): ActiveAttempt | undefined {
-    const ongoing = this.#ongoing.get(taskId);
-    return ongoing?.assignment.attempt === attempt ? ongoing : undefined;
+    const activeAttempts = this.#activeAttempts.get(taskId);
+    return activeAttempts?.assignment.attempt === attempt ? activeAttempts : undefined;
   }
 
   #started(key: AttemptKey, startedAtWallMs: number, ageMs: number): void {
-    const ongoing = this.#find(key);
-    if (!ongoing) return;
+    const activeAttempts = this.#find(key);
+    if (!activeAttempts) return;
     const { taskId, attempt } = key;
-    ongoing.startedMs = this.#deps.clock.now() - ageMs;
-    const { totalMs, ranMs } = ongoing.pauses;
+    activeAttempts.startedMs = this.#deps.clock.now() - ageMs;
+    const { totalMs, ranMs } = activeAttempts.pauses;
     const runningForMs = ranMs ?? Math.max(0, ageMs - totalMs);
     const isPaused = ranMs !== null;
     this.#handle({ type: 'started', taskId, attempt, startedAtWallMs, runningForMs, isPaused });
-    if (ongoing.assignment.ports) ongoing.health = this.#watchHealth(ongoing);
-    else if (ongoing.directory !== null)
-      ongoing.progress = this.#watchProgress(key, ongoing.directory);
+    if (activeAttempts.assignment.ports) activeAttempts.health = this.#watchHealth(activeAttempts);
+    else if (activeAttempts.directory !== null)
+      activeAttempts.progress = this.#watchProgress(key, activeAttempts.directory);
   }
 
   #watchProgress({ taskId, attempt }: AttemptKey, directory: string): ProgressWatch {
@@ -389,24 +389,24 @@ export class Worker {
 
   #setPaused(key: AttemptKey, isPaused: boolean, report: (error: unknown) => void): void {
     const { clock, driver, directories } = this.#deps;
-    const ongoing = this.#ongoing.get(key.taskId);
-    if (!ongoing || ongoing.directory === null) return;
-    const { directory, pauses } = ongoing;
-    const ageMs = clock.now() - ongoing.startedMs;
+    const activeAttempts = this.#activeAttempts.get(key.taskId);
+    if (!activeAttempts || activeAttempts.directory === null) return;
+    const { directory, pauses } = activeAttempts;
+    const ageMs = clock.now() - activeAttempts.startedMs;
     const totalMs = pauses.ranMs === null ? pauses.totalMs : Math.max(0, ageMs - pauses.ranMs);
     const next = { totalMs, ranMs: isPaused ? Math.max(0, ageMs - totalMs) : null };
-    ongoing.pauses = next;
+    activeAttempts.pauses = next;
     // Persist first, because a daemon that adopts a stopped process must know that it is paused.
-    ongoing.pausing = ongoing.pausing
+    activeAttempts.pausing = activeAttempts.pausing
       .then(() => directories.savePauses(directory, next))
       .then(() => driver.setPaused(key, isPaused))
       .catch(report);
   }
 
   async #adopt({ assignment, directory, pauses }: UnfinishedAttempt): Promise<void> {
-    const ongoing = this.#track(assignment);
-    ongoing.directory = directory;
-    ongoing.pauses = pauses;
+    const activeAttempts = this.#track(assignment);
+    activeAttempts.directory = directory;
+    activeAttempts.pauses = pauses;
     this.#handle({ type: 'adopted', assignment });
     let reason = 'the daemon stopped before the process was started';
     try {
@@ -415,59 +415,59 @@ export class Worker {
       reason = `the attempt could not be adopted after a daemon restart: ${toMusterError(error).message}`;
     }
     const { taskId, attempt } = assignment;
-    ongoing.ended.resolve();
+    activeAttempts.ended.resolve();
     this.#handle({ type: 'unprepared', taskId, attempt, reason, lost: true });
   }
 
   async #exited(key: AttemptKey, exit: DriverExit): Promise<void> {
-    const ongoing = this.#find(key);
-    ongoing?.health?.stop();
-    ongoing?.progress?.stop();
-    if (!ongoing || ongoing.directory === null || this.#isStopped) return;
+    const activeAttempts = this.#find(key);
+    activeAttempts?.health?.stop();
+    activeAttempts?.progress?.stop();
+    if (!activeAttempts || activeAttempts.directory === null || this.#isStopped) return;
     this.#handle({ type: 'exited', ...key });
-    ongoing.storing = new AbortController();
-    const { outcome, isOutputComplete, lacksOutputs } = await collectOutcome(
+    activeAttempts.uploadAbort = new AbortController();
+    const { outcome, isOutputComplete, hasMissingOutputs } = await collectOutcome(
       this.#deps,
-      ongoing.assignment,
-      ongoing.directory,
+      activeAttempts.assignment,
+      activeAttempts.directory,
       exit,
-      AbortSignal.any([this.#stopping.signal, ongoing.storing.signal]),
+      AbortSignal.any([this.#stopping.signal, activeAttempts.uploadAbort.signal]),
     );
-    ongoing.isOutputComplete = isOutputComplete;
-    ongoing.lacksOutputs = lacksOutputs;
-    this.#ended(key, ongoing, outcome, exit.interrupted);
+    activeAttempts.isOutputComplete = isOutputComplete;
+    activeAttempts.hasMissingOutputs = hasMissingOutputs;
+    this.#ended(key, activeAttempts, outcome, exit.interrupted);
   }
 
   #ended(
     key: AttemptKey,
-    ongoing: ActiveAttempt,
+    activeAttempts: ActiveAttempt,
     outcome: AttemptOutcome,
     interrupted: boolean,
   ): void {
     this.#lastActivityAt = this.#deps.clock.wallNow();
-    ongoing.ended.resolve();
+    activeAttempts.ended.resolve();
     const { taskId, attempt } = key;
     this.#handle({ type: 'ended', taskId, attempt, outcome, interrupted });
   }
 
   async #retire({ taskId, attempt }: AttemptKey): Promise<void> {
-    const ongoing = this.#find({ taskId, attempt });
-    if (!ongoing) return;
-    this.#ongoing.delete(taskId);
-    if (ongoing.directory === null) return;
+    const activeAttempts = this.#find({ taskId, attempt });
+    if (!activeAttempts) return;
+    this.#activeAttempts.delete(taskId);
+    if (activeAttempts.directory === null) return;
     await this.#deps.directories.retire(
       { taskId, attempt },
-      { output: !ongoing.isOutputComplete, work: ongoing.lacksOutputs },
+      { output: !activeAttempts.isOutputComplete, work: activeAttempts.hasMissingOutputs },
     );
   }
 
   /** Deletes all files of an attempt whose task was deleted. Never rejects. */
   async forget(key: AttemptKey): Promise<void> {
-    const ongoing = this.#find(key);
+    const activeAttempts = this.#find(key);
     // The result is not acknowledged yet. Make sure that retirement retains nothing.
-    if (ongoing) {
-      ongoing.isOutputComplete = true;
-      ongoing.lacksOutputs = false;
+    if (activeAttempts) {
+      activeAttempts.isOutputComplete = true;
+      activeAttempts.hasMissingOutputs = false;
     }
     await this.#deps.directories.delete(key).catch((error: unknown) => {
       const problem = toMusterError(error).message;
@@ -488,7 +488,7 @@ export class Worker {
         offsetBytes = Math.max(offsetBytes, directories.sizeBytes(directory, stream) - tailBytes);
       }
       if (directory !== undefined)
-        offsetBytes = Math.max(offsetBytes, directories.beginBytes(directory, stream));
+        offsetBytes = Math.max(offsetBytes, directories.startOffsetBytes(directory, stream));
       const body =
         directory === undefined
           ? Readable.from([])

@@ -70,7 +70,7 @@ export interface AttemptDirectories {
   /** Whether the last directory creation succeeded. If not, `reclaimSpace` probes again. */
   readonly isWritable: boolean;
   /** Bytes that can be written before disk space is low. A negative value is the shortfall. */
-  roomBytes(): number;
+  headroomBytes(): number;
   /**
    * Frees space if needed, then creates the attempt's directory with its assignment and an empty
    * `work/`.
@@ -103,11 +103,11 @@ export interface AttemptDirectories {
     paths: readonly string[],
   ): Promise<readonly string[]>;
   /** Explains to the submitter why a command did not start. Undefined if no cause is found. */
-  whyNotStarted(directory: string, failed: FailedStart): Promise<string | undefined>;
+  explainStartFailure(directory: string, failed: FailedStart): Promise<string | undefined>;
   /** The current size of an output stream, or 0 if it does not exist yet. */
   sizeBytes(directory: string, stream: 'stdout' | 'stderr'): number;
   /** The offset of the stream's first retained byte. Greater than 0 if old lines were discarded. */
-  beginBytes(directory: string, stream: 'stdout' | 'stderr'): number;
+  startOffsetBytes(directory: string, stream: 'stdout' | 'stderr'): number;
   /** The size and the last bytes of an output stream. */
   tail(directory: string, stream: 'stdout' | 'stderr'): Promise<OutputTail>;
   /** Deletes a finished attempt's working directory before its result is acknowledged. */

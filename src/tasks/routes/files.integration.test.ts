@@ -22,7 +22,7 @@ const otherWorker = new TestWorker(cluster, await cluster.join('other'), { drive
 
 const hashOf = (bytes: Buffer) => createHash('sha256').update(bytes).digest('hex');
 const disk = { isDiskLow: false, charge() {}, release() {} };
-const sender = { account: 'local', isBounded: false };
+const sender = { account: 'local', isQuotaEnforced: false };
 const blobPath = (sha256: string) => `/api/v1/blobs/${sha256}`;
 
 async function submit(spec: object): Promise<string> {
@@ -227,7 +227,7 @@ test('backpressure pauses a stdin upload until the node reads', async () => {
   let produced = 0;
   const paused = Promise.withResolvers<void>();
   let watchdog: NodeJS.Timeout | undefined;
-  const total = taskLimits.stdinAheadBytesMax + (48 << 20);
+  const total = taskLimits.stdinBufferBytesMax + (48 << 20);
   const body = new Readable({
     highWaterMark: 1 << 20,
     read() {
@@ -331,7 +331,7 @@ test('a task is cancelled if its stdin is not sent in time', async () => {
   const writing = spool.write(sent, content, sender);
   content.write('x');
   assert.equal(String((await first).value), 'x');
-  clock.advance(taskLimits.stdinSenderMs);
+  clock.advance(taskLimits.stdinSenderTimeoutMs);
   await assert.rejects(never);
   const task = await stateOf(unsent);
   assert.match(task.reason ?? '', /no input was sent within 5 minutes/);

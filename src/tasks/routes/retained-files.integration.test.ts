@@ -149,20 +149,20 @@ test('retained files are only for the owner and operators, and are deleted with 
   const found = { files: [{ path: 'model.pt', size_bytes: 6 }], files_total: 1, stream_bytes: 6 };
   const [listed] = await Promise.all([
     call('GET', path, operator),
-    worker.answer('retained_list_request', found),
+    worker.respond('retained_list_request', found),
   ]);
   const { files, files_total } = found;
   assert.deepEqual(listed.json.data, { node: 'nas', files, files_total });
   const [head] = await Promise.all([
     call('HEAD', `${path}/model.pt`),
-    worker.answer('retained_list_request', found),
+    worker.respond('retained_list_request', found),
   ]);
   assert.deepEqual([head.status, head.headers['content-length']], [200, '6']);
   /** Returns what the client receives when the node sends the given bytes. */
   const download = async (sent: string) => {
     const [response] = await Promise.all([
       client.call('GET', `/api/v1/${path}/model.pt`, { key: ownerKey }).catch(() => 'cut'),
-      worker.answer('retained_list_request', found),
+      worker.respond('retained_list_request', found),
       worker.next('retained_files_request').then(({ data }) => {
         const stream = `/internal/streams/${data.stream_id}`;
         return worker.http.call('POST', stream, { body: sent }).catch(() => null);

@@ -140,7 +140,7 @@ function retryRoute(app: App, tasks: TaskOperations): void {
   app.post(
     '/tasks/:id/retry',
     {
-      config: { takesNoBody: true },
+      config: { isBodyOptional: true },
       schema: {
         ...routeMetadata('tasks', 'Submit a new task with the same spec', 'owner'),
         params: IdParams,

@@ -34,7 +34,7 @@ export function scheduleOperations(deps: {
   readonly schedules: Schedules;
   readonly tasks: TaskOperations;
   readonly clock: Clock;
-  readonly queue: Pick<Queue, 'checkSatisfiable' | 'checkCapacity' | 'decided'>;
+  readonly queue: Pick<Queue, 'checkSatisfiable' | 'checkCapacity' | 'flush'>;
 }): Operations<typeof scheduleEndpoints, Call> {
   const { schedules, tasks, clock, queue } = deps;
   const view = (schedule: ScheduleRecord) =>
@@ -84,7 +84,7 @@ export function scheduleOperations(deps: {
       await schedules.runNow(schedule, commit);
       // Wait for the tick, so that the response has the id of the new task for the caller to
       // follow.
-      await queue.decided();
+      await queue.flush();
       return view(schedule);
     },
     remove: async ({ id }, { caller, commit }) => {

@@ -18,7 +18,7 @@ import type { Moment } from '../model/timing.ts';
 import { dueRun, neverRun, type ScheduleProgress, type ScheduleRecord } from './model/schedule.ts';
 
 /** Key of the only document in `schedule-numbers`, which holds the last schedule number issued. */
-const lastNumber = 'last';
+const lastNumberKey = 'last';
 /** Maximum sleep between checks, because the wall clock may be adjusted in the meantime. */
 const pollMsMax = 60_000;
 
@@ -68,10 +68,10 @@ export class Schedules implements Reconciler {
 
   /** Assigns an id and stores the schedule. */
   async add(schedule: Omit<ScheduleRecord, 'id'>, commit: AuditedCommit): Promise<ScheduleRecord> {
-    const number = (this.#numbers.get(lastNumber) ?? 0) + 1;
+    const number = (this.#numbers.get(lastNumberKey) ?? 0) + 1;
     const id = `s${number}`;
     const added = { ...schedule, id };
-    const steps = [this.#numbers.put(lastNumber, number), this.#schedules.put(id, added)];
+    const steps = [this.#numbers.put(lastNumberKey, number), this.#schedules.put(id, added)];
     await this.#change(commit.withAuditFields({ subject: id }), steps);
     return added;
   }
@@ -111,7 +111,7 @@ export class Schedules implements Reconciler {
     return this.#clock.now() + Math.min(leftMs, pollMsMax);
   }
 
-  reconcile(at: Moment, tasks: Dispatcher, { places }: ReconcileChanges): ReconcileResult {
+  reconcile(at: Moment, tasks: Dispatcher, { slotBudget }: ReconcileChanges): ReconcileResult {
     const result: ReconcileResult = { start: [], stop: [], steps: [] };
     // Due times computed while the clock was ahead may be wrong, including those from before a
     // restart.
@@ -135,7 +135,7 @@ export class Schedules implements Reconciler {
       const all = tasks.membersOf(id);
       const members = all.filter(({ record }) => record.cancelReason === null);
       // If the owner has no free queue slots, allow only one run at a time.
-      const isFull = all.length > 0 && places.take(owner, spec, 1) === 0;
+      const isFull = all.length > 0 && slotBudget.take(owner, spec, 1) === 0;
       const { isStarted, isReplacing, progress } = dueRun(
         isFull ? { ...schedule, overlap: 'skip' } : schedule,
         before,

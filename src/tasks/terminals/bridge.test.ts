@@ -84,7 +84,7 @@ test('an idle terminal is closed with an error, and input resets the timeout', a
 
 test('an active terminal is closed at its maximum lifetime', async () => {
   const { clock, person: client, node, end } = bridged();
-  for (let elapsedMs = 0; elapsedMs < taskLimits.terminalLifeMs; elapsedMs += 600_000) {
+  for (let elapsedMs = 0; elapsedMs < taskLimits.terminalLifetimeMs; elapsedMs += 600_000) {
     await node.inject(Uint8Array.of(10));
     clock.advance(600_000);
   }

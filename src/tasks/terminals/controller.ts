@@ -241,7 +241,7 @@ export async function bridge(client: Channel, node: Channel, clock: Clock): Prom
   const checkTimeouts = () => {
     const remainingMs = Math.min(
       usedMs + taskLimits.terminalIdleMs - clock.now(),
-      startMs + taskLimits.terminalLifeMs - clock.now(),
+      startMs + taskLimits.terminalLifetimeMs - clock.now(),
     );
     if (remainingMs <= 0) end();
     else stopTimer = clock.after(remainingMs, checkTimeouts);
@@ -268,7 +268,7 @@ function terminalTimeout(idleMs: number): MusterError {
     'TIMEOUT',
     isIdle ? 'the terminal was idle for too long' : 'the terminal reached its maximum lifetime',
     {
-      details: `the limit is ${formatDuration(isIdle ? taskLimits.terminalIdleMs : taskLimits.terminalLifeMs)}`,
+      details: `the limit is ${formatDuration(isIdle ? taskLimits.terminalIdleMs : taskLimits.terminalLifetimeMs)}`,
       suggestion: 'open a new terminal',
     },
   );

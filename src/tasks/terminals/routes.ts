@@ -21,7 +21,7 @@ import type { terminalsModule } from './controller-module.ts';
 const length = (description: string, initial: number) =>
   Type.Integer({
     minimum: 1,
-    maximum: taskLimits.terminalLengthMax,
+    maximum: taskLimits.terminalDimensionMax,
     default: initial,
     description,
   });

@@ -114,7 +114,7 @@ export class TestCluster {
     const batch = this.dispatcher.drain(this.at);
     for (const task of [...batch.inserts, ...batch.updates]) this.stored.set(task.id, task);
     this.attempts.push(...endedAttempts(batch));
-    for (const send of [...batch.promptSends, ...batch.sends]) {
+    for (const send of [...batch.immediateSends, ...batch.sends]) {
       if (this.dispatcher.isCurrent(send))
         this.#sent.push(`${send.nodeId}: ${formatMessage(send.draft)}`);
     }
@@ -122,7 +122,7 @@ export class TestCluster {
   }
 
   failCommit(): void {
-    this.dispatcher.undrain(this.dispatcher.drain(this.at));
+    this.dispatcher.requeueBatch(this.dispatcher.drain(this.at));
   }
 
   /** Commits, and returns the messages sent since the last call. */

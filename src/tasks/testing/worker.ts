@@ -21,7 +21,7 @@ export class TestWorker {
   constructor(cpus = 4, graceMsMax = Number.POSITIVE_INFINITY) {
     this.executor = new Executor({
       capacity: { milliCpus: cpus * 1000, memoryBytes: 2 ** 32 },
-      closedBecause: null,
+      closedReason: null,
       whenClosed: 'finish',
       drivers: new Set(['exec']),
       isolationLevels: new Set([0, 1]),
@@ -76,14 +76,14 @@ export class TestWorker {
     this.handle({ type: 'message', message: message({ message_type: 'ack', data }) });
   }
 
-  /** Changes the lending state. A `closedBecause` of null opens lending. */
+  /** Changes the lending state. A `closedReason` of null opens lending. */
   lend(
-    closedBecause: string | null,
+    closedReason: string | null,
     whenClosed: CurrentLending['whenClosed'] = 'finish',
     cpus = 4,
   ): void {
     const capacity = { milliCpus: cpus * 1000, memoryBytes: 2 ** 32 };
-    this.handle({ type: 'lent', lent: { capacity, closedBecause, whenClosed } });
+    this.handle({ type: 'lent', lent: { capacity, closedReason, whenClosed } });
   }
 
   /** Simulates the controller's response to a heartbeat that was sent `agoMs` ago. */

@@ -23,7 +23,7 @@ const CommandBody = Type.Object(
     columns: Type.Optional(
       Type.Integer({
         minimum: 20,
-        maximum: taskLimits.terminalLengthMax,
+        maximum: taskLimits.terminalDimensionMax,
         description: 'Terminal width. If omitted, the output is neither coloured nor wrapped',
       }),
     ),

@@ -59,7 +59,7 @@ export async function discover(
   machine: NodeDeps,
   onUpdate: (found: DiscoveryView) => void,
 ): Promise<DiscoveryView> {
-  const { config, clock, random, place, lan, beaconCrypto } = machine;
+  const { config, clock, random, localAddresses, lan, beaconCrypto } = machine;
   if (!beaconsAreOn(config)) return { enabled: false, clusters: [], interfaces: [] };
   // A temporary identity for this session only.
   const key = generateKeyPairSync('ed25519');
@@ -67,7 +67,10 @@ export async function discover(
   const publicKey = Buffer.from(x, 'base64url');
   const signed = (data: Uint8Array) => sign(null, data, key.privateKey);
   const signer = { crypto: beaconCrypto, sign: signed, proofKeys: [] };
-  const name = (config.name.text ?? place.hostName).slice(0, platformLimits.nodeNameLengthMax);
+  const name = (config.name.text ?? localAddresses.hostName).slice(
+    0,
+    platformLimits.nodeNameLengthMax,
+  );
   const viewOf = ({ network: { interfaces }, clusters }: ScanResult): DiscoveryView => ({
     enabled: true,
     clusters,

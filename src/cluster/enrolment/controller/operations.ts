@@ -164,7 +164,7 @@ export class JoinOperations {
     platform: Platform,
   ): Promise<{ readonly sha256: string; readonly proof: string } | null> {
     const key = await this.#keyOf(invitation);
-    const file = await this.#programs.within(platform);
+    const file = await this.#programs.waitForFile(platform);
     if (file === null) return null;
     // Both inputs have a fixed length, which prevents a length extension attack.
     const proof = createHash('sha256').update(key + file.sha256);

@@ -55,7 +55,7 @@ export class Gossip {
     this.#supervisor = new GossipSupervisor({
       clock,
       log,
-      addresses: context.place.reachable,
+      addresses: context.localAddresses.reachable,
       create: (host, own) =>
         this.#create(host, {
           ...own,

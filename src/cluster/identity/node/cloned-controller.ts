@@ -62,7 +62,7 @@ export class ClonedControllerGuard {
     const controller = this.#deps.controller();
     if (controller === null || clock.now() - this.#lastProbeMs < probeIntervalMs) return;
     this.#lastProbeMs = clock.now();
-    const other = await this.#context.controllerAt(identity.nodeId, server, credentials());
+    const other = await this.#context.probeControllerAt(identity.nodeId, server, credentials());
     const local = controller.running();
     if (other === null || other.boot === local.boot) return;
     const at = addressText(server);

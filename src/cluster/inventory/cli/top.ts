@@ -27,7 +27,7 @@ export async function showTop(
     const { status, nodes, gpus, tasks } = data;
     return await cli.writeJson({ status, nodes, gpus, tasks });
   }
-  const isLive = !once && cli.guest === null && cli.out.isTty && process.stdin.isTTY;
+  const isLive = !once && cli.remoteCaller === null && cli.out.isTty && process.stdin.isTTY;
   if (isLive)
     return await new Top(cli, client, {
       data,

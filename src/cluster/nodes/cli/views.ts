@@ -49,7 +49,7 @@ export const nodeListView: View<NodeView> = {
   columns: columnsOf<NodeView>({
     name: { mayShrink: true },
     state: stateField,
-    roles: { mayShrink: true, isExtra: true },
+    roles: { mayShrink: true, isDroppable: true },
     address: {},
     cpus: {
       text: (node) => `${oneDecimal(node.cpus_reserved)}/${oneDecimal(node.cpus)}`,
@@ -66,8 +66,8 @@ export const nodeListView: View<NodeView> = {
       align: 'right',
     },
     tasks_running: { title: 'tasks', align: 'right' },
-    version: { isExtra: true },
-    id: { mayShrink: true, isExtra: true },
+    version: { isDroppable: true },
+    id: { mayShrink: true, isDroppable: true },
   }),
 };
 

@@ -28,13 +28,13 @@ export interface LivenessFacts {
   readonly isNew: boolean;
   /** True if the node announced a graceful shutdown. */
   readonly stopping: boolean;
-  readonly lastHeardMs: number;
+  readonly lastContactMs: number;
   readonly leaseUntilMs: number;
   /** A node becomes suspect after this long without a message on an open link. */
   readonly silentMs: number;
   readonly gossip: GossipVerdict;
   /** Whether the node's beacon is being received. */
-  readonly beaconHeard: boolean;
+  readonly hasRecentBeacon: boolean;
 }
 
 export interface Liveness {
@@ -53,12 +53,12 @@ export function livenessOf(facts: LivenessFacts, nowMs: number): Liveness {
 }
 
 function withLink(facts: LivenessFacts, nowMs: number): Liveness {
-  const { lastHeardMs, silentMs, leaseUntilMs, gossip } = facts;
+  const { lastContactMs, silentMs, leaseUntilMs, gossip } = facts;
   const isLeaseOver = nowMs >= leaseUntilMs;
-  if (!isLeaseOver && nowMs - lastHeardMs <= silentMs) {
+  if (!isLeaseOver && nowMs - lastContactMs <= silentMs) {
     return { state: 'online', cause: 'control link is open' };
   }
-  const silence = `control link silent for ${seconds(nowMs - lastHeardMs)}`;
+  const silence = `control link silent for ${seconds(nowMs - lastContactMs)}`;
   if (gossip === 'failed') {
     return { state: 'offline', cause: `${silence}, and gossip reports failure` };
   }
@@ -86,18 +86,19 @@ function withoutLink(facts: LivenessFacts, nowMs: number): Liveness {
 /**
  * State after the lease expires. A node that is still seen on the network is suspect, not offline.
  */
-function afterLeaseExpiry({ gossip, beaconHeard }: LivenessFacts, cause: string): Liveness {
+function afterLeaseExpiry({ gossip, hasRecentBeacon }: LivenessFacts, cause: string): Liveness {
   if (gossip === 'alive')
     return { state: 'suspect', cause: 'alive in gossip, but control link is down' };
-  if (beaconHeard) return { state: 'suspect', cause: 'beacon received, but control link is down' };
+  if (hasRecentBeacon)
+    return { state: 'suspect', cause: 'beacon received, but control link is down' };
   return { state: 'offline', cause };
 }
 
 /** Returns when `livenessOf` next changes if no message arrives, or Infinity if it never does. */
 export function nextChangeMs(facts: LivenessFacts, nowMs: number): number {
-  const { session, lastHeardMs, silentMs, leaseUntilMs, removed } = facts;
+  const { session, lastContactMs, silentMs, leaseUntilMs, removed } = facts;
   if (removed || nowMs >= leaseUntilMs) return Number.POSITIVE_INFINITY;
-  const silentAt = lastHeardMs + silentMs + 1;
+  const silentAt = lastContactMs + silentMs + 1;
   return session !== null && nowMs < silentAt ? Math.min(silentAt, leaseUntilMs) : leaseUntilMs;
 }
 
@@ -105,14 +106,14 @@ export function nextChangeMs(facts: LivenessFacts, nowMs: number): number {
  * Returns when gossip marks the node lost ahead of its lease expiry, or Infinity if it does not.
  */
 export function gossipLossMs(facts: LivenessFacts): number {
-  const { gossip, session, lastHeardMs, silentMs } = facts;
+  const { gossip, session, lastContactMs, silentMs } = facts;
   // A closed link is firm evidence. A silent link may be the observer's fault, so it needs
   // `failed`.
   if (session === null) {
     const isFailed = gossip === 'failed' || gossip === 'unsure';
     return isFailed ? Number.NEGATIVE_INFINITY : Number.POSITIVE_INFINITY;
   }
-  return gossip === 'failed' ? lastHeardMs + silentMs + 1 : Number.POSITIVE_INFINITY;
+  return gossip === 'failed' ? lastContactMs + silentMs + 1 : Number.POSITIVE_INFINITY;
 }
 
 function seconds(ms: number): string {

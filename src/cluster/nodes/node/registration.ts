@@ -28,7 +28,7 @@ interface WorkerState {
 
 /** Builds the message that a node sends when its control link opens. */
 export function registration(
-  { boot, config, ports, place, membership }: NodeContext,
+  { boot, config, ports, localAddresses, membership }: NodeContext,
   { probe, capacity, isTermux }: Pick<NodeWorkerDeps, 'probe' | 'capacity' | 'isTermux'>,
   { lending, measured, diskBytes, ...runs }: WorkerState,
 ): DataOf<'register'> {
@@ -56,7 +56,7 @@ export function registration(
       cpu_cores: lending.cpus,
       memory_total: lending.memory_bytes,
       disk_space: metrics.disk_free_bytes ?? diskBytes,
-      network_interfaces: [...place.interfaces()],
+      network_interfaces: [...localAddresses.interfaces()],
       gpus: [...gpus],
     },
     lending,
@@ -68,7 +68,7 @@ export function registration(
     isolation_levels: [...runs.isolationLevels],
     attempts: runs.attempts,
     heartbeat_ms: timingOf(config).heartbeatMs,
-    addresses: [...place.advertised()],
+    addresses: [...localAddresses.advertised()],
     https_port: ports.https,
     ...(runs.gatewayPort > 0 && { gateway_port: runs.gatewayPort }),
   };

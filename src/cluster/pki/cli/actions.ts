@@ -176,7 +176,7 @@ export async function caTrustRemovals(cli: Cli, pem: string): Promise<readonly R
   return trusting
     .filter(({ needsRoot }) => isRoot || !needsRoot)
     .map((store) => ({
-      what: `the cluster CA in the trust store of ${store.name}: ${store.place}`,
+      description: `the cluster CA in the trust store of ${store.name}: ${store.place}`,
       remove: () => store.remove(authority),
     }));
 }

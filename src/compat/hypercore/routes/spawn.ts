@@ -180,7 +180,7 @@ class Workloads {
 
   #call<Where extends Route>(at: Where, input: InputOf<Where>): Promise<OutputOf<Where>> {
     const { endpoints } = this.#deps.operations;
-    return endpoints.invoke(at, input, { caller: this.#caller, life: () => this.#signal });
+    return endpoints.invoke(at, input, { caller: this.#caller, abortSignal: () => this.#signal });
   }
 }
 

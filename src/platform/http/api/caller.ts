@@ -58,7 +58,7 @@ export interface Caller {
   /** The source address, or `local`. Recorded in the audit log. */
   readonly source: string;
   /** Whether the caller still has its initial permissions. Absent if they cannot be revoked. */
-  mayStill?(): boolean;
+  isStillAuthorised?(): boolean;
 }
 
 /** An authenticated caller. */
@@ -99,7 +99,7 @@ export function authenticatedCaller(caller: Caller): AuthenticatedCaller {
  * revoked in the meantime. Throws UNAUTHENTICATED.
  */
 export function requireStillAuthorised(caller: Caller): void {
-  if (caller.mayStill?.() !== false) return;
+  if (caller.isStillAuthorised?.() !== false) return;
   throw new MusterError(
     'UNAUTHENTICATED',
     'your permissions changed while the request was in progress',

@@ -16,12 +16,12 @@ import type { ApiEndpoint, ApiEndpoints, Operations, RoleRequirement } from './e
 export interface EndpointContext {
   readonly caller: Caller;
   /** Aborts when the client disconnects or the node shuts down. Used by long-running handlers. */
-  life(): AbortSignal;
+  abortSignal(): AbortSignal;
 }
 
 /** Returns a request context that never aborts, for handlers that return immediately. */
 export function contextForCaller(caller: Caller): EndpointContext {
-  return { caller, life: () => new AbortController().signal };
+  return { caller, abortSignal: () => new AbortController().signal };
 }
 
 /**
@@ -94,11 +94,11 @@ export const roleCheckMiddleware: EndpointMiddleware<AuthenticatedContext> = asy
   context,
   work,
 ) => {
-  const { caller, life } = context;
+  const { caller, abortSignal } = context;
   const role = roleFor(endpoint.role, input, caller);
   requireSignedIn(caller);
   if (role !== null) requireRole(caller, role);
-  return await work({ caller, life });
+  return await work({ caller, abortSignal });
 };
 
 /**

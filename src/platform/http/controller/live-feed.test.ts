@@ -59,7 +59,10 @@ function testFeed() {
     follow: async (lastId?: string) => {
       const frames: Frame[] = [];
       const stopping = new AbortController();
-      const follower = { begun: () => {}, emit: async (frame: Frame) => void frames.push(frame) };
+      const follower = {
+        onSubscribed: () => {},
+        emit: async (frame: Frame) => void frames.push(frame),
+      };
       const done = feed.follow(lastId, follower, stopping.signal);
       await settle();
       const stop = async () => {
@@ -87,7 +90,7 @@ test('a follower gets a snapshot, then an update only when something changes', a
     text: { values: ['2'] },
   });
   await stop();
-  assert.equal(feed.followers, 0);
+  assert.equal(feed.followerCount, 0);
 });
 
 test('all followers receive the same frame objects', async () => {
@@ -148,7 +151,7 @@ test('a slow follower holds one frame, and gets a new snapshot when it is too fa
     stalled.resolve();
     await resume.promise;
   };
-  const done = feed.follow(undefined, { begun: () => {}, emit }, stopping.signal);
+  const done = feed.follow(undefined, { onSubscribed: () => {}, emit }, stopping.signal);
   await stalled.promise;
   for (let at = 0; at < 10; at += 1) await change(String(at).repeat(10_000));
   resume.resolve();
@@ -170,16 +173,16 @@ test('a read error rejects a new follower, and is retried for existing followers
   assert.deepEqual(eventsOf(watcher.frames), ['snapshot', 'row_update']);
   await watcher.stop();
   state.isBroken = true;
-  const follower = { begun: () => {}, emit: async () => {} };
+  const follower = { onSubscribed: () => {}, emit: async () => {} };
   const { signal } = new AbortController();
   await assert.rejects(feed.follow(undefined, follower, signal), /the disk is full/);
-  assert.equal(feed.followers, 0);
+  assert.equal(feed.followerCount, 0);
 });
 
 test('the number of followers is limited', async () => {
   const { feed } = testFeed();
   const stopping = new AbortController();
-  const follower = { begun: () => {}, emit: async () => {} };
+  const follower = { onSubscribed: () => {}, emit: async () => {} };
   const all = Array.from({ length: taskLimits.liveFollowersMax }, () =>
     feed.follow(undefined, follower, stopping.signal),
   );

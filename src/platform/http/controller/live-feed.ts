@@ -78,7 +78,7 @@ export class LiveFeed {
   }
 
   /** The current number of followers. */
-  get followers(): number {
+  get followerCount(): number {
     return this.#wakers.size;
   }
 
@@ -90,7 +90,7 @@ export class LiveFeed {
    */
   async follow(
     lastId: string | undefined,
-    { begun, emit }: FrameFollower,
+    { onSubscribed, emit }: FrameFollower,
     signal: AbortSignal,
   ): Promise<void> {
     if (this.#wakers.size >= taskLimits.liveFollowersMax) throw tooManyFollowers();
@@ -101,7 +101,7 @@ export class LiveFeed {
     signal.addEventListener('abort', wake, { once: true });
     try {
       await this.#begin();
-      begun();
+      onSubscribed();
       let position = this.#positionOf(lastId);
       if (lastId !== undefined && position === null) await emit(this.#gap());
       while (!signal.aborted) {

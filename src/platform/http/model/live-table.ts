@@ -146,7 +146,7 @@ export interface Frame {
 /** A subscriber to a live list. */
 export interface FrameFollower {
   /** Called once, when the subscription has been accepted. */
-  begun(): void;
+  onSubscribed(): void;
   /** Resolves when the follower is ready for the next frame. */
   emit(frame: Frame): Promise<void>;
 }

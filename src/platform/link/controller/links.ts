@@ -127,7 +127,7 @@ export class Links {
     const session = this.#sessions.get(nodeId);
     if (session !== undefined) return session.send(draft);
     this.#queued.push({ nodeId, draft });
-    if (this.#queued.length > platformLimits.messagesForAwayNodesMax) this.#queued.shift();
+    if (this.#queued.length > platformLimits.offlineNodeMessagesMax) this.#queued.shift();
   }
 
   /** Sends a message to every connected node, without retries. */
@@ -165,7 +165,7 @@ export class Links {
 
 interface Pending<Payload> {
   readonly nodeId: string;
-  arrived(payload: Payload): void;
+  onArrival(payload: Payload): void;
 }
 
 /**
@@ -198,7 +198,7 @@ export class NodeCallbacks<Payload> {
     const cancel = this.#clock.after(callbackTimeoutMs, () => reject(callbackTimeoutError()));
     const abandon = () => reject(cancelledError());
     signal.addEventListener('abort', abandon, { once: true });
-    this.#pending.set(callId, { nodeId, arrived: resolve });
+    this.#pending.set(callId, { nodeId, onArrival: resolve });
     try {
       signal.throwIfAborted();
       this.#links.sendTo(nodeId, requestFor(callId));
@@ -222,7 +222,7 @@ export class NodeCallbacks<Payload> {
     const pending = this.#pending.get(callId);
     if (pending?.nodeId !== nodeId) return false;
     this.#pending.delete(callId);
-    pending.arrived(payload);
+    pending.onArrival(payload);
     return true;
   }
 }

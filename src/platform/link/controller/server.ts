@@ -165,7 +165,7 @@ export class LinkServer {
     };
     return (message) => {
       const isRequest = isLinkRequest(message.message_type);
-      if (isRequest && openCount >= platformLimits.linkQuestionsMax) {
+      if (isRequest && openCount >= platformLimits.linkPendingRequestsMax) {
         reject(message);
         return true;
       }

@@ -47,8 +47,8 @@ export class TlsListener implements LineListener {
   );
   /** Rate-limits the time spent on processing each node's messages. */
   readonly #readTime = new SourceRates(
-    platformLimits.linkReadingMsPerSecond,
-    platformLimits.linkReadingBurstMs,
+    platformLimits.linkProcessingMsPerSecond,
+    platformLimits.linkProcessingBurstMs,
     platformLimits.linksMax,
   );
   #server: Server | null = null;

@@ -23,7 +23,7 @@ function scriptedLoop(decide: (count: number) => Partial<Turn>, commit = async (
       const count = calls.filter((it) => it === 'turn').length;
       return {
         writes: [write],
-        isMoreToCome: false,
+        hasMoreInput: false,
         release,
         rollBack: takeBack,
         ...decide(count),

@@ -13,7 +13,7 @@ const commitRetryMs = 1000;
 export interface Turn {
   readonly writes: readonly Write[];
   /** Whether some input was left for the next turn. */
-  readonly isMoreToCome: boolean;
+  readonly hasMoreInput: boolean;
   /** Called once the writes are durable, to make their effects externally visible. */
   release(): void;
   /** Called if the commit failed. The writes must be included again in the next turn. */
@@ -138,7 +138,7 @@ export class CommitLoop {
         this.#isDue = false;
         const turn = this.#deps.turn();
         // A response to a message from this turn may already have set `#isDue`.
-        this.#isDue ||= turn.isMoreToCome;
+        this.#isDue ||= turn.hasMoreInput;
         const turnWaiters = this.#waiters;
         waiters = turnWaiters;
         this.#waiters = [];

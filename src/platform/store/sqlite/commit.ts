@@ -88,7 +88,7 @@ function createWriter(database: DatabaseSync): (write: EncodedWrite) => void {
       case 'attempt.put':
         // The task id is the last parameter, because it is only used to look up the task's row.
         if (statements.putAttempt.run(...cells.slice(1), id).changes === 0) throw taskMissing(id);
-        if (Number(cells[1]) > platformLimits.attemptsKeptMax)
+        if (Number(cells[1]) > platformLimits.retainedAttemptsMax)
           statements.pruneAttempts.run(id, cells[1] ?? 0);
         return;
       case 'document.put':
@@ -124,7 +124,7 @@ function prepareStatements(database: DatabaseSync) {
     ),
     pruneAttempts: database.prepare(
       `delete from attempts where task_seq = (select seq from tasks where id = ?1)
-       and attempt <= ?2 - ${platformLimits.attemptsKeptMax}`,
+       and attempt <= ?2 - ${platformLimits.retainedAttemptsMax}`,
     ),
     putDocument: database.prepare('insert or replace into documents values (?, ?, ?)'),
     deleteDocument: database.prepare('delete from documents where collection = ? and id = ?'),

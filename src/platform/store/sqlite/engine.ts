@@ -154,12 +154,12 @@ function createPruner(database: DatabaseSync): Pruner {
   ].map((sql) => database.prepare(sql));
   const deleteLine = database.prepare('delete from audit where seq = ?');
 
-  return ({ finishedTasksMax, auditMax, ownMin = 0, bytesMax = Number.POSITIVE_INFINITY }) => {
-    const bounds = { max: finishedTasksMax, ownMin };
+  return ({ finishedTasksMax, auditMax, perOwnerMin = 0, bytesMax = Number.POSITIVE_INFINITY }) => {
+    const bounds = { max: finishedTasksMax, perOwnerMin };
     const large = oldestLarge(bytesMax);
     const tasks = large.length > 0 ? large : oldestFinished(finishedTasks(), bounds, rowsPerPrune);
     const linesMax = rowsPerPrune - tasks.length;
-    const lines = oldestLines(auditLines(), { max: auditMax, ownMin }, linesMax);
+    const lines = oldestLines(auditLines(), { max: auditMax, perOwnerMin }, linesMax);
     if (tasks.length + lines.length > 0) {
       transact(database, () => {
         for (const seq of tasks) for (const statement of deletes) statement.run(seq);
@@ -206,7 +206,7 @@ function createChooser(database: DatabaseSync, countsSql: string, oldest: string
   const rows = database.prepare(oldest);
   // Counting is expensive, so count once and subtract the deleted rows.
   let evictable = new Map<string, number>();
-  return (count: number, bounds: { max: number; ownMin: number }, countMax: number) => {
+  return (count: number, bounds: { max: number; perOwnerMin: number }, countMax: number) => {
     if (count <= bounds.max) evictable = new Map();
     const excess = Math.min(count - bounds.max, countMax);
     if (excess <= 0) return [];

@@ -199,10 +199,10 @@ class GroupCommit {
 
   /** Resolves once the call is on stable storage. */
   add(call: Call): Promise<void> {
-    if (this.#waitingWrites + call.length > platformLimits.waitingWritesMax) {
+    if (this.#waitingWrites + call.length > platformLimits.queuedWritesMax) {
       return Promise.reject(
         new MusterError('RESOURCE_EXHAUSTED', 'too many writes are waiting for the disk', {
-          details: `${this.#waitingWrites} writes are queued; the limit is ${platformLimits.waitingWritesMax}`,
+          details: `${this.#waitingWrites} writes are queued; the limit is ${platformLimits.queuedWritesMax}`,
           suggestion: 'try again shortly, and check whether the disk of the controller is too slow',
         }),
       );

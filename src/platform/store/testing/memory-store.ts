@@ -214,7 +214,7 @@ const rowsPerPrune = 500;
  * deleted.
  */
 export function prune(tables: Tables, retention: Retention): number {
-  const { finishedTasksMax, auditMax, ownMin = 0 } = retention;
+  const { finishedTasksMax, auditMax, perOwnerMin = 0 } = retention;
   const finished = [...tables.tasks]
     .map(([id, row]) => ({
       id,
@@ -223,12 +223,15 @@ export function prune(tables: Tables, retention: Retention): number {
     }))
     .filter(({ finishedAt }) => finishedAt !== null)
     .toSorted((a, b) => Number(a.finishedAt) - Number(b.finishedAt));
-  const tasks = oldestOf(finished, ({ owner }) => owner, { max: finishedTasksMax, ownMin });
+  const tasks = oldestOf(finished, ({ owner }) => owner, { max: finishedTasksMax, perOwnerMin });
   for (const { id } of tasks) {
     tables.tasks.delete(id);
     tables.attempts.delete(id);
   }
-  const lines = oldestOf(tables.audit, (row) => decodeAudit(row).actor, { max: auditMax, ownMin });
+  const lines = oldestOf(tables.audit, (row) => decodeAudit(row).actor, {
+    max: auditMax,
+    perOwnerMin,
+  });
   const deleted = new Set(lines.slice(0, rowsPerPrune - tasks.length));
   tables.audit.splice(0, Infinity, ...tables.audit.filter((row) => !deleted.has(row)));
   return tasks.length + deleted.size;
@@ -241,7 +244,7 @@ export function prune(tables: Tables, retention: Retention): number {
 function oldestOf<Item>(
   items: readonly Item[],
   ownerOf: (item: Item) => string,
-  bounds: { readonly max: number; readonly ownMin: number },
+  bounds: { readonly max: number; readonly perOwnerMin: number },
 ): readonly Item[] {
   const held = Map.groupBy(items, ownerOf);
   const evictable = evictableRows(
@@ -391,12 +394,12 @@ function applyWrite(tables: Tables, [kind, ...cells]: EncodedWrite): () => void 
   }
 }
 
-/** Drops the oldest attempts above `platformLimits.attemptsKeptMax`. */
+/** Drops the oldest attempts above `platformLimits.retainedAttemptsMax`. */
 function putAttempt(attempts: Map<number, Row>, attempt: number, row: Row): () => void {
   const before = [...attempts];
   attempts.set(attempt, row);
   for (const number of attempts.keys()) {
-    if (number <= attempt - platformLimits.attemptsKeptMax) attempts.delete(number);
+    if (number <= attempt - platformLimits.retainedAttemptsMax) attempts.delete(number);
   }
   return () => {
     attempts.clear();

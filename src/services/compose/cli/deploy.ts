@@ -88,8 +88,8 @@ function selectServices(
     names.length > 0 ? names : services.filter((it) => !it.isOptional).map((it) => it.name);
   const selected = new Set(first);
   // Services follow their dependencies in the list, so one reverse pass is enough.
-  for (const { name, needs } of services.toReversed()) {
-    if (selected.has(name)) for (const need of needs.keys()) selected.add(need);
+  for (const { name, dependsOn } of services.toReversed()) {
+    if (selected.has(name)) for (const need of dependsOn.keys()) selected.add(need);
   }
   return services.filter(({ name }) => selected.has(name));
 }

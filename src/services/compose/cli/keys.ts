@@ -23,7 +23,7 @@ export interface ComposeService {
   /** An undefined value is taken from the CLI's environment. */
   readonly env: Record<string, string | undefined>;
   /** Dependencies by name, each with its position in the file. */
-  readonly needs: Map<string, YamlValue>;
+  readonly dependsOn: Map<string, YamlValue>;
   /** The service has a profile, so it is deployed only when named. */
   isOptional: boolean;
   /** Container ports that the file binds to a loopback address, with that address. */
@@ -34,29 +34,29 @@ export interface ComposeService {
 /** Definition of one supported service key. */
 interface Key {
   /** Description for the generated documentation. */
-  readonly about: string;
+  readonly description: string;
   /** Absent if the key is accepted but ignored. */
   readonly read?: (at: YamlValue, service: ComposeService) => void;
 }
 
-const ignored = (reason: string): Key => ({ about: `ignored:  ${reason}` });
+const ignored = (reason: string): Key => ({ description: `ignored:  ${reason}` });
 
 /** All supported service keys. Any other key is rejected. */
 export const serviceKeys: Readonly<Record<string, Key>> = {
   image: {
-    about: 'the container image; requires a node that can run images',
+    description: 'the container image; requires a node that can run images',
     read: (at, { spec }) => void Object.assign(spec, { image: at.text() }),
   },
   command: {
-    about: 'the command and its arguments, as a list or a string; it is not run in a shell',
+    description: 'the command and its arguments, as a list or a string; it is not run in a shell',
     read: (at, service) => void (service.command = wordsOf(at)),
   },
   entrypoint: {
-    about: 'overrides the image’s entrypoint and precedes `command`',
+    description: 'overrides the image’s entrypoint and precedes `command`',
     read: (at, service) => void (service.entrypoint = wordsOf(at)),
   },
   environment: {
-    about:
+    description:
       'a list or a map; a name without a value is taken from the environment of `muster deploy`',
     read: (at, { env }) => {
       if (at.isMap) {
@@ -70,52 +70,52 @@ export const serviceKeys: Readonly<Record<string, Key>> = {
     },
   },
   env_file: {
-    about: 'files of `NAME=VALUE` lines',
+    description: 'files of `NAME=VALUE` lines',
     read: (at, { envFiles }) => void envFiles.push(...at.items().map((one) => one.text())),
   },
   ports: {
-    about:
+    description:
       'TCP container ports. The host port is ignored, because the service is reached by its hostname. A port that is bound to a loopback address (`127.0.0.1:8080:80`, `host_ip: ::1`) is private, as with `expose`',
     read: readPorts,
   },
   volumes: {
-    about:
+    description:
       'named volumes, each used by one service; bind mounts, read-only volumes and nested mounts are rejected',
     read: readVolumes,
   },
   secrets: {
-    about:
+    description:
       'mounted under `/run/secrets`; a secret with a `file` or `environment` source is updated on every deploy',
     read: readSecrets,
   },
   healthcheck: {
-    about: '`test`, `interval`, `timeout`, `start_period`; `retries` is always 3',
+    description: '`test`, `interval`, `timeout`, `start_period`; `retries` is always 3',
     read: readHealth,
   },
   deploy: {
-    about:
+    description:
       '`replicas`, `mode`, and `cpus` and `memory` in `resources.limits`; update and restart settings are ignored',
     read: readDeploy,
   },
   scale: {
-    about: 'same as `deploy.replicas`',
+    description: 'same as `deploy.replicas`',
     read: (at, service) => void (service.replicas = at.number()),
   },
   cpus: {
-    about: 'CPU reservation and limit',
+    description: 'CPU reservation and limit',
     read: (at, { spec }) => void (spec.resources = { ...spec.resources, cpus: at.number() }),
   },
-  mem_limit: { about: 'memory reservation and limit', read: readMemory },
+  mem_limit: { description: 'memory reservation and limit', read: readMemory },
   depends_on: {
-    about:
+    description:
       'dependencies are ready before the service starts, and are reachable by name on their first port',
-    read: (at, { needs }) => {
-      if (at.isMap) for (const one of at.fields()) needs.set(one.key, one);
-      else for (const one of at.items()) needs.set(one.text(), one);
+    read: (at, { dependsOn }) => {
+      if (at.isMap) for (const one of at.fields()) dependsOn.set(one.key, one);
+      else for (const one of at.items()) dependsOn.set(one.text(), one);
     },
   },
   restart: {
-    about: 'any value except `no`, because services are always restarted',
+    description: 'any value except `no`, because services are always restarted',
     read: (at) => {
       if (at.text() === 'no' || at.value === false) {
         at.problem(
@@ -125,15 +125,15 @@ export const serviceKeys: Readonly<Record<string, Key>> = {
     },
   },
   stop_grace_period: {
-    about: 'grace period between SIGTERM and SIGKILL',
+    description: 'grace period between SIGTERM and SIGKILL',
     read: (at, { spec }) => void (spec.grace_ms = durationOf(at)),
   },
   profiles: {
-    about: 'the service is deployed only when named: `muster deploy -f compose.yaml NAME`',
+    description: 'the service is deployed only when named: `muster deploy -f compose.yaml NAME`',
     read: (at, service) => void (service.isOptional = at.items().length > 0),
   },
   expose: {
-    about:
+    description:
       'private ports, which have no gateway route and are reachable only through a link. If a well-known image such as `postgres` lists no port, its default port is added as a private port',
     read: (at, { spec }) => {
       for (const one of at.items()) {
@@ -143,7 +143,7 @@ export const serviceKeys: Readonly<Record<string, Key>> = {
     },
   },
   working_dir: {
-    about: 'working directory of the command',
+    description: 'working directory of the command',
     read: (at, { spec }) => void (spec.workdir = at.text()),
   },
   container_name: ignored('replicas are named after the service'),

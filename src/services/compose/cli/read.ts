@@ -118,7 +118,7 @@ function readService(at: YamlValue): ComposeService {
     isOptional: false,
     envFiles: [],
     env: {},
-    needs: new Map(),
+    dependsOn: new Map(),
     loopbackPorts: new Map(),
     spec: {},
   };
@@ -142,17 +142,20 @@ function readService(at: YamlValue): ComposeService {
 /** Gives a dependency that lists no ports the default port of its image, as a private port. */
 function addDefaultPort({ name, spec }: ComposeService, all: readonly ComposeService[]): void {
   const number = knownPortOf(spec.image);
-  const isNeeded = all.some(({ needs }) => needs.has(name));
+  const isNeeded = all.some(({ dependsOn }) => dependsOn.has(name));
   if (!isNeeded || spec.ports !== undefined || number === undefined) return;
   spec.ports = withPort({}, number, true);
 }
 
 /** Links a service to its dependencies, so that it reaches them by name as on a Compose network. */
-function linkDependencies({ needs, spec }: ComposeService, all: readonly ComposeService[]): void {
+function linkDependencies(
+  { dependsOn, spec }: ComposeService,
+  all: readonly ComposeService[],
+): void {
   const localPorts = Object.values(spec.ports ?? {}).map(({ number }) => number);
   const links = all.flatMap(({ name, spec: other }) => {
     const [port] = Object.values(other.ports ?? {}).map(({ number }) => number);
-    const isReached = needs.has(name) && port !== undefined && !localPorts.includes(port);
+    const isReached = dependsOn.has(name) && port !== undefined && !localPorts.includes(port);
     return isReached ? [[name, port] as const] : [];
   });
   if (links.length > 0) spec.links = Object.fromEntries(links);
@@ -180,7 +183,7 @@ function checkReferences(
 function sortByDependency(services: readonly ComposeService[]): readonly ComposeService[] {
   const sorted = new Set<ComposeService>();
   const add = (service: ComposeService, path: readonly ComposeService[]) => {
-    for (const [name, need] of service.needs) {
+    for (const [name, need] of service.dependsOn) {
       const found = services.find((one) => one.name === name);
       if (found === undefined) need.problem(`undefined service ${name}`);
       else if (path.includes(found)) need.problem(`circular dependency on ${name}`);

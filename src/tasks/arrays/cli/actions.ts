@@ -107,7 +107,7 @@ function commandOf(words: Arguments, { quote = false }: MapOptions): string[] {
 }
 
 async function readList(cli: Cli, { argFile, null: isNull }: MapOptions): Promise<Arguments> {
-  if (cli.guest !== null)
+  if (cli.remoteCaller !== null)
     throw invalid(`pass the items as arguments: muster map COMMAND ${listMark} a b c`);
   if (argFile === undefined && canPrompt(cli)) {
     await cli.note(

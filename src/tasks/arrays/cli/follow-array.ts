@@ -22,7 +22,7 @@ const waitMs = 20_000;
 /** Retry delay while the controller is unreachable. */
 const retryDelayMs = 1000;
 /** Number of failures that are reported individually. The final summary counts all of them. */
-const noticesMax = 10;
+const reportedFailuresMax = 10;
 
 export interface ArrayFetchOptions {
   /** Globs to fetch. If empty, the outputs declared at submission. */
@@ -59,7 +59,7 @@ export async function readGroup(
   const show = disconnectReporter(cli);
   let after: number | undefined;
   let bar: { readonly count: ReturnType<typeof showProgress>; shown: number } | undefined;
-  let noticesLeft = noticesMax;
+  let noticesLeft = reportedFailuresMax;
   try {
     for (;;) {
       const timeout_ms = isOnce ? 0 : waitMs;
@@ -165,7 +165,7 @@ function watchInterrupts(
     if (/^n/i.test(response)) detach();
     else stop('SIGINT');
   };
-  const release = onInterrupt(cli.guest, (signal) => {
+  const release = onInterrupt(cli.remoteCaller, (signal) => {
     if (isCancelled) detach();
     else if (signal !== 'SIGINT' || !canPrompt(cli)) stop(signal);
     else if (!isPrompting) void promptCancel();

@@ -18,7 +18,7 @@ export interface ArchiveReader {
   /** Receives a chunk. Resolves when the consumer is ready for the next one (backpressure). */
   take(chunk: Uint8Array): Promise<void>;
   /** Aborts when the consumer disconnects. */
-  readonly life: AbortSignal;
+  readonly signal: AbortSignal;
 }
 
 type Content = AsyncIterable<Uint8Array> & Pick<Readable, 'destroy'>;
@@ -170,7 +170,7 @@ class Archive {
       checksum = crc32(chunk, checksum);
       sizeBytes += chunk.length;
       // Stop reading a large file as soon as the consumer disconnects.
-      this.#reader.life.throwIfAborted();
+      this.#reader.signal.throwIfAborted();
     }
     const content = await open();
     if (content === undefined) return false;

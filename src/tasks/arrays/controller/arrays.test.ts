@@ -262,7 +262,7 @@ test('a manual run starts immediately and does not move the next scheduled run',
   );
   const { nextAt } = schedules.progressOf(schedule);
   await schedules.runNow(schedule, commitWith());
-  await queue.decided();
+  await queue.flush();
   assert.ok(schedules.progressOf(schedule).last?.taskId, 'the task id is available to the caller');
   await until('it has run', async () => {
     return schedules.progressOf(schedule).last?.state === 'completed';
@@ -282,8 +282,8 @@ test('the next run time is computed once, not on every tick', async () => {
   await schedules.add({ ...defaults, cron: '* * * * *' }, commitWith());
   const tasks = new Dispatcher();
   const turn = (wallMs: number) => {
-    const places = new QueueSlotBudget(tasks, queueCapacityFor(Number.POSITIVE_INFINITY));
-    const changed = { isFleetChanged: false, changedGroups: new Set<string>(), places };
+    const slotBudget = new QueueSlotBudget(tasks, queueCapacityFor(Number.POSITIVE_INFINITY));
+    const changed = { isFleetChanged: false, changedGroups: new Set<string>(), slotBudget };
     const { steps, start } = schedules.reconcile({ wallMs, nowMs: 0 }, tasks, changed);
     for (const step of steps) step.apply();
     return start.length;
@@ -315,14 +315,14 @@ test('schedules, arrays and services respect the queue limit of their owner', as
   const version = { image: null, generation: 1, lastGeneration: 1, replicas: 5, ...state };
   await services.save({ ...common, ...version, id: 'a'.repeat(16), name: 'web' }, commitWith());
   const tasks = new Dispatcher();
-  let taken = 2 * taskLimits.ownActiveTasksMax;
+  let taken = 2 * taskLimits.activeTasksPerOwnerMax;
   const turn = (minute: number) => {
     const at = { wallMs: minute * 60_000, nowMs: minute * 60_000 };
-    const places = new QueueSlotBudget(
-      { placesTaken: 0, placesTakenBy: () => taken },
+    const slotBudget = new QueueSlotBudget(
+      { usedSlots: 0, slotsUsedBy: () => taken },
       queueCapacityFor(Number.POSITIVE_INFINITY),
     );
-    const changed = { isFleetChanged: true, changedGroups: new Set<string>(), places };
+    const changed = { isFleetChanged: true, changedGroups: new Set<string>(), slotBudget };
     return [schedules, groups, services].map((one) => {
       const { steps, start } = one.reconcile(at, tasks, changed);
       for (const step of steps) step.apply();

@@ -26,7 +26,7 @@ import {
 } from '../model/array.ts';
 
 /** Key of the only document in `group-numbers`, which holds the last array number issued. */
-const lastNumber = 'last';
+const lastNumberKey = 'last';
 
 /**
  * Manages job arrays. Creates as many element tasks as the queue has capacity for, and counts how
@@ -36,7 +36,7 @@ const lastNumber = 'last';
 export class Groups implements Reconciler {
   readonly #store: Store;
   readonly #wake: () => void;
-  readonly #notices: Pick<TaskNotifications, 'ended'> | undefined;
+  readonly #notifications: Pick<TaskNotifications, 'ended'> | undefined;
   readonly #groups = new Collection<GroupRecord>('groups');
   readonly #progress = new Collection<GroupProgress>('group-progress');
   /** Keyed by array id and block number, such as `g12/0`. */
@@ -50,12 +50,12 @@ export class Groups implements Reconciler {
 
   /**
    * @param wake Schedules a tick of the queue.
-   * @param notices If absent, no notification is sent when an array ends.
+   * @param notifications If absent, no notification is sent when an array ends.
    */
-  constructor(store: Store, wake: () => void, notices?: Pick<TaskNotifications, 'ended'>) {
+  constructor(store: Store, wake: () => void, notifications?: Pick<TaskNotifications, 'ended'>) {
     this.#store = store;
     this.#wake = wake;
-    this.#notices = notices;
+    this.#notifications = notifications;
   }
 
   async start(): Promise<void> {
@@ -91,11 +91,11 @@ export class Groups implements Reconciler {
 
   /** Assigns an id and stores the array. At the limit, evicts old ended arrays. */
   async add(group: Omit<GroupRecord, 'id'>, commit: AuditedCommit): Promise<GroupRecord> {
-    const number = (this.#numbers.get(lastNumber) ?? 0) + 1;
+    const number = (this.#numbers.get(lastNumberKey) ?? 0) + 1;
     const added = { ...group, id: `g${number}` };
     const steps = [
       ...this.#evict(group),
-      this.#numbers.put(lastNumber, number),
+      this.#numbers.put(lastNumberKey, number),
       this.#groups.put(added.id, added),
     ];
     await commit.withAuditFields({ subject: added.id }).commit(this.#store, [], steps);
@@ -154,7 +154,7 @@ export class Groups implements Reconciler {
   }
 
   reconcile(at: Moment, tasks: Dispatcher, changed: ReconcileChanges): ReconcileResult {
-    const { isFleetChanged, changedGroups, places } = changed;
+    const { isFleetChanged, changedGroups, slotBudget } = changed;
     const ended = [...this.#ended].flatMap((id) => {
       const group = this.find(id);
       if (group === undefined) return [];
@@ -169,7 +169,7 @@ export class Groups implements Reconciler {
     const live = isFleetChanged || dueIds.size > 0 ? this.unfinished() : [];
     for (const group of live) {
       if (isFleetChanged || dueIds.has(group.id)) {
-        this.#reconcileOne(at, tasks, group, { count: live.length, places }, result);
+        this.#reconcileOne(at, tasks, group, { count: live.length, slotBudget }, result);
       }
     }
     return result;
@@ -187,7 +187,7 @@ export class Groups implements Reconciler {
     at: Moment,
     tasks: Dispatcher,
     group: GroupRecord,
-    { count, places }: { readonly count: number; readonly places: QueueSlotBudget },
+    { count, slotBudget }: { readonly count: number; readonly slotBudget: QueueSlotBudget },
     out: ReconcileResult,
   ): void {
     const { id, owner, repeats: generation } = group;
@@ -208,7 +208,7 @@ export class Groups implements Reconciler {
     const grant = (requested: number) =>
       Math.max(
         members.length === 0 ? Math.min(1, requested) : 0,
-        places.take(owner, group.spec, requested),
+        slotBudget.take(owner, group.spec, requested),
       );
     const started = turn.start({ placed, waiting: members.length - placed }, count, grant);
     for (const position of started) {
@@ -229,19 +229,19 @@ export class Groups implements Reconciler {
     const { id } = group;
     if (progress.endedAt !== null) this.#ended.add(id);
     return [
-      ...this.#noticesOf(group, progress),
+      ...this.#notificationSteps(group, progress),
       ...(progress === this.#progress.get(id) ? [] : [this.#progress.put(id, progress)]),
       ...[...marks].map(([block, marked]) => this.#marks.put(`${id}/${block}`, marked)),
     ];
   }
 
-  #noticesOf(group: GroupRecord, progress: GroupProgress): readonly Step[] {
+  #notificationSteps(group: GroupRecord, progress: GroupProgress): readonly Step[] {
     const { id, count, spec } = group;
     if (progress.endedAt === null || this.progressOf(group).endedAt !== null) return [];
     const state = endStateOf(group, progress);
     const verb = state === 'cancelled' ? 'was cancelled' : state;
     const text = `${spec.name ?? id} ${verb}: ${progress.done} of ${count} tasks completed`;
-    return this.#notices?.ended(spec, { id, path: `/tasks?q=group:${id}`, text }) ?? [];
+    return this.#notifications?.ended(spec, { id, path: `/tasks?q=group:${id}`, text }) ?? [];
   }
 
   /**

@@ -32,7 +32,7 @@ import { type ArchiveReader, noOutput, writeGroupArchive } from './archive.ts';
 import { endStateOf, type Groups } from './arrays.ts';
 
 /** Number of elements to validate before yielding to the event loop. */
-const checkedAtOnce = 500;
+const validationBatchSize = 500;
 
 export interface GroupOperationsDeps {
   readonly groups: Groups;
@@ -84,13 +84,13 @@ export class GroupOperations {
       const group = await this.#newRecord(caller, submission);
       return this.#view(await groups.add(group, commit));
     },
-    wait: async ({ id, timeout_ms: timeoutMs }, { life }) => {
+    wait: async ({ id, timeout_ms: timeoutMs }, { abortSignal }) => {
       const group = this.#find(id);
       const hasFinished = () => this.#deps.groups.progressOf(group).endedAt !== null;
-      await this.#until(id, async () => hasFinished(), timeoutMs, life());
+      await this.#until(id, async () => hasFinished(), timeoutMs, abortSignal());
       return this.#view(this.#find(id));
     },
-    results: async ({ id, order = 'ended', after, timeout_ms: timeoutMs = 0 }, { life }) => {
+    results: async ({ id, order = 'ended', after, timeout_ms: timeoutMs = 0 }, { abortSignal }) => {
       const group = this.#find(id);
       const by = order === 'ended' ? 'rank' : 'index';
       const last = after ?? (by === 'rank' ? 0 : -1);
@@ -108,7 +108,7 @@ export class GroupOperations {
         results = await this.#results(group, by, last, view.ended_at !== null);
         return results.length > 0 || view.ended_at !== null;
       };
-      await this.#until(id, poll, timeoutMs, life());
+      await this.#until(id, poll, timeoutMs, abortSignal());
       return { group: view, results };
     },
     cancel: async ({ id }, { caller, commit }) => {
@@ -246,7 +246,7 @@ export class GroupOperations {
     // responsive.
     const files = { ...group, spec: { command: ['true'], inputs, outputs } };
     for (const position of lengths.keys()) {
-      if (position % checkedAtOnce === 0) await new Promise(setImmediate);
+      if (position % validationBatchSize === 0) await new Promise(setImmediate);
       await this.#checkElement(files, position, sizes);
     }
   }
@@ -299,7 +299,7 @@ export class GroupOperations {
     id: string,
     condition: () => Promise<boolean>,
     timeoutMs = waitMsMax,
-    life: AbortSignal,
+    abortSignal: AbortSignal,
   ): Promise<void> {
     const { queue, clock } = this.#deps;
     const over = new AbortController();
@@ -310,9 +310,9 @@ export class GroupOperations {
       next.resolve();
     };
     const stopTimer = clock.after(Math.min(timeoutMs, waitMsMax), stopWaiting);
-    life.addEventListener('abort', stopWaiting, { once: true });
+    abortSignal.addEventListener('abort', stopWaiting, { once: true });
     try {
-      while (!(await condition()) && !over.signal.aborted && !life.aborted) {
+      while (!(await condition()) && !over.signal.aborted && !abortSignal.aborted) {
         await next.promise;
         next = Promise.withResolvers();
       }
@@ -352,7 +352,7 @@ export class GroupOperations {
       cancelled,
       running,
       max_running: group.maxRunning,
-      remaining_ms: this.#leftMs(group, progress),
+      remaining_ms: this.#remainingMs(group, progress),
       outputs_keyed_by: filesBy(group),
       created_at: isoTime(group.createdAt),
       ended_at: isoTimeOrNull(progress.endedAt),
@@ -386,7 +386,7 @@ export class GroupOperations {
     return { state, reason: why ?? counted ?? `${cancelled} of ${group.count} were cancelled` };
   }
 
-  #leftMs({ count }: GroupRecord, progress: GroupProgress): number | null {
+  #remainingMs({ count }: GroupRecord, progress: GroupProgress): number | null {
     const { done, failed, cancelled, ended, since, endedAt } = progress;
     const passed = ended - since.ended;
     if (endedAt !== null || passed === 0) return null;

@@ -74,7 +74,7 @@ export async function readExistingOutput(
   for (const stream of query.streams) {
     const output = outputOf(deps, query, attempt, stream);
     if (query.tailBytes !== null) await output.skipToTail(query.tailBytes);
-    await output.sendPresent();
+    await output.sendExisting();
   }
 }
 
@@ -175,7 +175,7 @@ class AttemptOutput {
   }
 
   /** Emits the output that exists now. Rejects with UNAVAILABLE if none of it can be retrieved. */
-  async sendPresent(): Promise<void> {
+  async sendExisting(): Promise<void> {
     const end = await this.#end();
     const known = tailOf(end, this.#stream);
     if (known === undefined && end?.outcome) return;

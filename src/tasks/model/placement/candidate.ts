@@ -13,12 +13,12 @@ export interface Candidate {
   /**
    * False if the node has not registered yet, so only its names and labels are known. Default true.
    */
-  readonly isSeen?: boolean;
+  readonly hasRegistered?: boolean;
   /** Whether its control link is up and its last heartbeat is recent. */
   readonly online: boolean;
   readonly draining: boolean;
   /** Why lending is closed on this node, or null if it is open. */
-  readonly closedBecause: string | null;
+  readonly closedReason: string | null;
   readonly capacity: Resources;
   /** Sum of the requests of all attempts assigned to the node. Never above `capacity`. */
   readonly reserved: Resources;
@@ -49,7 +49,7 @@ export interface Candidate {
    * Whether the last attempt to end on the node was lost, which suggests that the node is
    * unhealthy.
    */
-  readonly isDoubtful: boolean;
+  readonly wasLastAttemptLost: boolean;
 }
 
 export const noResources: Resources = { milliCpus: 0, memoryBytes: 0 };

@@ -148,8 +148,8 @@ function gpuDemandOf(
   const impliesGpu = memoryBytes !== null || capability !== undefined;
   const count = requested.gpus ?? (impliesGpu ? 1 : 0);
   if (count === 0) return null;
-  const isWanted = where?.gpu && { isWanted: where.gpu };
-  return { count, memoryBytes, computeCapability: capability ?? null, ...isWanted };
+  const matchesSelector = where?.gpu && { matchesSelector: where.gpu };
+  return { count, memoryBytes, computeCapability: capability ?? null, ...matchesSelector };
 }
 
 /**

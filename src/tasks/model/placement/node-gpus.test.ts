@@ -11,9 +11,9 @@ const gib = 2 ** 30;
 const alone = (count = 1): GpuDemand => ({ count, memoryBytes: null, computeCapability: null });
 const shared = (memoryBytes: number, count = 1): GpuDemand => ({ ...alone(count), memoryBytes });
 
-function node(...gpus: Parameters<NodeGpus['measured']>[0]): NodeGpus {
+function node(...gpus: Parameters<NodeGpus['recordMeasurement']>[0]): NodeGpus {
   const all = new NodeGpus();
-  all.measured(gpus);
+  all.recordMeasurement(gpus);
   return all;
 }
 
@@ -103,9 +103,9 @@ test('GPUs are ordered by utilisation, then temperature, then PCIe bandwidth', (
 test('a shared request avoids a saturated GPU', () => {
   const all = node(testGpu(0), testGpu(1));
   hold(all, 'a', shared(gib));
-  all.measured([testGpu(0, { utilization: 97 }), testGpu(1)]);
+  all.recordMeasurement([testGpu(0, { utilization: 97 }), testGpu(1)]);
   assert.deepEqual(all.pick(shared(gib)), ['GPU-1']);
-  all.measured([testGpu(0, { utilization: 60 }), testGpu(1)]);
+  all.recordMeasurement([testGpu(0, { utilization: 60 }), testGpu(1)]);
   assert.deepEqual(all.pick(shared(gib)), ['GPU-0']);
 });
 
@@ -119,7 +119,7 @@ test('the used part of a reservation is not counted twice', () => {
   const all = node(testGpu(0));
   hold(all, 'a', shared(6 * gib));
   const process = { pid: 1, name: 'x', memory_bytes: 5 * gib, task_id: 'a', attempt: 1 };
-  all.measured([testGpu(0, { memory_free_bytes: 3 * gib, processes: [process] })]);
+  all.recordMeasurement([testGpu(0, { memory_free_bytes: 3 * gib, processes: [process] })]);
   // 3 GiB are free, of which 1 is reserved and not used yet.
   assert.deepEqual(all.pick(shared(2 * gib)), ['GPU-0']);
   assert.equal(all.pick(shared(2 * gib + 1)), null);
@@ -135,10 +135,10 @@ test('a GPU below the required compute capability never fits', () => {
 
 test('a measurement reports a change only for more free memory or a new GPU', () => {
   const all = node(testGpu(0, { memory_free_bytes: gib }));
-  assert.equal(all.measured([testGpu(0, { memory_free_bytes: gib })]), false);
-  assert.equal(all.measured([testGpu(0, { memory_free_bytes: 2 * gib })]), true);
-  assert.equal(all.measured([]), false);
-  assert.equal(all.measured([testGpu(1)]), true);
+  assert.equal(all.recordMeasurement([testGpu(0, { memory_free_bytes: gib })]), false);
+  assert.equal(all.recordMeasurement([testGpu(0, { memory_free_bytes: 2 * gib })]), true);
+  assert.equal(all.recordMeasurement([]), false);
+  assert.equal(all.recordMeasurement([testGpu(1)]), true);
 });
 
 test('an exclusive GPU has one holder, and shared memory is never overcommitted', () => {

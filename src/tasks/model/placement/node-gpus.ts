@@ -32,12 +32,13 @@ export function lentGpu(gpu: Gpu): LentGpu | undefined {
     model: gpu.model,
     memoryBytes,
     freeBytes: freeBytes ?? memoryBytes,
-    takenQuarters: Math.round(4 * utilisation(gpu)),
-    warmth: Math.floor((gpu.temperature ?? 0) / 10),
-    isStrained: (gpu.utilization ?? 0) >= 90 || (gpu.temperature ?? 0) >= 85,
+    utilisationQuarters: Math.round(4 * utilisation(gpu)),
+    temperatureBucket: Math.floor((gpu.temperature ?? 0) / 10),
+    isSaturatedOrHot: (gpu.utilization ?? 0) >= 90 || (gpu.temperature ?? 0) >= 85,
     isExclusive: gpu.compute_mode === 'exclusive',
-    hasOthers: gpu.processes?.some(({ task_id: taskId }) => taskId === undefined) ?? false,
-    lanes: lanesOf(gpu.pcie?.bottleneck),
+    hasExternalProcesses:
+      gpu.processes?.some(({ task_id: taskId }) => taskId === undefined) ?? false,
+    pcieLanes: lanesOf(gpu.pcie?.bottleneck),
     computeCapability: Number.isFinite(capability) ? capability : null,
     usedByTask,
   };
@@ -70,7 +71,7 @@ export class NodeGpus {
   #broken: readonly string[] = [];
 
   /** Stores a new measurement. Returns true if a task that did not fit before might fit now. */
-  measured(gpus: readonly Gpu[]): boolean {
+  recordMeasurement(gpus: readonly Gpu[]): boolean {
     const before = new Map(this.#gpus.map((gpu) => [gpu.uuid, gpu.freeBytes]));
     this.#gpus = gpus.map(lentGpu).filter((gpu) => gpu !== undefined);
     this.#broken = gpus
@@ -114,7 +115,7 @@ export class NodeGpus {
     if (fitting.length < demand.count) return null;
     // Pack sharing tasks onto one GPU before using the next, unless that GPU is saturated or hot.
     const isShared = (gpu: LentGpu) =>
-      demand.memoryBytes !== null && !this.reservations.isFree(gpu.uuid) && !gpu.isStrained;
+      demand.memoryBytes !== null && !this.reservations.isFree(gpu.uuid) && !gpu.isSaturatedOrHot;
     const order = fitting.toSorted(
       (a, b) =>
         Number(isShared(b)) - Number(isShared(a)) ||
@@ -144,17 +145,19 @@ export class NodeGpus {
   }
 
   #state(gpu: LentGpu, demand: GpuDemand): string {
-    if (demand.isWanted?.(gpu) === false) return `does not match --on (${gpu.model})`;
+    if (demand.matchesSelector?.(gpu) === false) return `does not match --on (${gpu.model})`;
     if (!isSuitable(gpu, demand)) return `is too small or too old (${kindText(gpu)})`;
     if (!this.reservations.isShareable(gpu.uuid)) return 'is held by a task';
-    if (gpu.isExclusive && gpu.hasOthers) return 'allows one process at a time and is in use';
+    if (gpu.isExclusive && gpu.hasExternalProcesses)
+      return 'allows one process at a time and is in use';
     if (demand.memoryBytes !== null) return `has ${mebibytes(this.availableBytes(gpu))} free`;
     return this.reservations.isFree(gpu.uuid) ? 'is free' : 'is shared by tasks';
   }
 
   #fits(gpu: LentGpu, demand: GpuDemand): boolean {
     if (!isSuitable(gpu, demand)) return false;
-    if (gpu.isExclusive && (gpu.hasOthers || !this.reservations.isFree(gpu.uuid))) return false;
+    if (gpu.isExclusive && (gpu.hasExternalProcesses || !this.reservations.isFree(gpu.uuid)))
+      return false;
     if (demand.memoryBytes === null) return this.reservations.isFree(gpu.uuid);
     const isShareable = this.reservations.isShareable(gpu.uuid);
     return isShareable && this.availableBytes(gpu) >= demand.memoryBytes;
@@ -167,9 +170,9 @@ export class NodeGpus {
  */
 function compareIdle(a: LentGpu, b: LentGpu): number {
   return (
-    a.takenQuarters - b.takenQuarters ||
-    a.warmth - b.warmth ||
-    b.lanes - a.lanes ||
+    a.utilisationQuarters - b.utilisationQuarters ||
+    a.temperatureBucket - b.temperatureBucket ||
+    b.pcieLanes - a.pcieLanes ||
     b.freeBytes - a.freeBytes
   );
 }
@@ -181,7 +184,7 @@ function isSuitable(gpu: LentGpu, demand: GpuDemand): boolean {
   const { memoryBytes, computeCapability } = demand;
   const isLarge = memoryBytes === null || gpu.memoryBytes >= memoryBytes;
   const isNew = computeCapability === null || (gpu.computeCapability ?? 0) >= computeCapability;
-  return isLarge && isNew && demand.isWanted?.(gpu) !== false;
+  return isLarge && isNew && demand.matchesSelector?.(gpu) !== false;
 }
 
 const mebibytes = (bytes: number) => `${Math.round(bytes / 2 ** 20)} MiB`;

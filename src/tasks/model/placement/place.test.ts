@@ -20,7 +20,7 @@ function node(id: string, of: Partial<Candidate> = {}): Candidate {
     name: `name-${id}`,
     online: true,
     draining: false,
-    closedBecause: null,
+    closedReason: null,
     capacity: { milliCpus: 4000, memoryBytes: 8 * gib },
     reserved: noResources,
     memoryFreeBytes: Number.POSITIVE_INFINITY,
@@ -33,7 +33,7 @@ function node(id: string, of: Partial<Candidate> = {}): Candidate {
     features: new Set(),
     isolationLevels: new Set([0, 1, 2]),
     attemptCount: 0,
-    isDoubtful: false,
+    wasLastAttemptLost: false,
     ...of,
   };
 }
@@ -159,7 +159,7 @@ test('the least loaded node is chosen, measured by its fullest resource', () => 
 });
 
 test('a node whose last attempt was lost is chosen only when no other admits the task', () => {
-  const doubtful = node('a', { isDoubtful: true });
+  const doubtful = node('a', { wasLastAttemptLost: true });
   assert.equal(place([doubtful, node('b', reserving(3000))], demand())?.id, 'b');
   assert.equal(place([doubtful, node('b', reserving(3001))], demand())?.id, 'a');
 });
@@ -286,9 +286,9 @@ const gpu = (id: number, model: string, gibs: number) => ({
   memory_total_bytes: gibs * gib - 12 * 2 ** 20,
 });
 
-function gpus(...all: Parameters<NodeGpus['measured']>[0]): NodeGpus {
+function gpus(...all: Parameters<NodeGpus['recordMeasurement']>[0]): NodeGpus {
   const found = new NodeGpus();
-  found.measured(all);
+  found.recordMeasurement(all);
   return found;
 }
 

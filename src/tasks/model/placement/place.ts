@@ -14,16 +14,16 @@ export function firstFailedRule(node: Candidate, demand: Demand, among = rules):
 }
 
 /** Cost of a cold cache, expressed as an equivalent amount of load. */
-const coldLoad = 0.5;
+const coldCacheCost = 0.5;
 
 /**
  * Scores a node for a task; lower is better. The base cost is the utilisation (0 to 1) of the
  * node's fullest resource with the task added, inverted for a packed task. Each task of the same
  * group on the node adds 1, as does a doubtful node, so such nodes rank last. A cold cache adds
- * `coldLoad`.
+ * `coldCacheCost`.
  */
 export function costOf(node: Candidate, demand: Demand): number {
-  const { capacity, reserved, gpus, isDoubtful } = node;
+  const { capacity, reserved, gpus, wasLastAttemptLost } = node;
   const { resources } = demand;
   const share = (used: number, total: number) => (total > 0 ? used / total : 0);
   const load = Math.max(
@@ -34,7 +34,10 @@ export function costOf(node: Candidate, demand: Demand): number {
   const others = demand.group === null ? 0 : (node.groups?.get(demand.group) ?? 0);
   const isCold = demand.caches.length > 0 && demand.caches.some((name) => !node.caches?.has(name));
   return (
-    (demand.isPacked ? 1 - load : load) + others + Number(isDoubtful) + (isCold ? coldLoad : 0)
+    (demand.isPacked ? 1 - load : load) +
+    others +
+    Number(wasLastAttemptLost) +
+    (isCold ? coldCacheCost : 0)
   );
 }
 
@@ -69,7 +72,7 @@ export function nodesFor<Node extends Candidate>(nodes: Iterable<Node>, demand: 
 }
 
 function couldFit(node: Candidate, demand: Demand): boolean {
-  return rules.every((rule) => !rule.lasting || rule.passes(node, demand));
+  return rules.every((rule) => !rule.isPermanent || rule.passes(node, demand));
 }
 
 /** Evaluates every rule on every node. These are the same rules that `place` applies. */
@@ -80,7 +83,7 @@ export function explain(nodes: Iterable<Candidate>, demand: Demand): Explanation
     verdicts.push({
       node: node.name,
       fits,
-      rules: (node.isSeen === false ? unregisteredNodeRules : rules).map((rule) => ({
+      rules: (node.hasRegistered === false ? unregisteredNodeRules : rules).map((rule) => ({
         rule: rule.name,
         pass: rule.passes(node, demand),
         detail: rule.describe(node, demand),
@@ -127,14 +130,14 @@ export function feasibleVerdicts(verdicts: readonly NodeVerdict[]): readonly Nod
   return able.length > 0 ? able : verdicts;
 }
 
-const lasting = new Set(rules.filter((rule) => rule.lasting).map(({ name }) => name));
+const lasting = new Set(rules.filter((rule) => rule.isPermanent).map(({ name }) => name));
 
 /** Number of nodes or tasks that a message lists by name. */
-const namedMax = 3;
+const listedNamesMax = 3;
 
 export function listed(names: readonly string[]): string {
-  const rest = names.length - namedMax;
-  const shown = rest === 1 ? names : names.slice(0, namedMax);
+  const rest = names.length - listedNamesMax;
+  const shown = rest === 1 ? names : names.slice(0, listedNamesMax);
   return shown.join(', ') + (rest > 1 ? ` and ${rest} more` : '');
 }
 

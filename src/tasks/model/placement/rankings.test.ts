@@ -62,7 +62,7 @@ class TestFleet {
         node.online = amount % 2 === 0;
         return;
       case 1:
-        node.isDoubtful = amount % 2 === 0;
+        node.wasLastAttemptLost = amount % 2 === 0;
         return;
       case 2:
         return node.admit({ id: node.id, name: node.id, draining: amount % 2 === 0 });
@@ -72,7 +72,10 @@ class TestFleet {
         const gpus = Array.from({ length: amount % 4 }, (_, id) =>
           testGpu(id, { memory_free_bytes: (amount % 9) * gib }),
         );
-        node.measured({ system_metrics: { memory_available_bytes, disk_free_bytes }, gpus });
+        node.recordMeasurement({
+          system_metrics: { memory_available_bytes, disk_free_bytes },
+          gpus,
+        });
         return;
       }
       case 4:

@@ -22,7 +22,7 @@ const sharedProbesMax = 3;
  * The rules that can start to fail without a `Rankings.changed` call: after a reservation or
  * measurement.
  */
-const transientRules = rules.filter(({ lasting }) => !lasting);
+const transientRules = rules.filter(({ isPermanent: lasting }) => !lasting);
 
 /** A node that reports its changes through `Rankings.changed`. */
 export interface RankedNode extends Candidate {

@@ -11,17 +11,17 @@ export interface LentGpu {
   /** Such as 8.9, or null if unknown. */
   readonly computeCapability: number | null;
   /** The higher of compute and memory utilisation, rounded to quarters (0–4) to ignore noise. */
-  readonly takenQuarters: number;
+  readonly utilisationQuarters: number;
   /** Temperature in tens of °C, rounded down. */
-  readonly warmth: number;
+  readonly temperatureBucket: number;
   /** Whether the GPU is saturated, or hot enough to throttle. */
-  readonly isStrained: boolean;
+  readonly isSaturatedOrHot: boolean;
   /** Whether the GPU is in exclusive compute mode, which allows one process at a time. */
   readonly isExclusive: boolean;
   /** Whether processes that are not Muster tasks are using the GPU. */
-  readonly hasOthers: boolean;
+  readonly hasExternalProcesses: boolean;
   /** PCIe bandwidth, as the equivalent number of PCIe 1.0 lanes. */
-  readonly lanes: number;
+  readonly pcieLanes: number;
   /** GPU memory in use, in bytes, by task id. */
   readonly usedByTask: ReadonlyMap<string, number>;
 }
@@ -40,5 +40,5 @@ export interface GpuDemand {
   /** Minimum compute capability, such as 8.6, or null for any. */
   readonly computeCapability: number | null;
   /** Filter from the node selector. If absent, any GPU is acceptable. */
-  readonly isWanted?: (gpu: LentGpu) => boolean;
+  readonly matchesSelector?: (gpu: LentGpu) => boolean;
 }

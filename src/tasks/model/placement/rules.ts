@@ -6,12 +6,12 @@ import type { Demand } from './demand.ts';
 import type { GpuDemand } from './resources.ts';
 
 /**
- * One placement rule. A `lasting` rule checks static properties of a node, and the others check its
+ * One placement rule. A `isPermanent` rule checks static properties of a node, and the others check its
  * current state. A task that fails a lasting rule on every node cannot run on the current cluster.
  */
 export interface Rule {
   readonly name: string;
-  readonly lasting: boolean;
+  readonly isPermanent: boolean;
   passes(node: Candidate, demand: Demand): boolean;
   /** Describes how the node compares with the demand, whether the rule passes or fails. */
   describe(node: Candidate, demand: Demand): string;
@@ -38,7 +38,7 @@ export const freeMemory = ({ capacity, reserved, memoryFreeBytes }: Candidate) =
  * Returns the first path that the node does not share, either directly or through a parent
  * directory.
  */
-const unshared = (node: Candidate, paths: readonly string[]) =>
+const firstUnsharedPath = (node: Candidate, paths: readonly string[]) =>
   paths.find(
     (path) => !node.directories?.some((one) => path === one || path.startsWith(`${one}/`)),
   );
@@ -46,10 +46,10 @@ const unshared = (node: Candidate, paths: readonly string[]) =>
 export const rules: readonly Rule[] = [
   {
     name: 'node',
-    lasting: true,
-    passes: (node, { where }) => where?.missing(node, node.isSeen) === undefined,
+    isPermanent: true,
+    passes: (node, { where }) => where?.missing(node, node.hasRegistered) === undefined,
     describe: (node, { where }) => {
-      const missing = where?.missing(node, node.isSeen);
+      const missing = where?.missing(node, node.hasRegistered);
       return missing === undefined
         ? 'the task may run on this node'
         : `${node.name} does not match ${missing}`;
@@ -57,13 +57,13 @@ export const rules: readonly Rule[] = [
   },
   {
     name: 'driver',
-    lasting: true,
+    isPermanent: true,
     passes: (node, demand) => node.drivers.has(demand.driver),
     describe: (node, demand) => `needs driver ${demand.driver}, the node has ${list(node.drivers)}`,
   },
   {
     name: 'features',
-    lasting: true,
+    isPermanent: true,
     passes: (node, demand) => demand.features.every((name) => node.features.has(name)),
     describe: (node, demand) => {
       const missing = demand.features.filter((name) => !node.features.has(name));
@@ -73,7 +73,7 @@ export const rules: readonly Rule[] = [
   },
   {
     name: 'isolation',
-    lasting: true,
+    isPermanent: true,
     // A node with no isolation level cannot run commands, because its driver did not start.
     passes: ({ isolationLevels: levels }, { isolationLevels: needed }) =>
       needed === null ? levels.size > 0 : needed.some((level) => levels.has(level)),
@@ -87,7 +87,7 @@ export const rules: readonly Rule[] = [
   },
   {
     name: 'system port',
-    lasting: true,
+    isPermanent: true,
     // A node that supports links can give each task its own network namespace.
     passes: ({ features, isolationLevels: levels }, demand) =>
       !demand.hasSystemPort ||
@@ -101,7 +101,7 @@ export const rules: readonly Rule[] = [
   },
   {
     name: 'platform',
-    lasting: true,
+    isPermanent: true,
     passes: (node, demand) =>
       (demand.platform === null || demand.platform === node.platform) &&
       (demand.architecture === null || demand.architecture === node.architecture),
@@ -110,7 +110,7 @@ export const rules: readonly Rule[] = [
   },
   {
     name: 'tags',
-    lasting: true,
+    isPermanent: true,
     passes: (node, demand) => demand.tags.every((tag) => node.tags.has(tag)),
     describe: (node, { tags }) => {
       const missing = tags.filter((tag) => !node.tags.has(tag));
@@ -121,7 +121,7 @@ export const rules: readonly Rule[] = [
   },
   {
     name: 'size',
-    lasting: true,
+    isPermanent: true,
     passes: ({ capacity }, { resources }) =>
       resources.milliCpus <= capacity.milliCpus && resources.memoryBytes <= capacity.memoryBytes,
     describe: ({ capacity }, { resources }) =>
@@ -130,67 +130,67 @@ export const rules: readonly Rule[] = [
   },
   {
     name: 'gpu-kind',
-    lasting: true,
+    isPermanent: true,
     passes: ({ gpus }, demand) => demand.gpus === null || gpus.couldFit(demand.gpus),
     describe: ({ gpus }, demand) =>
       demand.gpus === null ? 'needs no GPU' : `needs ${gpuRequestText(demand.gpus)}; ${gpus.offer}`,
   },
   {
     name: 'mounts',
-    lasting: true,
-    passes: (node, { mounts }) => unshared(node, mounts) === undefined,
+    isPermanent: true,
+    passes: (node, { mounts }) => firstUnsharedPath(node, mounts) === undefined,
     describe: (node, { mounts }) => {
-      const path = unshared(node, mounts);
+      const path = firstUnsharedPath(node, mounts);
       if (path === undefined) return 'the node shares all requested directories';
       return `needs ${path}, the node shares ${list(node.directories ?? [])}: run muster shares on that node`;
     },
   },
   {
     name: 'volumes',
-    lasting: true,
-    passes: ({ id, volumes }, demand) => volumes?.elsewhere(id, demand.volumes) === undefined,
+    isPermanent: true,
+    passes: ({ id, volumes }, demand) => volumes?.findOnOtherNode(id, demand.volumes) === undefined,
     describe: ({ id, volumes }, demand) => {
-      const name = volumes?.elsewhere(id, demand.volumes);
+      const name = volumes?.findOnOtherNode(id, demand.volumes);
       if (name === undefined) return 'no requested volume is on another node';
       return `volume ${name} is on another node: see muster volumes list`;
     },
   },
   {
     name: 'online',
-    lasting: false,
+    isPermanent: false,
     passes: (node) => node.online,
     describe: (node) => (node.online ? 'the node is connected' : 'the node is not connected'),
   },
   {
     name: 'lending',
-    lasting: false,
-    passes: (node) => node.closedBecause === null,
-    describe: (node) => node.closedBecause ?? 'the lending rules allow tasks',
+    isPermanent: false,
+    passes: (node) => node.closedReason === null,
+    describe: (node) => node.closedReason ?? 'the lending rules allow tasks',
   },
   {
     name: 'drain',
-    lasting: false,
+    isPermanent: false,
     passes: (node) => !node.draining,
     describe: (node) =>
       node.draining ? 'the node is being drained' : 'the node accepts new tasks',
   },
   {
     name: 'cpus',
-    lasting: false,
+    isPermanent: false,
     passes: hasCpus,
     describe: ({ capacity, reserved }, { resources }) =>
       `needs ${cpus(resources.milliCpus)}, ${(capacity.milliCpus - reserved.milliCpus) / 1000} of ${capacity.milliCpus / 1000} are free`,
   },
   {
     name: 'memory',
-    lasting: false,
+    isPermanent: false,
     passes: (node, { resources }) => resources.memoryBytes <= freeMemory(node),
     describe: (node, { resources }) =>
       `needs ${mebibytes(resources.memoryBytes)}, ${mebibytes(freeMemory(node))} of ${mebibytes(node.capacity.memoryBytes)} are free`,
   },
   {
     name: 'gpus',
-    lasting: false,
+    isPermanent: false,
     passes: ({ gpus }, demand) => demand.gpus === null || gpus.pick(demand.gpus) !== null,
     describe: ({ gpus }, demand) =>
       demand.gpus === null
@@ -199,14 +199,14 @@ export const rules: readonly Rule[] = [
   },
   {
     name: 'disk',
-    lasting: false,
+    isPermanent: false,
     passes: (node, demand) => demand.diskBytes <= node.diskFreeBytes,
     describe: (node, demand) =>
       `needs ${mebibytes(demand.diskBytes)} of disk, ${mebibytes(node.diskFreeBytes)} were free`,
   },
   {
     name: 'volumes in use',
-    lasting: false,
+    isPermanent: false,
     passes: ({ volumes }, demand) => volumes?.inUse(demand.volumes) === undefined,
     describe: ({ volumes }, demand) => {
       const { name, taskId } = volumes?.inUse(demand.volumes) ?? {};
@@ -217,7 +217,7 @@ export const rules: readonly Rule[] = [
   },
   {
     name: 'attempts',
-    lasting: false,
+    isPermanent: false,
     passes: (node) => node.attemptCount < taskLimits.attemptsPerNodeMax,
     describe: (node) =>
       `the node runs ${node.attemptCount} of at most ${taskLimits.attemptsPerNodeMax} attempts`,

@@ -18,10 +18,10 @@ export interface NodeSelector {
   readonly problem: string | null;
   /**
    * Returns the first term that the node does not match, or undefined if it matches them all.
-   * @param isSeen If false, only the node's names and labels are known, and other terms are
+   * @param hasRegistered If false, only the node's names and labels are known, and other terms are
    *   skipped.
    */
-  missing(node: Candidate, isSeen?: boolean): string | undefined;
+  missing(node: Candidate, hasRegistered?: boolean): string | undefined;
   /** Filters the GPUs that the task may use. Null allows any GPU. */
   readonly gpu: ((gpu: LentGpu) => boolean) | null;
 }
@@ -125,7 +125,7 @@ interface Test {
   readonly text: string;
   readonly passes: (node: Candidate) => boolean;
   /** Whether the term tests only names and labels, and so also applies to an unregistered node. */
-  readonly isOfNames: boolean;
+  readonly usesOnlyNamesAndLabels: boolean;
 }
 
 function parseWhere(text: string): NodeSelector {
@@ -145,20 +145,23 @@ function parseWhere(text: string): NodeSelector {
     const passes =
       field === null ? nameTest(term) : termTest(term, isOfNode ? nodeFields : namesWith(field));
     if (typeof passes === 'string') problem ??= passes;
-    else tests.push({ text: textOf(term), passes, isOfNames: !isOfNode });
+    else tests.push({ text: textOf(term), passes, usesOnlyNamesAndLabels: !isOfNode });
   }
   if (gpuTests.length > 0) {
     const gpuTerms = parseTerms(text).filter(({ field }) => Object.hasOwn(gpuFields, field ?? ''));
     tests.push({
       text: gpuTerms.map(textOf).join(' '),
       passes: ({ gpus }) => gpus.some(fits),
-      isOfNames: false,
+      usesOnlyNamesAndLabels: false,
     });
   }
   return {
     problem: tests.length + gpuTests.length === 0 ? (problem ?? 'the selector is empty') : problem,
-    missing: (node, isSeen = true) =>
-      tests.find(({ passes, isOfNames }) => (isSeen || isOfNames) && !passes(node))?.text,
+    missing: (node, hasRegistered = true) =>
+      tests.find(
+        ({ passes, usesOnlyNamesAndLabels }) =>
+          (hasRegistered || usesOnlyNamesAndLabels) && !passes(node),
+      )?.text,
     gpu: gpuTests.length === 0 ? null : fits,
   };
 }

@@ -23,7 +23,7 @@ export class VolumeLocations {
   }
 
   /** Returns the first of the volumes that is on a different node. */
-  elsewhere(nodeId: string, names: readonly string[]): string | undefined {
+  findOnOtherNode(nodeId: string, names: readonly string[]): string | undefined {
     return names.find((name) => (this.#locations.get(name)?.nodeId ?? nodeId) !== nodeId);
   }
 

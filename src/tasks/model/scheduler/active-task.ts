@@ -13,7 +13,7 @@ export const slotLength = 4096;
 /**
  * Weight of a node selector's characters: the compiled selector uses far more memory than its text.
  */
-const whereFactor = 100;
+const selectorWeight = 100;
 
 /**
  * Returns a task's size in queue slots. Unfinished tasks are held in memory, so a large spec takes
@@ -21,7 +21,7 @@ const whereFactor = 100;
  */
 export function slotsOf(spec: TaskSpec): number {
   const where = spec.requirements?.node ?? '';
-  return Math.ceil((JSON.stringify(spec).length + where.length * whereFactor) / slotLength);
+  return Math.ceil((JSON.stringify(spec).length + where.length * selectorWeight) / slotLength);
 }
 
 /** An unfinished task: its record, and transient state that only the dispatcher needs. */
@@ -32,22 +32,22 @@ export class ActiveTask implements ReadyTask {
   demand: Demand;
   demandKey: string;
   /** Number of queue slots that the task occupies. */
-  readonly places: number;
+  readonly slotCount: number;
   /** Whether the task has been inserted into the store. */
   isStored: boolean;
   /** When the last progress report was accepted. */
-  saidMs = Number.NEGATIVE_INFINITY;
+  lastProgressMs = Number.NEGATIVE_INFINITY;
   /** Readiness of the current attempt as reported by its node, or null if none was reported. */
   readiness: Readiness | null = null;
   /** Description of how the previous attempt ended, or null if this controller has not seen one. */
-  endedBefore: string | null = null;
+  previousAttemptEnd: string | null = null;
   /** Ids of the dependencies that have not ended. Absent if the task has no dependencies. */
-  waitsFor?: Set<string>;
+  pendingDependencies?: Set<string>;
   /**
    * The nodes that became unresponsive right after this task started on them, in consecutive
    * attempts.
    */
-  falls: readonly SuspectedCrash[] = [];
+  suspectedCrashes: readonly SuspectedCrash[] = [];
 
   /**
    * @param order See `ReadyTask`.
@@ -65,7 +65,7 @@ export class ActiveTask implements ReadyTask {
     const apart = isApart ? group?.id : null;
     this.demand = demandOf(record.spec, apart, account);
     this.demandKey = demandKey(this.demand, record.priority);
-    this.places = slotsOf(record.spec);
+    this.slotCount = slotsOf(record.spec);
     this.isStored = isStored;
   }
 

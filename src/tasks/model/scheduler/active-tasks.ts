@@ -25,9 +25,9 @@ import { type Decisions, ReadyQueue } from './ready-queue.ts';
 
 /** The capacity of the queue, in slots. */
 export interface QueueCapacity {
-  readonly all: number;
+  readonly total: number;
   /** Limit per owner. */
-  readonly own: number;
+  readonly perOwner: number;
 }
 
 /**
@@ -36,15 +36,15 @@ export interface QueueCapacity {
 export function queueCapacityFor(memoryBytes: number): QueueCapacity {
   const share = Math.min(1, memoryBytes / 4 / slotLength / taskLimits.activeTasksMax);
   const of = (places: number) => Math.floor(share * places);
-  return { all: of(taskLimits.activeTasksMax), own: of(taskLimits.ownActiveTasksMax) };
+  return { total: of(taskLimits.activeTasksMax), perOwner: of(taskLimits.activeTasksPerOwnerMax) };
 }
 
 /** Minimum interval between progress reports. Nodes poll for progress slightly less often. */
 const progressMsMin = 4000;
 /** Maximum number of dependencies that a reason lists by name. */
-const namedMax = 5;
+const listedNamesMax = 5;
 /** An attempt that runs for this long resets the count of lost attempts. */
-const settledMs = 600_000;
+const lossCountResetMs = 600_000;
 
 /** Maps a task's owner to its account, such as `key:anns-laptop` to `user:ann`. */
 export type AccountOf = (owner: string) => string;
@@ -75,11 +75,11 @@ export class ActiveTasks {
   }
 
   /** Total number of queue slots in use. */
-  get places(): number {
+  get usedSlots(): number {
     return this.#slots;
   }
 
-  placesTakenBy(owner: string): number {
+  slotsUsedBy(owner: string): number {
     return this.#slotsByOwner.get(owner) ?? 0;
   }
 
@@ -131,7 +131,7 @@ export class ActiveTasks {
   }
 
   #runsAfter(ids: readonly string[]): string {
-    const names = ids.slice(0, namedMax).map((id) => this.get(id)?.record.spec.name ?? id);
+    const names = ids.slice(0, listedNamesMax).map((id) => this.get(id)?.record.spec.name ?? id);
     const others = ids.length - names.length;
     return `waiting for ${names.join(', ')}${others > 0 ? ` and ${others} more` : ''}`;
   }
@@ -170,7 +170,7 @@ export class ActiveTasks {
   /** Removes a task as if it had never been submitted. */
   forget(task: ActiveTask): void {
     task.record.state = 'cancelled';
-    this.#ready.left(task);
+    this.#ready.markRemoved(task);
     this.ended(task.id, 'cancelled', task.record.spec.name);
     this.#delete(task);
   }
@@ -184,8 +184,8 @@ export class ActiveTasks {
   #add(task: ActiveTask): void {
     this.#tasks.set(task.id, task);
     const { group, owner } = task.record;
-    this.#slots += task.places;
-    this.#slotsByOwner.set(owner, this.placesTakenBy(owner) + task.places);
+    this.#slots += task.slotCount;
+    this.#slotsByOwner.set(owner, this.slotsUsedBy(owner) + task.slotCount);
     if (group === null) return;
     const members = this.#groups.get(group.id) ?? new Set();
     this.#groups.set(group.id, members.add(task));
@@ -195,8 +195,8 @@ export class ActiveTasks {
   #delete(task: ActiveTask): void {
     if (!this.#tasks.delete(task.id)) return;
     const { group, owner } = task.record;
-    const left = this.placesTakenBy(owner) - task.places;
-    this.#slots -= task.places;
+    const left = this.slotsUsedBy(owner) - task.slotCount;
+    this.#slots -= task.slotCount;
     if (left > 0) this.#slotsByOwner.set(owner, left);
     else this.#slotsByOwner.delete(owner);
     if (group === null) return;
@@ -209,8 +209,8 @@ export class ActiveTasks {
   /**
    * Takes back a batch that could not be stored, so that its changes are included in the next one.
    */
-  undrain(batch: Batch): void {
-    this.#outbox.undrain(
+  requeueBatch(batch: Batch): void {
+    this.#outbox.requeueBatch(
       batch,
       (record) => this.#tasks.get(record.id) ?? new ActiveTask({ ...record }, true),
     );
@@ -223,7 +223,7 @@ export class ActiveTasks {
 
   assigned(at: Moment, task: ActiveTask, nodeId: string): void {
     const { record } = task;
-    task.endedBefore = record.reason ?? (record.outcome && describeExit(record.outcome));
+    task.previousAttemptEnd = record.reason ?? (record.outcome && describeExit(record.outcome));
     this.#transition(at.wallMs, task, 'assigned', null);
     record.attempt += 1;
     record.nodeId = nodeId;
@@ -238,8 +238,8 @@ export class ActiveTasks {
     const { state } = task.record;
     // Every report causes a write, so drop reports that arrive faster than a normal node sends
     // them.
-    if (state === 'running' && nowMs - task.saidMs < progressMsMin) return;
-    if (state === 'running') task.saidMs = nowMs;
+    if (state === 'running' && nowMs - task.lastProgressMs < progressMsMin) return;
+    if (state === 'running') task.lastProgressMs = nowMs;
     if (state === 'assigned' || state === 'running') this.#setReason(task, reason);
   }
 
@@ -268,7 +268,7 @@ export class ActiveTasks {
   /** Cancels a task that is not assigned to a node. */
   cancelled(at: Moment, task: ActiveTask, reason: string): void {
     this.#transition(at.wallMs, task, 'cancelled', reason);
-    this.#ready.left(task);
+    this.#ready.markRemoved(task);
   }
 
   /** Ends the current attempt, records it in the history, and moves the task to its next state. */
@@ -289,7 +289,7 @@ export class ActiveTasks {
     const endedAt = outcome ? endOf(record, outcome, at) : at.wallMs;
     record.outcome = outcome;
     // After a long stable run, earlier failures should not affect the backoff.
-    if (endedAt - (record.startedAt ?? endedAt) >= settledMs) {
+    if (endedAt - (record.startedAt ?? endedAt) >= lossCountResetMs) {
       record.losses = 0;
       if (record.spec.lifetime === 'service') record.retries = 0;
     }
@@ -298,7 +298,7 @@ export class ActiveTasks {
       state,
       reason,
       this.#timing,
-      crashedNodeNames(task.falls, at),
+      crashedNodeNames(task.suspectedCrashes, at),
     );
     record.retries = next.retries;
     record.losses = next.losses;
@@ -409,9 +409,12 @@ class DelayedTasks {
  * Returns the names of the nodes that restarted or went offline. The others only lost their
  * connection, which alone can lose an attempt that has a short replacement timeout.
  */
-function crashedNodeNames(falls: readonly SuspectedCrash[], { nowMs }: Moment): readonly string[] {
-  if (falls.length === 0) return [];
-  const died = falls.filter(({ node, boot }) => {
+function crashedNodeNames(
+  suspectedCrashes: readonly SuspectedCrash[],
+  { nowMs }: Moment,
+): readonly string[] {
+  if (suspectedCrashes.length === 0) return [];
+  const died = suspectedCrashes.filter(({ node, boot }) => {
     return node.registration?.boot !== boot || node.liveness(nowMs).state === 'offline';
   });
   return [...new Map(died.map(({ node, boot }) => [`${node.id} ${boot}`, node.name])).values()];
@@ -422,8 +425,8 @@ function isDelayed(task: ActiveTask): boolean {
 }
 
 interface SlotUsage {
-  readonly placesTaken: number;
-  placesTakenBy(owner: string): number;
+  readonly usedSlots: number;
+  slotsUsedBy(owner: string): number;
 }
 
 /**
@@ -433,8 +436,8 @@ interface SlotUsage {
 export class QueueSlotBudget {
   readonly #tasks: SlotUsage;
   readonly #capacity: QueueCapacity;
-  #given = 0;
-  readonly #givenTo = new Map<string, number>();
+  #granted = 0;
+  readonly #grantedByOwner = new Map<string, number>();
 
   constructor(tasks: SlotUsage, room: QueueCapacity) {
     this.#tasks = tasks;
@@ -447,14 +450,17 @@ export class QueueSlotBudget {
    *   the queue.
    */
   take(owner: string, spec: TaskSpec, requested: number, share = 1): number {
-    const givenBefore = this.#givenTo.get(owner) ?? 0;
-    const own = this.#tasks.placesTakenBy(owner) + givenBefore;
-    const all = this.#tasks.placesTaken + this.#given;
+    const givenBefore = this.#grantedByOwner.get(owner) ?? 0;
+    const own = this.#tasks.slotsUsedBy(owner) + givenBefore;
+    const all = this.#tasks.usedSlots + this.#granted;
     const each = slotsOf(spec);
-    const free = Math.min(share * this.#capacity.all - all, share * this.#capacity.own - own);
+    const free = Math.min(
+      share * this.#capacity.total - all,
+      share * this.#capacity.perOwner - own,
+    );
     const count = Math.max(0, Math.min(requested, Math.floor(free / each)));
-    this.#given += count * each;
-    this.#givenTo.set(owner, givenBefore + count * each);
+    this.#granted += count * each;
+    this.#grantedByOwner.set(owner, givenBefore + count * each);
     return count;
   }
 }
@@ -462,12 +468,12 @@ export class QueueSlotBudget {
 /** Throws RESOURCE_EXHAUSTED if the queue has too few free slots for these tasks. */
 export function checkQueueCapacity(
   tasks: SlotUsage,
-  { all: max, own: ownMax }: QueueCapacity,
+  { total: max, perOwner: ownMax }: QueueCapacity,
   owner: string,
   specs: readonly TaskSpec[],
 ): void {
-  const { placesTaken: all } = tasks;
-  const own = tasks.placesTakenBy(owner);
+  const { usedSlots: all } = tasks;
+  const own = tasks.slotsUsedBy(owner);
   const count = specs.reduce((sum, spec) => sum + slotsOf(spec), 0);
   if (all + count <= max && own + count <= ownMax) return;
   const details = all + count > max ? `${all} of ${max} slots` : `${own} of your ${ownMax} slots`;

@@ -40,7 +40,7 @@ export function afterAttempt(
   if (spec.lifetime === 'service' || end === 'completed')
     return restartService(record, end, reason);
   if (end === 'lost' || end === 'rejected') {
-    if (crashedNodes.length >= taskLimits.felledNodesMax) {
+    if (crashedNodes.length >= taskLimits.crashedNodesMax) {
       const names = [...new Set(crashedNodes)].join(', ');
       const givenUp = `given up: ${names} stopped responding right after the task started there`;
       return { ...unchanged, state: 'failed', reason: givenUp };
@@ -53,7 +53,7 @@ export function afterAttempt(
     // Requeue immediately after the first loss, then back off so a lasting fault does not use up
     // all attempts.
     if (end === 'lost' && losses === 0) return { ...next, state: 'queued' };
-    const delayMs = backOffMs(misplacedDelayMs, losses - (end === 'lost' ? 1 : 0), timing);
+    const delayMs = backOffMs(placementBackoffMs, losses - (end === 'lost' ? 1 : 0), timing);
     return { ...next, state: 'pending', delayMs };
   }
   const { max_retries: maxRetries = 0, retry_on: retryOn = ['failed', 'timeout'] } = spec;
@@ -89,7 +89,7 @@ export function backOffMsMax({ retries, losses, spec }: TaskRecord, timing: Timi
   if (spec.lifetime === 'service') return serviceBackOffMs(Math.max(retries, losses) - 1);
   return Math.max(
     retries === 0 ? 0 : backOffMs(spec.retry_delay_ms ?? retryDelayMs, retries - 1, timing),
-    losses === 0 ? 0 : backOffMs(misplacedDelayMs, losses - 1, timing),
+    losses === 0 ? 0 : backOffMs(placementBackoffMs, losses - 1, timing),
   );
 }
 
@@ -99,7 +99,7 @@ const serviceDelayMsMax = 300_000;
 /** Initial retry backoff if the spec sets none. */
 const retryDelayMs = 1000;
 /** Initial backoff after a rejected attempt or a repeated loss. */
-const misplacedDelayMs = 1000;
+const placementBackoffMs = 1000;
 
 function serviceBackOffMs(timesBefore: number): number {
   return Math.min(retryDelayMs * 2 ** timesBefore, serviceDelayMsMax);

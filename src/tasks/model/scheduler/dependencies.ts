@@ -20,7 +20,7 @@ export class Dependents {
 
   add(task: ActiveTask): void {
     const ids = Object.keys(task.record.spec.after ?? {});
-    task.waitsFor = new Set(ids);
+    task.pendingDependencies = new Set(ids);
     for (const id of ids) {
       const others = this.#waiting.get(id);
       if (others) others.push(task);
@@ -43,15 +43,15 @@ export class Dependents {
       const tasks = this.#waiting.get(id) ?? [];
       this.#waiting.delete(id);
       for (const task of tasks) {
-        const { waitsFor } = task;
-        if (isTerminal(task.record.state) || !waitsFor?.delete(id)) continue;
+        const { pendingDependencies } = task;
+        if (isTerminal(task.record.state) || !pendingDependencies?.delete(id)) continue;
         const required = task.record.spec.after?.[id] ?? 'any';
         if (!isSatisfied(required, state))
           yield [
             task,
             `dependency ${name}:${required} is not satisfied: ${name} ended as ${state}`,
           ];
-        else if (waitsFor.size === 0) yield [task, null];
+        else if (pendingDependencies.size === 0) yield [task, null];
       }
     }
   }
@@ -88,7 +88,7 @@ export function topologicalOrder(specs: readonly TaskSpec[]): readonly number[] 
   for (const [at, { name }] of specs.entries()) {
     if (name !== undefined) indexes.set(name, [...(indexes.get(name) ?? []), at]);
   }
-  const waitsFor = specs.map(({ after = {} }, at) =>
+  const pendingDependencies = specs.map(({ after = {} }, at) =>
     Object.keys(after).flatMap((name) => {
       const named = indexes.get(name) ?? [];
       if (named.length > 1) throw notUnique(name, specs[at]);
@@ -96,9 +96,9 @@ export function topologicalOrder(specs: readonly TaskSpec[]): readonly number[] 
     }),
   );
   const before: number[][] = specs.map(() => []);
-  for (const [at, others] of waitsFor.entries())
+  for (const [at, others] of pendingDependencies.entries())
     for (const other of others) before[other]?.push(at);
-  const left = waitsFor.map(({ length }) => length);
+  const left = pendingDependencies.map(({ length }) => length);
   const order = [...left.keys()].filter((at) => left[at] === 0);
   for (const at of order) {
     for (const next of before[at] ?? []) {
@@ -106,7 +106,7 @@ export function topologicalOrder(specs: readonly TaskSpec[]): readonly number[] 
       if (left[next] === 0) order.push(next);
     }
   }
-  if (order.length < specs.length) throw cycleError(specs, waitsFor, new Set(order));
+  if (order.length < specs.length) throw cycleError(specs, pendingDependencies, new Set(order));
   return order;
 }
 
@@ -119,7 +119,7 @@ function notUnique(name: string, spec: TaskSpec | undefined): MusterError {
 
 function cycleError(
   specs: readonly TaskSpec[],
-  waitsFor: readonly (readonly number[])[],
+  pendingDependencies: readonly (readonly number[])[],
   free: ReadonlySet<number>,
 ): MusterError {
   // Every remaining task waits for another remaining task, so following the edges reaches a cycle.
@@ -127,7 +127,7 @@ function cycleError(
   let at = specs.findIndex((_, index) => !free.has(index));
   while (!path.includes(at)) {
     path.push(at);
-    at = waitsFor[at]?.find((other) => !free.has(other)) ?? at;
+    at = pendingDependencies[at]?.find((other) => !free.has(other)) ?? at;
   }
   const names = [...path.slice(path.indexOf(at)), at].map((one) => specs[one]?.name ?? '');
   return new MusterError('INVALID_ARGUMENT', 'the task dependencies form a cycle', {

@@ -153,7 +153,7 @@ test('the other changes of a failed commit are included once in the next batch',
   for (let round = 0; round < 3; round++) {
     const batch = cluster.dispatcher.drain(cluster.at);
     batches.push(batch);
-    cluster.dispatcher.undrain(batch);
+    cluster.dispatcher.requeueBatch(batch);
   }
   assert.deepEqual(batches[0], batches[1]);
   assert.deepEqual(batches[1], batches[2]);
@@ -176,7 +176,7 @@ test('changes to a submission during a failed commit leave no trace', () => {
     const id = cluster.submit();
     const batch = cluster.dispatcher.drain(cluster.at);
     change(cluster, id);
-    cluster.dispatcher.undrain(batch);
+    cluster.dispatcher.requeueBatch(batch);
     assert.deepEqual(
       cluster.sent().filter((sent) => sent.includes('assign')),
       [],

@@ -79,23 +79,23 @@ test('a task keeps its outcome until the next attempt', () => {
   assert.deepEqual([cluster.state(id), cluster.task(id).outcome], ['assigned', null]);
 });
 
-test('endedBefore describes how the previous attempt ended', () => {
+test('previousAttemptEnd describes how the previous attempt ended', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   const id = 'web-1';
   const task = { ...newRecord(id, { lifetime: 'service' }), group: { id: 'web', generation: 1 } };
   cluster.handle({ type: 'submit', tasks: [task] });
   cluster.commit();
-  const endedBefore = () => [...cluster.dispatcher.membersOf('web')][0]?.endedBefore;
-  assert.equal(endedBefore(), null);
+  const previousAttemptEnd = () => [...cluster.dispatcher.membersOf('web')][0]?.previousAttemptEnd;
+  assert.equal(previousAttemptEnd(), null);
   const stderr = { size_bytes: 8, tail_base64: Buffer.from('a\nno db\n').toString('base64') };
   cluster.end(id, 'failed', { ...failure, stderr });
   cluster.advance(1000);
   assert.deepEqual([cluster.state(id), cluster.task(id).reason], ['assigned', null]);
-  assert.equal(endedBefore(), 'the process exited with status 1: no db');
+  assert.equal(previousAttemptEnd(), 'the process exited with status 1: no db');
   cluster.reject(id, 'there is no such image');
   cluster.advance(10_000);
-  assert.equal(endedBefore(), 'there is no such image');
+  assert.equal(previousAttemptEnd(), 'there is no such image');
 });
 
 test('a false execution time cannot put the start before the assignment', () => {
@@ -245,10 +245,10 @@ test('heartbeats are acknowledged without waiting for a commit', () => {
       data: { system_metrics: {}, status: 'online', active_tasks: 0, last_activity: null },
     },
   });
-  const { promptSends, sends } = cluster.dispatcher.drain(cluster.at);
+  const { immediateSends, sends } = cluster.dispatcher.drain(cluster.at);
   assert.deepEqual(sends, []);
   assert.deepEqual(
-    promptSends.map(({ draft }) => draft.reply_to),
+    immediateSends.map(({ draft }) => draft.reply_to),
     ['beat-1'],
   );
 });

@@ -154,12 +154,12 @@ export class Dispatcher {
   }
 
   /** Number of queue slots in use. */
-  get placesTaken(): number {
-    return this.#tasks.places;
+  get usedSlots(): number {
+    return this.#tasks.usedSlots;
   }
 
-  placesTakenBy(owner: string): number {
-    return this.#tasks.placesTakenBy(owner);
+  slotsUsedBy(owner: string): number {
+    return this.#tasks.slotsUsedBy(owner);
   }
 
   /** The live record of an unfinished task. */
@@ -199,7 +199,7 @@ export class Dispatcher {
     const nodes = [...this.#fleet.values()];
     // Only the names and labels of an unregistered node are known.
     const mayYetFit = nodes.some(
-      (node) => !node.isSeen && demand.where?.missing(node, false) === undefined,
+      (node) => !node.hasRegistered && demand.where?.missing(node, false) === undefined,
     );
     return mayYetFit ? null : explain(nodes, demand);
   }
@@ -219,8 +219,8 @@ export class Dispatcher {
     const account = this.#accountOf(task.owner ?? '');
     const context = {
       nodes: [...this.#fleet.values()],
-      kept: this.#reservation,
-      bound: this.#shares.boundOf(account),
+      reservation: this.#reservation,
+      reachedLimits: this.#shares.reachedLimitsOf(account),
       taskOf: (id: string) => this.#tasks.get(id),
       wallMs,
     };
@@ -272,7 +272,7 @@ export class Dispatcher {
         );
       case 'beacons':
         return this.#applyEvidence(at, (node) => {
-          node.beaconHeard = input.nodeIds.has(node.id);
+          node.hasRecentBeacon = input.nodeIds.has(node.id);
         });
       case 'limits':
         this.#shares.limits = input.limits;
@@ -299,18 +299,18 @@ export class Dispatcher {
   /** Places all tasks that fit, then returns everything that was decided since the last drain. */
   drain(at: Moment): Batch {
     if (this.#tasks.releaseDependents(at)) this.#isPlacementDue = true;
-    if (this.#isPlacementDue || this.#reservation.isOver) {
+    if (this.#isPlacementDue || this.#reservation.needsRelease) {
       this.#isPlacementDue = false;
       if (this.#fleet.takeResized()) this.#shares.measure(this.#fleet.values());
       do this.#placeAll(at);
-      while (this.#reservation.isOver);
+      while (this.#reservation.needsRelease);
     }
     return this.#outbox.drain();
   }
 
   #placeAll(at: Moment): void {
     const { openings } = this.#fleet;
-    const freed = this.#reservation.review();
+    const freed = this.#reservation.releaseIfObsolete();
     if (freed) openings.add(freed);
     openings.measure();
     this.#tasks.assignAll({
@@ -321,7 +321,8 @@ export class Dispatcher {
       },
       shareOf: (account) => this.#shares.of(account),
       shouldRetry: (waiting) =>
-        (this.#reservation.isVacant && waiting.againMs <= at.nowMs) || openings.mayTake(waiting),
+        (this.#reservation.isVacant && waiting.retryAtMs <= at.nowMs) ||
+        openings.mightAdmit(waiting),
     });
     openings.clear();
   }
@@ -330,14 +331,14 @@ export class Dispatcher {
    * Returns the node for a task, or else the time at which to retry even if no resources are freed.
    */
   #place(at: Moment, task: ActiveTask, demand: Demand): FleetNode | number {
-    if (this.#shares.boundOf(task.account) !== null) return 0;
-    const mayUse = (node: FleetNode) => !this.#reservation.isBarred(at, task, node);
+    if (this.#shares.reachedLimitsOf(task.account) !== null) return 0;
+    const mayUse = (node: FleetNode) => !this.#reservation.isBlocked(at, task, node);
     const node = this.#fleet.bestFor(task.demandKey, demand, mayUse);
     if (node !== null) return node;
     this.#fleet.openings.recordAttempt();
-    const againMs = this.#reservation.missed(at, task, this.#fleet.values());
+    const retryAtMs = this.#reservation.recordUnplaced(at, task, this.#fleet.values());
     // A volume can be released or moved without any node changing, so always retry.
-    return demand.volumes.length > 0 ? 0 : againMs;
+    return demand.volumes.length > 0 ? 0 : retryAtMs;
   }
 
   #hold(node: FleetNode, task: ActiveTask, sentMs: number | null): void {
@@ -362,12 +363,12 @@ export class Dispatcher {
    * Takes back a batch that could not be stored. Its submissions are discarded, and the next drain
    * returns the rest again.
    */
-  undrain(batch: Batch): void {
+  requeueBatch(batch: Batch): void {
     for (const { id } of batch.inserts) {
       const task = this.#tasks.get(id);
       if (task) this.#forget(task);
     }
-    this.#tasks.undrain(batch);
+    this.#tasks.requeueBatch(batch);
   }
 
   /** Removes a task as if it had never been submitted. */
@@ -399,7 +400,7 @@ export class Dispatcher {
     const { record } = task;
     if (!task.isPlaced) return this.#tasks.cancelled(at, task, reason);
     record.cancelReason ??= reason;
-    this.#outbox.noted(task);
+    this.#outbox.changedSilently(task);
     const node = record.nodeId === null ? undefined : this.#fleet.get(record.nodeId);
     if (node) this.#send(node, cancelDraft(task.ref, signal));
     // With `on_disconnect: wait` the task had no deadline. Once cancelled, it waits only for the
@@ -473,12 +474,12 @@ export class Dispatcher {
     if (!node || node.session !== session) return;
     switch (message.message_type) {
       case 'heartbeat':
-        if (node.measured(message.data)) this.#isPlacementDue = true;
+        if (node.recordMeasurement(message.data)) this.#isPlacementDue = true;
         if (message.data.status === 'stopping') node.stopping = true;
         this.#fleet.markSeen(at, node);
         return this.#renewLease(node, message.message_id);
       case 'metrics':
-        if (node.measured(message.data)) this.#isPlacementDue = true;
+        if (node.recordMeasurement(message.data)) this.#isPlacementDue = true;
         return;
       case 'lending':
         this.#fleet.lend(at, node, message.data);
@@ -504,8 +505,8 @@ export class Dispatcher {
   #updatePauseReasons(node: FleetNode): void {
     for (const id of node.tasks.keys()) {
       const task = this.#tasks.get(id);
-      if (task?.record.state !== 'running' || task.record.reason === node.pausedBecause) continue;
-      task.record.reason = node.pausedBecause;
+      if (task?.record.state !== 'running' || task.record.reason === node.pauseReason) continue;
+      task.record.reason = node.pauseReason;
       this.#outbox.changed(task);
     }
   }
@@ -513,7 +514,7 @@ export class Dispatcher {
   #renewLease(node: FleetNode, messageId: string): void {
     const draft = ackDraft(messageId, { lease_ms: node.leaseMs });
     const { id: nodeId, session } = node;
-    if (session !== null) this.#outbox.sendPromptly({ nodeId, session, draft });
+    if (session !== null) this.#outbox.sendImmediately({ nodeId, session, draft });
   }
 
   #progress(
@@ -533,8 +534,8 @@ export class Dispatcher {
 
   #started(at: Moment, task: ActiveTask): void {
     const node = this.#fleet.get(task.record.nodeId ?? '');
-    if (task.record.state === 'assigned') node?.began(task.id, at.nowMs);
-    this.#tasks.started(at, task, node?.pausedBecause ?? null);
+    if (task.record.state === 'assigned') node?.recordTaskStart(task.id, at.nowMs);
+    this.#tasks.started(at, task, node?.pauseReason ?? null);
   }
 
   #result(
@@ -543,7 +544,7 @@ export class Dispatcher {
     message: Extract<LinkMessage, { message_type: 'task_result' }>,
   ): void {
     const { data } = message;
-    node.isDoubtful = data.status === 'lost';
+    node.wasLastAttemptLost = data.status === 'lost';
     const task = this.#current(node.id, data);
     if (task) this.#endAttempt(at, task, data.status, data.result.reason ?? null, data.result);
     // Acknowledge stale and duplicate results too, so that the node can discard them.
@@ -569,7 +570,7 @@ export class Dispatcher {
     const ran = this.#fleet.get(task.record.nodeId ?? '');
     if (ran) this.#free(ran, task);
     const fall = state === 'lost' ? ran?.suspectedCrashBy(task.id) : null;
-    task.falls = fall ? [...task.falls, fall] : [];
+    task.suspectedCrashes = fall ? [...task.suspectedCrashes, fall] : [];
     this.#tasks.endAttempt(at, task, state, reason, outcome);
     this.#isPlacementDue = true;
   }

@@ -60,7 +60,7 @@ export class Shares {
   }
 
   /** Returns the account's limits if it has reached `maxRunning`, otherwise null. */
-  boundOf(account: string): AccountLimits | null {
+  reachedLimitsOf(account: string): AccountLimits | null {
     const limits = this.limits.get(account);
     if (limits?.maxRunning == null) return null;
     return (this.#held.get(account)?.tasks ?? 0) >= limits.maxRunning ? limits : null;

@@ -35,7 +35,7 @@ test('a connected node is online, suspect when silent or disconnected, and offli
   assert.equal(fresh.liveness(1000 + leaseMs).state, 'offline');
   fresh.session = null;
   assert.equal(fresh.liveness(1001).state, 'suspect');
-  assert.equal(fresh.lastHeardWallMs, 5000);
+  assert.equal(fresh.lastContactWallMs, 5000);
 });
 
 test('nextChangeMs is exactly when the liveness changes', () => {

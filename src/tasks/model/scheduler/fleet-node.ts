@@ -131,7 +131,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
   #isOnline = false;
   draining: boolean;
   removed = false;
-  #isDoubtful = false;
+  #wasLastAttemptLost = false;
   /** Null if the node has not reported its lending state. */
   lending: LendingState | null = null;
   capacity: Resources = noResources;
@@ -153,8 +153,8 @@ export class FleetNode implements RankedNode, LivenessFacts {
   session: number | null = null;
   /** The highest session number that has registered. */
   lastSession = 0;
-  lastHeardMs: number;
-  lastHeardWallMs: number | null = null;
+  lastContactMs: number;
+  lastContactWallMs: number | null = null;
   leaseUntilMs: number;
   /** `leaseMs` and `silentMs` scale with the node's heartbeat interval, which is long on phones. */
   leaseMs: number;
@@ -166,10 +166,10 @@ export class FleetNode implements RankedNode, LivenessFacts {
   expectsLink = true;
   isNew: boolean;
   gossip: GossipVerdict = 'unknown';
-  beaconHeard = false;
+  hasRecentBeacon = false;
   /** The last state that was published. */
-  shown: NodeState;
-  shownCause: string | null = null;
+  publishedState: NodeState;
+  publishedCause: string | null = null;
   /**
    * The tasks on this node, each with the send time of its assignment, or null once it is accepted.
    */
@@ -183,10 +183,10 @@ export class FleetNode implements RankedNode, LivenessFacts {
   /** The daemon's boot id at that start. */
   #lastStartBoot: string | undefined;
   /** When the node was last seen before its daemon restarted without announcing a shutdown. */
-  #diedMs = Number.NEGATIVE_INFINITY;
+  #lastSeenBeforeCrashMs = Number.NEGATIVE_INFINITY;
   readonly gpus = new NodeGpus();
   /** All GPUs in the node's latest report, whether they are lent or not. */
-  shownGpus: readonly Gpu[] = [];
+  reportedGpus: readonly Gpu[] = [];
   /** Reserved memory by task id. */
   readonly #memoryBytes = new Map<string, number>();
   /** The part of the reserved memory that was in use at the last measurement. */
@@ -216,8 +216,8 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.draining = member.draining;
     this.expectsLink = member.roles?.includes('worker') ?? true;
     this.isNew = isNew;
-    this.shown = isNew ? 'joining' : 'suspect';
-    this.lastHeardMs = nowMs;
+    this.publishedState = isNew ? 'joining' : 'suspect';
+    this.lastContactMs = nowMs;
     this.leaseMs = timing.leaseMs;
     this.silentMs = timing.silentMs;
     this.leaseUntilMs = nowMs + timing.reconnectMs;
@@ -233,17 +233,17 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.changed();
   }
 
-  get isDoubtful(): boolean {
-    return this.#isDoubtful;
+  get wasLastAttemptLost(): boolean {
+    return this.#wasLastAttemptLost;
   }
 
-  set isDoubtful(isDoubtful: boolean) {
-    if (this.#isDoubtful === isDoubtful) return;
-    this.#isDoubtful = isDoubtful;
+  set wasLastAttemptLost(wasLastAttemptLost: boolean) {
+    if (this.#wasLastAttemptLost === wasLastAttemptLost) return;
+    this.#wasLastAttemptLost = wasLastAttemptLost;
     this.changed();
   }
 
-  get isSeen(): boolean {
+  get hasRegistered(): boolean {
     return this.registration !== null;
   }
 
@@ -263,7 +263,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.labels = labelsOf(member);
     this.draining = member.draining;
     if (this.removed) {
-      this.shown = 'joining';
+      this.publishedState = 'joining';
       // The gossip verdict was about the previous membership.
       this.gossip = 'unknown';
     }
@@ -273,10 +273,10 @@ export class FleetNode implements RankedNode, LivenessFacts {
 
   register(data: DataOf<'register'>, timing: Timing): void {
     const isNewStart = this.registration !== null && this.registration.boot !== data.boot;
-    if (isNewStart && !this.stopping) this.#diedMs = this.lastHeardMs;
+    if (isNewStart && !this.stopping) this.#lastSeenBeforeCrashMs = this.lastContactMs;
     this.stopping = false;
     this.registration = data;
-    this.isDoubtful = false;
+    this.wasLastAttemptLost = false;
     const scale = Math.max(1, data.heartbeat_ms / timing.heartbeatMs);
     this.leaseMs = timing.leaseMs * scale;
     this.silentMs = timing.silentMs * scale;
@@ -284,8 +284,8 @@ export class FleetNode implements RankedNode, LivenessFacts {
       milliCpus: Math.floor(data.hardware_specs.cpu_cores * 1000),
       memoryBytes: data.hardware_specs.memory_total,
     };
-    this.gpus.measured(data.hardware_specs.gpus);
-    this.shownGpus = data.hardware_specs.gpus;
+    this.gpus.recordMeasurement(data.hardware_specs.gpus);
+    this.reportedGpus = data.hardware_specs.gpus;
     this.diskFreeBytes = data.hardware_specs.disk_space;
     this.platform = data.device_info.platform;
     const { id = '', name = '', version = '' } = data.machine?.os ?? {};
@@ -314,12 +314,12 @@ export class FleetNode implements RankedNode, LivenessFacts {
   }
 
   /** The reason to show for the node's running attempts if they are paused, otherwise null. */
-  get pausedBecause(): string | null {
-    const because = this.lending?.rules.when_closed === 'pause' ? this.closedBecause : null;
+  get pauseReason(): string | null {
+    const because = this.lending?.rules.when_closed === 'pause' ? this.closedReason : null;
     return because === null ? null : `paused: ${because}`;
   }
 
-  get closedBecause(): string | null {
+  get closedReason(): string | null {
     return this.lending === null || this.lending.is_open ? null : this.lending.reasons.join('; ');
   }
 
@@ -336,16 +336,20 @@ export class FleetNode implements RankedNode, LivenessFacts {
   }
 
   /** Stores a measurement. Returns true if a task that did not fit before might fit now. */
-  measured({ system_metrics: metrics, gpus = [], attempts = [] }: DataOf<'metrics'>): boolean {
+  recordMeasurement({
+    system_metrics: metrics,
+    gpus = [],
+    attempts = [],
+  }: DataOf<'metrics'>): boolean {
     this.metrics = metrics;
     this.diskFreeBytes = metrics.disk_free_bytes ?? this.diskFreeBytes;
     this.loads = attempts;
     this.#memoryUsedBytes = attempts.reduce((sum, { task_id: taskId, memory_bytes: bytes = 0 }) => {
       return sum + Math.min(bytes, this.#memoryBytes.get(taskId) ?? 0);
     }, 0);
-    this.shownGpus = gpus;
+    this.reportedGpus = gpus;
     const { count } = this.gpus;
-    const hasMoreGpuCapacity = this.gpus.measured(gpus);
+    const hasMoreGpuCapacity = this.gpus.recordMeasurement(gpus);
     const { memoryBytes, diskBytes, isGpu } = this.#missed;
     // Measurements always fluctuate, so report a change only if it could admit a rejected task.
     const mayFitNow =
@@ -359,8 +363,8 @@ export class FleetNode implements RankedNode, LivenessFacts {
   }
 
   markSeen(nowMs: number, wallMs: number): void {
-    this.lastHeardMs = nowMs;
-    this.lastHeardWallMs = wallMs;
+    this.lastContactMs = nowMs;
+    this.lastContactWallMs = wallMs;
     this.leaseUntilMs = nowMs + this.leaseMs;
   }
 
@@ -368,15 +372,15 @@ export class FleetNode implements RankedNode, LivenessFacts {
    * Extends the deadlines after a controller stall, so that the stall does not count as silence.
    */
   extendDeadlines(ms: number): void {
-    this.lastHeardMs += ms;
+    this.lastContactMs += ms;
     this.leaseUntilMs += ms;
     this.disconnectedMs += ms;
   }
 
   /** Records the published state. From now on the node no longer counts as joining. */
-  show({ state, cause }: Liveness): void {
-    this.shown = state;
-    this.shownCause = cause;
+  markPublished({ state, cause }: Liveness): void {
+    this.publishedState = state;
+    this.publishedCause = cause;
     this.isNew = false;
   }
 
@@ -400,7 +404,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
     else this.worsened();
   }
 
-  began(taskId: string, atMs: number): void {
+  recordTaskStart(taskId: string, atMs: number): void {
     this.#lastStart = { taskId, atMs, beforeMs: this.#lastStart.atMs };
     this.#lastStartBoot = this.registration?.boot;
   }
@@ -413,7 +417,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
     if (this.stopping || this.removed || this.#lastStart.taskId !== taskId) return null;
     const { atMs, beforeMs } = this.#lastStart;
     // The node may already have restarted.
-    const lastSeenMs = this.online ? this.#diedMs : this.lastHeardMs;
+    const lastSeenMs = this.online ? this.#lastSeenBeforeCrashMs : this.lastContactMs;
     const isSoon = lastSeenMs >= atMs && lastSeenMs - atMs < crashWindowMs;
     return isSoon && lastSeenMs - beforeMs >= crashWindowMs
       ? { node: this, boot: this.#lastStartBoot }
@@ -453,7 +457,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
       this.caches.add(name);
     }
     for (const name of this.caches) {
-      if (this.caches.size <= taskLimits.cachesKnownMax) return;
+      if (this.caches.size <= taskLimits.trackedCachesMax) return;
       this.caches.delete(name);
     }
   }

@@ -11,7 +11,7 @@ import { FleetNode, type Member } from './fleet-node.ts';
 export class Fleet {
   readonly #timing: Timing;
   readonly #volumes: VolumeLocations;
-  readonly #cameOnline: () => void;
+  readonly #onNodeOnline: () => void;
   readonly #nodes = new Map<string, FleetNode>();
   readonly #rankings = new Rankings<FleetNode>();
   readonly openings = new Openings();
@@ -20,11 +20,11 @@ export class Fleet {
   /** Whether the total capacity has changed since the last `takeResized`. */
   #isResized = false;
 
-  /** @param cameOnline Called when a node may accept work that it did not accept before. */
-  constructor(timing: Timing, volumes: VolumeLocations, cameOnline: () => void) {
+  /** @param onNodeOnline Called when a node may accept work that it did not accept before. */
+  constructor(timing: Timing, volumes: VolumeLocations, onNodeOnline: () => void) {
     this.#volumes = volumes;
     this.#timing = timing;
-    this.#cameOnline = cameOnline;
+    this.#onNodeOnline = onNodeOnline;
   }
 
   get(nodeId: string): FleetNode | undefined {
@@ -103,23 +103,23 @@ export class Fleet {
     const { state, cause } = liveness;
     const wasOnline = node.online;
     node.online = state === 'online' && node.session !== null && !node.stopping;
-    if (node.online && !wasOnline) this.#cameOnline();
+    if (node.online && !wasOnline) this.#onNodeOnline();
     this.sweepBefore(node.nextChangeMs(at.nowMs));
-    if (state === node.shown) return;
-    const { id: nodeId, name, shown: from } = node;
+    if (state === node.publishedState) return;
+    const { id: nodeId, name, publishedState: from } = node;
     this.#events.push({ nodeId, name, from, to: state, cause, at: at.wallMs });
-    node.show(liveness);
+    node.markPublished(liveness);
   }
 
   /** Applies a node's new lending state, and records an event if lending opens or closes. */
   lend(at: Moment, node: FleetNode, state: LendingState): void {
-    const wasClosed = node.closedBecause !== null;
+    const wasClosed = node.closedReason !== null;
     node.lend(state);
-    const cause = node.closedBecause;
+    const cause = node.closedReason;
     // Even if lending was already open, the capacity may have grown.
-    if (cause === null) this.#cameOnline();
+    if (cause === null) this.#onNodeOnline();
     if (wasClosed === (cause !== null)) return;
-    const { id: nodeId, name, shown: from } = node;
+    const { id: nodeId, name, publishedState: from } = node;
     const to = cause === null ? 'lent' : 'withheld';
     this.#events.push({
       nodeId,
@@ -147,7 +147,7 @@ export class Fleet {
 }
 
 /**
- * With at most this many changed nodes, `mayTake` checks each of them against the placement rules.
+ * With at most this many changed nodes, `mightAdmit` checks each of them against the placement rules.
  */
 const exactCheckMax = 8;
 
@@ -205,7 +205,7 @@ class Openings {
   }
 
   /** Returns false if none of the nodes can admit the demand. True means that one might. */
-  mayTake({ milliCpus, memoryBytes, demand }: UnplacedDemand): boolean {
+  mightAdmit({ milliCpus, memoryBytes, demand }: UnplacedDemand): boolean {
     if (milliCpus > this.#milliCpus || memoryBytes > this.#memoryBytes) return false;
     if (this.#nodes.size > exactCheckMax) return true;
     for (const node of this.#nodes) if (admits(node, demand)) return true;

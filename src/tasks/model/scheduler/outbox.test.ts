@@ -45,13 +45,13 @@ test('a noted task is stored without notifying watchers, even after an undrain',
     return { batch, notified: batch.changed.map(({ id }) => id) };
   };
   outbox.changed(other);
-  outbox.noted(task);
+  outbox.changedSilently(task);
   const { batch, notified } = drained();
   assert.deepEqual([ids(batch), notified], [[[], ['other', 't']], ['other']]);
-  outbox.undrain(batch, ({ id }) => (id === 't' ? task : other));
+  outbox.requeueBatch(batch, ({ id }) => (id === 't' ? task : other));
   assert.deepEqual(drained().notified, ['other']);
   outbox.changed(task);
-  outbox.noted(task);
+  outbox.changedSilently(task);
   assert.deepEqual(drained().notified, ['t']);
 });
 
@@ -59,14 +59,14 @@ test('messages and attempts are drained once, in order', () => {
   const outbox = new Outbox();
   outbox.send(send('1'));
   outbox.send(send('2'));
-  outbox.sendPromptly(send('3'));
+  outbox.sendImmediately(send('3'));
   outbox.ended(ended('t'));
   const batch = outbox.drain();
   assert.deepEqual(batch.sends, [send('1'), send('2')]);
-  assert.deepEqual(batch.promptSends, [send('3')]);
+  assert.deepEqual(batch.immediateSends, [send('3')]);
   assert.deepEqual(batch.attempts, [ended('t')]);
-  const { sends, promptSends, attempts } = outbox.drain();
-  assert.deepEqual([sends, promptSends, attempts], [[], [], []]);
+  const { sends, immediateSends, attempts } = outbox.drain();
+  assert.deepEqual([sends, immediateSends, attempts], [[], [], []]);
 });
 
 test('a failed batch is drained again before later changes, with current task state', () => {
@@ -76,18 +76,18 @@ test('a failed batch is drained again before later changes, with current task st
   for (const task of [old, fresh]) outbox.changed(task);
   for (const id of ['old', 'new']) outbox.ended(ended(id));
   outbox.send(send('1'));
-  outbox.sendPromptly(send('p'));
+  outbox.sendImmediately(send('p'));
   const batch = outbox.drain();
   outbox.send(send('2'));
   outbox.ended(ended('later'));
   outbox.ended(ended('new'));
   outbox.changed(fresh);
   old.record.reason = 'changed meanwhile';
-  outbox.undrain(batch, () => old);
+  outbox.requeueBatch(batch, () => old);
   const again = outbox.drain();
   assert.deepEqual(ids(again), [[], ['old']]);
   assert.equal(again.updates[0]?.reason, 'changed meanwhile');
   assert.deepEqual(again.sends, [send('1'), send('2')]);
   assert.deepEqual(again.attempts, [ended('old'), ended('later')]);
-  assert.deepEqual(again.promptSends, []);
+  assert.deepEqual(again.immediateSends, []);
 });

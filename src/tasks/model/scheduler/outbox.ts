@@ -13,7 +13,7 @@ export interface Send {
 
 /**
  * One batch of the dispatcher's decisions. `inserts`, `updates` and `attempts` must be durable
- * before `sends` and `changed` are released. `promptSends` do not depend on stored state and are
+ * before `sends` and `changed` are released. `immediateSends` do not depend on stored state and are
  * sent immediately, so that leases are renewed even while the disk is full.
  */
 export interface Batch {
@@ -21,7 +21,7 @@ export interface Batch {
   readonly updates: readonly TaskRecord[];
   readonly attempts: readonly AttemptRecord[];
   readonly sends: readonly Send[];
-  readonly promptSends: readonly Send[];
+  readonly immediateSends: readonly Send[];
   /** Snapshots of the tasks with user-visible changes, for watchers. */
   readonly changed: readonly TaskRecord[];
 }
@@ -30,19 +30,19 @@ export interface Batch {
 export class Outbox {
   readonly #dirty = new Map<string, ActiveTask>();
   /** The few dirty tasks that have no user-visible change. */
-  readonly #noted = new Set<string>();
+  readonly #silentlyChanged = new Set<string>();
   #attempts: AttemptRecord[] = [];
   #sends: Send[] = [];
-  #promptSends: Send[] = [];
+  #immediateSends: Send[] = [];
 
   changed(task: ActiveTask): void {
     this.#dirty.set(task.id, task);
-    this.#noted.delete(task.id);
+    this.#silentlyChanged.delete(task.id);
   }
 
   /** Like `changed`, but only stores the task and does not notify watchers. */
-  noted(task: ActiveTask): void {
-    if (!this.#dirty.has(task.id)) this.#noted.add(task.id);
+  changedSilently(task: ActiveTask): void {
+    if (!this.#dirty.has(task.id)) this.#silentlyChanged.add(task.id);
     this.#dirty.set(task.id, task);
   }
 
@@ -54,8 +54,8 @@ export class Outbox {
     this.#sends.push(send);
   }
 
-  sendPromptly(send: Send): void {
-    this.#promptSends.push(send);
+  sendImmediately(send: Send): void {
+    this.#immediateSends.push(send);
   }
 
   /**
@@ -75,13 +75,16 @@ export class Outbox {
       updates,
       attempts: this.#attempts,
       sends: this.#sends,
-      promptSends: this.#promptSends,
-      changed: this.#noted.size === 0 ? all : all.filter(({ id }) => !this.#noted.has(id)),
+      immediateSends: this.#immediateSends,
+      changed:
+        this.#silentlyChanged.size === 0
+          ? all
+          : all.filter(({ id }) => !this.#silentlyChanged.has(id)),
     };
-    this.#noted.clear();
+    this.#silentlyChanged.clear();
     this.#attempts = [];
     this.#sends = [];
-    this.#promptSends = [];
+    this.#immediateSends = [];
     return batch;
   }
 
@@ -89,17 +92,17 @@ export class Outbox {
    * Takes back a batch that could not be stored, except for its submissions and their attempts.
    * Their messages are requeued too, and `Dispatcher.isCurrent` filters them out.
    */
-  undrain(batch: Batch, taskOf: (record: TaskRecord) => ActiveTask): void {
+  requeueBatch(batch: Batch, taskOf: (record: TaskRecord) => ActiveTask): void {
     const discarded = new Set(batch.inserts.map((record) => record.id));
     const visible = new Set(batch.changed.map((record) => record.id));
     for (const id of discarded) {
       this.#dirty.delete(id);
-      this.#noted.delete(id);
+      this.#silentlyChanged.delete(id);
     }
     for (const record of batch.updates) {
       const task = this.#dirty.get(record.id) ?? taskOf(record);
       if (visible.has(record.id)) this.changed(task);
-      else this.noted(task);
+      else this.changedSilently(task);
     }
     const attempts = [...batch.attempts, ...this.#attempts];
     this.#attempts = attempts.filter(({ taskId }) => !discarded.has(taskId));

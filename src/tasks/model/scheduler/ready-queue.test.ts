@@ -197,11 +197,11 @@ test('an unplaced task is retried only if it may fit or its retry time is 0', ()
   const queue = new ReadyQueue<Waiting>();
   const tasks = [waiting('0', 1), waiting('1', 2), waiting('2', 3), waiting('3', 3)];
   for (const task of tasks) queue.push(task);
-  const runPass = (isWorthAsking: Decisions<Waiting, object>['shouldRetry'], againMs = 5) => {
+  const runPass = (isWorthAsking: Decisions<Waiting, object>['shouldRetry'], retryAtMs = 5) => {
     const tried: string[] = [];
     const choose = ({ id }: Waiting) => {
       tried.push(id);
-      return againMs;
+      return retryAtMs;
     };
     queue.assignAll({ ...acceptAll, choose, shouldRetry: isWorthAsking });
     return tried.join('');
@@ -220,7 +220,7 @@ test('an unplaced task is retried only if it may fit or its retry time is 0', ()
     '1',
   );
   assert.equal(
-    runPass(({ againMs }) => againMs <= 5, 0),
+    runPass(({ retryAtMs }) => retryAtMs <= 5, 0),
     '012',
   );
   assert.equal(
@@ -231,7 +231,7 @@ test('an unplaced task is retried only if it may fit or its retry time is 0', ()
   const [, , third] = tasks;
   assert.ok(third);
   third.isReady = false;
-  queue.left(third);
+  queue.markRemoved(third);
   assert.equal(
     runPass(() => false),
     '3',

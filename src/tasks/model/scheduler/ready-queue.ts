@@ -33,13 +33,13 @@ interface Entry<Task> extends Waiting {
   readonly task: Task;
   /** Whether a newer entry has replaced this one. */
   isStale: boolean;
-  againMs: number;
+  retryAtMs: number;
 }
 
 /** A task for which the last placement attempt found no node. */
 export interface Waiting extends UnplacedDemand {
   /** The retry time that `choose` returned. 0 means retry in every pass. */
-  readonly againMs: number;
+  readonly retryAtMs: number;
 }
 
 /** The callbacks that decide placement during a pass over the queue. */
@@ -81,8 +81,8 @@ export class ReadyQueue<Task extends ReadyTask> {
   }
 
   /** Reports that a task has left the queue without being assigned. */
-  left(task: Task): void {
-    this.#accounts.get(task.account)?.left(task);
+  markRemoved(task: Task): void {
+    this.#accounts.get(task.account)?.markRemoved(task);
   }
 
   /** Assigns, in order, every task for which there is a node. */
@@ -97,7 +97,7 @@ export class ReadyQueue<Task extends ReadyTask> {
       const { buckets, entry, task } = current;
       const found = by.choose(task, entry.bucket.demand);
       let { share } = current;
-      if (typeof found === 'number') buckets.passOver(entry, found);
+      if (typeof found === 'number') buckets.skip(entry, found);
       else {
         buckets.take(entry);
         by.assign(task, found);
@@ -118,7 +118,7 @@ class AccountBuckets<Task extends ReadyTask> {
   /** Entries from the previous pass, in order. Some may be stale. */
   #sorted: Entry<Task>[] = [];
   /** Number of entries in `#sorted` that this pass has visited. */
-  #passed = 0;
+  #visitedCount = 0;
   readonly #new = new Heap<Entry<Task>>(
     (a, b) => isOlder(a.task, b.task),
     ({ isStale }) => !isStale,
@@ -152,39 +152,39 @@ class AccountBuckets<Task extends ReadyTask> {
     if (bucket.entry) bucket.entry.isStale = true;
     const { milliCpus, memoryBytes } = bucket.demand.resources;
     const { demand } = bucket;
-    bucket.entry = { bucket, task, isStale: false, againMs: 0, milliCpus, memoryBytes, demand };
+    bucket.entry = { bucket, task, isStale: false, retryAtMs: 0, milliCpus, memoryBytes, demand };
     this.#new.push(bucket.entry);
   }
 
-  left(task: Task): void {
+  markRemoved(task: Task): void {
     const entry = this.#buckets.get(task.demandKey)?.entry;
     // Force a retry, so that the next task in the bucket is tried.
-    if (entry?.task === task) entry.againMs = 0;
+    if (entry?.task === task) entry.retryAtMs = 0;
   }
 
   /** Starts a pass and returns its first entry. */
   first(by: Pick<Decisions<Task, object>, 'shouldRetry'>): Entry<Task> | undefined {
     // Entries remain unvisited only if an exception aborted the previous pass.
-    const left = this.#sorted.slice(this.#passed);
+    const left = this.#sorted.slice(this.#visitedCount);
     this.#sorted = left.length === 0 ? this.#skipped : [...this.#skipped, ...left];
     this.#skipped = [];
-    this.#passed = 0;
+    this.#visitedCount = 0;
     return this.next(by);
   }
 
   /** Returns the next entry to try in this pass. */
   next(by: Pick<Decisions<Task, object>, 'shouldRetry'>): Entry<Task> | undefined {
     for (;;) {
-      const sorted = this.#sorted[this.#passed];
+      const sorted = this.#sorted[this.#visitedCount];
       const other = this.#new.peek();
-      if (sorted?.isStale) this.#passed += 1;
+      if (sorted?.isStale) this.#visitedCount += 1;
       else if (other?.isStale) this.#new.pop();
       else {
         const isSortedFirst =
           other === undefined || (sorted !== undefined && isOlder(sorted.task, other.task));
         const entry = isSortedFirst ? sorted : other;
         if (entry === undefined) return undefined;
-        if (entry.againMs > 0 && !by.shouldRetry(entry)) this.passOver(entry, entry.againMs);
+        if (entry.retryAtMs > 0 && !by.shouldRetry(entry)) this.skip(entry, entry.retryAtMs);
         else if (entry.task.isReady) return entry;
         else this.#renew(entry);
       }
@@ -192,9 +192,9 @@ class AccountBuckets<Task extends ReadyTask> {
   }
 
   /** Skips an entry until the next pass, keeping its position. */
-  passOver(entry: Entry<Task>, againMs: number): void {
-    entry.againMs = againMs;
-    if (this.#sorted[this.#passed] === entry) this.#passed += 1;
+  skip(entry: Entry<Task>, retryAtMs: number): void {
+    entry.retryAtMs = retryAtMs;
+    if (this.#sorted[this.#visitedCount] === entry) this.#visitedCount += 1;
     else this.#new.pop();
     this.#skipped.push(entry);
   }

@@ -20,11 +20,11 @@ test('releasing a reservation triggers a placement pass only if it blocked anoth
   const late = { nowMs: 1e6, wallMs: 1e6 };
   const needsAnotherPass = (isTried: boolean) => {
     large.record.state = 'queued';
-    reservation.review();
-    reservation.missed(late, large, [node]);
-    if (isTried) assert.ok(reservation.isBarred(late, small, node));
+    reservation.releaseIfObsolete();
+    reservation.recordUnplaced(late, large, [node]);
+    if (isTried) assert.ok(reservation.isBlocked(late, small, node));
     large.record.state = 'cancelled';
-    return reservation.isOver;
+    return reservation.needsRelease;
   };
   assert.deepEqual([needsAnotherPass(false), needsAnotherPass(true)], [false, true]);
 });

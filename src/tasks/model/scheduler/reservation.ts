@@ -29,7 +29,7 @@ export class Reservation {
    * Whether the reservation has blocked any task. If not, releasing it needs no extra placement
    * pass.
    */
-  #hasBarred = false;
+  #hasBlocked = false;
   readonly #taskOf: (id: string) => ActiveTask | undefined;
 
   readonly #shares: Shares;
@@ -46,8 +46,8 @@ export class Reservation {
   }
 
   /** Whether the reservation has blocked tasks and is no longer needed. */
-  get isOver(): boolean {
-    return this.#hasBarred && this.#isObsolete;
+  get needsRelease(): boolean {
+    return this.#hasBlocked && this.#isObsolete;
   }
 
   /**
@@ -56,7 +56,7 @@ export class Reservation {
   get #isObsolete(): boolean {
     if (this.#reserved === null) return false;
     const { isReady, account } = this.#reserved.task;
-    return !isReady || this.#shares.boundOf(account) !== null;
+    return !isReady || this.#shares.reachedLimitsOf(account) !== null;
   }
 
   /** Whether no node is reserved, so that a task that has waited long enough may reserve one. */
@@ -68,13 +68,13 @@ export class Reservation {
    * Releases the reservation if it is no longer useful. Call it before each pass over the queue.
    * @returns The released node, or null.
    */
-  review(): FleetNode | null {
+  releaseIfObsolete(): FleetNode | null {
     this.#scans = 0;
     if (this.#reserved === null) return null;
     const { task, node } = this.#reserved;
     if (!this.#isObsolete && this.#couldHost(node, task)) return null;
     this.#reserved = null;
-    this.#hasBarred = false;
+    this.#hasBlocked = false;
     return node;
   }
 
@@ -82,7 +82,7 @@ export class Reservation {
    * Records that a task found no node, and reserves one for it if it is eligible.
    * @returns The monotonic time at which the task may next be eligible.
    */
-  missed({ nowMs, wallMs }: Moment, task: ActiveTask, nodes: Iterable<FleetNode>): number {
+  recordUnplaced({ nowMs, wallMs }: Moment, task: ActiveTask, nodes: Iterable<FleetNode>): number {
     const leftMs = reserveAfterMs - (wallMs - task.record.createdAt);
     if (leftMs > 0) return nowMs + leftMs;
     if (this.#reserved !== null || this.#scans === scansMax) return nowMs;
@@ -109,7 +109,7 @@ export class Reservation {
   }
 
   /** Whether the reservation blocks this task from the node. */
-  isBarred({ wallMs }: Moment, task: ActiveTask, node: FleetNode): boolean {
+  isBlocked({ wallMs }: Moment, task: ActiveTask, node: FleetNode): boolean {
     const other = this.taskFor(node);
     if (other === null || other === task || task.priority > other.priority) return false;
     // Both are in one bucket, of which only the first task is tried, so this task is ahead of the
@@ -117,9 +117,9 @@ export class Reservation {
     if (task.demandKey === other.demandKey && task.account === other.account) return false;
     const { timeout_ms: timeoutMs = Number.POSITIVE_INFINITY } = task.record.spec;
     const freeAt = this.#freeAt(node, wallMs);
-    const isBarred = freeAt === Number.POSITIVE_INFINITY || wallMs + timeoutMs > freeAt;
-    this.#hasBarred ||= isBarred;
-    return isBarred;
+    const isBlocked = freeAt === Number.POSITIVE_INFINITY || wallMs + timeoutMs > freeAt;
+    this.#hasBlocked ||= isBlocked;
+    return isBlocked;
   }
 
   /** Returns the task for which the node is reserved, or null. */

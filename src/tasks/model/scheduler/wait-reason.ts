@@ -12,9 +12,9 @@ import type { Reservation } from './reservation.ts';
 
 interface WaitContext {
   readonly nodes: readonly FleetNode[];
-  readonly kept: Reservation;
+  readonly reservation: Reservation;
   /** The account's limits if it has reached its maximum of running tasks, otherwise null. */
-  readonly bound: AccountLimits | null;
+  readonly reachedLimits: AccountLimits | null;
   taskOf(id: string): ActiveTask | undefined;
   readonly wallMs: number;
 }
@@ -24,12 +24,12 @@ interface WaitContext {
  * @param taskId Absent if the task has not been submitted.
  */
 export function whyWaiting(context: WaitContext, demand: Demand, taskId?: string): Explanation {
-  const { nodes, kept, bound } = context;
+  const { nodes, reservation, reachedLimits } = context;
   const found = explain(nodes, demand);
-  if (bound !== null && nodes.length > 0) return explainAccountLimit(found, bound);
+  if (reachedLimits !== null && nodes.length > 0) return explainAccountLimit(found, reachedLimits);
   const verdicts = found.nodes.map((verdict, index) => {
     const node = nodes[index];
-    const other = node && kept.taskFor(node);
+    const other = node && reservation.taskFor(node);
     if (!other || other.id === taskId) return verdict;
     const detail = `the node is reserved for ${nameOf(other)}, which has waited longest`;
     const rule: RuleVerdict = { rule: 'kept', pass: false, detail };
@@ -97,10 +97,10 @@ function describeBlocker(
       return `${names} ${nodes.length === 1 ? 'is' : 'are'} being drained`;
     case 'lending':
       return nodes.length === 1
-        ? `${names} is not accepting tasks: ${nodes[0]?.closedBecause}`
+        ? `${names} is not accepting tasks: ${nodes[0]?.closedReason}`
         : undefined;
     case 'kept': {
-      const task = nodes[0] && context.kept.taskFor(nodes[0]);
+      const task = nodes[0] && context.reservation.taskFor(nodes[0]);
       return task
         ? `${names} is reserved for ${nameOf(task)}, which has waited longest`
         : undefined;

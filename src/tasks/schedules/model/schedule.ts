@@ -45,12 +45,12 @@ export interface ScheduleProgress {
 }
 
 /** Tolerance for daylight saving time: in a repeated hour, a past run appears to be due again. */
-const summerTimeMsMax = 2 * 3_600_000;
+const dstShiftMsMax = 2 * 3_600_000;
 
 export const neverRun: ScheduleProgress = { nextAt: null, runs: 0, skipped: 0, last: null };
 
 /** A run that is at most this late does not count as missed. */
-const inTimeMs = 60_000;
+const lateToleranceMs = 60_000;
 
 /**
  * Returns the first due time after `afterMs` in wall-clock ms, or null if there is none. A daily
@@ -99,12 +99,12 @@ export function dueRun(
     // Correct a due time that was computed while the clock was ahead, or nothing would run until
     // then.
     const due = nextRun(schedule, wallMs);
-    const isWrong = due !== null && nextAt - due > summerTimeMsMax;
+    const isWrong = due !== null && nextAt - due > dstShiftMsMax;
     return { ...idle, progress: isWrong ? { ...progress, nextAt: due } : progress };
   }
   const next = { ...progress, nextAt: nextRun(schedule, wallMs) };
   if (nextAt === null) return { ...idle, progress: next };
-  const isMissed = wallMs - nextAt > inTimeMs && schedule.missed === 'skip';
+  const isMissed = wallMs - nextAt > lateToleranceMs && schedule.missed === 'skip';
   if (isMissed || (isRunning && schedule.overlap === 'skip')) {
     return { ...idle, progress: { ...next, skipped: skipped + 1 } };
   }

@@ -42,7 +42,9 @@ export function errorOfControl(control: ErrorControl): MusterError {
 /** Whether the value is a valid number of columns or rows. */
 export function isTerminalLength(value: unknown): value is number {
   return (
-    Number.isInteger(value) && Number(value) >= 1 && Number(value) <= taskLimits.terminalLengthMax
+    Number.isInteger(value) &&
+    Number(value) >= 1 &&
+    Number(value) <= taskLimits.terminalDimensionMax
   );
 }
 

@@ -24,8 +24,8 @@ export const terminalMessages = defineMessages({
       command: Type.Array(text(taskLimits.terminalCommandLengthMax), {
         maxItems: taskLimits.terminalArgumentsMax,
       }),
-      columns: Type.Integer({ minimum: 1, maximum: taskLimits.terminalLengthMax }),
-      rows: Type.Integer({ minimum: 1, maximum: taskLimits.terminalLengthMax }),
+      columns: Type.Integer({ minimum: 1, maximum: taskLimits.terminalDimensionMax }),
+      rows: Type.Integer({ minimum: 1, maximum: taskLimits.terminalDimensionMax }),
       /** The caller and its source address, for the node's log. */
       actor: text(256),
       source: text(256),

@@ -16,7 +16,7 @@ import { taskLimits } from '../../limits.ts';
 import { errorControl, parseControl, type TerminalControl } from '../model/control.ts';
 
 /** A shell's exit status for a command that cannot be executed. */
-const cannotRun = 126;
+const cannotExecuteStatus = 126;
 
 type Request = DataOf<'terminal_request'>;
 
@@ -167,7 +167,7 @@ export class NodeTerminals {
       return terminal;
     } catch (error) {
       // Without an exit status, the attempt would wait forever.
-      stdin.end(`\n${cannotRun}\n`);
+      stdin.end(`\n${cannotExecuteStatus}\n`);
       throw error;
     }
   }
@@ -264,7 +264,7 @@ class TaskTerminal {
   #remember(bytes: Buffer): void {
     this.#recent.push(bytes);
     this.#recentBytes += bytes.length;
-    while (this.#recentBytes - (this.#recent[0]?.length ?? 0) >= taskLimits.terminalRecentBytes) {
+    while (this.#recentBytes - (this.#recent[0]?.length ?? 0) >= taskLimits.terminalReplayBytes) {
       this.#recentBytes -= this.#recent.shift()?.length ?? 0;
     }
   }

@@ -29,7 +29,7 @@ export class LamportClock {
    */
   witness(time: number): boolean {
     if (time >= this.#time)
-      this.#time += this.#jumpBudget.takeSome(this.#now(), time + 1 - this.#time);
+      this.#time += this.#jumpBudget.takeUpTo(this.#now(), time + 1 - this.#time);
     return time < this.#time;
   }
 }
