@@ -135,12 +135,12 @@ test('only the selected files are extracted from an output archive', async (t) =
     [`frames/${'x'.repeat(200)}`, 100_000],
     ['.bashrc', 1],
   ] as const) {
-    const absolutePath = join(from, String(sizeBytes));
-    await writeFile(absolutePath, 'y'.repeat(sizeBytes));
-    produced.push({ path, absolutePath, sizeBytes, mode: 0o640 });
+    const source = String(sizeBytes);
+    await writeFile(join(from, source), 'y'.repeat(sizeBytes));
+    produced.push({ path, source, sizeBytes, mode: 0o640 });
   }
   const archive = join(from, 'outputs.tar');
-  const size = await packFiles(produced, archive);
+  const size = await packFiles(from, produced, archive);
   const file = await describeFile(archive, 'outputs.tar');
   assert.equal(file.size_bytes, size);
   const read = async () => createReadStream(archive, { highWaterMark: 1000 });

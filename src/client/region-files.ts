@@ -1,9 +1,5 @@
-/** Transfers task input and output files between a node's disk and remote memory regions. */
-import { createReadStream, createWriteStream } from 'node:fs';
-import { rm } from 'node:fs/promises';
-import { join } from 'node:path';
+/** Transfers task input and output files to and from remote memory regions. */
 import { Readable } from 'node:stream';
-import { pipeline } from 'node:stream/promises';
 import { MusterError } from '../lib/errors.ts';
 import type { MemoryAccessView } from '../memory/api.ts';
 import { RemoteMemory } from './remote-memory.ts';
@@ -11,12 +7,11 @@ import { RemoteMemory } from './remote-memory.ts';
 /** Lease on output regions, so that they are freed if no client collects them. */
 const leaseSeconds = 24 * 3600;
 
-/** Where a region is downloaded to. */
-interface DownloadTarget {
-  readonly directory: string;
+/** The limits of a region download. */
+interface RegionDownload {
   readonly signal: AbortSignal;
   /** Disk space currently available, in bytes. Negative if the limit is already exceeded. */
-  roomBytes(): number;
+  headroomBytes(): Promise<number>;
 }
 
 /** Downloads and uploads task files. The task's node connects directly to the memory server. */
@@ -24,33 +19,31 @@ export const regionFiles = {
   async fetch(
     access: MemoryAccessView,
     handle: string,
-    { directory, signal, roomBytes }: DownloadTarget,
-    use: (path: string) => Promise<void>,
+    { signal, roomBytes }: RegionDownload,
+    use: (content: Readable) => Promise<void>,
   ): Promise<void> {
-    const path = join(directory, `region-${handle}`);
     await withMemory(access, signal, async (memory) => {
       const { size } = await memory.stat(handle);
-      if (size > roomBytes()) throw diskFull(access, size);
+      if (size > (await roomBytes())) throw diskFull(access, size);
       const chunks = async function* () {
         for await (const chunk of memory.readChunks(handle, 0, size)) {
           // Check again because other processes also write to the disk.
-          if (roomBytes() < 0) throw diskFull(access, size);
+          if ((await roomBytes()) < 0) throw diskFull(access, size);
           yield chunk;
         }
       };
+      const content = Readable.from(chunks(), { objectMode: false });
       try {
-        const file = createWriteStream(path, { flags: 'wx', mode: 0o600 });
-        await pipeline(Readable.from(chunks()), file, { signal });
-        await use(path);
+        await use(content);
       } finally {
-        await rm(path, { force: true });
+        content.destroy();
       }
     });
   },
 
   async store(
     access: MemoryAccessView,
-    file: { readonly path: string | Buffer; readonly sizeBytes: number },
+    file: { readonly body: Readable; readonly sizeBytes: number },
     label: string,
     signal: AbortSignal,
   ): Promise<void> {
@@ -58,7 +51,7 @@ export const regionFiles = {
       const options = { seconds: leaseSeconds, label };
       const { handle } = await memory.allocate(Math.max(1, file.sizeBytes), options);
       // A stream without an encoding yields buffers.
-      await memory.write(handle, createReadStream(file.path) as AsyncIterable<Buffer>);
+      await memory.write(handle, file.body as AsyncIterable<Buffer>);
     });
   },
 };

@@ -2,10 +2,9 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import { mkdtemp, readdir, rm, stat, writeFile } from 'node:fs/promises';
 import type { AddressInfo, Socket } from 'node:net';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { Readable } from 'node:stream';
+import { finished } from 'node:stream/promises';
 import { type TestContext, test } from 'node:test';
 import { createServer } from 'node:tls';
 import { until } from '../../tests/support/until.ts';
@@ -195,75 +194,66 @@ async function hostileMemory(context: TestContext, size: number, responseBytes: 
     });
   }).listen(0, '127.0.0.1');
   await once(server, 'listening');
-  const directory = await mkdtemp(join(tmpdir(), 'region-'));
-  context.after(async () => {
+  context.after(() => {
     for (const socket of sockets) socket.destroy();
     server.close();
-    await rm(directory, { recursive: true });
   });
   // `address()` returns an `AddressInfo` for a TCP server.
   const { port } = server.address() as AddressInfo;
   const about = { node: 'liar', node_id: nodeId, host: '127.0.0.1', port, ca_pem: caPem };
-  return { way: { ...about, ticket: 'mk1_a_b_c' }, asked: received, sockets, directory };
+  return { way: { ...about, ticket: 'mk1_a_b_c' }, asked: received, sockets };
 }
 
 const region = '0102030405060708';
-const unused = () => Promise.reject(new Error('a partial download must not be used'));
+const drain = (content: Readable) => finished(content.resume());
 
 test('a region download never exceeds the available disk space', async (context) => {
-  const {
-    way: access,
-    asked: received,
-    directory,
-  } = await hostileMemory(context, 2 ** 50, 1 << 20);
+  const { way: access, asked: received } = await hostileMemory(context, 2 ** 50, 1 << 20);
   const { signal } = new AbortController();
-  const large = { directory, signal, roomBytes: () => 2 ** 40 };
-  await assert.rejects(regionFiles.fetch(access, region, large, unused), { code: 'STORAGE_FULL' });
+  const large = { signal, roomBytes: async () => 2 ** 40 };
+  await assert.rejects(regionFiles.fetch(access, region, large, drain), { code: 'STORAGE_FULL' });
   assert.ok(!received.includes(commands.READ));
   let left = 5;
-  const shrinking = { directory, signal, roomBytes: () => (left-- > 0 ? 2 ** 51 : -1) };
-  await assert.rejects(regionFiles.fetch(access, region, shrinking, unused), {
+  const shrinking = { signal, roomBytes: async () => (left-- > 0 ? 2 ** 51 : -1) };
+  await assert.rejects(regionFiles.fetch(access, region, shrinking, drain), {
     code: 'STORAGE_FULL',
   });
-  assert.deepEqual(await readdir(directory), []);
 });
 
 test('a READ response of the wrong length is rejected', async (context) => {
   for (const bytes of [0, 4 << 20]) {
-    const { way: access, directory } = await hostileMemory(context, 1 << 20, bytes);
-    const target = { directory, signal: new AbortController().signal, roomBytes: () => 2 ** 40 };
-    await assert.rejects(regionFiles.fetch(access, region, target, unused), {
+    const { way: access } = await hostileMemory(context, 1 << 20, bytes);
+    const target = { signal: new AbortController().signal, roomBytes: async () => 2 ** 40 };
+    await assert.rejects(regionFiles.fetch(access, region, target, drain), {
       code: 'UNAVAILABLE',
     });
-    assert.deepEqual(await readdir(directory), []);
   }
 });
 
 test('an endless region download stops when it is aborted', async (context) => {
-  const { way: access, sockets, directory } = await hostileMemory(context, 2 ** 50, 1 << 20);
+  const { way: access, sockets } = await hostileMemory(context, 2 ** 50, 1 << 20);
   const end = new AbortController();
-  const target = { directory, signal: end.signal, roomBytes: () => 2 ** 51 };
-  const download = regionFiles.fetch(access, region, target, unused);
+  const target = { signal: end.signal, roomBytes: async () => 2 ** 51 };
+  let hasData = false;
+  const download = regionFiles.fetch(access, region, target, (content) =>
+    drain(
+      content.once('data', () => {
+        hasData = true;
+      }),
+    ),
+  );
   download.catch(() => {});
-  const file = join(directory, `region-${region}`);
-  await until('data arrives', async () => (await stat(file).catch(() => null))?.size ?? 0);
+  await until('data arrives', () => hasData);
   end.abort();
   await assert.rejects(download, { code: 'CONFLICT' });
   await until('the connection closes', () => sockets.size === 0);
-  await until('the partial file is removed', async () => (await readdir(directory)).length === 0);
 });
 
 test('a stalled region upload stops when it is aborted', async (context) => {
-  const {
-    way: access,
-    asked: received,
-    sockets,
-    directory,
-  } = await hostileMemory(context, 5, null);
-  const path = join(directory, 'out');
-  await writeFile(path, 'hello');
+  const { way: access, asked: received, sockets } = await hostileMemory(context, 5, null);
+  const body = Readable.from([Buffer.from('hello')]);
   const end = new AbortController();
-  const storing = regionFiles.store(access, { path, sizeBytes: 5 }, 'out', end.signal);
+  const storing = regionFiles.store(access, { body, sizeBytes: 5 }, 'out', end.signal);
   storing.catch(() => {});
   await until('WRITE is sent', () => received.includes(commands.WRITE));
   end.abort();

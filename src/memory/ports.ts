@@ -2,6 +2,7 @@
  * Messages between the daemon and the memory process, and the interface through which tasks use
  * regions as files.
  */
+import type { Readable } from 'node:stream';
 import type { TlsCredentials } from '../cluster/identity/ports.ts';
 import type {
   DetachedProcess,
@@ -92,14 +93,11 @@ export interface RegionAccess {
   readonly ca_pem: string;
 }
 
-/** Where to download a region as a file. */
-export interface RegionFileTarget {
-  readonly directory: string;
+/** The limits of a region download. */
+export interface RegionDownload {
   readonly signal: AbortSignal;
-  /**
-   * Returns how many more bytes may be written there. Negative if the directory is over its limit.
-   */
-  roomBytes(): number;
+  /** Resolves with how many more bytes may be written to disk. Negative if over the limit. */
+  roomBytes(): Promise<number>;
 }
 
 /**
@@ -108,19 +106,19 @@ export interface RegionFileTarget {
  */
 export interface RegionFiles {
   /**
-   * Downloads a region into a file that exists until `use` settles. The remote node is not trusted:
+   * Streams a region to `use`, which must read it to the end. The remote node is not trusted:
    * the download is limited by `roomBytes` and stops when the signal aborts.
    */
   fetch(
     way: RegionAccess,
     handle: string,
-    place: RegionFileTarget,
-    use: (path: string) => Promise<void>,
+    place: RegionDownload,
+    use: (content: Readable) => Promise<void>,
   ): Promise<void>;
-  /** Uploads a local file as a new region, unless the signal aborts first. */
+  /** Uploads a stream as a new region, unless the signal aborts first. */
   store(
     way: RegionAccess,
-    file: { readonly path: string | Buffer; readonly sizeBytes: number },
+    file: { readonly body: Readable; readonly sizeBytes: number },
     label: string,
     signal: AbortSignal,
   ): Promise<void>;

@@ -187,7 +187,7 @@ export function symlinkAttackTests(subject: DriverSubject, level: number): void 
     await until('the attack script has run', async () => (await mine()).isFile());
     const ended = exited.then(() => undefined);
     const followers = Array.from({ length: 6 }, () =>
-      directories.read(directory, 'stdout', 0, ended),
+      directories.readLog(directory, 'stdout', { offsetBytes: 0, ended }),
     );
     await directories.savePauses(directory, { totalMs: 1, ranMs: null });
     await world.driver.renewLease(key, 600_000);
@@ -196,7 +196,7 @@ export function symlinkAttackTests(subject: DriverSubject, level: number): void 
       await writeFile(join(directory, name, 'go'), '').catch(() => undefined);
     }
     await exited;
-    for (const follower of followers) await follower.toArray();
+    for (const follower of followers) await (await follower).body.toArray();
     await directories.tail(directory, 'stdout');
     const collected = await directories.collect(directory, ['*', 'victim', 'dir/victim']);
     const stored = collected.filter(({ problem }) => problem === undefined);

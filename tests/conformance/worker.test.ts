@@ -199,7 +199,7 @@ describe('a worker', () => {
   test('does not upload memory outputs that the task itself could not read', async (t) => {
     const rig = await (await makeWorkers(t))();
     const sent: string[] = [];
-    rig.store = async (_way, { path }) => void sent.push(String(path));
+    rig.store = async (_way, _content, label) => void sent.push(label);
     const script = 'echo x >own; until [ -e go ]; do sleep 0.1; done';
     rig.assign('a', script, { memory_outputs: ['own', 'foreign'], isolation: 'none' });
     const work = join(rig.root, 'active', 'a.1', 'work');
@@ -214,7 +214,7 @@ describe('a worker', () => {
       result.reason ?? '',
       /foreign \(the file (belongs to another user|cannot be read)\)/,
     );
-    assert.deepEqual(sent, [join(work, 'own')]);
+    assert.deepEqual(sent, ['a own']);
   });
 
   test('reports the result of a task that makes its output unreadable', async (t) => {

@@ -67,9 +67,17 @@ export class HttpsControllerFiles implements ControllerClient {
     return cache.pathOf(sha256);
   }
 
-  async storeFile(path: string | Buffer, sizeBytes: number, taskId: string): Promise<string> {
+  async openBlob(sha256: string, sizeBytes: number): Promise<Readable> {
+    const file = await open(await this.fetchBlob(sha256, sizeBytes));
+    return file.createReadStream({ highWaterMark: 1 << 20 });
+  }
+
+  async storeFile(
+    read: () => Promise<Readable>,
+    sizeBytes: number,
+    taskId: string,
+  ): Promise<string> {
     const hash = createHash('sha256');
-    const read = async () => (await open(path)).createReadStream();
     await pipeline(await read(), hash);
     const sha256 = hash.digest('hex');
     const headers = {
@@ -78,7 +86,12 @@ export class HttpsControllerFiles implements ControllerClient {
     };
     const exists = await this.#has(sha256);
     if (exists) return sha256;
-    await this.#drain('PUT', `/api/v1/blobs/${sha256}?task=${taskId}`, await read(), headers);
+    const body = await read();
+    try {
+      await this.#drain('PUT', `/api/v1/blobs/${sha256}?task=${taskId}`, body, headers);
+    } finally {
+      body.destroy();
+    }
     return sha256;
   }
 

@@ -22,6 +22,7 @@ import {
 } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { Readable } from 'node:stream';
 import { afterEach, beforeEach, test } from 'node:test';
 import { createSmallDisk, smallDiskSkipReason } from '../../../tests/support/small-disk.ts';
 import { until } from '../../../tests/support/until.ts';
@@ -62,10 +63,10 @@ test('an archive of sparse files stays sparse, and an oversized archive is rejec
   const directories = await started();
   const directory = await directories.create(assignment('a'));
   const produced = async (path: string, sizeBytes: number) => {
-    const absolutePath = join(directory, 'work', path);
-    await writeFile(absolutePath, 'x');
-    await truncate(absolutePath, sizeBytes);
-    return { path, absolutePath, sizeBytes, mode: 0o644 };
+    const source = `work/${path}`;
+    await writeFile(join(directory, source), 'x');
+    await truncate(join(directory, source), sizeBytes);
+    return { path, source, sizeBytes, mode: 0o644 };
   };
   const files = [await produced('a', 40 << 20), await produced('b', 40 << 20)];
   const packed = await directories.pack(directory, files);
@@ -608,7 +609,7 @@ test('retained files can be listed until they are deleted, and globs skip inputs
     await writeFile(join(directory, 'work', name), name);
   }
   const found = async (path: string, isPattern: boolean) =>
-    (await directories.retainedFiles(key, path, isPattern)).map((file) => file.path);
+    (await directories.retainedFiles(key, path, isPattern)).files.map((file) => file.path);
   const notRetained = { code: 'NOT_FOUND', message: /has no retained files/ };
   await assert.rejects(
     found('*', true),
@@ -641,16 +642,15 @@ test('an oversized directory is not listed, but exact names in it are found', as
 test('inputs are copied with their mode and never overwrite existing files', async () => {
   const directories = await started();
   const directory = await directories.create(assignment('a'));
-  const source = join(root, 'source');
-  await writeFile(source, 'data');
-  await directories.placeInput(directory, 'in/data', source, 0o600);
+  const content = () => Readable.from([Buffer.from('data')]);
+  await directories.placeInput(directory, 'in/data', content(), 0o600);
   assert.equal(await readFile(join(directory, 'work', 'in', 'data'), 'utf8'), 'data');
-  await assert.rejects(directories.placeInput(directory, 'in/data', source, 0o600), {
+  await assert.rejects(directories.placeInput(directory, 'in/data', content(), 0o600), {
     code: 'EEXIST',
   });
   for (const path of ['../data', 'in/../../data'])
     await assert.rejects(
-      directories.placeInput(directory, path, source, 0o600),
+      directories.placeInput(directory, path, content(), 0o600),
       /inside the working directory/,
     );
 });
@@ -659,7 +659,9 @@ test('following a log yields every byte, even if the file is created later', asy
   const directories = await started();
   const directory = await directories.create(assignment('a'));
   const ended = Promise.withResolvers<void>();
-  const stream = directories.read(directory, 'stdout', 2, ended.promise);
+  const stream = (
+    await directories.readLog(directory, 'stdout', { offsetBytes: 2, ended: ended.promise })
+  ).body;
   const seen: Buffer[] = [];
   stream.on('data', (chunk: Buffer) => seen.push(chunk));
   const first = once(stream, 'data');
@@ -678,7 +680,9 @@ test('without following, the stream ends after the existing content', async () =
   const directories = await started();
   const directory = await directories.create(assignment('a'));
   await writeFile(join(directory, 'stderr'), 'oops');
-  const chunks = await directories.read(directory, 'stderr', 1, null).toArray();
+  const chunks = await (
+    await directories.readLog(directory, 'stderr', { offsetBytes: 1, ended: null })
+  ).body.toArray();
   assert.equal(Buffer.concat(chunks).toString(), 'ops');
 });
 
@@ -686,7 +690,9 @@ test('destroying a follower closes the file', async () => {
   const directories = await started();
   const directory = await directories.create(assignment('a'));
   await writeFile(join(directory, 'stdout'), 'x');
-  const stream = directories.read(directory, 'stdout', 0, new Promise(() => {}));
+  const stream = (
+    await directories.readLog(directory, 'stdout', { offsetBytes: 0, ended: new Promise(() => {}) })
+  ).body;
   await once(stream, 'data');
   stream.destroy();
   const isOpen = async () => {
@@ -702,9 +708,11 @@ test('a log is read in full even if its attempt is retired before the file is op
   const directories = await started();
   const directory = await directories.create(assignment('quick'));
   await writeFile(join(directory, 'stdout'), 'all of it');
-  const stream = directories.read(directory, 'stdout', 0, null);
+  const stream = (await directories.readLog(directory, 'stdout', { offsetBytes: 0, ended: null }))
+    .body;
   await directories.retire({ taskId: 'quick', attempt: 1 }, keepsOutput);
   assert.equal(String(Buffer.concat(await stream.toArray())), 'all of it');
-  const late = directories.read(directory, 'stdout', 4, null);
+  const late = (await directories.readLog(directory, 'stdout', { offsetBytes: 4, ended: null }))
+    .body;
   assert.equal(String(Buffer.concat(await late.toArray())), 'of it');
 });

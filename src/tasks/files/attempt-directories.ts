@@ -1,10 +1,10 @@
 /** The on-disk directories of attempts on a node: inputs, working files, logs and their cleanup. */
-import { constants, lstatSync } from 'node:fs';
+import { lstatSync } from 'node:fs';
 import {
   appendFile,
   chmod,
-  copyFile,
   mkdir,
+  open,
   readdir,
   readFile,
   rename,
@@ -14,7 +14,7 @@ import {
   writeFile,
 } from 'node:fs/promises';
 import { basename, join, posix } from 'node:path';
-import type { Readable } from 'node:stream';
+import { Readable } from 'node:stream';
 import { writableCopiesDirectory } from '../../drivers/images/writable-directories.ts';
 import type { AttemptKey } from '../../drivers/ports.ts';
 import { firstRetainedOffset, type OutputStream } from '../../drivers/process/oldest-output.ts';
@@ -32,12 +32,16 @@ import { progressFile } from '../model/spec.ts';
 import type {
   AttemptDirectories,
   FailedStart,
+  FileStream,
+  LogRange,
+  LogStream,
   Pauses,
   ProducedFile,
+  RetainedFiles,
   RetainedParts,
-  RetainedStream,
   UnfinishedAttempt,
 } from '../ports/attempt-directories.ts';
+import { writeWithHoles } from './blob-store.ts';
 import { archiveOf, collectFiles, fileChunks, missingOutputs, packFiles } from './collect-files.ts';
 import { explainStartFailure } from './failed-start.ts';
 import { followFile } from './follow-file.ts';
@@ -86,7 +90,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
       bytesMax: deps.endedBytesMax ?? taskLimits.endedOutputBytesMax,
       sizeBytes: (directory) => {
         const kept = (stream: OutputStream) =>
-          this.sizeBytes(directory, stream) - this.startOffsetBytes(directory, stream);
+          logBytes(directory, stream) - firstRetainedOffset(directory, stream);
         return kept('stdout') + kept('stderr');
       },
       discard: (directory) => this.#discard(directory),
@@ -147,7 +151,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     }
   }
 
-  headroomBytes(): number {
+  async headroomBytes(): Promise<number> {
     return this.#ended.headroomBytes();
   }
 
@@ -202,15 +206,21 @@ export class FileAttemptDirectories implements AttemptDirectories {
     return undefined;
   }
 
-  async placeInput(directory: string, path: string, source: string, mode: number): Promise<void> {
+  async placeInput(
+    directory: string,
+    path: string,
+    content: Readable,
+    mode: number,
+  ): Promise<void> {
     const work = join(directory, 'work');
     const target = localPath(work, path);
     // Check the path again regardless of earlier validation, because the daemon writes with full
     // privileges.
     if (String(target).slice(work.length).split('/').includes('..')) throw pathEscapes(path);
     await mkdir(localPath(work, posix.dirname(path)), { recursive: true });
-    await copyFile(source, target, constants.COPYFILE_FICLONE | constants.COPYFILE_EXCL);
-    await chmod(target, mode);
+    await using file = await open(target, 'wx', 0o600);
+    await writeWithHoles(file, content);
+    await file.chmod(mode);
   }
 
   /**
@@ -233,24 +243,14 @@ export class FileAttemptDirectories implements AttemptDirectories {
     // If the disk is full, continue without the marker.
     await appendFile(marker, '.').catch(() => undefined);
     try {
-      return await collectFiles(join(directory, 'work'), globs);
+      return (await collectFiles(join(directory, 'work'), globs)).map(inWork);
     } finally {
       await rm(marker, { force: true });
     }
   }
 
-  sizeBytes(directory: string, stream: 'stdout' | 'stderr'): number {
-    // A synchronous call is cheap here, because the recently written inode is cached.
-    const found = lstatSync(join(directory, stream), { throwIfNoEntry: false });
-    return found?.isFile() ? found.size : 0;
-  }
-
-  startOffsetBytes(directory: string, stream: OutputStream): number {
-    return firstRetainedOffset(directory, stream);
-  }
-
   async tail(directory: string, stream: OutputStream): Promise<OutputTail> {
-    const size = this.sizeBytes(directory, stream);
+    const size = logBytes(directory, stream);
     // Most attempts leave stdout or stderr empty.
     if (size === 0) return { size_bytes: 0, tail_base64: '' };
     await using file = await openUntrusted(join(directory, stream));
@@ -286,9 +286,9 @@ export class FileAttemptDirectories implements AttemptDirectories {
   }
 
   async pack(directory: string, files: readonly ProducedFile[]): Promise<ProducedFile> {
-    const absolutePath = join(directory, 'outputs.tar');
-    const sizeBytes = await packFiles(files, absolutePath);
-    return { path: 'outputs.tar', absolutePath, sizeBytes, mode: 0o644 };
+    const source = 'outputs.tar';
+    const sizeBytes = await packFiles(directory, files, join(directory, source));
+    return { path: source, source, sizeBytes, mode: 0o644 };
   }
 
   explainStartFailure(directory: string, failed: FailedStart): Promise<string | undefined> {
@@ -299,11 +299,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     return missingOutputs(join(directory, 'work'), globs, paths);
   }
 
-  async retainedFiles(
-    key: AttemptKey,
-    path: string,
-    isPattern: boolean,
-  ): Promise<readonly ProducedFile[]> {
+  async retainedFiles(key: AttemptKey, path: string, isPattern: boolean): Promise<RetainedFiles> {
     const directory = this.#endedDirectory(key);
     if (!this.#retainedWork.has(directory) || !(await exists(join(directory, 'work'))))
       throw notRetained();
@@ -314,7 +310,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     const isSelected = (file: ProducedFile) =>
       file.path === path || (isPattern && !inputPaths.has(file.path));
     const files = found.filter((file) => file.problem === undefined && isSelected(file));
-    if (files.length > 0) return files;
+    if (files.length > 0) return { directory, files: files.map(inWork) };
     const problem = found.find((file) => file.path === path)?.problem;
     const [hint] = await this.missing(directory, [path], []);
     throw new MusterError('NOT_FOUND', 'the task did not produce this file', {
@@ -322,10 +318,17 @@ export class FileAttemptDirectories implements AttemptDirectories {
     });
   }
 
-  stream(files: readonly ProducedFile[], isPacked: boolean): RetainedStream {
+  async stream(
+    directory: string,
+    files: readonly ProducedFile[],
+    isPacked: boolean,
+  ): Promise<FileStream> {
     const [file] = files;
-    if (isPacked || file === undefined) return archiveOf(files);
-    return { sizeBytes: file.sizeBytes, content: fileChunks(file) };
+    const { sizeBytes, content } =
+      isPacked || file === undefined
+        ? archiveOf(directory, files)
+        : { sizeBytes: file.sizeBytes, content: fileChunks(directory, file) };
+    return { sizeBytes, body: Readable.from(content, { objectMode: false }) };
   }
 
   async delete(key: AttemptKey): Promise<void> {
@@ -335,18 +338,15 @@ export class FileAttemptDirectories implements AttemptDirectories {
     if (await exists(directory)) await this.#discard(directory);
   }
 
-  read(
-    directory: string,
-    stream: 'stdout' | 'stderr',
-    offsetBytes: number,
-    ended: Promise<void> | null,
-  ): Readable {
+  async readLog(directory: string, stream: OutputStream, range: LogRange): Promise<LogStream> {
     // The attempt may be moved to `ended` before the file is opened.
     const later = join(this.#root, 'ended', basename(directory));
     const begin = () =>
       Math.max(...[directory, later].map((each) => firstRetainedOffset(each, stream)));
     const paths = [join(directory, stream), join(later, stream)] as const;
-    return followFile(paths, offsetBytes, ended, this.#clock, begin);
+    const tailOffset = logBytes(directory, stream) - (range.tailBytes ?? Infinity);
+    const offsetBytes = Math.max(range.offsetBytes, tailOffset, begin());
+    return { offsetBytes, body: followFile(paths, offsetBytes, range.ended, this.#clock, begin) };
   }
 
   #endedDirectory(key: AttemptKey): string {
@@ -378,6 +378,18 @@ export class FileAttemptDirectories implements AttemptDirectories {
     this.#cancelEmptying = null;
     return emptyDirectory(join(this.#root, 'trash'));
   }
+}
+
+/** Makes a source that is relative to `work/` relative to the attempt's directory. */
+function inWork(file: ProducedFile): ProducedFile {
+  return { ...file, source: `work/${file.source}` };
+}
+
+/** The current size of a log, or 0 if it does not exist yet. */
+function logBytes(directory: string, stream: OutputStream): number {
+  // A synchronous call is cheap here, because the recently written inode is cached.
+  const found = lstatSync(join(directory, stream), { throwIfNoEntry: false });
+  return found?.isFile() ? found.size : 0;
 }
 
 function nameOf({ taskId, attempt }: AttemptKey): string {

@@ -236,15 +236,14 @@ function searchTooLarge(globs: readonly string[]): MusterError {
 
 async function inspect(
   root: string,
-  { path, realPath }: Candidate,
+  { path, realPath: source }: Candidate,
   uid: number,
 ): Promise<ProducedFile | undefined> {
-  const absolutePath = localPath(root, realPath);
-  const found = await lstat(absolutePath).catch(() => undefined);
+  const found = await lstat(localPath(root, source)).catch(() => undefined);
   const problem = problemOf(path, found, uid);
-  if (problem !== undefined) return { path, absolutePath, sizeBytes: 0, mode: 0, problem };
+  if (problem !== undefined) return { path, source, sizeBytes: 0, mode: 0, problem };
   if (!found?.isFile()) return undefined;
-  return { path, absolutePath, sizeBytes: found.size, mode: found.mode & 0o777 };
+  return { path, source, sizeBytes: found.size, mode: found.mode & 0o777 };
 }
 
 /**
@@ -345,8 +344,12 @@ async function describeMismatch(root: string, glob: string): Promise<string | un
 const chunkBytes = 64 << 10;
 
 /** Writes the files to a tar archive, and resolves with its size in bytes. */
-export async function packFiles(files: readonly ProducedFile[], target: string): Promise<number> {
-  const { sizeBytes, content } = archiveOf(files);
+export async function packFiles(
+  root: string,
+  files: readonly ProducedFile[],
+  target: string,
+): Promise<number> {
+  const { sizeBytes, content } = archiveOf(root, files);
   if (sizeBytes > taskLimits.blobBytesMax) throw tooLarge(sizeBytes);
   const archive = await open(target, 'w', 0o600);
   try {
@@ -361,12 +364,12 @@ export async function packFiles(files: readonly ProducedFile[], target: string):
  * Streams the files as a tar archive. Their sizes are stable, because the task's processes have
  * exited.
  */
-export function archiveOf(files: readonly ProducedFile[]) {
+export function archiveOf(root: string, files: readonly ProducedFile[]) {
   const sizes = files.map(({ path, sizeBytes, mode }) => {
     return tarHeader({ name: bytesOfPath(path), sizeBytes, mode }).length + paddedBytes(sizeBytes);
   });
   const sizeBytes = sizes.reduce((sum, size) => sum + size, tarEnd.length);
-  return { sizeBytes, content: contentOf(files) };
+  return { sizeBytes, content: contentOf(root, files) };
 }
 
 function tooLarge(packedBytes: number): MusterError {
@@ -376,11 +379,11 @@ function tooLarge(packedBytes: number): MusterError {
 }
 
 /** Yields a file's content in chunks. */
-export async function* fileChunks({
-  path,
-  absolutePath,
-}: ProducedFile): AsyncGenerator<Uint8Array> {
-  await using file = await openUntrusted(absolutePath);
+export async function* fileChunks(
+  root: string,
+  { path, source }: ProducedFile,
+): AsyncGenerator<Uint8Array> {
+  await using file = await openUntrusted(localPath(root, source));
   if (!file)
     throw new MusterError('INTERNAL', 'an output file no longer exists', { details: path });
   for (;;) {
@@ -390,12 +393,15 @@ export async function* fileChunks({
   }
 }
 
-async function* contentOf(files: readonly ProducedFile[]): AsyncGenerator<Uint8Array> {
+async function* contentOf(
+  root: string,
+  files: readonly ProducedFile[],
+): AsyncGenerator<Uint8Array> {
   for (const file of files) {
     const { path, sizeBytes, mode } = file;
     yield tarHeader({ name: bytesOfPath(path), sizeBytes, mode });
     if (sizeBytes === 0) continue;
-    yield* fileChunks(file);
+    yield* fileChunks(root, file);
     yield new Uint8Array(paddedBytes(sizeBytes) - sizeBytes);
   }
   yield tarEnd;

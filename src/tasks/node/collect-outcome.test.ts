@@ -25,7 +25,7 @@ function collect(deps: object, stopping: AbortSignal, spec: object = {}, ended: 
 }
 
 test('an output that cannot be stored is reported, and the others are still stored', async () => {
-  const file = { absolutePath: '/file', sizeBytes: 1, mode: 0o644 };
+  const file = { source: 'work/file', sizeBytes: 1, mode: 0o644 };
   const deps = {
     directories: {
       tail: async () => ({ size_bytes: 0, tail_base64: '' }),
@@ -87,7 +87,7 @@ test("an output upload is retried while the controller's disk is full", async ()
     log: { warn() {} },
     directories: {
       tail: async () => ({ size_bytes: 0, tail_base64: '' }),
-      collect: async () => [{ path: 'out', absolutePath: '/out', sizeBytes: 1, mode: 0o644 }],
+      collect: async () => [{ path: 'out', source: 'work/out', sizeBytes: 1, mode: 0o644 }],
       missing: async () => [],
     },
     files: { storeFile: () => responses.shift() },
@@ -104,7 +104,7 @@ test('an upload that is being retried does not block daemon shutdown', async () 
     log: { warn: () => events.dispatchEvent(new Event('waits')) },
     directories: {
       tail: async () => ({ size_bytes: 0, tail_base64: '' }),
-      collect: async () => [{ path: 'out', absolutePath: '/out', sizeBytes: 1, mode: 0o644 }],
+      collect: async () => [{ path: 'out', source: 'work/out', sizeBytes: 1, mode: 0o644 }],
     },
     files: { storeFile: () => Promise.reject(new MusterError('UNAVAILABLE', 'it is away')) },
   };
@@ -116,8 +116,7 @@ test('an upload that is being retried does not block daemon shutdown', async () 
 });
 
 test('outputs that are too many to list are packed into one archive', async () => {
-  const file = { absolutePath: '/file', sizeBytes: 1, mode: 0o644 };
-  const stored: string[] = [];
+  const file = { source: 'work/file', sizeBytes: 1, mode: 0o644 };
   const collected = (count: number, name: string) =>
     collect(
       {
@@ -128,7 +127,7 @@ test('outputs that are too many to list are packed into one archive', async () =
           missing: async () => [],
           pack: async () => ({ ...file, path: 'outputs.tar' }),
         },
-        files: { storeFile: async (path: string) => `hash of ${stored.push(path)}` },
+        files: { storeFile: async () => 'hash' },
       },
       new AbortController().signal,
     );

@@ -2,7 +2,6 @@
  * Builds the outcome of a finished attempt on a node, uploads its outputs, and serves retained
  * files.
  */
-import { Readable } from 'node:stream';
 import type { DriverExit } from '../../drivers/ports.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
@@ -106,14 +105,18 @@ async function storeInMemory(
   try {
     const found = await deps.directories.collect(directory, paths);
     const skipped: string[] = [];
-    for (const { path, absolutePath, sizeBytes, problem } of found) {
+    for (const file of found) {
+      const { path, sizeBytes, problem } = file;
       if (problem !== undefined) {
         skipped.push(`${path} (${problem})`);
         continue;
       }
       const access = await deps.requestRegionAccess(assignment, { size_bytes: sizeBytes });
-      const file = { path: absolutePath, sizeBytes };
-      await (await deps.regionFiles()).store(access, file, `${taskId} ${path}`, stopping);
+      const regionFiles = await deps.regionFiles();
+      const content = await deps.directories.stream(directory, [file], false);
+      await regionFiles
+        .store(access, content, `${taskId} ${path}`, stopping)
+        .finally(() => content.body.destroy());
     }
     if (skipped.length > 0)
       return `some outputs could not be stored in memory: ${skipped.join(', ')}`;
@@ -142,7 +145,7 @@ async function storeOutputs(
     // Pack large sets, which would otherwise need too many requests and too long a list.
     const isPacked = !canBeListed(storable);
     for (const file of isPacked ? [await deps.directories.pack(directory, storable)] : storable) {
-      const sha256 = await storeWithRetry(deps, taskId, file, stopping);
+      const sha256 = await storeWithRetry(deps, taskId, directory, file, stopping);
       outputs.push({
         path: file.path,
         sha256,
@@ -201,13 +204,15 @@ function canBeListed(files: readonly ProducedFile[]): boolean {
 async function storeWithRetry(
   deps: WorkerDeps,
   taskId: string,
-  { absolutePath, sizeBytes }: ProducedFile,
+  directory: string,
+  file: ProducedFile,
   stopping: AbortSignal,
 ): Promise<string> {
+  const read = async () => (await deps.directories.stream(directory, [file], false)).body;
   let fullUntilMs: number | undefined;
   for (;;) {
     try {
-      return await deps.files.storeFile(absolutePath, sizeBytes, taskId);
+      return await deps.files.storeFile(read, file.sizeBytes, taskId);
     } catch (error) {
       const problem = toMusterError(error);
       if (problem.code === 'STORAGE_FULL') {
@@ -233,8 +238,13 @@ export class RetainedFileSender {
   /** Handles a `retained_list_request` request. Rejects with NOT_FOUND or RESOURCE_EXHAUSTED. */
   async list(query: DataOf<'retained_list_request'>): Promise<RetainedFileList> {
     return await this.#withReaderSlot(async () => {
-      const found = await this.#find(query);
-      const { sizeBytes } = this.#deps.directories.stream(found, query.packed);
+      const { directory, files: found } = await this.#find(query);
+      const { sizeBytes, body } = await this.#deps.directories.stream(
+        directory,
+        found,
+        query.packed,
+      );
+      body.destroy();
       return { files: boundedList(found), files_total: found.length, stream_bytes: sizeBytes };
     });
   }
@@ -246,8 +256,9 @@ export class RetainedFileSender {
     const { directories, files, log } = this.#deps;
     try {
       await this.#withReaderSlot(async () => {
-        const { content } = directories.stream(await this.#find(request), request.packed);
-        await files.sendOutput(request.stream_id, Readable.from(content), 0);
+        const found = await this.#find(request);
+        const { body } = await directories.stream(found.directory, found.files, request.packed);
+        await files.sendOutput(request.stream_id, body, 0).finally(() => body.destroy());
       });
     } catch (error) {
       log.debug('failed to send retained files', { problem: toMusterError(error).message });

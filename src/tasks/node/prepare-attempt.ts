@@ -4,6 +4,7 @@
  */
 import { createHash } from 'node:crypto';
 import { posix } from 'node:path';
+import type { Readable } from 'node:stream';
 import type { ImageSource, Launch } from '../../drivers/ports.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
 import { taskLimits } from '../limits.ts';
@@ -38,18 +39,23 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
     if (imageName !== undefined && input.path === inputOfImage(imageName)) {
       archive = { sha256: input.sha256, fetch };
     } else {
-      const file = await unlessAborted(abort, fetch());
-      await directories.placeInput(directory, input.path, file, input.mode ?? 0o644);
+      await unlessAborted(abort, fetch());
+      const content = await files.openBlob(input.sha256, input.size_bytes);
+      try {
+        await directories.placeInput(directory, input.path, content, input.mode ?? 0o644);
+      } finally {
+        content.destroy();
+      }
     }
   }
   for (const [path, handle] of Object.entries(assignment.spec.memory_inputs ?? {})) {
     throwIfAborted(abort);
     const regionAccess = await deps.requestRegionAccess(assignment, { handle, size_bytes: 0 });
-    const place = async (source: string) => {
+    const place = async (content: Readable) => {
       throwIfAborted(abort);
-      await directories.placeInput(directory, path, source, 0o644);
+      await directories.placeInput(directory, path, content, 0o644);
     };
-    const where = { directory, signal: abort, roomBytes: () => directories.headroomBytes() };
+    const where = { signal: abort, roomBytes: () => directories.headroomBytes() };
     await unlessAborted(
       abort,
       (await deps.regionFiles()).fetch(regionAccess, handle, where, place),

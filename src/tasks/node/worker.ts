@@ -479,21 +479,16 @@ export class Worker {
   async sendOutput(request: DataOf<'log_request'>): Promise<void> {
     const { directories, files, log } = this.#deps;
     const { task_id: taskId, attempt, stream, tail_bytes: tailBytes, follow } = request;
-    let { offset_bytes: offsetBytes } = request;
     try {
       const current = this.#find({ taskId, attempt });
       const directory = current?.directory ?? (await directories.locate({ taskId, attempt }));
       const ended = follow && current ? current.ended.promise : null;
-      if (directory !== undefined && tailBytes !== undefined) {
-        offsetBytes = Math.max(offsetBytes, directories.sizeBytes(directory, stream) - tailBytes);
-      }
-      if (directory !== undefined)
-        offsetBytes = Math.max(offsetBytes, directories.startOffsetBytes(directory, stream));
-      const body =
+      const range = { offsetBytes: request.offset_bytes, tailBytes, ended };
+      const { offsetBytes, body } =
         directory === undefined
-          ? Readable.from([])
-          : directories.read(directory, stream, offsetBytes, ended);
-      await files.sendOutput(request.stream_id, body, offsetBytes);
+          ? { offsetBytes: range.offsetBytes, body: Readable.from([]) }
+          : await directories.readLog(directory, stream, range);
+      await files.sendOutput(request.stream_id, body, offsetBytes).finally(() => body.destroy());
     } catch (error) {
       log.debug('failed to send task output', {
         taskId,

@@ -8,8 +8,8 @@ import type { OutputTail } from '../model/outcome.ts';
 export interface ProducedFile {
   /** Relative to the working directory, separated by `/`. */
   readonly path: string;
-  /** The path on this machine. A Buffer if the name is not valid UTF-8. */
-  readonly absolutePath: string | Buffer;
+  /** Where the content is, relative to the attempt's directory. Escaped as in byte-names.ts. */
+  readonly source: string;
   readonly sizeBytes: number;
   /** Permission bits. */
   readonly mode: number;
@@ -50,10 +50,32 @@ export interface FailedStart {
   readonly neverRan: boolean;
 }
 
-/** The streamed content of retained files. */
-export interface RetainedStream {
+/** The content of one file, or of an archive. The caller must read or destroy `body`. */
+export interface FileStream {
   readonly sizeBytes: number;
-  readonly content: AsyncIterable<Uint8Array>;
+  readonly body: Readable;
+}
+
+/** Files in the retained working directory of a finished attempt. */
+export interface RetainedFiles {
+  readonly directory: string;
+  readonly files: readonly ProducedFile[];
+}
+
+/** The part of a log to read. */
+export interface LogRange {
+  readonly offsetBytes: number;
+  /** Skips everything but this many bytes at the current end of the log. */
+  readonly tailBytes?: number | undefined;
+  /** If given, the log is followed until this promise resolves, and is then read to EOF. */
+  readonly ended: Promise<void> | null;
+}
+
+/** The content of a log. The caller must read or destroy `body`. */
+export interface LogStream {
+  /** The position of the body in the log. Later than requested if old lines were discarded. */
+  readonly offsetBytes: number;
+  readonly body: Readable;
 }
 
 /** Stores the files of a node's running and finished attempts. */
@@ -70,7 +92,7 @@ export interface AttemptDirectories {
   /** Whether the last directory creation succeeded. If not, `reclaimSpace` probes again. */
   readonly isWritable: boolean;
   /** Bytes that can be written before disk space is low. A negative value is the shortfall. */
-  headroomBytes(): number;
+  headroomBytes(): Promise<number>;
   /**
    * Frees space if needed, then creates the attempt's directory with its assignment and an empty
    * `work/`.
@@ -84,8 +106,8 @@ export interface AttemptDirectories {
   progressOf(directory: string): Promise<string | null>;
   /** The directory of a running or finished attempt, or undefined if it is no longer retained. */
   locate(key: AttemptKey): Promise<string | undefined>;
-  /** Copies a local file to `path` in `work/`. Rejects paths that escape the directory. */
-  placeInput(directory: string, path: string, source: string, mode: number): Promise<void>;
+  /** Writes a new file at `path` in `work/`. Rejects paths that escape the directory. */
+  placeInput(directory: string, path: string, content: Readable, mode: number): Promise<void>;
   /**
    * The regular files under `work/` that match the globs, following symlinks that stay inside it.
    * Rejects with PAYLOAD_TOO_LARGE if there are more than `taskLimits.outputFilesMax`.
@@ -104,10 +126,6 @@ export interface AttemptDirectories {
   ): Promise<readonly string[]>;
   /** Explains to the submitter why a command did not start. Undefined if no cause is found. */
   explainStartFailure(directory: string, failed: FailedStart): Promise<string | undefined>;
-  /** The current size of an output stream, or 0 if it does not exist yet. */
-  sizeBytes(directory: string, stream: 'stdout' | 'stderr'): number;
-  /** The offset of the stream's first retained byte. Greater than 0 if old lines were discarded. */
-  startOffsetBytes(directory: string, stream: 'stdout' | 'stderr'): number;
   /** The size and the last bytes of an output stream. */
   tail(directory: string, stream: 'stdout' | 'stderr'): Promise<OutputTail>;
   /** Deletes a finished attempt's working directory before its result is acknowledged. */
@@ -122,23 +140,11 @@ export interface AttemptDirectories {
    * only by their exact path. Rejects with NOT_FOUND.
    * @param isPattern Whether `path` is a glob.
    */
-  retainedFiles(
-    key: AttemptKey,
-    path: string,
-    isPattern: boolean,
-  ): Promise<readonly ProducedFile[]>;
+  retainedFiles(key: AttemptKey, path: string, isPattern: boolean): Promise<RetainedFiles>;
   /** Streams the files as an archive, or a single file as it is. */
-  stream(files: readonly ProducedFile[], isPacked: boolean): RetainedStream;
+  stream(directory: string, files: readonly ProducedFile[], isPacked: boolean): Promise<FileStream>;
   /** Deletes everything that is retained of a finished attempt. */
   delete(key: AttemptKey): Promise<void>;
-  /**
-   * Reads an output stream from an offset. If `ended` is given, follows the file until that promise
-   * resolves, and then reads to EOF.
-   */
-  read(
-    directory: string,
-    stream: 'stdout' | 'stderr',
-    offsetBytes: number,
-    ended: Promise<void> | null,
-  ): Readable;
+  /** Streams a part of stdout or stderr. */
+  readLog(directory: string, stream: 'stdout' | 'stderr', range: LogRange): Promise<LogStream>;
 }

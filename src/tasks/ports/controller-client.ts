@@ -18,8 +18,13 @@ import type { Channel } from '../../lib/ports/network.ts';
 export interface ControllerFiles {
   /** Resolves with a local path to the blob, which is valid until the next `sweep` of the cache. */
   fetchBlob(sha256: string, sizeBytes: number): Promise<string>;
-  /** Uploads a file that the task produced, and resolves with its SHA-256. */
-  storeFile(path: string | Buffer, sizeBytes: number, taskId: string): Promise<string>;
+  /** Like `fetchBlob`, but streams the content. */
+  openBlob(sha256: string, sizeBytes: number): Promise<Readable>;
+  /**
+   * Uploads a file that the task produced, and resolves with its SHA-256.
+   * @param read Opens the content. It is called once for the hash, and again for the upload.
+   */
+  storeFile(read: () => Promise<Readable>, sizeBytes: number, taskId: string): Promise<string>;
   /** Streams the task's stdin from the start, until the sender closes it. */
   openStdin(taskId: string, attempt: number): Promise<Readable>;
   /** Streams an attempt's image from another node. Rejects with NOT_FOUND if no node has it. */
