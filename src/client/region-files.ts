@@ -19,16 +19,16 @@ export const regionFiles = {
   async fetch(
     access: MemoryAccessView,
     handle: string,
-    { signal, roomBytes }: RegionDownload,
+    { signal, headroomBytes }: RegionDownload,
     use: (content: Readable) => Promise<void>,
   ): Promise<void> {
     await withMemory(access, signal, async (memory) => {
       const { size } = await memory.stat(handle);
-      if (size > (await roomBytes())) throw diskFull(access, size);
+      if (size > (await headroomBytes())) throw diskFull(access, size);
       const chunks = async function* () {
         for await (const chunk of memory.readChunks(handle, 0, size)) {
           // Check again because other processes also write to the disk.
-          if ((await roomBytes()) < 0) throw diskFull(access, size);
+          if ((await headroomBytes()) < 0) throw diskFull(access, size);
           yield chunk;
         }
       };

@@ -210,11 +210,11 @@ const drain = (content: Readable) => finished(content.resume());
 test('a region download never exceeds the available disk space', async (context) => {
   const { way: access, asked: received } = await hostileMemory(context, 2 ** 50, 1 << 20);
   const { signal } = new AbortController();
-  const large = { signal, roomBytes: async () => 2 ** 40 };
+  const large = { signal, headroomBytes: async () => 2 ** 40 };
   await assert.rejects(regionFiles.fetch(access, region, large, drain), { code: 'STORAGE_FULL' });
   assert.ok(!received.includes(commands.READ));
   let left = 5;
-  const shrinking = { signal, roomBytes: async () => (left-- > 0 ? 2 ** 51 : -1) };
+  const shrinking = { signal, headroomBytes: async () => (left-- > 0 ? 2 ** 51 : -1) };
   await assert.rejects(regionFiles.fetch(access, region, shrinking, drain), {
     code: 'STORAGE_FULL',
   });
@@ -223,7 +223,7 @@ test('a region download never exceeds the available disk space', async (context)
 test('a READ response of the wrong length is rejected', async (context) => {
   for (const bytes of [0, 4 << 20]) {
     const { way: access } = await hostileMemory(context, 1 << 20, bytes);
-    const target = { signal: new AbortController().signal, roomBytes: async () => 2 ** 40 };
+    const target = { signal: new AbortController().signal, headroomBytes: async () => 2 ** 40 };
     await assert.rejects(regionFiles.fetch(access, region, target, drain), {
       code: 'UNAVAILABLE',
     });
@@ -233,7 +233,7 @@ test('a READ response of the wrong length is rejected', async (context) => {
 test('an endless region download stops when it is aborted', async (context) => {
   const { way: access, sockets } = await hostileMemory(context, 2 ** 50, 1 << 20);
   const end = new AbortController();
-  const target = { signal: end.signal, roomBytes: async () => 2 ** 51 };
+  const target = { signal: end.signal, headroomBytes: async () => 2 ** 51 };
   let hasData = false;
   const download = regionFiles.fetch(access, region, target, (content) =>
     drain(

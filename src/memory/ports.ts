@@ -97,7 +97,7 @@ export interface RegionAccess {
 export interface RegionDownload {
   readonly signal: AbortSignal;
   /** Resolves with how many more bytes may be written to disk. Negative if over the limit. */
-  roomBytes(): Promise<number>;
+  headroomBytes(): Promise<number>;
 }
 
 /**
@@ -107,7 +107,7 @@ export interface RegionDownload {
 export interface RegionFiles {
   /**
    * Streams a region to `use`, which must read it to the end. The remote node is not trusted:
-   * the download is limited by `roomBytes` and stops when the signal aborts.
+   * the download is limited by `headroomBytes` and stops when the signal aborts.
    */
   fetch(
     way: RegionAccess,

@@ -55,7 +55,7 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
       throwIfAborted(abort);
       await directories.placeInput(directory, path, content, 0o644);
     };
-    const where = { signal: abort, roomBytes: () => directories.headroomBytes() };
+    const where = { signal: abort, headroomBytes: () => directories.headroomBytes() };
     await unlessAborted(
       abort,
       (await deps.regionFiles()).fetch(regionAccess, handle, where, place),
