@@ -6,7 +6,7 @@ const names = ['libc.so.6', 'libc.musl-x86_64.so.1', 'libc.musl-aarch64.so.1', '
 
 /**
  * Binds C library functions that the runtime does not expose. Native code can crash the process, so
- * use this only in helper processes and never in the daemon.
+ * outside helper processes, use this only for plain system calls.
  *
  * @throws Error if no C library can be loaded.
  */

@@ -1,0 +1,315 @@
+/**
+ * A handle to an open directory, for privileged code that works on entries which a task or an image
+ * can influence.
+ *
+ * Every path is resolved beneath the directory, and no symbolic link is followed in any component,
+ * even while another process replaces entries. An operation first opens the entry's parent, and then
+ * acts on a single name in it. To open or chmod an entry, it holds the entry with O_PATH and checks
+ * its type first, so a FIFO or a device is never opened by accident.
+ *
+ * A hard link is an ordinary file here. If a task can create the entry, check its owner or link count.
+ * This module needs /proc, so it does not work inside a confined process.
+ */
+import { spawn } from 'node:child_process';
+import * as fs from 'node:fs';
+import * as promises from 'node:fs/promises';
+import { MusterError } from '../errors.ts';
+import { entryPath, pathOnly, type Resolver, resolveBeneath } from './open-beneath.ts';
+
+const { O_CREAT, O_DIRECTORY, O_EXCL, O_NOFOLLOW, O_NONBLOCK, O_RDONLY, O_WRONLY } = fs.constants;
+
+/**
+ * A relative path without `..`. The empty path is the directory itself. Strings are used literally, so
+ * pass bytes for a name that is not valid UTF-8.
+ */
+export type RelativePath = string | Uint8Array;
+
+/** A part of a regular file, with the file's metadata. */
+export interface FilePart {
+  readonly bytes: Buffer;
+  readonly stats: fs.Stats;
+}
+
+/** `chownTree` holds one descriptor per level. A task's input and output paths are never deeper. */
+const treeDepthMax = 512;
+
+/**
+ * Methods throw system errors as `node:fs` does, and INVALID_ARGUMENT for a path that is absolute or
+ * contains `..` or NUL, or for an entry of the wrong type. Closing the handle does not affect operations
+ * in progress or the handles that it returned.
+ */
+export class Directory implements Disposable {
+  readonly #resolve: Resolver;
+  #fd: number | undefined;
+
+  private constructor(fd: number, resolve: Resolver) {
+    this.#fd = fd;
+    this.#resolve = resolve;
+  }
+
+  /** @param path Must be trusted, because symbolic links in it are followed. */
+  static open(path: string, resolve: Resolver = resolveBeneath): Directory {
+    return new Directory(fs.openSync(path, pathOnly | O_DIRECTORY), resolve);
+  }
+
+  /** Like `open`, but returns undefined on failure. */
+  static find(path: string): Directory | undefined {
+    return unlessFailed(() => Directory.open(path));
+  }
+
+  /** Like `open`, but first creates the directory and its parents if they are missing. */
+  static async create(path: string, mode: number): Promise<Directory> {
+    await promises.mkdir(path, { recursive: true, mode });
+    return Directory.open(path);
+  }
+
+  /** An O_PATH descriptor, to pass to a subprocess. Valid until the handle is closed. */
+  get fd(): number {
+    if (this.#fd === undefined) throw new Error('the directory handle is closed');
+    return this.#fd;
+  }
+
+  [Symbol.dispose](): void {
+    if (this.#fd !== undefined) fs.closeSync(this.#fd);
+    this.#fd = undefined;
+  }
+
+  /** The directory's current path, without symbolic links. */
+  realPath(): string {
+    return fs.readlinkSync(`/proc/self/fd/${this.fd}`);
+  }
+
+  /** The size and free space of the directory's file system. */
+  statfs(): fs.StatsFs {
+    return fs.statfsSync(`/proc/self/fd/${this.fd}`);
+  }
+
+  openDirectory(path: RelativePath): Directory {
+    return this.#descend(namesOf(path));
+  }
+
+  /** Like lstat(2). Undefined if the entry does not exist or cannot be reached. */
+  stat(path: RelativePath = ''): fs.Stats | undefined {
+    using entry = unlessFailed(() => this.#entry(path));
+    return entry && unlessFailed(() => fs.lstatSync(entry.path, { throwIfNoEntry: false }));
+  }
+
+  /** The names in a directory. Bytes that are not valid UTF-8 become U+FFFD. */
+  async list(path: RelativePath = ''): Promise<string[]> {
+    using directory = this.openDirectory(path);
+    return await promises.readdir(entryPath(directory.fd, '.'));
+  }
+
+  /** Opens an existing regular file. */
+  async openFile(path: RelativePath, flags: number = O_RDONLY): Promise<promises.FileHandle> {
+    using held = this.#hold(path);
+    if (!held.stats.isFile()) throw wrongType(path, 'a regular file');
+    // O_NONBLOCK prevents waiting for a task that holds a lease on the file (F_SETLEASE).
+    return await promises.open(held.path, flags | O_NONBLOCK);
+  }
+
+  /** Opens an existing regular file or FIFO without blocking, and returns its descriptor. */
+  openDescriptor(path: RelativePath, type: 'file' | 'FIFO', flags: number): number {
+    using held = this.#hold(path);
+    if (!(type === 'file' ? held.stats.isFile() : held.stats.isFIFO()))
+      throw wrongType(path, `a ${type}`);
+    return fs.openSync(held.path, flags | O_NONBLOCK);
+  }
+
+  /** Reads the start or the end of a file. Undefined unless it is a readable regular file. */
+  async read(
+    path: RelativePath,
+    bytesMax: number,
+    part: 'start' | 'end' = 'start',
+  ): Promise<FilePart | undefined> {
+    await using file = await this.openFile(path).catch(() => undefined);
+    if (file === undefined) return undefined;
+    const stats = fs.fstatSync(file.fd);
+    const bytes = Buffer.alloc(Math.min(stats.size, bytesMax));
+    const position = part === 'end' ? stats.size - bytes.length : 0;
+    const { bytesRead } = await file.read(bytes, 0, bytes.length, position);
+    return { bytes: bytes.subarray(0, bytesRead), stats };
+  }
+
+  /** Creates a file for writing, with exactly this mode. Rejects with EEXIST if the name exists. */
+  async createFile(path: RelativePath, mode: number): Promise<promises.FileHandle> {
+    using entry = this.#entry(path);
+    const file = await promises.open(entry.path, O_WRONLY | O_CREAT | O_EXCL, mode);
+    // Override the umask. Some file systems have no modes.
+    unlessFailed(() => fs.fchmodSync(file.fd, mode));
+    return file;
+  }
+
+  /** Writes a new file in place of any existing entry, so it never writes through a link. */
+  async writeFile(path: RelativePath, content: string | Uint8Array, mode: number): Promise<void> {
+    using handle = this.#descend([]);
+    if (handle.stat(path) !== undefined) await handle.remove(path);
+    await using file = await handle.createFile(path, mode);
+    await file.writeFile(content);
+  }
+
+  /** Creates a directory and its missing parents. The umask applies to the mode. */
+  async makeDirectory(path: RelativePath, mode: number): Promise<void> {
+    const [name, ...rest] = namesOf(path);
+    if (name === undefined) return;
+    using parent = this.#descend([]);
+    if (parent.stat(name) === undefined)
+      await promises.mkdir(entryPath(parent.fd, name), mode).catch(ignore('EEXIST'));
+    using child = parent.#descend([name]);
+    await child.makeDirectory(joinNames(rest), mode);
+  }
+
+  async rename(from: RelativePath, to: RelativePath): Promise<void> {
+    using source = this.#entry(from);
+    using target = this.#entry(to);
+    await promises.rename(source.path, target.path);
+  }
+
+  /** Removes a file, a link or an empty directory. Does nothing if its parent has no such entry. */
+  async remove(path: RelativePath): Promise<void> {
+    using entry = this.#entry(path);
+    const isDirectory = fs.lstatSync(entry.path, { throwIfNoEntry: false })?.isDirectory();
+    await (isDirectory ? promises.rmdir : promises.unlink)(entry.path).catch(ignore('ENOENT'));
+  }
+
+  /** Like `remove`, but also deletes the content of a directory. */
+  async removeTree(path: RelativePath): Promise<void> {
+    using handle = this.#descend([]);
+    await handle.empty(path);
+    await handle.remove(path);
+  }
+
+  /**
+   * Deletes as much of a directory's content as possible. Never rejects. It uses a subprocess, because
+   * the runtime's `rm` takes minutes on a deep tree. The task's processes must have exited, because not
+   * every implementation of find(1) is safe against concurrent changes.
+   */
+  async empty(path: RelativePath): Promise<void> {
+    using directory = unlessFailed(() => this.openDirectory(path));
+    if (directory === undefined) return;
+    // Some programs make their directories read-only (Go's module cache).
+    const makeWritable = process.getuid?.() === 0 ? '' : 'chmod -R u+rwX /proc/self/fd/3/; ';
+    const script = `${makeWritable}cd -P /proc/self/fd/3 && exec find . -mindepth 1 -delete`;
+    await new Promise((resolve) => {
+      const child = spawn('sh', ['-c', script], {
+        stdio: ['ignore', 'ignore', 'ignore', directory.fd],
+      });
+      child.on('error', resolve).on('exit', resolve).unref();
+    }).catch(() => undefined);
+  }
+
+  /** Like lchown(2). */
+  async chown(path: RelativePath, uid: number, gid: number): Promise<void> {
+    using entry = this.#entry(path);
+    await promises.lchown(entry.path, uid, gid);
+  }
+
+  async chmod(path: RelativePath, mode: number): Promise<void> {
+    using held = this.#hold(path);
+    if (held.stats.isSymbolicLink()) throw wrongType(path, 'a file or a directory');
+    await promises.chmod(held.path, mode);
+  }
+
+  /**
+   * Sets the user and group of a tree to `uid`, down to `treeDepthMax` levels. The kernel clears the
+   * setuid and setgid bits of executables. A directory changes after its content, so the tree is
+   * complete once its root has changed.
+   *
+   * @param fromUid Skips the entries of all other users, such as hard links to their files.
+   */
+  async chownTree(path: RelativePath, uid: number, fromUid?: number): Promise<void> {
+    const change = async (held: HeldEntry, depth: number): Promise<void> => {
+      if (fromUid !== undefined && held.stats.uid !== fromUid) return;
+      const isEntered = held.stats.isDirectory() && depth < treeDepthMax;
+      for (const name of isEntered ? await promises.readdir(held.path, 'buffer') : []) {
+        using child = hold(entryPath(held.fd, name));
+        await change(child, depth + 1);
+      }
+      // The path leads to the held inode itself, even if that is a symbolic link.
+      fs.chownSync(held.path, uid, uid);
+    };
+    using root = this.#hold(path);
+    await change(root, 0);
+  }
+
+  /** Calls `changed` with the name of each entry that changes, or with null if it is unknown. */
+  watch(changed: (name: string | null) => void): fs.FSWatcher {
+    return fs.watch(this.realPath(), (_event, name) => changed(name));
+  }
+
+  #descend(names: readonly Buffer[]): Directory {
+    return new Directory(this.#resolve(this.fd, names), this.#resolve);
+  }
+
+  /** Opens an entry's parent. Use `path` only with calls that do not follow a final symbolic link. */
+  #entry(path: RelativePath): Disposable & { readonly path: Buffer } {
+    const names = namesOf(path);
+    const parent = this.#descend(names.slice(0, -1));
+    return {
+      path: entryPath(parent.fd, names.at(-1) ?? '.'),
+      [Symbol.dispose]: () => parent[Symbol.dispose](),
+    };
+  }
+
+  #hold(path: RelativePath): HeldEntry {
+    using entry = this.#entry(path);
+    return hold(entry.path);
+  }
+}
+
+/** An inode that is held with O_PATH. `path` leads to it, whatever happens to its name. */
+interface HeldEntry extends Disposable {
+  readonly fd: number;
+  readonly path: string;
+  readonly stats: fs.Stats;
+}
+
+function hold(path: Buffer): HeldEntry {
+  const fd = fs.openSync(path, pathOnly | O_NOFOLLOW);
+  try {
+    const stats = fs.fstatSync(fd);
+    return { fd, path: `/proc/self/fd/${fd}`, stats, [Symbol.dispose]: () => fs.closeSync(fd) };
+  } catch (error) {
+    fs.closeSync(fd);
+    throw error;
+  }
+}
+
+/** Splits a path into the bytes of its names. Throws if it could leave the directory. */
+function namesOf(path: RelativePath): readonly Buffer[] {
+  const text = Buffer.from(path).toString('latin1');
+  const names = text.split('/').filter((name) => name !== '' && name !== '.');
+  if (text.startsWith('/') || text.includes('\0') || names.includes('..')) {
+    throw new MusterError('INVALID_ARGUMENT', 'the path must be inside its directory', {
+      details: describe(path),
+    });
+  }
+  return names.map((name) => Buffer.from(name, 'latin1'));
+}
+
+function joinNames(names: readonly Buffer[]): Buffer {
+  return Buffer.from(names.map((name) => name.toString('latin1')).join('/'), 'latin1');
+}
+
+function describe(path: RelativePath): string {
+  return JSON.stringify(Buffer.from(path).toString().slice(0, 200));
+}
+
+function wrongType(path: RelativePath, expected: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', `${describe(path)} is not ${expected}`);
+}
+
+function unlessFailed<Result>(work: () => Result): Result | undefined {
+  try {
+    return work();
+  } catch {
+    return undefined;
+  }
+}
+
+/** Returns a rejection handler that ignores one system error. */
+function ignore(code: string): (error: unknown) => void {
+  return (error) => {
+    if (!(error instanceof Error && 'code' in error && error.code === code)) throw error;
+  };
+}

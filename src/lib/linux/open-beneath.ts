@@ -1,0 +1,81 @@
+/** Two ways to open a subdirectory without following symbolic links, for directory.ts. */
+import { closeSync, constants, openSync, readFileSync } from 'node:fs';
+import { openCLibrary } from '../system/libc.ts';
+
+/** O_PATH: the descriptor identifies a file without opening it. The same on x64 and arm64. */
+export const pathOnly = 0o1000_0000;
+const closeOnExec = 0o200_0000;
+const directoryFlags = pathOnly | constants.O_DIRECTORY | constants.O_NOFOLLOW;
+
+/**
+ * Opens the directory that `names` lead to from the directory `fd`, and returns an O_PATH descriptor.
+ * The names contain no `/`, NUL or `..`. Throws a system error if one of them is not a directory.
+ */
+export type Resolver = (fd: number, names: readonly Buffer[]) => number;
+
+/** A path to one entry of an open directory. The kernel resolves it wherever the directory is now. */
+export function entryPath(fd: number, name: Buffer | string): Buffer {
+  return Buffer.concat([Buffer.from(`/proc/self/fd/${fd}/`), Buffer.from(name)]);
+}
+
+/** Opens one component at a time, each relative to the previous one. Works on every kernel. */
+export const resolveByComponent: Resolver = (fd, [first = Buffer.from('.'), ...rest]) => {
+  // O_PATH on the link in /proc needs no search permission for the directory itself.
+  let current = String(first) === '.' ? reopen(fd) : openSync(entryPath(fd, first), directoryFlags);
+  for (const name of rest) {
+    const parent = current;
+    try {
+      current = openSync(entryPath(parent, name), directoryFlags);
+    } finally {
+      closeSync(parent);
+    }
+  }
+  return current;
+};
+
+function reopen(fd: number): number {
+  return openSync(`/proc/self/fd/${fd}`, pathOnly);
+}
+
+/** The number of openat2(2) on every architecture. It needs Linux 5.6. */
+const openat2Number = 437;
+/** RESOLVE_NO_SYMLINKS and RESOLVE_BENEATH. */
+const resolveFlags = 0x04 | 0x08;
+/** `struct open_how`: flags, mode and resolve. */
+const openHow = BigUint64Array.from([directoryFlags | closeOnExec, 0, resolveFlags], BigInt);
+
+type Openat2 = (fd: number, path: Buffer) => number;
+
+/** Null if the system call cannot be used. */
+let openat2: Openat2 | null | undefined;
+
+function loadOpenat2(): Openat2 | null {
+  try {
+    // A seccomp filter may kill the process for an unknown system call, as on Android.
+    if (/^Seccomp:\s*[12]/m.test(readFileSync('/proc/self/status', 'latin1'))) return null;
+    const { syscall } = openCLibrary({
+      syscall: { args: ['u64', 'u64', 'ptr', 'ptr', 'u64'], returns: 'int' },
+    });
+    return (fd, path) => syscall(openat2Number, fd, path, openHow, openHow.byteLength);
+  } catch {
+    return null;
+  }
+}
+
+/** Resolves all names in one system call. Undefined if that fails for any reason. */
+export function tryOpenat2(fd: number, names: readonly Buffer[]): number | undefined {
+  if (openat2 === undefined) openat2 = loadOpenat2();
+  const path = Buffer.from(
+    `./${names.map((name) => name.toString('latin1')).join('/')}\0`,
+    'latin1',
+  );
+  const opened = openat2?.(fd, path) ?? -1;
+  return opened < 0 ? undefined : opened;
+}
+
+/**
+ * Uses openat2(2) for several names. After a failure, `resolveByComponent` either succeeds, because
+ * the system call is not available, or throws the precise error, which FFI cannot read from errno.
+ */
+export const resolveBeneath: Resolver = (fd, names) =>
+  (names.length > 1 ? tryOpenat2(fd, names) : undefined) ?? resolveByComponent(fd, names);
