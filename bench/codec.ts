@@ -43,7 +43,7 @@ function measure(
   const settings: WireSettings = {
     label: new Uint8Array(0),
     keyRing,
-    sealVersion: 1,
+    encryptionVersion: 1,
     compress: false,
     makeNonce: createNonceSource(),
   };

@@ -47,8 +47,8 @@ async function watch(kind: AgentKind): Promise<void> {
   for (const { client } of agents.slice(1)) client.join(agents[0]?.host ?? '');
   await converged.promise;
   const stalled = agents[0]?.process;
-  const endsAt = performance.now() + minutes * 60_000;
-  while (performance.now() < endsAt) {
+  const endOffset = performance.now() + minutes * 60_000;
+  while (performance.now() < endOffset) {
     await pause(betweenStallsMs);
     stalled?.kill('SIGSTOP');
     await pause(stallMs);

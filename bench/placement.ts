@@ -21,11 +21,11 @@ const endsAtOnce = 100;
 export async function run(): Promise<void> {
   for (const kinds of [1, 8]) {
     for (const nodes of [100, 1000, 10_000]) {
-      const { atFirst, asTasksEnd } = placementsPerSecond(nodes, kinds);
+      const { initial, steadyState } = placementsPerSecond(nodes, kinds);
       const filled =
-        nodes < 10_000 ? '' : `; ${formatRate(atFirst)} when filling all nodes in one pass`;
+        nodes < 10_000 ? '' : `; ${formatRate(initial)} when filling all nodes in one pass`;
       const waiting = `${nodes} nodes, ${kinds} task shapes queued`;
-      console.log(`${waiting}: ${formatRate(asTasksEnd)} placements/s${filled}`);
+      console.log(`${waiting}: ${formatRate(steadyState)} placements/s${filled}`);
     }
   }
   for (const kinds of [1000, 5000]) {
@@ -59,7 +59,7 @@ function placementsPerSecond(nodes: number, kinds: number) {
     tookMs += cpuMsOf(() => cluster.decide());
     placed += cluster.running.length;
   }
-  return { atFirst: filled / (fillMs / 1000), asTasksEnd: (placed - filled) / (tookMs / 1000) };
+  return { initial: filled / (fillMs / 1000), steadyState: (placed - filled) / (tookMs / 1000) };
 }
 
 const formatRate = (perSecond: number) => Math.round(perSecond).toLocaleString('en');

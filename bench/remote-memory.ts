@@ -45,12 +45,12 @@ type Load = (typeof loads)[number];
 /** A request and the size of its response. */
 interface Exchange {
   readonly request: Uint8Array;
-  readonly answerBytes: number;
+  readonly responseBytes: number;
 }
 /** A handshake, and the read and write requests for a value of one size that may follow it. */
 interface Prepared {
-  readonly greeting: Uint8Array;
-  readonly greetedBytes: number;
+  readonly handshake: Uint8Array;
+  readonly handshakeResponseBytes: number;
   readonly read: Exchange;
   readonly write: Exchange;
 }
@@ -130,13 +130,13 @@ async function compare(
 ): Promise<void> {
   let peer = 0;
   for (const { name, port, pid, isTls, prepare } of servers) {
-    const { greeting, greetedBytes, [operation]: exchange } = await prepare(bytes);
-    const { request, answerBytes: responseBytes } = exchange;
-    const lengths = [greeting.length, greetedBytes, request.length, responseBytes];
+    const { handshake, handshakeResponseBytes, [operation]: exchange } = await prepare(bytes);
+    const { request, responseBytes } = exchange;
+    const lengths = [handshake.length, handshakeResponseBytes, request.length, responseBytes];
     const load = async (milliseconds: number) => {
       const args = [port, isTls ? 'tls' : 'tcp', connections, inFlight, milliseconds];
       const running = execute(program, [...args, ...lengths].map(String));
-      running.child.stdin?.end(Buffer.concat([greeting, request]));
+      running.child.stdin?.end(Buffer.concat([handshake, request]));
       return (await running).stdout;
     };
     await load(warmUpSeconds * 1000);
@@ -202,10 +202,10 @@ async function prepareRedis(port: number, bytes: number): Promise<Prepared> {
   socket.destroy();
   const responseBytes = `$${bytes}\r\n\r\n`.length + bytes;
   return {
-    greeting: Buffer.alloc(0),
-    greetedBytes: 0,
-    read: { request: command('GET', 'key'), answerBytes: responseBytes },
-    write: { request: write, answerBytes: '+OK\r\n'.length },
+    handshake: Buffer.alloc(0),
+    handshakeResponseBytes: 0,
+    read: { request: command('GET', 'key'), responseBytes },
+    write: { request: write, responseBytes: '+OK\r\n'.length },
   };
 }
 const crlf = Buffer.from('\r\n');
@@ -226,8 +226,8 @@ async function prepareMuster(
     if (head.command === commands.OK) return { handle: head.handle, length: response.length };
     throw new Error(decodeErrorPayload(response.subarray(headerBytes))?.text);
   };
-  const greeting = encodeFrame({ command: commands.AUTH }, Buffer.from(key));
-  const { length: greetedBytes } = await roundTrip(greeting);
+  const handshake = encodeFrame({ command: commands.AUTH }, Buffer.from(key));
+  const { length: handshakeResponseBytes } = await roundTrip(handshake);
   const allocation = { size: bytes, lease: leases.time, seconds: 600, label: '', replicas };
   const { handle } = await roundTrip(
     encodeFrame({ command: commands.ALLOC }, encodeAllocation(allocation)),
@@ -235,15 +235,15 @@ async function prepareMuster(
   socket.destroy();
   const data = encodeWrite(0, Buffer.alloc(bytes, 'x'));
   return {
-    greeting,
-    greetedBytes,
+    handshake,
+    handshakeResponseBytes,
     read: {
       request: encodeFrame({ command: commands.READ, handle }, encodeRead(0, bytes)),
-      answerBytes: headerBytes + bytes,
+      responseBytes: headerBytes + bytes,
     },
     write: {
       request: encodeFrame({ command: commands.WRITE, handle }, data),
-      answerBytes: headerBytes,
+      responseBytes: headerBytes,
     },
   };
 }

@@ -69,9 +69,9 @@ function print({ latenessMs, missing, bytesPerViewerSecond }: Figures): void {
 /** One stream connection. It detects event boundaries without parsing the events. */
 class Viewer {
   /** Arrival time of each event's last byte, in wall-clock ms. */
-  readonly ends: number[] = [];
+  readonly arrivalTimesMs: number[] = [];
   /** Creation time of each event. Recorded only on uncompressed streams. */
-  readonly made: number[] = [];
+  readonly creationTimesMs: number[] = [];
   bytes = 0;
   readonly #end: Buffer;
 
@@ -89,16 +89,16 @@ class Viewer {
   }
 
   forget(): void {
-    this.ends.length = 0;
-    this.made.length = 0;
+    this.arrivalTimesMs.length = 0;
+    this.creationTimesMs.length = 0;
     this.bytes = 0;
   }
 
   #onData(chunk: Buffer): void {
     this.bytes += chunk.length;
     const at = /\{"at":"([^"]+)"/.exec(chunk.toString('latin1', 0, 200))?.[1];
-    if (at !== undefined) this.made.push(Date.parse(at));
-    if (chunk.subarray(-this.#end.length).equals(this.#end)) this.ends.push(Date.now());
+    if (at !== undefined) this.creationTimesMs.push(Date.parse(at));
+    if (chunk.subarray(-this.#end.length).equals(this.#end)) this.arrivalTimesMs.push(Date.now());
   }
 }
 
@@ -116,10 +116,10 @@ async function openAll(viewing: Viewing): Promise<readonly Viewer[]> {
 async function measure(viewers: readonly Viewer[]): Promise<Figures> {
   for (const viewer of viewers) viewer.forget();
   await sleep(windowMs);
-  const made = viewers[0]?.made ?? [];
+  const made = viewers[0]?.creationTimesMs ?? [];
   const watched = viewers.length > 1 ? viewers.slice(1) : viewers;
   const bytes = watched.reduce((sum, viewer) => sum + viewer.bytes, 0);
-  const latenessMs = watched.flatMap(({ ends }) =>
+  const latenessMs = watched.flatMap(({ arrivalTimesMs: ends }) =>
     ends.slice(0, made.length).map((endedMs, at) => endedMs - (made[at] ?? endedMs)),
   );
   return {

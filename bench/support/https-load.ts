@@ -38,7 +38,7 @@ export async function applyLoad(load: Load): Promise<LoadFigures> {
 
 interface Budget {
   requestsLeft: number;
-  readonly spent: PromiseWithResolvers<void>;
+  readonly exhausted: PromiseWithResolvers<void>;
 }
 
 /** One connection. It frames responses by Content-Length and ignores their bodies. */
@@ -83,13 +83,13 @@ class Client {
     this.latenciesMs.push(performance.now() - this.#sentMs);
     this.#budget.requestsLeft -= 1;
     if (this.#budget.requestsLeft > 0) this.send();
-    else this.#budget.spent.resolve();
+    else this.#budget.exhausted.resolve();
   }
 }
 
 async function run(load: Load): Promise<LoadFigures> {
   const { host = '127.0.0.1', port, connections, seconds, requestsMax, request } = load;
-  const budget = { requestsLeft: requestsMax, spent: Promise.withResolvers<void>() };
+  const budget = { requestsLeft: requestsMax, exhausted: Promise.withResolvers<void>() };
   const clients = await Promise.all(
     Array.from({ length: connections }, async () => {
       const socket = connect({ port, host, rejectUnauthorized: false });
@@ -100,7 +100,7 @@ async function run(load: Load): Promise<LoadFigures> {
   for (const client of clients) client.send();
   const startMs = performance.now();
   const time = new Promise<void>((resolve) => setTimeout(resolve, seconds * 1000));
-  await Promise.race([time, budget.spent.promise]);
+  await Promise.race([time, budget.exhausted.promise]);
   const tookSeconds = (performance.now() - startMs) / 1000;
   const latencies = clients.flatMap((client) => client.latenciesMs).toSorted((a, b) => a - b);
   const percentile = (fraction: number) => latencies[Math.floor(latencies.length * fraction)] ?? 0;

@@ -66,24 +66,24 @@ int main(int count, char **arguments) {
 
 #define CHECK(sent, response, passed) (pid = expect(conn, sent, response), check(sent, pid, passed))
   CHECK("AUTH 7", empty_ok, ether_auth(conn, "mk1_a_b_c") == 0);
-  CHECK("ALLOC 7: 2048 bytes until they are freed", empty_ok, ether_rmalloc_for(conn, 2048, &no_expiry) == region);
-  CHECK("ALLOC 7: 2048 bytes that survive a reboot", empty_ok, ether_rmalloc_for(conn, 2048, &persistent) == region);
-  CHECK("ALLOC 7: 2048 bytes on two machines", empty_ok, ether_rmalloc_for(conn, 2048, &replicated) == region);
-  CHECK("ALLOC 7: 2048 bytes of a GPU", empty_ok, ether_rmalloc_for(conn, 2048, &on_gpu) == region);
-  CHECK("REALLOC 7: 2048 bytes, the lease as it is", empty_ok, ether_rrealloc(conn, region, 2048) == 0);
+  CHECK("ALLOC 7: 2048 bytes, no expiry", empty_ok, ether_rmalloc_for(conn, 2048, &no_expiry) == region);
+  CHECK("ALLOC 7: 2048 bytes, persistent", empty_ok, ether_rmalloc_for(conn, 2048, &persistent) == region);
+  CHECK("ALLOC 7: 2048 bytes, 2 replicas", empty_ok, ether_rmalloc_for(conn, 2048, &replicated) == region);
+  CHECK("ALLOC 7: 2048 bytes, GPU memory", empty_ok, ether_rmalloc_for(conn, 2048, &on_gpu) == region);
+  CHECK("REALLOC 7: 2048 bytes, lease unchanged", empty_ok, ether_rrealloc(conn, region, 2048) == 0);
   CHECK("WRITE 7: hello at 16", empty_ok, ether_rwrite(conn, region, 16, "hello", 5) == 0);
   CHECK("READ 7: 5 bytes at 16", "OK 7 to READ: hello", ether_rread(conn, region, 16, text, 5) == 0 && strcmp(text, "hello") == 0);
-  CHECK("CAS 7: 2 instead of 1 at 8", "OK 7 to ADD: it is 1", ether_rcas(conn, region, 8, 1, 2, &number) == 0 && number == 1);
-  CHECK("ADD 7: -1 at 8", "OK 7 to ADD: it is 1", ether_radd(conn, region, 8, -1, &number) == 0 && number == 1);
+  CHECK("CAS 7: expect 1, set 2 at 8", "OK 7 to ADD: value 1", ether_rcas(conn, region, 8, 1, 2, &number) == 0 && number == 1);
+  CHECK("ADD 7: -1 at 8", "OK 7 to ADD: value 1", ether_radd(conn, region, 8, -1, &number) == 0 && number == 1);
   CHECK("STAT 7 of a region", "OK 7 to STAT of a region", ether_rsize(conn, region) == 1024);
-  CHECK("SPAWN 7: echo hello with 64 MiB, for a minute", empty_ok, ether_rspawn(conn, "echo", echo, &needs) == region);
-  CHECK("PROC_STATUS 7", "OK 7 to PROC_WAIT: it has failed with 3", ether_rstatus(conn, region) == ETHER_PROC_FAILED);
-  CHECK("PROC_WAIT 7: up to half a minute", "OK 7 to PROC_WAIT: it has failed with 3", ether_rwait(conn, region) == 3);
+  CHECK("SPAWN 7: echo hello, 64 MiB, 60 s timeout", empty_ok, ether_rspawn(conn, "echo", echo, &needs) == region);
+  CHECK("PROC_STATUS 7", "OK 7 to PROC_WAIT: failed, exit code 3", ether_rstatus(conn, region) == ETHER_PROC_FAILED);
+  CHECK("PROC_WAIT 7: 30 s timeout", "OK 7 to PROC_WAIT: failed, exit code 3", ether_rwait(conn, region) == 3);
   CHECK("PROC_KILL 7", empty_ok, ether_rkill(conn, region) == 0);
-  CHECK("PROC_STDOUT 7: up to 100 bytes from 5 on", "OK 7 to PROC_STDOUT: hello, and more may come",
+  CHECK("PROC_STDOUT 7: up to 100 bytes at 5", "OK 7 to PROC_STDOUT: hello, stream still open",
         ether_rget_stdout(conn, region, 5, (char[100]){0}, 100) == 5);
   CHECK("GPU_COUNT 7", "OK 7 to GPU_COUNT: two", ether_get_gpu_count(conn) == 2);
-  CHECK("GPU_INFO 7: the second one", "OK 7 to GPU_INFO: the second one",
+  CHECK("GPU_INFO 7: index 1", "OK 7 to GPU_INFO: index 1",
         ether_get_gpu_info(conn, 1, &gpu) == 0 && strcmp(gpu.name, "GeForce RTX 3090") == 0 && gpu.memory_total == 24ull << 30 &&
             gpu.compute_cap == 86 && gpu.temperature == 45.5f);
   CHECK("FREE 7", "ERROR 7: DENIED", ether_rfree(conn, region) == ETHER_ERR_DENIED && strcmp(ether_error(conn), "not yours") == 0);

@@ -78,19 +78,19 @@ func TestFrames(t *testing.T) {
 		call              func() (any, error)
 		result            any
 	}{
-		{"ALLOC 7: 1024 bytes for an hour, called weights", emptyOK, func() (any, error) {
+		{"ALLOC 7: 1024 bytes, 1 h lease, label weights", emptyOK, func() (any, error) {
 			return cluster.Alloc(1024, Region{Lease: time.Hour, Label: "weights"})
 		}, region},
-		{"ALLOC 7: 2048 bytes that survive a reboot", emptyOK, func() (any, error) {
+		{"ALLOC 7: 2048 bytes, persistent", emptyOK, func() (any, error) {
 			return cluster.Alloc(2048, Region{Keep: true, Persist: true})
 		}, region},
-		{"ALLOC 7: 2048 bytes on two machines", emptyOK, func() (any, error) {
+		{"ALLOC 7: 2048 bytes, 2 replicas", emptyOK, func() (any, error) {
 			return cluster.Alloc(2048, Region{Keep: true, Replicas: 2})
 		}, region},
-		{"REALLOC 7: 2048 bytes, the lease as it is", emptyOK, func() (any, error) {
+		{"REALLOC 7: 2048 bytes, lease unchanged", emptyOK, func() (any, error) {
 			return nil, cluster.Resize(region, 2048)
 		}, nil},
-		{"GRANT 7: user:anna may read", emptyOK, func() (any, error) {
+		{"GRANT 7: read access for user:anna", emptyOK, func() (any, error) {
 			return nil, cluster.Grant(region, "user:anna", "r")
 		}, nil},
 		{"WRITE 7: hello at 16", emptyOK, func() (any, error) {
@@ -100,19 +100,19 @@ func TestFrames(t *testing.T) {
 			err := cluster.Read(region, 16, read)
 			return string(read), err
 		}, "hello"},
-		{"CAS 7: 2 instead of 1 at 8", "OK 7 to ADD: it is 1", func() (any, error) {
+		{"CAS 7: expect 1, set 2 at 8", "OK 7 to ADD: value 1", func() (any, error) {
 			return cluster.Swap(region, 8, 1, 2)
 		}, uint64(1)},
-		{"ADD 7: -1 at 8", "OK 7 to ADD: it is 1", func() (any, error) {
+		{"ADD 7: -1 at 8", "OK 7 to ADD: value 1", func() (any, error) {
 			return cluster.Add(region, 8, -1)
 		}, uint64(1)},
 		{"STAT 7 of a region", "OK 7 to STAT of a region", func() (any, error) {
 			return cluster.Stat(region)
 		}, Region{Size: 1024, Lease: time.Hour, Replicas: 1, Label: "weights"}},
-		{"STAT 7 of a region", "OK 7 to STAT of a region that survives a reboot", func() (any, error) {
+		{"STAT 7 of a region", "OK 7 to STAT of a persistent region", func() (any, error) {
 			return cluster.Stat(region)
 		}, Region{Size: 1024, Lease: time.Hour, Persist: true, Replicas: 1, Label: "weights"}},
-		{"STAT 7 of a region", "OK 7 to STAT: on two machines, one of which is missing", func() (any, error) {
+		{"STAT 7 of a region", "OK 7 to STAT: 1 of 2 replicas in sync", func() (any, error) {
 			return cluster.Stat(region)
 		}, Region{Size: 1024, Lease: time.Hour, Replicas: 2, IsDegraded: true, Label: "weights"}},
 		{"FREE 7", "ERROR 7: DENIED", func() (any, error) {

@@ -149,18 +149,18 @@ class LiveStream implements FollowedTables {
     // A node serves its local view only when it cannot reach the controller.
     lostSince.value = knownBy === null ? null : (lostSince.value ?? Date.now());
     this.error.value = null;
-    this.#drawLater();
+    this.#scheduleRender();
   }
 
   #onUpdate(data: string): void {
     // Event payloads follow the API schema.
     const { tables } = JSON.parse(data) as LiveListEvent<TableUpdate>;
     for (const [name, update] of Object.entries(tables)) this.#mirrors.get(name)?.apply(update);
-    this.#drawLater();
+    this.#scheduleRender();
   }
 
   /** Coalesces updates into one render on the next animation frame. */
-  #drawLater(): void {
+  #scheduleRender(): void {
     if (this.#frame !== 0) return;
     this.#frame = requestAnimationFrame(() => {
       this.#frame = 0;

@@ -33,9 +33,9 @@ export function LogView({
   const hit = useSignal(0);
   const cache = useRef(new Map<number, CachedBlock>());
 
-  const toEnd = () => container.current?.scrollTo({ top: container.current.scrollHeight });
+  const scrollToEnd = () => container.current?.scrollTo({ top: container.current.scrollHeight });
   useLayoutEffect(() => {
-    if (isFollowing.value) toEnd();
+    if (isFollowing.value) scrollToEnd();
   }, [lines, isWrapped]);
   useEffect(() => {
     hit.value = 0;
@@ -56,7 +56,7 @@ export function LogView({
         {dropped === 0 ? null : (
           <span class="warning">▲ Download the log to see earlier lines</span>
         )}
-        <Follow isOn={isFollowing} toEnd={toEnd} />
+        <Follow isOn={isFollowing} scrollToEnd={scrollToEnd} />
       </div>
       <div
         class={isWrapped ? 'lines wrapped' : 'lines'}
@@ -76,7 +76,13 @@ export function LogView({
   );
 }
 
-function Follow({ isOn, toEnd }: { readonly isOn: Signal<boolean>; readonly toEnd: () => void }) {
+function Follow({
+  isOn,
+  scrollToEnd,
+}: {
+  readonly isOn: Signal<boolean>;
+  readonly scrollToEnd: () => void;
+}) {
   return (
     <button
       type="button"
@@ -84,7 +90,7 @@ function Follow({ isOn, toEnd }: { readonly isOn: Signal<boolean>; readonly toEn
       aria-pressed={isOn.value}
       onClick={() => {
         isOn.value = !isOn.value;
-        if (isOn.value) toEnd();
+        if (isOn.value) scrollToEnd();
       }}
     >
       {isOn.value ? 'Following' : '❚❚ Paused'}

@@ -152,13 +152,13 @@ function Header<Row>({
 }) {
   const isSorted = view.sort === column.key && !isFixed;
   const order = view.isDescending ? 'descending' : 'ascending';
-  const tip = `tip-${column.key}`;
+  const tooltip = `tip-${column.key}`;
   return (
     <th scope="col" class={column.isNumber ? 'number' : ''} aria-sort={isSorted ? order : 'none'}>
       {children}
       <button
         type="button"
-        aria-describedby={tip}
+        aria-describedby={tooltip}
         onClick={() => {
           if (!isFixed) view.sortBy(column.key);
         }}
@@ -166,8 +166,8 @@ function Header<Row>({
         {column.title}
         <span aria-hidden="true">{isSorted ? (view.isDescending ? ' ↓' : ' ↑') : ''}</span>
       </button>
-      <span role="tooltip" id={tip} class="tip">
-        {column.tip}
+      <span role="tooltip" id={tooltip} class="tip">
+        {column.tooltip}
       </span>
     </th>
   );
@@ -204,7 +204,7 @@ function Row<Row>({
         <Cell
           key={column.key}
           {...{ row, column }}
-          isRepeated={column.isOfGroup === true && !isFirst}
+          isRepeated={column.isGroupLevel === true && !isFirst}
           href={position === 0 ? hrefOf(row) : undefined}
         >
           {position > 0 || checkedKeys === undefined ? null : (
@@ -309,12 +309,12 @@ export interface Column<Row> {
   /** Header text, including the unit. */
   readonly title: string;
   /** Header tooltip: one sentence, including any warning threshold. */
-  readonly tip: string;
+  readonly tooltip: string;
   readonly isNumber?: boolean;
   /** Hidden by default. */
-  readonly isDroppable?: boolean;
+  readonly isHiddenByDefault?: boolean;
   /** The value is the same for all rows of a group and is shown only in the first. */
-  readonly isOfGroup?: boolean;
+  readonly isGroupLevel?: boolean;
   /** The value used for sorting, filtering and CSV export; null if unknown. */
   value(row: Row): string | number | null;
   /** Renders the cell. Defaults to the value. */

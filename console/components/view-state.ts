@@ -25,7 +25,7 @@ export interface ViewState {
 /** The fields of a table column that determine filtering, sorting and visibility. */
 interface ViewColumn<Row> {
   readonly key: string;
-  readonly isDroppable?: boolean;
+  readonly isHiddenByDefault?: boolean;
   value(row: Row): string | number | null;
 }
 
@@ -37,7 +37,7 @@ export function viewState<Row>(name: string, all: readonly ViewColumn<Row>[]): V
     setQuery({ [setting]: value });
   };
   const defaultColumns = all
-    .filter(({ isDroppable }) => isDroppable !== true)
+    .filter(({ isHiddenByDefault }) => isHiddenByDefault !== true)
     .map(({ key }) => key);
   const known = new Set(all.map(({ key }) => key));
   const requested = (getSetting('columns') ?? '').split(',').filter((key) => known.has(key));

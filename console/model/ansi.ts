@@ -30,7 +30,7 @@ const controls = /[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u200e\u200f\u202a-\u2
  * Returns the text after the last carriage return that has text after it, as a terminal would show
  * a progress bar. Trailing carriage returns are kept.
  */
-export function lastDrawn(line: string): string {
+export function afterLastCarriageReturn(line: string): string {
   let end = line.length;
   while (line[end - 1] === '\r') end -= 1;
   return line.slice(line.lastIndexOf('\r', end - 1) + 1);
@@ -43,7 +43,7 @@ export function parseLine(
   raw: string,
   start: Style,
 ): { readonly segments: readonly Segment[]; readonly style: Style } {
-  const text = lastDrawn(raw);
+  const text = afterLastCarriageReturn(raw);
   const segments: Segment[] = [];
   let style = start;
   let from = 0;

@@ -10,7 +10,7 @@ test('assembles chunks into lines per stream and shows unterminated lines', () =
   log.push('stderr', 'oops\n');
   log.push('stdout', 'e\ntwo');
   assert.deepEqual(
-    log.withOpen().map(({ number, stream, text }) => [number, stream, text]),
+    log.includingPartial().map(({ number, stream, text }) => [number, stream, text]),
     [
       [0, 'stderr', 'oops'],
       [1, 'stdout', 'one'],
@@ -31,7 +31,7 @@ test('retains the newest lines, counts dropped lines and splits overlong lines',
   assert.equal(log.dropped + log.lines.length, 2 * linesMax);
   assert.equal(log.lines[0]?.number, log.dropped);
   log.push('stderr', 'x'.repeat(20_000));
-  assert.ok(log.withOpen().every(({ text }) => text.length <= 8192));
+  assert.ok(log.includingPartial().every(({ text }) => text.length <= 8192));
 });
 
 test('a progress bar stays on one line however often it is redrawn', () => {
@@ -40,11 +40,11 @@ test('a progress bar stays on one line however often it is redrawn', () => {
     log.push('stderr', `${'#'.repeat(percent)}${' '.repeat(100 - percent)} ${percent} %\r`);
   }
   assert.deepEqual(
-    log.withOpen().map(({ text }) => text),
+    log.includingPartial().map(({ text }) => text),
     [`${'#'.repeat(100)} 100 %`],
   );
   log.push('stderr', '\ndone');
-  assert.equal(log.withOpen().length, 2);
+  assert.equal(log.includingPartial().length, 2);
 });
 
 test('counts and marks matches that span colour changes', () => {

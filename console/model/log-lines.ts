@@ -1,6 +1,6 @@
 /** Assembles streamed task output into a bounded, searchable list of styled lines. */
 import type { LogEventView, StateEventView } from '../../src/client/client.ts';
-import { lastDrawn, parseLine, plain, type Segment, type Style } from './ansi.ts';
+import { afterLastCarriageReturn, parseLine, plain, type Segment, type Style } from './ansi.ts';
 import { sanitise, size } from './format.ts';
 import { endStates } from './task-query.ts';
 
@@ -31,7 +31,7 @@ export class LogLines {
   push(stream: 'stdout' | 'stderr', text: string): void {
     const open = this.#open[stream];
     const chunks = (open.text + text).split('\n');
-    open.text = lastDrawn(chunks.pop() ?? '');
+    open.text = afterLastCarriageReturn(chunks.pop() ?? '');
     for (const chunk of chunks) this.#add(stream, chunk);
     while (open.text.length > lineLengthMax) {
       this.#add(stream, open.text.slice(0, lineLengthMax));
@@ -49,7 +49,7 @@ export class LogLines {
   }
 
   /** Returns a copy of the lines, including unterminated ones. */
-  withOpen(): readonly LogLine[] {
+  includingPartial(): readonly LogLine[] {
     const open = (['stdout', 'stderr'] as const)
       .filter((stream) => this.#open[stream].text !== '')
       .map((stream, at) => {

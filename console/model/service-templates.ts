@@ -20,19 +20,19 @@ export const emptyService = {
 export interface ServiceTemplate {
   readonly title: string;
   /** Setup notes, shown in the form. */
-  readonly about: string;
+  readonly setupNotes: string;
   /** URL of the upstream documentation that the template follows, if any. */
   readonly source?: string;
   readonly form: Partial<typeof emptyService>;
   /** Spec fields that the form does not expose. */
-  readonly more?: Pick<TaskSpec, 'grace_ms' | 'isolation'>;
+  readonly extraSpec?: Pick<TaskSpec, 'grace_ms' | 'isolation'>;
 }
 
 /** The built-in templates. Keep each one in line with its `source`. */
 export const serviceTemplates: readonly ServiceTemplate[] = [
   {
     title: 'Static site',
-    about:
+    setupNotes:
       'Upload the files first: muster run --volume site:/site --input public -- sh -c "cp -r public/. /site"',
     form: {
       name: 'site',
@@ -43,7 +43,7 @@ export const serviceTemplates: readonly ServiceTemplate[] = [
   },
   {
     title: 'Jellyfin',
-    about:
+    setupNotes:
       'Media server. On the node that has your media, run: muster shares create /srv/media. Then run: muster services update jellyfin --mount /srv/media',
     source: 'https://jellyfin.org/docs/general/installation/container',
     form: {
@@ -57,7 +57,7 @@ export const serviceTemplates: readonly ServiceTemplate[] = [
   },
   {
     title: 'Ollama',
-    about:
+    setupNotes:
       'Runs language models. To download a model: muster attach TASK -- ollama pull llama3.2. To use a GPU: muster services update ollama --gpus 1',
     source: 'https://docs.ollama.com/docker',
     form: {
@@ -70,7 +70,7 @@ export const serviceTemplates: readonly ServiceTemplate[] = [
   },
   {
     title: 'Home Assistant',
-    about:
+    setupNotes:
       'Requires a node with Docker. Add devices by IP address, because network discovery does not work inside a container.',
     source: 'https://www.home-assistant.io/installation/linux',
     form: {
@@ -80,11 +80,12 @@ export const serviceTemplates: readonly ServiceTemplate[] = [
       memory: '2g',
       volume: '/config',
     },
-    more: { isolation: 'container', grace_ms: 60_000 },
+    extraSpec: { isolation: 'container', grace_ms: 60_000 },
   },
   {
     title: 'PostgreSQL',
-    about: 'Create the secret POSTGRES_PASSWORD first. To connect, run: muster forward db 5432',
+    setupNotes:
+      'Create the secret POSTGRES_PASSWORD first. To connect, run: muster forward db 5432',
     source: 'https://hub.docker.com/_/postgres',
     form: {
       name: 'db',
@@ -95,6 +96,6 @@ export const serviceTemplates: readonly ServiceTemplate[] = [
       secrets: 'POSTGRES_PASSWORD',
       volume: '/var/lib/postgresql/data',
     },
-    more: { grace_ms: 60_000 },
+    extraSpec: { grace_ms: 60_000 },
   },
 ];

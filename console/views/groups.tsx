@@ -21,10 +21,10 @@ const shownMax = 3;
 /** One row per job array: the most recent arrays, or only the one that the task filter names. */
 export function Groups({
   only,
-  fits,
+  includesGroup,
 }: {
   readonly only: string | undefined;
-  readonly fits: (group: GroupView) => boolean;
+  readonly includesGroup: (group: GroupView) => boolean;
 }) {
   const { data, refresh } = useLive(`groups ${only}`, async (abort) =>
     only === undefined
@@ -35,7 +35,7 @@ export function Groups({
   const isExpanded = useSignal(false);
   // Sort unfinished arrays first.
   const groups = (data.value ?? [])
-    .filter(fits)
+    .filter(includesGroup)
     .toSorted((a, b) => Number(a.ended_at !== null) - Number(b.ended_at !== null));
   if (groups.length === 0) return null;
   const hidden = isExpanded.value ? 0 : Math.max(0, groups.length - shownMax);

@@ -48,24 +48,24 @@ export function Members() {
 }
 
 const memberColumns: readonly Column<MemberView>[] = [
-  { key: 'name', title: 'Member', tip: 'Gossip member name.', value: ({ name }) => name },
+  { key: 'name', title: 'Member', tooltip: 'Gossip member name.', value: ({ name }) => name },
   {
     key: 'status',
     title: 'Status',
-    tip: 'Failed: the member is unreachable. Left: the member left gracefully.',
+    tooltip: 'Failed: the member is unreachable. Left: the member left gracefully.',
     value: ({ status }) => status,
     cell: ({ status }) => <State state={status} />,
   },
   {
     key: 'address',
     title: 'Address',
-    tip: 'Gossip address (UDP and TCP).',
+    tooltip: 'Gossip address (UDP and TCP).',
     value: ({ address }) => address,
   },
   {
     key: 'rtt',
     title: 'RTT (ms)',
-    tip: 'Estimated round-trip time from the node that served this list.',
+    tooltip: 'Estimated round-trip time from the node that served this list.',
     isNumber: true,
     value: ({ rtt_ms: ms }) => ms,
     cell: ({ rtt_ms: ms }) => ms?.toFixed(1) ?? '–',
@@ -73,35 +73,35 @@ const memberColumns: readonly Column<MemberView>[] = [
   {
     key: 'kind',
     title: 'Kind',
-    tip: 'A node of this cluster, or a Serf agent.',
+    tooltip: 'A node of this cluster, or a Serf agent.',
     value: ({ node_id: id }) => (id === null ? 'agent' : 'node'),
   },
   {
     key: 'version',
     title: 'Version',
-    tip: 'Muster version on the node.',
+    tooltip: 'Muster version on the node.',
     value: ({ tags }) => tags['ver'] ?? null,
   },
   {
     key: 'tags',
     title: 'Tags',
-    tip: 'Tags that the member advertises.',
+    tooltip: 'Tags that the member advertises.',
     value: tagsText,
     cell: (member) => sanitise(tagsText(member)),
   },
   {
     key: 'protocol',
     title: 'Protocol',
-    tip: 'Serf protocol version.',
+    tooltip: 'Serf protocol version.',
     isNumber: true,
-    isDroppable: true,
+    isHiddenByDefault: true,
     value: ({ protocol }) => protocol,
   },
   {
     key: 'node',
     title: 'Node ID',
-    tip: 'Derived from the node’s key.',
-    isDroppable: true,
+    tooltip: 'Derived from the node’s key.',
+    isHiddenByDefault: true,
     value: ({ node_id: id }) => id,
   },
 ];

@@ -51,7 +51,7 @@ export function NodeCards({
       {nodes.length <= shown.value ? null : (
         <LoadMore
           key={shown.value}
-          onSeen={() => {
+          onVisible={() => {
             shown.value += step;
           }}
         />
@@ -61,14 +61,14 @@ export function NodeCards({
 }
 
 /**
- * A sentinel after the last card that calls `onSeen` when it scrolls into view. The parent changes
+ * A sentinel after the last card that calls `onVisible` when it scrolls into view. The parent changes
  * its key after each step, so that it fires again if it is still visible.
  */
-function LoadMore({ onSeen }: { readonly onSeen: () => void }) {
+function LoadMore({ onVisible }: { readonly onVisible: () => void }) {
   const sentinel = useRef<HTMLLIElement>(null);
   useEffect(() => {
     const observer = new IntersectionObserver((entries) => {
-      if (entries.some(({ isIntersecting }) => isIntersecting)) onSeen();
+      if (entries.some(({ isIntersecting }) => isIntersecting)) onVisible();
     });
     if (sentinel.current !== null) observer.observe(sentinel.current);
     return () => observer.disconnect();

@@ -171,19 +171,20 @@ function DecisionDialog({
 }
 
 const nodeColumns: readonly Column<NodeView>[] = [
-  { key: 'name', title: 'Node', tip: 'Node name.', value: ({ name }) => name },
+  { key: 'name', title: 'Node', tooltip: 'Node name.', value: ({ name }) => name },
   {
     key: 'state',
     title: 'State',
-    tip: 'Suspect: the control link is closed or silent, so the node gets no new tasks. Offline: the node is considered lost until it reconnects.',
+    tooltip:
+      'Suspect: the control link is closed or silent, so the node gets no new tasks. Offline: the node is considered lost until it reconnects.',
     value: ({ state }) => state,
     cell: (node) => <NodeState node={node} />,
   },
   {
     key: 'lent',
     title: 'Lending',
-    tip: 'Whether the node’s lending rules currently allow tasks, and if not, why.',
-    isDroppable: true,
+    tooltip: 'Whether the node’s lending rules currently allow tasks, and if not, why.',
+    isHiddenByDefault: true,
     value: ({ lending }) => (lending?.is_open === false ? 'no' : 'yes'),
     cell: ({ lending }) =>
       lending?.is_open === false ? sanitise(`no: ${lending.reasons.join('; ')}`) : 'yes',
@@ -191,26 +192,26 @@ const nodeColumns: readonly Column<NodeView>[] = [
   {
     key: 'roles',
     title: 'Roles',
-    tip: 'Node roles: controller, worker, gateway or memory.',
+    tooltip: 'Node roles: controller, worker, gateway or memory.',
     value: ({ roles }) => roles.join(' '),
   },
   {
     key: 'labels',
     title: 'Labels',
-    tip: 'User-defined labels, set with muster nodes label.',
-    isDroppable: true,
+    tooltip: 'User-defined labels, set with muster nodes label.',
+    isHiddenByDefault: true,
     value: ({ labels }) => labelsText(labels),
   },
   {
     key: 'address',
     title: 'Address',
-    tip: 'Source address of the node’s control link.',
+    tooltip: 'Source address of the node’s control link.',
     value: ({ address }) => address,
   },
   {
     key: 'cpus',
     title: 'CPUs reserved',
-    tip: 'CPUs reserved by tasks, and total CPUs.',
+    tooltip: 'CPUs reserved by tasks, and total CPUs.',
     isNumber: true,
     value: ({ cpus }) => cpus,
     cell: ({ cpus, cpus_reserved: reserved }) => `${reserved} / ${cpus}`,
@@ -219,7 +220,7 @@ const nodeColumns: readonly Column<NodeView>[] = [
   {
     key: 'memory',
     title: 'Reserved GiB',
-    tip: 'Memory reserved by tasks, and total memory.',
+    tooltip: 'Memory reserved by tasks, and total memory.',
     isNumber: true,
     value: (node) => node.memory_bytes,
     cell: (node) => `${gibibytes(node.memory_reserved_bytes)} / ${gibibytes(node.memory_bytes)}`,
@@ -229,7 +230,7 @@ const nodeColumns: readonly Column<NodeView>[] = [
   {
     key: 'gpus',
     title: 'GPUs',
-    tip: 'GPUs reserved by tasks, and total GPUs.',
+    tooltip: 'GPUs reserved by tasks, and total GPUs.',
     isNumber: true,
     value: (node) => node.gpu_count,
     cell: (node) => (node.gpu_count === 0 ? '–' : `${node.gpus_reserved} / ${node.gpu_count}`),
@@ -237,7 +238,7 @@ const nodeColumns: readonly Column<NodeView>[] = [
   {
     key: 'cpu',
     title: 'CPU %',
-    tip: 'Latest usage across all CPUs.',
+    tooltip: 'Latest usage across all CPUs.',
     isNumber: true,
     value: (node) => node.cpu_usage,
     cell: (node) => node.cpu_usage?.toFixed(0) ?? '–',
@@ -246,14 +247,14 @@ const nodeColumns: readonly Column<NodeView>[] = [
   {
     key: 'trend',
     title: 'CPU (15 min)',
-    tip: 'CPU usage over the last 15 minutes (0–100 %). Sorts by the average.',
+    tooltip: 'CPU usage over the last 15 minutes (0–100 %). Sorts by the average.',
     value: ({ id }) => meanOf(trends.value.get(id)?.cpu_usage ?? []),
     cell: ({ id }) => <Sparkline label="CPU" values={trends.value.get(id)?.cpu_usage ?? []} />,
   },
   {
     key: 'used',
     title: 'Memory %',
-    tip: 'Latest memory usage.',
+    tooltip: 'Latest memory usage.',
     isNumber: true,
     value: (node) => node.memory_usage,
     cell: (node) => node.memory_usage?.toFixed(0) ?? '–',
@@ -262,45 +263,45 @@ const nodeColumns: readonly Column<NodeView>[] = [
   {
     key: 'tasks',
     title: 'Tasks',
-    tip: 'Number of running tasks.',
+    tooltip: 'Number of running tasks.',
     isNumber: true,
     value: (node) => node.tasks_running,
   },
   {
     key: 'seen',
     title: 'Last seen',
-    tip: 'When the node last reported.',
+    tooltip: 'When the node last reported.',
     value: (node) => node.last_seen_at,
     cell: (node) => ago(node.last_seen_at, Date.now()),
   },
   {
     key: 'platform',
     title: 'Platform',
-    tip: 'Operating system and CPU architecture.',
-    isDroppable: true,
+    tooltip: 'Operating system and CPU architecture.',
+    isHiddenByDefault: true,
     value: (node) =>
       node.platform === null ? null : `${node.platform} ${node.architecture ?? ''}`.trim(),
   },
   {
     key: 'tags',
     title: 'Tags',
-    tip: 'Capabilities that tasks can require.',
-    isDroppable: true,
+    tooltip: 'Capabilities that tasks can require.',
+    isHiddenByDefault: true,
     value: ({ tags }) => tags.join(' '),
     cell: ({ tags }) => sanitise(tags.join(' ')),
   },
   {
     key: 'version',
     title: 'Version',
-    tip: 'Muster version on the node.',
-    isDroppable: true,
+    tooltip: 'Muster version on the node.',
+    isHiddenByDefault: true,
     value: ({ version }) => version,
   },
   {
     key: 'id',
     title: 'ID',
-    tip: 'Derived from the node’s key.',
-    isDroppable: true,
+    tooltip: 'Derived from the node’s key.',
+    isHiddenByDefault: true,
     value: ({ id }) => id,
   },
 ];

@@ -52,7 +52,7 @@ async function deploy(): Promise<void> {
   const ports = portsOf(port, expose);
   const spec = {
     ...unwrapForm(parsed).spec,
-    ...(selectedTemplate.value?.form.image === task.image && selectedTemplate.value.more),
+    ...(selectedTemplate.value?.form.image === task.image && selectedTemplate.value.extraSpec),
     ...(Object.keys(ports).length > 0 && { ports }),
     ...(secrets !== '' && { secrets: secretsOf(secrets) }),
     ...(volume !== '' && { volumes: { [name]: volume } }),
@@ -122,7 +122,7 @@ function Templates() {
       </div>
       {template === null ? null : (
         <p>
-          {template.about}{' '}
+          {template.setupNotes}{' '}
           {template.source === undefined ? null : (
             <a href={template.source} target="_blank" rel="noreferrer">
               Documentation

@@ -17,20 +17,20 @@ const columns: readonly Column<ServiceView>[] = [
   {
     key: 'name',
     title: 'Service',
-    tip: 'Service name, which is also its hostname.',
+    tooltip: 'Service name, which is also its hostname.',
     value: ({ name }) => name,
   },
   {
     key: 'state',
     title: 'State',
-    tip: 'Failing: replicas exit or fail their health check, and are being restarted.',
+    tooltip: 'Failing: replicas exit or fail their health check, and are being restarted.',
     value: ({ state }) => state,
     cell: ({ state }) => <State state={state} />,
   },
   {
     key: 'ready',
     title: 'Ready',
-    tip: 'Ready replicas and desired replicas.',
+    tooltip: 'Ready replicas and desired replicas.',
     isNumber: true,
     value: ({ ready }) => ready,
     cell: ({ ready, replicas }) => `${ready}/${replicas}`,
@@ -38,7 +38,7 @@ const columns: readonly Column<ServiceView>[] = [
   {
     key: 'url',
     title: 'URL',
-    tip: 'The service’s URL at the gateway.',
+    tooltip: 'The service’s URL at the gateway.',
     value: ({ url }) => url,
     cell: ({ url }) =>
       url === null ? (
@@ -52,23 +52,23 @@ const columns: readonly Column<ServiceView>[] = [
   {
     key: 'reason',
     title: 'Reason',
-    tip: 'Why the service is not running as expected.',
+    tooltip: 'Why the service is not running as expected.',
     value: ({ reason }) => reason,
     cell: ({ reason }) => sanitise(reason ?? ''),
   },
   {
     key: 'version',
     title: 'Version',
-    tip: 'Incremented on every update.',
+    tooltip: 'Incremented on every update.',
     isNumber: true,
-    isDroppable: true,
+    isHiddenByDefault: true,
     value: ({ version }) => version,
   },
   {
     key: 'owner',
     title: 'Owner',
-    tip: 'The user who created the service.',
-    isDroppable: true,
+    tooltip: 'The user who created the service.',
+    isHiddenByDefault: true,
     value: ({ owner }) => owner,
   },
 ];

@@ -14,7 +14,7 @@ export const taskColumns: readonly Column<LiveTaskView>[] = [
   {
     key: 'task',
     title: 'Task',
-    tip: 'Task name, or the command if it has no name.',
+    tooltip: 'Task name, or the command if it has no name.',
     value: (task) => task.name ?? commandText(task.command),
     cell: (task) => (
       <>
@@ -26,43 +26,43 @@ export const taskColumns: readonly Column<LiveTaskView>[] = [
   {
     key: 'state',
     title: 'State',
-    tip: 'Open a pending or queued task to see why it is waiting.',
+    tooltip: 'Open a pending or queued task to see why it is waiting.',
     value: ({ state }) => state,
     cell: ({ state, reason }) => <State state={state} {...progressNote(state, reason)} />,
   },
-  { key: 'node', title: 'Node', tip: 'Node of the latest attempt.', value: ({ node }) => node },
+  { key: 'node', title: 'Node', tooltip: 'Node of the latest attempt.', value: ({ node }) => node },
   {
     key: 'owner',
     title: 'Owner',
-    tip: 'The user who submitted the task.',
+    tooltip: 'The user who submitted the task.',
     value: ({ owner }) => owner,
   },
   {
     key: 'priority',
     title: 'Priority',
-    tip: 'Urgent, high, normal or low. Higher priorities are scheduled first.',
-    isDroppable: true,
+    tooltip: 'Urgent, high, normal or low. Higher priorities are scheduled first.',
+    isHiddenByDefault: true,
     value: ({ priority }) => priority,
   },
   {
     key: 'exit',
     title: 'Exit code',
-    tip: 'Exit code, or the signal that terminated the task.',
+    tooltip: 'Exit code, or the signal that terminated the task.',
     isNumber: true,
     value: (task) => task.signal ?? task.exit_code,
   },
   {
     key: 'attempt',
     title: 'Attempt',
-    tip: 'Number of the latest attempt.',
+    tooltip: 'Number of the latest attempt.',
     isNumber: true,
-    isDroppable: true,
+    isHiddenByDefault: true,
     value: ({ attempt }) => attempt,
   },
   {
     key: 'took',
     title: 'Duration',
-    tip: 'Run time of the latest attempt.',
+    tooltip: 'Run time of the latest attempt.',
     isNumber: true,
     value: runtimeMs,
     cell: (task) => duration(runtimeMs(task)),
@@ -70,18 +70,18 @@ export const taskColumns: readonly Column<LiveTaskView>[] = [
   {
     key: 'created',
     title: 'Submitted',
-    tip: 'When the task was submitted.',
+    tooltip: 'When the task was submitted.',
     value: (task) => task.created_at,
     cell: (task) => ago(task.created_at, Date.now()),
   },
   {
     key: 'reason',
     title: 'Reason',
-    tip: 'Why the task is in its current state.',
-    isDroppable: true,
+    tooltip: 'Why the task is in its current state.',
+    isHiddenByDefault: true,
     value: ({ reason }) => reason,
   },
-  { key: 'id', title: 'ID', tip: 'Task ID.', isDroppable: true, value: ({ id }) => id },
+  { key: 'id', title: 'ID', tooltip: 'Task ID.', isHiddenByDefault: true, value: ({ id }) => id },
 ];
 
 /** Returns a running task's progress message as the note for its state badge. */

@@ -27,7 +27,7 @@ export function TaskLog({
   const search = useSignal('');
   const isWrapped = useSignal(readPreference('log.wrap') === 'yes');
   // Reading `version` subscribes this component to new output.
-  const lines = version.value >= 0 ? log.withOpen() : [];
+  const lines = version.value >= 0 ? log.includingPartial() : [];
   const toggleWrap = () => {
     isWrapped.value = !isWrapped.value;
     savePreference('log.wrap', isWrapped.value ? 'yes' : '');

@@ -25,34 +25,34 @@ interface Tab {
   readonly filter: string;
   readonly states: readonly TaskView['state'][];
   /** Whether a job array belongs on this tab. */
-  fits(group: GroupView): boolean;
+  includesGroup(group: GroupView): boolean;
 }
 
 const tabs: readonly Tab[] = [
-  { label: 'All', filter: '', states: taskStates, fits: () => true },
+  { label: 'All', filter: '', states: taskStates, includesGroup: () => true },
   {
     label: 'Running',
     filter: 'state:active',
     states: ['assigned', 'running'],
-    fits: ({ running }) => running > 0,
+    includesGroup: ({ running }) => running > 0,
   },
   {
     label: 'Waiting',
     filter: 'state:waiting',
     states: ['pending', 'queued'],
-    fits: (group) => group.ended_at === null && group.running === 0,
+    includesGroup: (group) => group.ended_at === null && group.running === 0,
   },
   {
     label: 'Failed',
     filter: 'state:bad',
     states: ['failed', 'timeout'],
-    fits: ({ failed }) => failed > 0,
+    includesGroup: ({ failed }) => failed > 0,
   },
   {
     label: 'Completed',
     filter: 'state:completed',
     states: ['completed'],
-    fits: ({ done }) => done > 0,
+    includesGroup: ({ done }) => done > 0,
   },
 ];
 
@@ -103,7 +103,7 @@ export function Tasks({ taskId }: { readonly taskId: string | undefined }) {
         />
         {view.filter === '' ? <Schedules /> : null}
         {group === undefined && tab === undefined ? null : (
-          <Groups only={group} fits={tab?.fits ?? (() => true)} />
+          <Groups only={group} includesGroup={tab?.includesGroup ?? (() => true)} />
         )}
         <BulkActions
           tasks={rows.filter(({ id }) => checkedKeys.value.has(id))}
@@ -210,7 +210,7 @@ interface Action {
   readonly label: string;
   readonly description: string;
   /** True if the action applies to finished tasks, false if it applies to unfinished ones. */
-  readonly isForEnded: boolean;
+  readonly appliesToFinished: boolean;
   /** @param key Idempotency key, which stays the same across retries. */
   run(id: string, key: string): Promise<unknown>;
 }
@@ -220,19 +220,19 @@ const actions: readonly Action[] = [
     label: 'Cancel',
     description:
       'Waiting tasks are removed from the queue. Running tasks receive SIGTERM. Logs are kept.',
-    isForEnded: false,
+    appliesToFinished: false,
     run: (id) => request('POST /tasks/:id/cancel', { id }),
   },
   {
     label: 'Run again',
     description: 'Each task is submitted again as a new task with the same spec.',
-    isForEnded: true,
+    appliesToFinished: true,
     run: (id, key) => call('POST', `/tasks/${id}/retry`, { body: {}, idempotencyKey: key + id }),
   },
   {
     label: 'Delete',
     description: 'This also deletes their logs and output files.',
-    isForEnded: true,
+    appliesToFinished: true,
     run: (id) => request('DELETE /tasks/:id', { id }),
   },
 ];
@@ -247,8 +247,8 @@ function BulkActions({
 }) {
   const pendingAction = useSignal<Action | null>(null);
   if (tasks.length === 0 && pendingAction.value === null) return null;
-  const applicableTasks = ({ isForEnded }: Action) =>
-    tasks.filter(({ state }) => endStates.includes(state) === isForEnded);
+  const applicableTasks = ({ appliesToFinished }: Action) =>
+    tasks.filter(({ state }) => endStates.includes(state) === appliesToFinished);
   return (
     <div class="buttons bulk" role="group" aria-label="Bulk actions">
       <b role="status">{plural(tasks.length, 'task')} selected</b>

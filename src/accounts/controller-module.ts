@@ -48,7 +48,7 @@ export function accountsModule(
       clock,
       // Accounts keep the node's original name, because their tasks and keys are owned under it.
       node: () => enrolment.node(node().id)?.formerNames?.at(-1) ?? node().name,
-      isTaken: (name) => users.find(name) !== undefined,
+      isClusterUser: (name) => users.find(name) !== undefined,
       dependents: () =>
         [...sessions.list().map(({ record }) => record), ...keys.list()].flatMap(
           ({ user }) => user ?? [],
@@ -67,7 +67,7 @@ export function accountsModule(
       case 'user':
         return `${owner}/${users.find(name)?.createdAt ?? 0}`;
       case 'key': {
-        const { user = null, createdAt = 0 } = keys.named(name) ?? {};
+        const { user = null, createdAt = 0 } = keys.findByName(name) ?? {};
         return user === null ? `${owner}/${createdAt}` : accountOf(`user:${user}`);
       }
       case 'node':

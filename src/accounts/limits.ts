@@ -14,7 +14,7 @@ export const accountLimits = {
    * Sign-ins queued for password verification, which runs two at a time. Further sign-ins are
    * rejected with HTTP 429.
    */
-  waitingSigninsMax: 64,
+  queuedSigninsMax: 64,
   /** Browser sessions. At the limit, the session closest to expiry is dropped. */
   sessionsMax: 4096,
   /** Unused sign-in links. At the limit, the link closest to expiry is dropped. */
@@ -23,5 +23,5 @@ export const accountLimits = {
    * Audit log entries per minute for one caller repeating the same action. Further repeats are only
    * counted.
    */
-  repeatedAuditLinesMax: 60,
+  repeatedAuditEntriesMax: 60,
 } as const;

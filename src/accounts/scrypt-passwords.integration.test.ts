@@ -43,7 +43,7 @@ test('verification takes as long for an unknown account', async () => {
 });
 
 test('checks run asynchronously and are rejected when the queue is full', async () => {
-  const all = Array.from({ length: accountLimits.waitingSigninsMax + 3 }, () =>
+  const all = Array.from({ length: accountLimits.queuedSigninsMax + 3 }, () =>
     passwords.verifyPassword('x', { ...stored, n: 2 }),
   );
   const results = await Promise.allSettled(all);

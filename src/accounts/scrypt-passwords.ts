@@ -73,7 +73,7 @@ export class PasswordCheckLimiter {
   /** Runs `work` when a slot is free. Rejects with RESOURCE_EXHAUSTED if the queue is full. */
   async take<Result>(work: () => Promise<Result>): Promise<Result> {
     if (this.#running >= this.#concurrencyMax) {
-      if (this.#waiting.length >= accountLimits.waitingSigninsMax) throw tooManySigninsError();
+      if (this.#waiting.length >= accountLimits.queuedSigninsMax) throw tooManySigninsError();
       // A finishing check passes its slot directly to a waiter, so new calls cannot jump the queue.
       await new Promise<void>((resolve) => this.#waiting.push(resolve));
     } else this.#running += 1;
@@ -89,7 +89,7 @@ export class PasswordCheckLimiter {
 
 function tooManySigninsError(): MusterError {
   return new MusterError('RESOURCE_EXHAUSTED', 'too many concurrent sign-in attempts', {
-    details: `${accountLimits.waitingSigninsMax} attempts are already queued`,
+    details: `${accountLimits.queuedSigninsMax} attempts are already queued`,
     suggestion: 'try again in a few seconds',
   });
 }

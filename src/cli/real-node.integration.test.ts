@@ -181,9 +181,9 @@ test('large output arrives complete and in order', async () => {
 test('logs -n prints only the last lines of a running task', async () => {
   const script = 'seq 1 300000; echo written >&2; sleep 600';
   const id = (await runCli(command('--detach', script), { home })).stdout.trim();
-  const marks = startCli(['tasks', 'logs', id, '--stderr', '--follow'], { home });
-  await once(marks.stderr as NodeJS.ReadableStream, 'data');
-  marks.kill();
+  const machineIds = startCli(['tasks', 'logs', id, '--stderr', '--follow'], { home });
+  await once(machineIds.stderr as NodeJS.ReadableStream, 'data');
+  machineIds.kill();
   assert.equal((await muster(`tasks logs ${id} --stdout -n 1`)).stdout, '300000\n');
   assert.equal((await muster(`tasks cancel ${id}`)).code, 0);
 });

@@ -66,7 +66,7 @@ async function trust(origin: string, options: { apiKey: string; caFile?: string 
   const { fetchClusterCa, hasFingerprint, parseCertificates } = await import('./trust.ts');
   const fingerprint = keyFingerprint(options.apiKey);
   if (options.caFile === undefined) {
-    return { ca: await fetchClusterCa(origin, fingerprint), anyHost: true };
+    return { ca: await fetchClusterCa(origin, fingerprint), skipHostnameCheck: true };
   }
   const { readFile } = await import('node:fs/promises');
   const pem = await readFile(options.caFile, 'utf8').catch((error: unknown) => {
@@ -77,7 +77,9 @@ async function trust(origin: string, options: { apiKey: string; caFile?: string 
   });
   const certificates = parseCertificates(pem, options.caFile);
   const local = certificates.find((certificate) => hasFingerprint(certificate, fingerprint));
-  return local ? { ca: local.toString(), anyHost: true } : { ca: pem, anyHost: false };
+  return local
+    ? { ca: local.toString(), skipHostnameCheck: true }
+    : { ca: pem, skipHostnameCheck: false };
 }
 
 function isWritable(socketPath: string): boolean {
@@ -146,7 +148,7 @@ export async function connect(
   // oxlint-disable-next-line eslint/no-restricted-properties -- defaults come from the environment
   options: ConnectOptions = defaultConnectOptions(process.env, process.getuid?.()),
 ): Promise<MusterClient> {
-  const timeout = options.timeoutMs === undefined ? {} : { answerMs: options.timeoutMs };
+  const timeout = options.timeoutMs === undefined ? {} : { responseTimeoutMs: options.timeoutMs };
   if ('socketPath' in options) {
     const { socketPath } = options;
     return new MusterClient(new Transport({ origin: 'http://localhost', socketPath, ...timeout }));

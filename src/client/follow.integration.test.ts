@@ -109,7 +109,7 @@ test('a stream that closes without an end event resumes from the last event ID',
       sendEvent(response, 'end', end);
       response.end();
     },
-    { tailBytes: 5, onCut: (error) => cuts.push(error) },
+    { tailBytes: 5, onDisconnect: (error) => cuts.push(error) },
   );
   assert.equal(output, 'tail1more');
   assert.equal(seen[0]?.url.searchParams.get('tail_bytes'), '5');
@@ -140,7 +140,9 @@ test('a request that the server rejects is not retried', async (t) => {
 
 test('rejects with the connection error if the node stays unreachable', async () => {
   const client = await connect({ socketPath: '/tmp/cli-nobody-here/muster.sock' });
-  await assert.rejects(client.followLog('t1', { giveUpMs: 0 }).next(), { code: 'UNAVAILABLE' });
+  await assert.rejects(client.followLog('t1', { retryTimeoutMs: 0 }).next(), {
+    code: 'UNAVAILABLE',
+  });
 });
 
 test('the connection is closed when the caller stops reading', async (t) => {

@@ -33,7 +33,7 @@ export class LogCursor {
   readonly #next = new Map<string, number>();
 
   /** Returns the unseen part of the event, or undefined if all of it was already delivered. */
-  fresh(event: FollowedEvent & { type: 'log' }): FollowedEvent | undefined {
+  unseenPart(event: FollowedEvent & { type: 'log' }): FollowedEvent | undefined {
     const key = `${event.attempt}/${event.stream}`;
     const next = this.#next.get(key) ?? event.offset;
     const end = event.offset + event.bytes.length;
@@ -75,7 +75,7 @@ export async function* followLog(
   const position = { lastEventId: '', started: false };
   const read = () => readOnce(transport, path, options, position);
   for await (const event of reconnecting(read, path, options)) {
-    const fresh = event.type === 'log' ? cursor.fresh(event) : event;
+    const fresh = event.type === 'log' ? cursor.unseenPart(event) : event;
     if (fresh) yield fresh;
     if (event.type === 'end') return;
   }

@@ -86,7 +86,7 @@ class Worker {
   #source = '';
   #number = 0;
   #chunks: Buffer[] = [];
-  #answered: PromiseWithResolvers<readonly CallResult[]> | null = null;
+  #pendingResults: PromiseWithResolvers<readonly CallResult[]> | null = null;
 
   private constructor(transport: Transport, id: string, token: string) {
     this.#transport = transport;
@@ -120,7 +120,7 @@ class Worker {
    * @throws `WorkerExited` if the task has finished, `AttemptLost` if `attempt` is no longer
    *   running, the abort reason of `signal`, or UNAVAILABLE if the cluster stays unreachable.
    */
-  async reach(signal: AbortSignal, attempt = 0): Promise<void> {
+  async waitAndConnect(signal: AbortSignal, attempt = 0): Promise<void> {
     let lastContactMs = performance.now();
     for (let pauseMs = 20; this.#socket === null; pauseMs = Math.min(1000, pauseMs * 1.5)) {
       try {
@@ -153,7 +153,7 @@ class Worker {
     socket.on('error', () => {});
     socket.on('close', () => {
       if (this.#socket === socket) this.#socket = null;
-      this.#answered?.reject(new MusterError('UNAVAILABLE', 'the connection was lost'));
+      this.#pendingResults?.reject(new MusterError('UNAVAILABLE', 'the connection was lost'));
     });
     await waitUntilOpen(this.#transport, socket);
     this.#socket = socket;
@@ -178,11 +178,11 @@ class Worker {
     for (const line of lines) {
       // The worker is not trusted. Malformed results are detected where they are used.
       const { number, answers } = JSON.parse(line) as { number: number; answers: CallResult[] };
-      if (number === this.#number) this.#answered?.resolve(answers);
+      if (number === this.#number) this.#pendingResults?.resolve(answers);
     }
   }
 
-  /** Runs a batch of calls, reconnecting if necessary. Rejects like `reach`. */
+  /** Runs a batch of calls, reconnecting if necessary. Rejects like `waitAndConnect`. */
   async call(source: string, calls: readonly unknown[], signal: AbortSignal) {
     for (;;) {
       const attempt = this.#attempt;
@@ -192,8 +192,8 @@ class Worker {
         signal.throwIfAborted();
         if (!(error instanceof MusterError)) throw error;
       }
-      this.rest();
-      await this.reach(signal, attempt);
+      this.disconnect();
+      await this.waitAndConnect(signal, attempt);
     }
   }
 
@@ -202,7 +202,7 @@ class Worker {
     // Serialise first: if this threw later, the response promise would be left without a handler.
     const request = JSON.stringify({ number: this.#number + 1, calls });
     const pending = Promise.withResolvers<readonly CallResult[]>();
-    this.#answered = pending;
+    this.#pendingResults = pending;
     const { promise, reject } = pending;
     if (this.#source !== source) this.#send(JSON.stringify({ source }));
     this.#source = source;
@@ -225,7 +225,7 @@ class Worker {
   }
 
   /** Disconnects until the next use. The worker exits by itself after a minute without a client. */
-  rest(): void {
+  disconnect(): void {
     this.#socket?.terminate();
     this.#socket = null;
   }
@@ -236,7 +236,7 @@ class Worker {
    */
   async end(): Promise<void> {
     const isDone = await this.#requestExit(AbortSignal.timeout(exitTimeoutMs)).catch(() => false);
-    this.rest();
+    this.disconnect();
     // Ignore errors: the task has already finished, or will exit when its idle timeout expires.
     if (!isDone)
       await this.#transport.post(apiPath('tasks', this.#id, 'cancel'), {}).catch(() => {});
@@ -269,7 +269,7 @@ interface Batch {
   readonly start: number;
   readonly calls: readonly (readonly unknown[])[];
   /** Number of worker crashes while running exactly this batch. */
-  readonly deaths: number;
+  readonly crashCount: number;
 }
 
 /** Runs remote functions for one client and keeps idle workers for reuse. */
@@ -298,9 +298,9 @@ export class Functions {
     try {
       const parts = {
         take: () => this.#take(task),
-        giveBack: (it: Worker) => this.#keep(task, it),
+        release: (it: Worker) => this.#keep(task, it),
       };
-      yield* running.answers(calls, parts);
+      yield* running.results(calls, parts);
     } finally {
       signal?.removeEventListener('abort', stop);
       this.#running.delete(running);
@@ -329,14 +329,14 @@ export class Functions {
   }
 
   #keep(task: Partial<TaskSpec>, worker: Worker): void {
-    worker.rest();
+    worker.disconnect();
     this.#idle.push([JSON.stringify(task), worker]);
   }
 }
 
 interface Workers {
   take(): Promise<Worker>;
-  giveBack(worker: Worker): void;
+  release(worker: Worker): void;
 }
 
 /** Distributes many calls of one function across workers and yields the results in order. */
@@ -356,7 +356,7 @@ class Calls {
   #retries: Batch[] = [];
   /** Results, keyed by the index of the batch's first call. */
   readonly #results = new Map<number, readonly CallResult[]>();
-  #answered = 0;
+  #resultCount = 0;
   #batchCalls = 1;
   #error: unknown;
 
@@ -374,7 +374,7 @@ class Calls {
     await Promise.all(this.#slots);
   }
 
-  async *answers(calls: Items, workers: Workers): AsyncGenerator {
+  async *results(calls: Items, workers: Workers): AsyncGenerator {
     void this.#read(calls);
     this.#slotsLeft = this.#workers;
     this.#slots = Array.from({ length: this.#workers }, () => this.#work(workers));
@@ -432,10 +432,10 @@ class Calls {
         try {
           const worker = slot.worker ?? (await workers.take());
           slot.worker = worker;
-          await worker.reach(signal);
+          await worker.waitAndConnect(signal);
           startFailures = 0;
           const batch = await this.#take();
-          if (batch === null) return workers.giveBack(worker);
+          if (batch === null) return workers.release(worker);
           await this.#call(worker, batch);
         } catch (error) {
           if (error instanceof WorkerExited) {
@@ -465,7 +465,7 @@ class Calls {
         const calls = this.#calls.splice(0, this.#batchCalls);
         this.#start += calls.length;
         this.#changes.notify();
-        return { start, calls, deaths: 0 };
+        return { start, calls, crashCount: 0 };
       }
       await changed;
     }
@@ -493,14 +493,14 @@ class Calls {
     }
     // The worker returned a partial batch. Requeue the rest so that other workers can take it.
     if (done < calls.length)
-      this.#retries.unshift({ start: batch.start + done, calls: calls.slice(done), deaths: 0 });
+      this.#retries.unshift({ start: batch.start + done, calls: calls.slice(done), crashCount: 0 });
     this.#keep(batch.start, answers);
   }
 
   #keep(start: number, answers: readonly CallResult[]): void {
     this.#results.set(start, answers);
-    this.#answered += answers.length;
-    this.#progress(this.#answered);
+    this.#resultCount += answers.length;
+    this.#progress(this.#resultCount);
     this.#changes.notify();
   }
 
@@ -510,14 +510,14 @@ class Calls {
    */
   #onWorkerExit(batch: Batch, exitError: WorkerExited): void {
     const { start, calls } = batch;
-    const deaths = batch.deaths + Number(exitError.isFault);
+    const deaths = batch.crashCount + Number(exitError.isFault);
     if (calls.length > 1) {
       const size = Math.ceil(calls.length / 8);
       const parts: Batch[] = [];
       for (let at = 0; at < calls.length; at += size)
-        parts.push({ start: start + at, calls: calls.slice(at, at + size), deaths: 0 });
+        parts.push({ start: start + at, calls: calls.slice(at, at + size), crashCount: 0 });
       this.#retries.unshift(...parts);
-    } else if (deaths < crashesMax) this.#retries.unshift({ ...batch, deaths });
+    } else if (deaths < crashesMax) this.#retries.unshift({ ...batch, crashCount: deaths });
     else {
       const message = `call ${start} crashed its worker ${crashesMax} times: ${exitError.message}`;
       this.#keep(start, [{ thrown: { name: 'RemoteError', message, stack: message } }]);

@@ -13,7 +13,13 @@ import { text } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import { type HttpCall, HttpConnections } from './http-connections.ts';
 
-const get: HttpCall = { method: 'GET', path: '/', headers: {}, answerMs: 0, pauseMs: 0 };
+const get: HttpCall = {
+  method: 'GET',
+  path: '/',
+  headers: {},
+  responseTimeoutMs: 0,
+  bodyIdleTimeoutMs: 0,
+};
 /** A short timeout for operations that are expected to hang. */
 const shortTimeoutMs = 20;
 
@@ -66,10 +72,14 @@ test('a missing response and a stalled body both time out', async (t) => {
   const connections = await serve(t, (request, response) => {
     if (request.url === '/half') response.write('half');
   });
-  await assert.rejects(connections.request({ ...get, answerMs: shortTimeoutMs }), {
+  await assert.rejects(connections.request({ ...get, responseTimeoutMs: shortTimeoutMs }), {
     code: 'ANSWER_TIMEOUT',
   });
-  const half = await connections.request({ ...get, path: '/half', pauseMs: shortTimeoutMs });
+  const half = await connections.request({
+    ...get,
+    path: '/half',
+    bodyIdleTimeoutMs: shortTimeoutMs,
+  });
   await assert.rejects(text(half), { code: 'PAUSE_TIMEOUT' });
 });
 
@@ -93,7 +103,7 @@ test('a stalled TLS handshake times out even with no response timeout', async (t
 
 test('a slow reader does not trigger the idle timeout', async (t) => {
   const connections = await serve(t, (_, response) => response.end('all of it'));
-  const reply = await connections.request({ ...get, pauseMs: 1 });
+  const reply = await connections.request({ ...get, bodyIdleTimeoutMs: 1 });
   await once(reply.socket, 'timeout');
   assert.equal(await text(reply), 'all of it');
 });
@@ -152,8 +162,10 @@ test('exchange over a Unix socket fails like request on timeout, abort and reset
   });
   const of = (path: string, more: Partial<HttpCall> = {}) =>
     connections.exchange({ ...get, path, ...more });
-  await assert.rejects(of('/', { answerMs: shortTimeoutMs }), { code: 'ANSWER_TIMEOUT' });
-  await assert.rejects(of('/half', { pauseMs: shortTimeoutMs }), { code: 'PAUSE_TIMEOUT' });
+  await assert.rejects(of('/', { responseTimeoutMs: shortTimeoutMs }), { code: 'ANSWER_TIMEOUT' });
+  await assert.rejects(of('/half', { bodyIdleTimeoutMs: shortTimeoutMs }), {
+    code: 'PAUSE_TIMEOUT',
+  });
   await assert.rejects(of('/cut'), { code: 'ECONNRESET' });
   await assert.rejects(of('/', { signal: AbortSignal.abort() }), { name: 'AbortError' });
   for (const path of ['/', '/half']) {

@@ -27,9 +27,9 @@ export interface HttpCall {
   /** A stream uses chunked encoding unless `headers` sets its length. */
   readonly body?: string | Readable;
   /** Timeout for the start of the response. 0 disables it. */
-  readonly answerMs: number;
+  readonly responseTimeoutMs: number;
   /** Idle timeout while reading the response body. 0 disables it. */
-  readonly pauseMs: number;
+  readonly bodyIdleTimeoutMs: number;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -90,7 +90,7 @@ export class HttpConnections {
    * dominate their run time.
    */
   async #fetch(call: HttpCall, socketPath: string): Promise<HttpTextResponse> {
-    const { method, path, headers, body, answerMs, pauseMs, signal } = call;
+    const { method, path, headers, body, responseTimeoutMs, bodyIdleTimeoutMs, signal } = call;
     if (this.#isClosed) throw new HttpFailure('CLIENT_CLOSED', 'the request was not sent');
     const controller = new AbortController();
     const end = (error: unknown) => controller.abort(error);
@@ -101,7 +101,7 @@ export class HttpConnections {
     signal?.addEventListener('abort', endWithCaller, { once: true });
     try {
       signal?.throwIfAborted();
-      idleTimer.begin(answerMs);
+      idleTimer.start(responseTimeoutMs);
       // Bun's extensions of `fetch`, which the DOM's `RequestInit` type does not declare.
       const bunOptions = { unix: socketPath, timeout: false };
       reply = await fetch(this.#target.origin + path, {
@@ -113,7 +113,10 @@ export class HttpConnections {
         ...(typeof body === 'string' && { body }),
       });
       const chunks = reply.body ?? [];
-      return { status: reply.status, text: await readBodyText(idleTimer.during(chunks, pauseMs)) };
+      return {
+        status: reply.status,
+        text: await readBodyText(idleTimer.watch(chunks, bodyIdleTimeoutMs)),
+      };
     } finally {
       idleTimer.end();
       signal?.removeEventListener('abort', endWithCaller);
@@ -151,7 +154,7 @@ export class HttpConnections {
   }
 
   #follow(exchange: ClientRequest, call: HttpCall): Promise<IncomingMessage> {
-    const { signal, answerMs, pauseMs } = call;
+    const { signal, responseTimeoutMs, bodyIdleTimeoutMs } = call;
     const { open, origin } = this.#target;
     const { promise, resolve, reject } = Promise.withResolvers<IncomingMessage>();
     let isConnected = false;
@@ -170,7 +173,7 @@ export class HttpConnections {
     exchange.on('error', reject);
     const connected = () => {
       isConnected = true;
-      exchange.setTimeout(answerMs);
+      exchange.setTimeout(responseTimeoutMs);
     };
     if (open === undefined) {
       exchange.setTimeout(this.#connectMs);
@@ -181,12 +184,12 @@ export class HttpConnections {
     }
     exchange.once('response', (response) => {
       reply = response;
-      if (open === undefined) exchange.setTimeout(pauseMs);
+      if (open === undefined) exchange.setTimeout(bodyIdleTimeoutMs);
       resolve(response);
     });
     exchange.on('timeout', () => {
       // Unread data means that the reader is slow, not the server.
-      if (reply && reply.readableLength > 0) exchange.setTimeout(pauseMs);
+      if (reply && reply.readableLength > 0) exchange.setTimeout(bodyIdleTimeoutMs);
       else end(timeoutOf(isConnected, reply));
     });
     return promise;
@@ -231,7 +234,7 @@ class IdleTimer {
   }
 
   /** @param ms Timeout in milliseconds. 0 disables it. */
-  begin(ms: number): void {
+  start(ms: number): void {
     this.end();
     if (ms > 0) this.#timer = setTimeout(this.#onTimeout, ms);
   }
@@ -240,14 +243,14 @@ class IdleTimer {
     clearTimeout(this.#timer);
   }
 
-  async *during<Chunk>(
+  async *watch<Chunk>(
     chunks: AsyncIterable<Chunk> | Iterable<Chunk>,
-    pauseMs: number,
+    bodyIdleTimeoutMs: number,
   ): AsyncGenerator<Chunk> {
-    this.begin(pauseMs);
+    this.start(bodyIdleTimeoutMs);
     for await (const chunk of chunks) {
       yield chunk;
-      this.begin(pauseMs);
+      this.start(bodyIdleTimeoutMs);
     }
   }
 }

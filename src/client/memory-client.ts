@@ -39,30 +39,33 @@ interface PendingRequest extends Omit<PromiseWithResolvers<MemoryClientResponse>
 export class MemoryClient {
   readonly #socket: TLSSocket;
   readonly #pending = new Map<number, PendingRequest>();
-  readonly #answerMs: number;
-  readonly #answerBytesMax: number;
+  readonly #responseTimeoutMs: number;
+  readonly #responseBytesMax: number;
   #requestId = 0;
   /** Time of the last progress: a complete response, or enough of one to meet the minimum rate. */
   #progressMs = 0;
   /** Bytes of the current frame that had arrived at `#progressMs`. */
   #progressBytes = 0;
   /** Whether the current frame belongs to a pending request. */
-  #isAwaited = false;
+  #isFrameExpected = false;
   /** Timeout check, scheduled while requests are pending. */
   #timer: NodeJS.Timeout | undefined;
   #chunks: Buffer[] = [];
   #length = 0;
   /** Buffered bytes needed to complete the current header or frame. */
-  #needed = headerBytes;
+  #neededBytes = headerBytes;
 
   private constructor(
     socket: TLSSocket,
     target: string,
-    { answerMs, answerBytesMax }: { readonly answerMs: number; readonly answerBytesMax: number },
+    {
+      responseTimeoutMs,
+      responseBytesMax,
+    }: { readonly responseTimeoutMs: number; readonly responseBytesMax: number },
   ) {
     this.#socket = socket;
-    this.#answerMs = answerMs;
-    this.#answerBytesMax = answerBytesMax;
+    this.#responseTimeoutMs = responseTimeoutMs;
+    this.#responseBytesMax = responseBytesMax;
     socket.on('data', (bytes: Buffer) => this.#received(bytes));
     socket.on('error', (error) => this.#failed(toMusterError(networkFailure(error, target))));
     socket.on('close', () => this.#failed(connectionClosed()));
@@ -70,15 +73,15 @@ export class MemoryClient {
 
   /**
    * Connects and authenticates.
-   * @param answerMs If responses make no progress for this long, pending requests reject with
+   * @param responseTimeoutMs If responses make no progress for this long, pending requests reject with
    *   TIMEOUT and the connection is closed.
-   * @param answerBytesMax Responses are buffered whole, so a larger one closes the connection.
+   * @param responseBytesMax Responses are buffered whole, so a larger one closes the connection.
    * @throws UNAVAILABLE, TIMEOUT or UNAUTHENTICATED (a different node is at that address).
    */
   static async open(
     access: MemoryAccessView,
-    answerMs = answerMsDefault,
-    answerBytesMax = payloadBytesMax,
+    responseTimeoutMs = answerMsDefault,
+    responseBytesMax = payloadBytesMax,
   ): Promise<MemoryClient> {
     const { host, port, node_id: nodeId, ca_pem: ca, ticket } = access;
     const target = `${access.node} (${host}:${port})`;
@@ -95,16 +98,16 @@ export class MemoryClient {
     });
     try {
       await once(socket, 'secureConnect', {
-        signal: AbortSignal.timeout(Math.min(connectMs, answerMs)),
+        signal: AbortSignal.timeout(Math.min(connectMs, responseTimeoutMs)),
       });
     } catch (error) {
       socket.destroy();
       throw networkFailure(error, target);
     }
     socket.setNoDelay(true);
-    const client = new MemoryClient(socket, target, { answerMs, answerBytesMax });
+    const client = new MemoryClient(socket, target, { responseTimeoutMs, responseBytesMax });
     // Use a hard deadline so that a peer cannot prolong authentication by sending data slowly.
-    const deadline = setTimeout(() => socket.destroy(), answerMs);
+    const deadline = setTimeout(() => socket.destroy(), responseTimeoutMs);
     await client
       .request(commands.AUTH, noHandle, Buffer.from(ticket))
       .finally(() => clearTimeout(deadline));
@@ -123,7 +126,7 @@ export class MemoryClient {
     const requestId = this.#requestId;
     const { promise, resolve, reject } = Promise.withResolvers<MemoryClientResponse>();
     this.#pending.set(requestId, { resolve, reject, sinceMs: performance.now() });
-    if (this.#timer === undefined) this.#scheduleTimeoutCheck(this.#answerMs);
+    if (this.#timer === undefined) this.#scheduleTimeoutCheck(this.#responseTimeoutMs);
     this.#socket.write(encodeFrame({ command, handle, requestId }, payload));
     return await promise;
   }
@@ -145,8 +148,8 @@ export class MemoryClient {
     const [oldest] = this.#pending.values();
     if (oldest === undefined) return;
     const silentMs = performance.now() - Math.max(this.#progressMs, oldest.sinceMs);
-    if (silentMs < this.#answerMs) {
-      this.#scheduleTimeoutCheck(this.#answerMs - silentMs);
+    if (silentMs < this.#responseTimeoutMs) {
+      this.#scheduleTimeoutCheck(this.#responseTimeoutMs - silentMs);
       return;
     }
     this.#failed(new MusterError('TIMEOUT', 'the memory server did not respond in time'));
@@ -161,24 +164,27 @@ export class MemoryClient {
   #received(bytes: Buffer): void {
     this.#chunks.push(bytes);
     this.#length += bytes.length;
-    if (this.#isAwaited && this.#length - this.#progressBytes >= bytesPerMsMin * this.#answerMs)
+    if (
+      this.#isFrameExpected &&
+      this.#length - this.#progressBytes >= bytesPerMsMin * this.#responseTimeoutMs
+    )
       this.#recordProgress();
-    while (this.#length >= this.#needed) {
+    while (this.#length >= this.#neededBytes) {
       const all =
         this.#chunks.length === 1 ? (this.#chunks[0] ?? bytes) : Buffer.concat(this.#chunks);
       const { size, command, requestId, handle } = readHeader(viewOf(all), 0);
-      if (size > this.#answerBytesMax) return this.#tooLong();
+      if (size > this.#responseBytesMax) return this.#failOversizedResponse();
       const end = headerBytes + size;
       this.#chunks = [all];
-      this.#needed = end;
-      this.#isAwaited = this.#pending.has(requestId);
+      this.#neededBytes = end;
+      this.#isFrameExpected = this.#pending.has(requestId);
       if (all.length < end) return;
       this.#onResponse(requestId, command, { handle, payload: all.subarray(headerBytes, end) });
       this.#chunks = [all.subarray(end)];
       this.#length = all.length - end;
       this.#progressBytes = 0;
-      this.#isAwaited = false;
-      this.#needed = headerBytes;
+      this.#isFrameExpected = false;
+      this.#neededBytes = headerBytes;
     }
   }
 
@@ -187,7 +193,7 @@ export class MemoryClient {
     this.#progressBytes = this.#length;
   }
 
-  #tooLong(): void {
+  #failOversizedResponse(): void {
     this.#chunks = [];
     this.#failed(new MusterError('UNAVAILABLE', 'invalid response from the memory server'));
     this.#socket.destroy();

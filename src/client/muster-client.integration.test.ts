@@ -87,7 +87,7 @@ test('if no node is running, the error suggests how to start one', async () => {
 test('a connection lost during a response fails with UNAVAILABLE', async (t) => {
   const { client, node } = await setup(t, (_, response) => {
     response.writeHead(200, { 'content-length': '100' });
-    response.write('{"status":', () => node.cut());
+    response.write('{"status":', () => node.dropConnections());
   });
   await assert.rejects(
     client.request('GET /status'),

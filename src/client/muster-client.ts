@@ -26,7 +26,7 @@ import { type FollowedDevices, followDevices } from './follow-devices.ts';
 import type { CallOptions, Functions } from './functions.ts';
 import { type ReconnectOptions, reconnecting } from './reconnecting.ts';
 import { RemoteMemory } from './remote-memory.ts';
-import { type Arguments, buildApiRequest, type Loose } from './request-builder.ts';
+import { type AllowUndefined, type Arguments, buildApiRequest } from './request-builder.ts';
 import { TerminalClient } from './terminal-client.ts';
 import { apiPath, type ListPage, type Transport } from './transport.ts';
 import { forwardToTaskPort } from './websocket.ts';
@@ -89,7 +89,7 @@ export class MusterClient {
     this.mcp = new McpClient(transport);
     const find = (body: object) =>
       transport.post<MemoryAccessView>(apiPath('memory', 'access'), body);
-    this.memory = new RemoteMemory(find, transport.answerMs);
+    this.memory = new RemoteMemory(find, transport.responseTimeoutMs);
   }
 
   /** Closes all connections. Requests in progress reject. */
@@ -162,7 +162,7 @@ export class MusterClient {
    */
   async first<R extends ListRoute>(
     route: R,
-    input: Loose<InputOf<R>> | undefined,
+    input: AllowUndefined<InputOf<R>> | undefined,
     limit: number,
   ): Promise<ListPage<ItemOf<R>>> {
     const { path, query = {} } = buildApiRequest(route, input);
@@ -176,7 +176,7 @@ export class MusterClient {
   /** Returns all items of a paginated list. */
   async all<R extends ListRoute>(
     route: R,
-    input?: Loose<InputOf<R>>,
+    input?: AllowUndefined<InputOf<R>>,
   ): Promise<readonly ItemOf<R>[]> {
     return (await this.first(route, input, Number.POSITIVE_INFINITY)).items;
   }
@@ -253,7 +253,7 @@ export class MusterClient {
     const result = await this.#transport.json<TaskView>({
       path: apiPath('tasks', id, 'wait'),
       query: { timeout_ms: ms },
-      answerMs: ms + responseMarginMs,
+      responseTimeoutMs: ms + responseMarginMs,
       signal,
     });
     return result.data;
@@ -327,7 +327,7 @@ export class MusterClient {
       path: apiPath('blobs', sha256),
       stream: content,
       headers: { 'content-length': String(sizeBytes) },
-      answerMs: storeMs,
+      responseTimeoutMs: storeMs,
     });
     response.resume();
   }
@@ -340,7 +340,7 @@ export class MusterClient {
       method: 'POST',
       path: apiPath('backup'),
       json: { directory },
-      answerMs: backupMs,
+      responseTimeoutMs: backupMs,
     } as const;
     return (await this.#transport.json<BackupView>(call)).data;
   }
@@ -365,21 +365,21 @@ export async function sendStdin(
       path,
       stream: content,
       // Interactive input can be idle for hours, so disable the timeout.
-      answerMs: 0,
+      responseTimeoutMs: 0,
       ...options,
     });
     yield result.data.size_bytes;
   }
-  const onCut = (error: MusterError) => {
+  const onDisconnect = (error: MusterError) => {
     if (content.readableDidRead) throw error;
   };
   // Each connection attempt adds an error listener to the stream.
   content.setMaxListeners(0);
-  return (await reconnecting(send, path, { ...options, onCut }).next()).value;
+  return (await reconnecting(send, path, { ...options, onDisconnect }).next()).value;
 }
 
 /** MCP response timeout: the longest time that a tool waits, plus a margin. */
-const answerMs = 75_000;
+const responseTimeoutMs = 75_000;
 
 type JsonRpcResponse =
   | { readonly result: unknown }
@@ -410,7 +410,7 @@ export class McpClient {
       query: { role },
       json: { jsonrpc: '2.0', id: 1, method, params },
       headers: { accept: 'application/json, text/event-stream' },
-      answerMs,
+      responseTimeoutMs,
       signal,
     });
     // The body of a successful HTTP response is a JSON-RPC response.

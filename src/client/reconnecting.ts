@@ -6,9 +6,9 @@ import { MusterError } from '../lib/errors.ts';
 export interface ReconnectOptions {
   readonly signal?: AbortSignal;
   /** Rethrow the last error after reconnecting has failed for this long. Defaults to 10 minutes. */
-  readonly giveUpMs?: number;
+  readonly retryTimeoutMs?: number;
   /** Called after each connection failure, before the retry. */
-  readonly onCut?: (error: MusterError) => void;
+  readonly onDisconnect?: (error: MusterError) => void;
 }
 
 const giveUpMsDefault = 600_000;
@@ -47,8 +47,9 @@ export async function* reconnecting<Event>(
     } catch (error) {
       if (!isRetryable(error)) throw error;
       if (failures === 0) firstFailureMs = performance.now();
-      if (performance.now() - firstFailureMs > (options.giveUpMs ?? giveUpMsDefault)) throw error;
-      options.onCut?.(error);
+      if (performance.now() - firstFailureMs > (options.retryTimeoutMs ?? giveUpMsDefault))
+        throw error;
+      options.onDisconnect?.(error);
     }
     const pauseMs = Math.min(firstPauseMs * 2 ** failures++, longestPauseMs);
     await delay(pauseMs * (0.5 + Math.random() / 2), undefined, signalOption(options));
@@ -64,8 +65,8 @@ export async function retryWhileUnavailable<Result>(
   const read = async function* () {
     yield await send();
   };
-  const giveUpMs = Math.min(leftMs, giveUpMsDefault);
-  return (await reconnecting(read, target, { giveUpMs }).next()).value;
+  const retryTimeoutMs = Math.min(leftMs, giveUpMsDefault);
+  return (await reconnecting(read, target, { retryTimeoutMs }).next()).value;
 }
 
 /** Returns `{ signal }`, or an empty object if there is no signal. */

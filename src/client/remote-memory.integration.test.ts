@@ -63,31 +63,31 @@ test('every method sends the golden request frame and decodes the response', asy
   await memory.free(handle);
   const calls: readonly (readonly [string, string, () => Promise<unknown>, unknown])[] = [
     [
-      'ALLOC 7: 1024 bytes for an hour, called weights',
+      'ALLOC 7: 1024 bytes, 1 h lease, label weights',
       emptyResponse,
       () => memory.allocate(1024, { seconds: 3600, label: 'weights' }),
       { handle, node: 'nas' },
     ],
     [
-      'ALLOC 7: 2048 bytes until they are freed',
+      'ALLOC 7: 2048 bytes, no expiry',
       emptyResponse,
       () => memory.allocate(2048, { keep: true }),
       { handle, node: 'nas' },
     ],
     [
-      'ALLOC 7: 2048 bytes that survive a reboot',
+      'ALLOC 7: 2048 bytes, persistent',
       emptyResponse,
       () => memory.allocate(2048, { keep: true, persist: true }),
       { handle, node: 'nas' },
     ],
     [
-      'ALLOC 7: 2048 bytes on two machines',
+      'ALLOC 7: 2048 bytes, 2 replicas',
       emptyResponse,
       () => memory.allocate(2048, { keep: true, replicas: 2 }),
       { handle, node: 'nas' },
     ],
     [
-      'GRANT 7: user:anna may read',
+      'GRANT 7: read access for user:anna',
       emptyResponse,
       () => memory.grant(handle, 'user:anna', 'r'),
       undefined,
@@ -100,12 +100,12 @@ test('every method sends the golden request frame and decodes the response', asy
       Buffer.from('hello'),
     ],
     [
-      'CAS 7: 2 instead of 1 at 8',
-      'OK 7 to ADD: it is 1',
+      'CAS 7: expect 1, set 2 at 8',
+      'OK 7 to ADD: value 1',
       () => memory.swap(handle, 8, 1n, 2n),
       1n,
     ],
-    ['ADD 7: -1 at 8', 'OK 7 to ADD: it is 1', () => memory.add(handle, 8, -1n), 1n],
+    ['ADD 7: -1 at 8', 'OK 7 to ADD: value 1', () => memory.add(handle, 8, -1n), 1n],
     [
       'STAT 7 of a region',
       'OK 7 to STAT of a region',
@@ -113,7 +113,7 @@ test('every method sends the golden request frame and decodes the response', asy
       'weights',
     ],
     [
-      'REALLOC 7: 2048 bytes, the lease as it is',
+      'REALLOC 7: 2048 bytes, lease unchanged',
       emptyResponse,
       () => memory.resize(handle, 2048),
       undefined,
@@ -142,7 +142,7 @@ test('a connection that fails before any command is sent is retried, even for AD
   const { keyPem: key, certificatePem: cert } = credentials;
   const server = createServer({ key, cert }, (socket) => {
     socket.on('data', (frame: Buffer) => {
-      const sum = Buffer.from(goldenFrame('OK 7 to ADD: it is 1'));
+      const sum = Buffer.from(goldenFrame('OK 7 to ADD: value 1'));
       frame.copy(sum, 20, 20, 24);
       socket.write(sum);
     });

@@ -68,15 +68,15 @@ export class RemoteMemory {
   /** Maps a region's handle to the key of the server that holds it. */
   readonly #locations = new Map<string, string>();
   readonly #breakers = new Map<string, CircuitBreaker>();
-  readonly #answerMs: number | undefined;
+  readonly #responseTimeoutMs: number | undefined;
 
   /**
    * @param find Locates a region, or capacity for a new one, as `POST /memory/access` does.
-   * @param answerMs Response timeout. Defaults to one minute.
+   * @param responseTimeoutMs Response timeout. Defaults to one minute.
    */
-  constructor(find: (criteria: object) => Promise<MemoryAccessView>, answerMs?: number) {
+  constructor(find: (criteria: object) => Promise<MemoryAccessView>, responseTimeoutMs?: number) {
     this.#find = find;
-    this.#answerMs = answerMs;
+    this.#responseTimeoutMs = responseTimeoutMs;
   }
 
   close(): void {
@@ -204,7 +204,7 @@ export class RemoteMemory {
   async grant(handle: string, grantee: string, may: 'r' | 'w' | 'rw' | ''): Promise<void> {
     const read = may.includes('r') ? rights.read : 0;
     const allowed = read | (may.includes('w') ? rights.write : 0);
-    await this.#request(commands.GRANT, handle, encodeGrant({ rights: allowed, whom: grantee }));
+    await this.#request(commands.GRANT, handle, encodeGrant({ rights: allowed, grantee }));
   }
 
   /** Resizes a region. Added bytes are zero, and the lease is unchanged. */
@@ -298,10 +298,10 @@ export class RemoteMemory {
         },
       );
     }
-    const opening = openConnection(access, this.#answerMs).catch((error: unknown) => {
+    const opening = openConnection(access, this.#responseTimeoutMs).catch((error: unknown) => {
       if (!(error instanceof MusterError) || error.code !== 'UNAVAILABLE') throw error;
       // No command has been sent yet, so a retry is always safe.
-      return openConnection(access, this.#answerMs);
+      return openConnection(access, this.#responseTimeoutMs);
     });
     this.#connections.set(key, opening);
     try {
@@ -317,9 +317,12 @@ export class RemoteMemory {
 }
 
 /** Imports the memory client lazily, because it loads TLS and few programs need it. */
-async function openConnection(access: MemoryAccessView, answerMs?: number): Promise<MemoryClient> {
+async function openConnection(
+  access: MemoryAccessView,
+  responseTimeoutMs?: number,
+): Promise<MemoryClient> {
   const { MemoryClient } = await import('./memory-client.ts');
-  return await MemoryClient.open(access, answerMs);
+  return await MemoryClient.open(access, responseTimeoutMs);
 }
 
 function lengthMismatch(): MusterError {

@@ -2,14 +2,16 @@
 import type { InputOf, Route } from '../api.ts';
 
 /** Allows optional properties to be set explicitly to undefined. */
-export type Loose<Input> = {
+export type AllowUndefined<Input> = {
   readonly [Name in keyof Input]: Partial<Pick<Input, Name>> extends Pick<Input, Name>
     ? Input[Name] | undefined
     : Input[Name];
 };
 /** The input argument of an endpoint. It can be omitted if all of its properties are optional. */
 export type Arguments<R extends Route> =
-  Partial<InputOf<R>> extends InputOf<R> ? [input?: Loose<InputOf<R>>] : [input: Loose<InputOf<R>>];
+  Partial<InputOf<R>> extends InputOf<R>
+    ? [input?: AllowUndefined<InputOf<R>>]
+    : [input: AllowUndefined<InputOf<R>>];
 
 /**
  * An HTTP request. Input fields fill the path parameters; the rest go in the query or JSON body.

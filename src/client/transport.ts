@@ -30,9 +30,9 @@ interface Call {
   readonly stream?: Readable;
   readonly headers?: Readonly<Record<string, string>>;
   /** Timeout for the start of the response. 0 disables it. */
-  readonly answerMs?: number;
+  readonly responseTimeoutMs?: number;
   /** Idle timeout while reading the response body. 0 disables it. */
-  readonly pauseMs?: number;
+  readonly bodyIdleTimeoutMs?: number;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -80,8 +80,8 @@ export class Transport {
   }
 
   /** The default response timeout. */
-  get answerMs(): number {
-    return this.#endpoint.answerMs ?? answerMsDefault;
+  get responseTimeoutMs(): number {
+    return this.#endpoint.responseTimeoutMs ?? answerMsDefault;
   }
 
   /** Aborts the requests in progress and closes all connections. */
@@ -257,8 +257,8 @@ export class Transport {
         method: call.method ?? 'GET',
         path: requestPath(call.path, call.query),
         headers,
-        answerMs: call.answerMs ?? this.answerMs,
-        pauseMs: call.pauseMs ?? pauseMsDefault,
+        responseTimeoutMs: call.responseTimeoutMs ?? this.responseTimeoutMs,
+        bodyIdleTimeoutMs: call.bodyIdleTimeoutMs ?? pauseMsDefault,
         ...(call.json === undefined ? {} : { body: JSON.stringify(call.json) }),
         ...(call.stream === undefined ? {} : { body: call.stream }),
         signal: call.signal,
@@ -278,7 +278,7 @@ function tlsOptions({ tls }: Endpoint): ConnectionOptions {
   return {
     ca: tls.ca,
     rejectUnauthorized: true,
-    ...(tls.anyHost ? { checkServerIdentity: () => undefined } : {}),
+    ...(tls.skipHostnameCheck ? { checkServerIdentity: () => undefined } : {}),
   };
 }
 
@@ -286,10 +286,10 @@ function tlsOptions({ tls }: Endpoint): ConnectionOptions {
 export interface Endpoint extends Omit<HttpTarget, 'tls'> {
   readonly apiKey?: string;
   /** Response timeout. Defaults to one minute. */
-  readonly answerMs?: number;
+  readonly responseTimeoutMs?: number;
   readonly tls?: {
     readonly ca: string;
     /** Skips the host name check. Safe only if `ca` is the cluster's own CA. */
-    readonly anyHost: boolean;
+    readonly skipHostnameCheck: boolean;
   };
 }

@@ -4,7 +4,7 @@ import { MusterError } from '../lib/errors.ts';
 import { networkFailure } from './errors.ts';
 import { HttpConnections } from './http-connections.ts';
 
-const answerMs = 10_000;
+const responseTimeoutMs = 10_000;
 const pemLengthMax = 64 << 10;
 
 /**
@@ -81,7 +81,7 @@ async function fetchFile(origin: string, path: string): Promise<string> {
   // TLS verification is off because the response is verified by its fingerprint.
   const connections = new HttpConnections({ origin, tls: { rejectUnauthorized: false } });
   try {
-    const wait = { answerMs, pauseMs: answerMs };
+    const wait = { responseTimeoutMs, bodyIdleTimeoutMs: responseTimeoutMs };
     const response = await connections.request({ method: 'GET', path, headers: {}, ...wait });
     let pem = '';
     // With an encoding set, the stream yields strings.

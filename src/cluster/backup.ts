@@ -138,11 +138,11 @@ export interface RestoredBackup {
  * Verifies every checksum, then restores a backup into an empty data directory, either completely
  * or not at all. Rejects with CONFLICT if the directory is not empty, INVALID_ARGUMENT if the
  * backup is corrupt, or STORAGE_FULL.
- * @param marks Identifiers of this machine.
+ * @param machineIds Identifiers of this machine.
  * @param findStore Returns the store path according to the configuration in the backup.
  */
 export async function restoreBackup(
-  { directory, home, marks }: { directory: string; home: string; marks: MachineIds },
+  { directory, home, machineIds }: { directory: string; home: string; machineIds: MachineIds },
   findStore: () => Promise<string>,
 ): Promise<RestoredBackup> {
   const manifest = await checkedManifest(directory);
@@ -156,7 +156,7 @@ export async function restoreBackup(
     if (await succeeds(access(store))) assertEmpty(dirname(store), [basename(store)]);
     await chmod(home, 0o700);
     await restoreFiles({ directory, files, home, store });
-    const { kind } = await openIdentity(home, marks);
+    const { kind } = await openIdentity(home, machineIds);
     return { files, createdAt: manifest.created_at, isMoved: kind === 'moved' };
   } catch (error) {
     throw toMusterError(error);

@@ -27,7 +27,7 @@ export const clusterLimits = {
   /**
    * Join requests per ten minutes from all sources. Each request is one guess at a six-digit code.
    */
-  joinRequestsOpenedMax: 1000,
+  joinRequestsTotalMax: 1000,
   /** Unused, unexpired join codes. Further codes are rejected with HTTP 429. */
   joinCodesMax: 32,
   /** Longest lifetime of a join code. */
@@ -53,7 +53,7 @@ export const clusterLimits = {
    */
   formerNodeNamesMax: 4,
   /** Attempts to use a join code before it is invalidated. */
-  joinCodeTriesMax: 5,
+  joinCodeAttemptsMax: 5,
   /** Processes that a node reports per GPU. Only the largest are reported. */
   processesPerGpuMax: 64,
   /**
@@ -65,7 +65,7 @@ export const clusterLimits = {
    * Downsampled metric samples per node, at one sample per five minutes. The oldest are dropped
    * first.
    */
-  thinnedPointsMax: 288,
+  downsampledPointsMax: 288,
   /**
    * Size of an outgoing beacon. It fits in the minimum IPv6 MTU, so beacons are never fragmented.
    */
@@ -97,7 +97,7 @@ export const clusterLimits = {
   /** Discovered non-member machines per address. */
   beaconUnknownPeersPerAddressMax: 8,
   /** Size of a node descriptor as JSON. A larger descriptor is not sent. */
-  beaconCardBytesMax: 16 << 10,
+  beaconDescriptorBytesMax: 16 << 10,
   /** GPUs listed in one beacon. The node descriptor lists all of them. */
   beaconGpusMax: 64,
   /** IP addresses listed in one beacon. */
@@ -105,9 +105,9 @@ export const clusterLimits = {
   /** Peers probed by unicast, including stored, configured and discovered peers. */
   beaconPeersMax: 1024,
   /** Unicast discovery requests awaiting a response. At the limit, the oldest is abandoned. */
-  beaconQuestionsMax: 256,
+  beaconPendingRequestsMax: 256,
   /**
    * Recent beacons cached so that a duplicate that arrives by another route is not processed again.
    */
-  beaconRecentMax: 1024,
+  beaconDedupCacheMax: 1024,
 } as const;

@@ -10,7 +10,7 @@ import { whyUnreachable } from '../cluster/discovery/interface-files.ts';
 import { discover as listen } from '../cluster/discovery/node/discover.ts';
 import { probePeerPorts, readMachineFacts } from '../cluster/doctor/machine-facts.ts';
 import type { DoctorReport } from '../cluster/doctor/model/diagnose.ts';
-import { type DoctorTools, runDiagnostics as examineMachine } from '../cluster/doctor/node.ts';
+import { type DoctorTools, runDoctorChecks as examineMachine } from '../cluster/doctor/node.ts';
 import { readMachineIds } from '../cluster/identity/local-identity.ts';
 import { assertNotMember, readMembershipStatus } from '../cluster/identity/membership-file.ts';
 import { hasContainerNetwork } from '../cluster/inventory/probes/machine-profile.ts';
@@ -27,9 +27,9 @@ export { removeState } from '../platform/store/data-directory.ts';
 
 /** Restores a backup into an empty data directory. See `restoreBackup` in cluster/backup.ts. */
 export async function restoreBackup(directory: string, home: string): Promise<RestoredBackup> {
-  const marks = await readMachineIds(process.env);
+  const machineIds = await readMachineIds(process.env);
   const findStore = async () => storePath(textOf(await readConfig(directory), 'store'), home);
-  return await restore({ directory, home, marks }, findStore);
+  return await restore({ directory, home, machineIds }, findStore);
 }
 
 /**
@@ -62,7 +62,8 @@ export async function runDiagnostics(running: RunningNodeView | null): Promise<D
   const findStore = () => storePath(textOf(config, 'store'), home);
   const tools: DoctorTools = {
     readLocalMember: async () => readMembershipStatus(home, await readMachineIds(process.env)),
-    stateProblem: (standing) => stateProblem(home, findStore, standing?.membership.node.roles),
+    stateProblem: (localMember) =>
+      stateProblem(home, findStore, localMember?.membership.node.roles),
     readMachine: async (isController) => ({
       ...(await readMachineFacts(home, process.env)),
       hostSignin: isController ? await hostSigninFacts(config, clock) : null,

@@ -72,7 +72,7 @@ export async function openControllerDeps(
     alertChannels: await alertChannels(config, clock, env),
     imageByDigest: async (name) =>
       (await import('../drivers/images/registry.ts')).nameByDigest(name, clock),
-    neighbourhood: {
+    lanProbe: {
       domain: localAddresses.domain,
       isNodeAt: async (nodeId, to) =>
         isPermittedAddress(to.host) && (await isNodeAt(nodeId, to, context.credentials().caPem)),

@@ -61,9 +61,9 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
   try {
     await assertNoInterruptedRestore(home);
     const machine = createNodeDeps(home, config);
-    const marks = await readMachineIds(process.env);
+    const machineIds = await readMachineIds(process.env);
     const wallNow = machine.clock.wallNow();
-    const identity = await resolveLocalIdentity({ home, log, marks, wallNow }, options);
+    const identity = await resolveLocalIdentity({ home, log, machineIds, wallNow }, options);
     const readStored = () => readMembership(home, identity);
     const stored = isJoining
       ? await (await import('../cluster/enrolment/node.ts')).assertNotMember(readStored(), wallNow)

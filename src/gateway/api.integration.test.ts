@@ -38,7 +38,7 @@ test('a certificate is accepted only with its matching private key, which is nev
     return await authority.issue(request, { nodeId: null, name: 'n', names, addresses: [] });
   };
   // The CA adds one more host name.
-  const hostsMax = gatewayLimits.ownCertificateHostsMax;
+  const hostsMax = gatewayLimits.customCertificateHostsMax;
   const fitting = await issueFor(hostsMax - 1);
   const many = await issueFor(hostsMax);
   const cases: [string, string, RegExp][] = [

@@ -26,7 +26,7 @@ export const Certificate = namedObject('Certificate', {
 export type CertificateView = Wire<typeof Certificate>;
 
 const pem = (description: string) =>
-  Type.String({ minLength: 1, maxLength: gatewayLimits.ownCertificateBytesMax, description });
+  Type.String({ minLength: 1, maxLength: gatewayLimits.customCertificateBytesMax, description });
 
 export const certificates = defineEndpoints('services', {
   list: endpoint({

@@ -14,7 +14,7 @@ import { ServiceCertificates } from './controller/service-certificates.ts';
 
 export interface GatewayAdapters {
   readonly secretBox: SecretBox;
-  readonly neighbourhood: LanProbe;
+  readonly lanProbe: LanProbe;
 }
 
 interface GatewayModuleDeps {
@@ -28,18 +28,18 @@ export function gatewayModule(
   context: ControllerContext & GatewayAdapters,
   { ca, enrolment, queue, services }: GatewayModuleDeps,
 ) {
-  const { store, clock, secretBox, neighbourhood } = context;
+  const { store, clock, secretBox, lanProbe } = context;
   const { links } = queue;
   const isService = (name: string) => services.find(name) !== undefined;
   const certificates = new Certificates({
     store,
     clock,
-    box: secretBox,
-    tell: (data) => links.broadcast({ message_type: 'custom_certificates', data }),
+    secretBox,
+    broadcast: (data) => links.broadcast({ message_type: 'custom_certificates', data }),
   });
   const serviceCertificates = new ServiceCertificates({
     clock,
-    neighbourhood,
+    lanProbe,
     authority: ca,
     nodes: () => enrolment.listNodes().filter(({ state }) => state === 'active'),
     isService,

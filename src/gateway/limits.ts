@@ -24,11 +24,11 @@ export const gatewayLimits = {
   /** Idle timeout of a keep-alive connection to a gateway. */
   gatewayIdleMsMax: 120_000,
   /** Custom TLS certificates uploaded for services. Further uploads are rejected with HTTP 429. */
-  ownCertificatesMax: 16,
+  customCertificatesMax: 16,
   /** Size of a custom certificate chain, and separately of its private key. */
-  ownCertificateBytesMax: 16 << 10,
+  customCertificateBytesMax: 16 << 10,
   /** Host names in one custom certificate. A certificate with more is rejected with HTTP 400. */
-  ownCertificateHostsMax: 256,
+  customCertificateHostsMax: 256,
   /** Characters of the path in an access log entry. A longer path is truncated. */
   accessPathLengthMax: 256,
   /** Characters of the HTTP method in an access log entry. A longer method is truncated. */

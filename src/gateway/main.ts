@@ -129,7 +129,7 @@ class RunningGateway {
       loopback: new MachineLoopback(this.#networks),
       networks: this.#networks,
       isPortTaken,
-      passPortsOn: (servers) =>
+      handOverPorts: (servers) =>
         // The gateway retires regardless. Only the connections in its accept queues are reset.
         handOverPorts(createSystemClock(), servers).catch((error: unknown) =>
           this.#send({ kind: 'handover_failed', problem: String(error) }),

@@ -16,7 +16,7 @@ const interfacePollMs = 10_000;
 /** How long to wait for the owner of a name to respond to a probe. */
 const probeMs = 750;
 /** How long the responder stays silent for a name after another host has claimed it. */
-const takenMs = 3600_000;
+const conflictBackoffMs = 3600_000;
 /**
  * Every gateway could respond. Each waits for a random delay and stays silent if this many others
  * responded first.
@@ -132,7 +132,7 @@ export class MdnsResponder {
       const count = this.#waiting.get(name);
       if (isGateway && count !== undefined) this.#waiting.set(name, count + 1);
       if (!isGateway && this.#options.isService(serviceOf(name))) {
-        this.#taken.set(name, this.#options.clock.now() + takenMs);
+        this.#taken.set(name, this.#options.clock.now() + conflictBackoffMs);
       }
     }
     for (const { name, type, isUnicast } of message.questions) {

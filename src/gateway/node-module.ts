@@ -22,7 +22,7 @@ export function gatewayModule(
     credentials,
     processes: gateways,
     nodeId: identity.nodeId,
-    place: {
+    listenAddress: {
       host: textOf(config, 'bind'),
       ownPorts: reservedPorts(config),
       port: port === null ? null : Number(port),

@@ -50,7 +50,7 @@ async function testHome(context: TestContext) {
         log,
         nodeId,
         version,
-        place: { host: '127.0.0.1', port, ownPorts: [] },
+        listenAddress: { host: '127.0.0.1', port, ownPorts: [] },
         credentials: () => credentials,
         certify: certificateFor,
         portChanged: () => {},

@@ -35,7 +35,7 @@ export interface NodeGatewayDeps {
   readonly log: Log;
   readonly nodeId: string;
   readonly version: string;
-  readonly place: GatewayListenAddress;
+  readonly listenAddress: GatewayListenAddress;
   credentials(): TlsCredentials;
   /** Returns the certificate for a service. Rejects if none is available at the moment. */
   certify(service: string): Promise<ServiceCertificate>;
@@ -153,7 +153,7 @@ export class NodeGateway {
   }
 
   #isUpToDate({ version, place }: Hello): boolean {
-    const { version: ownVersion, place: own } = this.#deps;
+    const { version: ownVersion, listenAddress: own } = this.#deps;
     return version === ownVersion && place?.host === own.host && place.port === own.port;
   }
 
@@ -165,7 +165,7 @@ export class NodeGateway {
   }
 
   async #replace(old: GatewayProcess, hello: Hello): Promise<void> {
-    const { host, port: configuredPort } = this.#deps.place;
+    const { host, port: configuredPort } = this.#deps.listenAddress;
     const isSameAddress = hello.place?.host === host && hello.place.port === configuredPort;
     await this.#launch(isSameAddress ? hello : null);
     if (this.#current !== old) old.send({ kind: 'retire', isReplaced: true });
@@ -177,7 +177,7 @@ export class NodeGateway {
    */
   async #launch(old: Hello | null): Promise<void> {
     if (this.#isStopped) return;
-    const { processes, clock, log, nodeId, place, credentials } = this.#deps;
+    const { processes, clock, log, nodeId, listenAddress: place, credentials } = this.#deps;
     try {
       const gateway = await processes.start();
       if (this.#endIfStopped(gateway)) return;

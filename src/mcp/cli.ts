@@ -47,7 +47,7 @@ export type McpRequester = (
 
 /** The server information, tools and resources that the node offers to this caller. */
 export interface McpCatalog {
-  readonly about: InitializeResult;
+  readonly initializeResult: InitializeResult;
   readonly tools: ListToolsResult['tools'];
   readonly resources: ListResourcesResult['resources'];
   readonly templates: ListResourceTemplatesResult['resourceTemplates'];
@@ -68,12 +68,12 @@ export async function readMcpCatalog(send: McpRequester): Promise<McpCatalog> {
   const { resources } = (await send('resources/list', {})) as ListResourcesResult; // Defined by MCP.
   const listed = await send('resources/templates/list', {});
   const { resourceTemplates } = listed as ListResourceTemplatesResult; // Defined by MCP.
-  return { about, tools, resources, templates: resourceTemplates };
+  return { initializeResult: about, tools, resources, templates: resourceTemplates };
 }
 
 /** Creates a server that exposes the node's tools and resources and forwards every call. */
 export function createRelay(
-  { about, tools, resources, templates }: McpCatalog,
+  { initializeResult: about, tools, resources, templates }: McpCatalog,
   send: McpRequester,
 ): McpServer {
   const { serverInfo, instructions } = about;

@@ -6,7 +6,7 @@ export const memoryLimits = {
    * Authenticated callers that a non-controller node caches, so that it can show them the cluster's
    * nodes while no controller is reachable. The oldest are dropped first.
    */
-  knownCallersMax: 256,
+  cachedCallersMax: 256,
   /**
    * Files that one task can read from remote memory, and separately files that it can write there.
    */
@@ -20,7 +20,7 @@ export const memoryLimits = {
    * Total size of the incomplete requests and unsent responses that a memory server buffers. At the
    * limit, the oldest connection from the address with the most buffered data is closed.
    */
-  memoryKeptBytesMax: 64 << 20,
+  memoryBufferedBytesMax: 64 << 20,
   /** Seconds after which a memory connection that stalls during a request or response is closed. */
   memoryStalledSeconds: 30,
   /** Size of one remote memory region. */
@@ -40,7 +40,7 @@ export const memoryLimits = {
    * Fraction of a node's lent memory that one owner's regions can use. Further allocations fail
    * with QUOTA.
    */
-  memoryOwnShareMax: 0.9,
+  memoryOwnerShareMax: 0.9,
   /** Regions per node shown in a listing. */
   memoryRegionsListedMax: 1000,
   /**
@@ -52,12 +52,12 @@ export const memoryLimits = {
    * least recent record is dropped, and that user must reconnect before allocating a replicated
    * region.
    */
-  memoryGuestsMax: 100_000,
+  memoryClientRecordsMax: 100_000,
   /** Access grants per region. Further grants fail with QUOTA. */
   memoryGrantsMax: 256,
   /**
    * Region slots scanned by one list request. At the limit, the response includes a position to
    * continue from.
    */
-  memorySlotsLookedAtMax: 100_000,
+  memorySlotsScannedMax: 100_000,
 } as const;

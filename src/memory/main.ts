@@ -153,7 +153,7 @@ class RunningMemory {
         break;
       case 'holds': {
         const { id } = message;
-        this.#send({ kind: 'holding', id, holding: this.#holdingOf(message.handle) });
+        this.#send({ kind: 'holding', id, holding: this.#regionRoleOf(message.handle) });
         break;
       }
       case 'retire':
@@ -232,7 +232,7 @@ class RunningMemory {
     return connectBackup(handle, promise, events);
   }
 
-  #holdingOf(text: string): RegionRole {
+  #regionRoleOf(text: string): RegionRole {
     const handle = parseHandle(text);
     const { replicas = null } = this.#regions ?? {};
     if (handle === undefined || replicas === null) return 'none';
@@ -287,7 +287,7 @@ class RunningMemory {
       node: nodeNumber(nodeId),
       newKey: () => gpuKeyMin + newKey(random),
       isFree: (bytes) => bytes <= gpu.freeBytes,
-      far: gpu,
+      deviceMemory: gpu,
     });
   }
 
@@ -367,7 +367,7 @@ class RunningMemory {
   #cacheName(digest: string, name: string): void {
     this.#authCache.set(digest, { name, untilMs: this.#clock.now() + authCacheMs });
     const [oldest] = this.#authCache.keys();
-    if (this.#authCache.size > memoryLimits.knownCallersMax && oldest !== undefined)
+    if (this.#authCache.size > memoryLimits.cachedCallersMax && oldest !== undefined)
       this.#authCache.delete(oldest);
   }
 

@@ -46,7 +46,7 @@ export function memoryModule(
       processes,
       ...(gpu && { gpu }),
       nodeId: identity.nodeId,
-      place: { host: textOf(config, 'bind'), port: gpu ? 0 : configuredPort },
+      listenAddress: { host: textOf(config, 'bind'), port: gpu ? 0 : configuredPort },
       lentBytes: lentBytes(context, 'memory.lend', adapters.capacity().memoryBytes),
       server: `https://${addressText({ host: localAddresses.self, port: ports.https })}`,
       newTicket: () => toHex(random.bytes(16)),

@@ -67,7 +67,7 @@ async function testHome(context: TestContext) {
         nodeId,
         version,
         lentBytes,
-        place: { host: '127.0.0.1', port: 0 },
+        listenAddress: { host: '127.0.0.1', port: 0 },
         credentials: () => credentials,
         server: 'https://127.0.0.1:1',
         newTicket: () => `${version}-${++tickets}`,

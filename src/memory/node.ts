@@ -39,7 +39,7 @@ export interface NodeMemoryDeps {
   readonly log: Log;
   readonly nodeId: string;
   readonly version: string;
-  readonly place: MemoryListenAddress;
+  readonly listenAddress: MemoryListenAddress;
   /** 0 disables lending. */
   readonly lentBytes: number;
   /**
@@ -101,7 +101,7 @@ export class NodeMemory {
    * Adopts the process of a previous daemon, or starts a new one for host memory. Never rejects.
    */
   async start(): Promise<void> {
-    const { processes, version, place, server, log, credentials, gpu } = this.#deps;
+    const { processes, version, listenAddress: place, server, log, credentials, gpu } = this.#deps;
     const found = await processes.find().catch(() => []);
     for (const memory of found) {
       const hello = await this.#attach(memory, () => {}, adoptTimeoutMs);
@@ -226,7 +226,7 @@ export class NodeMemory {
   /** Starts the process. For host memory, retries later on failure. Never rejects. */
   async #launch(): Promise<void> {
     const { processes, clock, log, credentials, ...config } = this.#deps;
-    const { nodeId, place, server, gpu } = config;
+    const { nodeId, listenAddress: place, server, gpu } = config;
     const device = gpu?.();
     const lentBytes = device?.lentBytes ?? (gpu ? 0 : config.lentBytes);
     this.#problem = 'no GPU is free, or GPU memory lending is disabled';

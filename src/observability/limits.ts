@@ -10,7 +10,7 @@ export const observabilityLimits = {
    * Clients subscribed to the event stream. One caller may use half. Further requests are rejected
    * with HTTP 429.
    */
-  eventFollowersMax: 1000,
+  eventSubscribersMax: 1000,
   /** Alert events that a controller retains. The oldest are dropped first. */
   alertEventsMax: 1000,
   /** Cluster-wide events that a controller retains. The oldest are dropped first. */
@@ -18,7 +18,7 @@ export const observabilityLimits = {
   /** Firing and pending alerts. At the limit, no new alerts are raised. */
   alertsActiveMax: 1000,
   /** Resolved alerts retained in the history. The oldest are deleted first. */
-  alertsKeptMax: 500,
+  alertHistoryMax: 500,
   /** Active alert silences. Further silences are rejected with HTTP 429. */
   alertSilencesMax: 100,
   /** Longest duration of an alert silence (one year). */
@@ -31,14 +31,14 @@ export const observabilityLimits = {
    * Delivery attempts per alert notification, spread over several hours. The notification is then
    * dropped.
    */
-  alertTriesMax: 30,
+  alertDeliveryAttemptsMax: 30,
   /**
    * Total size of the daemon log lines fetched from another node. A larger response fails with an
    * error.
    */
-  logBytesShownMax: 32 << 20,
+  logFetchBytesMax: 32 << 20,
   /** Daemon log lines buffered for a slow reader. The oldest are dropped first. */
-  logLinesWaitingMax: 1000,
+  logLinesBufferedMax: 1000,
   /** Size of one line of another node's log. A longer line is dropped. */
   logLineBytesMax: 64 << 10,
   /** Size of a node's log file. At the limit, the file is rotated to `muster.log.1`, and so on. */
@@ -54,5 +54,5 @@ export const observabilityLimits = {
    */
   logRepeatsMax: 200,
   /** Rotated log files retained. The oldest are deleted first. */
-  oldLogFilesMax: 3,
+  rotatedLogFilesMax: 3,
 } as const;

@@ -20,7 +20,7 @@ export interface MusterHome {
   /** Runs a CLI command and resolves with its stdout. */
   muster(...args: readonly string[]): Promise<string>;
   /** Builds a CLI command to run in a pseudo-terminal. */
-  atTerminal(...args: readonly string[]): TerminalCommand;
+  terminalCommand(...args: readonly string[]): TerminalCommand;
   /** Creates a single-use sign-in link for an admin. */
   signinLink(): Promise<string>;
   stop(): Promise<void>;
@@ -60,7 +60,7 @@ export async function startMuster(bind: string, controller?: string): Promise<Mu
     origin: `https://${bind}:7443`,
     started: async () => void (await started),
     muster,
-    atTerminal: (...args) => ({
+    terminalCommand: (...args) => ({
       argv: [...musterCommand, ...args],
       env: { ...env, TERM: 'xterm' },
       directory: home,

@@ -83,7 +83,7 @@ async function start(
 }
 
 const docker = (...args: readonly string[]) =>
-  engine.inside('docker', '-H', engine.env['DOCKER_HOST'] ?? '', ...args);
+  engine.runInNamespace('docker', '-H', engine.env['DOCKER_HOST'] ?? '', ...args);
 
 /** Replaces the driver with a new one on the same directory, as a daemon restart does. */
 async function restart(t: TestContext, { driver, root }: DriverWorld): Promise<DriverWorld> {
@@ -383,12 +383,14 @@ describe('a container image', { skip: missing ?? false }, () => {
     );
 
     // Neither other programs on the host nor other containers can connect.
-    await assert.rejects(engine.inside('busybox', 'nc', '127.0.0.1', '23456', '-e', 'true'));
+    await assert.rejects(
+      engine.runInNamespace('busybox', 'nc', '127.0.0.1', '23456', '-e', 'true'),
+    );
     const addresses = '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}';
     const name = (await docker('ps', '--quiet')).trim();
     const address = (await docker('inspect', '--format', addresses, name)).trim();
     const probe = `printf 'GET /a HTTP/1.0\\r\\n\\r\\n' | busybox nc -w 2 ${address} 80 || echo nobody`;
-    assert.match(await engine.inside('sh', '-c', probe), /served/);
+    assert.match(await engine.runInNamespace('sh', '-c', probe), /served/);
     const forge = `arping -c 1 ${address}`;
     const neighbour = await world.run(['sh', '-c', `${probe}; ${forge}`], {
       ...base,

@@ -297,9 +297,9 @@ describe('an image in a sandbox', () => {
     assert.equal(stdout, 'its own\n');
     assert.match(updates.at(-1) ?? '', /^fetching 127.*: 100 % of \d+ MiB$/);
 
-    registry.asked.length = 0;
+    registry.requests.length = 0;
     assert.equal(await bring(world, { name }), image);
-    assert.ok(registry.asked.every((line) => line.startsWith('HEAD') || line === 'GET /token'));
+    assert.ok(registry.requests.every((line) => line.startsWith('HEAD') || line === 'GET /token'));
     assert.equal(await bring(world, { name: `${name}@${registry.digest}` }), image);
     // A cached image can still run while the registry is unavailable.
     registry.fault = 'busy';

@@ -53,7 +53,7 @@ describe('alerts and daemon logs', () => {
     await worker.up({ join: code });
     await untilOnline(controller, 2);
     const running = controller.machine.start(process.execPath, ['-e', receiver, posted], {
-      isLasting: true,
+      isLongRunning: true,
     });
     await until('the receiver is listening', () => running.stdout.includes('listening'));
   });

@@ -30,7 +30,7 @@ class BeaconPeer {
     this.#program = machine.start(process.execPath, [path, address], {
       stdin: '',
       keepStdinOpen: true,
-      isLasting: true,
+      isLongRunning: true,
     });
   }
 
@@ -83,7 +83,7 @@ describe('beacons on a LAN', () => {
   test('a machine joins without an address and is seen as alive soon after approval', async (t) => {
     const node = await bed.node('newcomer');
     const startedMs = performance.now();
-    const joining = node.start(['join', '--yes'], { isLasting: true });
+    const joining = node.start(['join', '--yes'], { isLongRunning: true });
     const request = await until('the join request arrives', async () => {
       const requests = await first.json<JoinRequestView[]>('nodes', 'requests');
       return requests.find(({ name, digits }) => name === 'newcomer' && digits !== null);
@@ -341,7 +341,7 @@ describe('a LAN that blocks all multicast', () => {
     bed = testBed;
     await bed.lan.dropMulticast(['239.77.77.77', 'ff12::4d75:7374']);
     first = await bed.node('first');
-    up = first.start(['up'], { isLasting: true });
+    up = first.start(['up'], { isLongRunning: true });
     await until('the node is up', () => up.stdout.includes('Node first of cluster home is up.'));
   });
 

@@ -17,7 +17,7 @@ import { isTerminal } from '../../src/tasks/model/states.ts';
 import { isSoak, seed } from '../support/soak.ts';
 import { until } from '../support/until.ts';
 import { Chaos } from './support/chaos.ts';
-import { choreOf } from './support/chore.ts';
+import { workloadTask } from './support/chore.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, untilOnline, useTestBed } from './support/test-bed.ts';
 
@@ -48,7 +48,7 @@ describe(`${taskCount} tasks on three nodes while daemons, supervisors and links
    * learns.
    */
   const submit = async (numbers: readonly number[]): Promise<void> => {
-    const chores = numbers.map((number) => choreOf(number, directory));
+    const chores = numbers.map((number) => workloadTask(number, directory));
     const specs = chores.map(({ spec }) => spec);
     const ids = await until('a batch is acknowledged', async () =>
       (await controller.client()).submitTasks(specs),
@@ -115,13 +115,13 @@ describe(`${taskCount} tasks on three nodes while daemons, supervisors and links
     );
     controller = first;
     const chaos = new Chaos(bed, controller, storeDisk, seed);
-    chaos.disturb(controller);
-    chaos.disturb(left);
+    chaos.injectFaults(controller);
+    chaos.injectFaults(left);
     const longCut = bed.lan
       .cut(right.machine)
       .then(() => delay(longCutMs))
       .then(() => bed.lan.heal(right.machine))
-      .then(() => chaos.disturb(right));
+      .then(() => chaos.injectFaults(right));
     const numbers = Array.from({ length: taskCount }, (_, number) => number);
     try {
       for (let at = 0; at < taskCount; at += batchSize) {
@@ -169,7 +169,7 @@ describe(`${taskCount} tasks on three nodes while daemons, supervisors and links
 
   /** Checks one task's final state, attempts, stdout and output file. */
   const check = async (task: TaskView): Promise<void> => {
-    const chore = choreOf(acknowledged.get(task.id) ?? Number.NaN, directory);
+    const chore = workloadTask(acknowledged.get(task.id) ?? Number.NaN, directory);
     const description = `${task.id} ${task.name} ${JSON.stringify(task.attempts)}`;
     const wasCut = task.state === 'cancelled' && /stdin was cut off/.test(task.reason ?? '');
     if (chore.stdin !== null && !stdinUploaded.has(task.id) && wasCut) return;

@@ -101,7 +101,7 @@ describe('a service behind the gateway', () => {
 
   test('keeps connections open while the daemon restarts on every node', async () => {
     const args = curl(bed.lan.addressOf(pi.machine), '/ticks');
-    const reading = phone.start('curl', args, { isLasting: true });
+    const reading = phone.start('curl', args, { isLongRunning: true });
     await until('the stream starts', () => reading.stdout.includes('tick'));
     for (const node of [pi, nas, first]) {
       await node.stop();
@@ -119,7 +119,7 @@ describe('a service behind the gateway', () => {
     const command = ['--', 'python3', '-c', server, '$PORT'];
     await first.expect('deploy', 'web', '--replicas', '3', '--port', 'http', ...command);
     const args = ['-e', loadScript, bed.lan.addressOf(first.machine), caPath];
-    const loadClient = phone.start(process.execPath, args, { isLasting: true });
+    const loadClient = phone.start(process.execPath, args, { isLongRunning: true });
     const count = () => loadClient.stdout.split('good').length;
     await until('requests succeed', () => count() > 100);
     const { tasks = [] } = await first.json<ServiceView>('services', 'show', 'web');

@@ -194,7 +194,7 @@ describe('gossip membership', () => {
         ...['agent', '-node=real', `-bind=${address}`, `-encrypt=${gossipKeyOf(second)}`],
         ...[`-join=${peer}`, '-rpc-addr=127.0.0.1:7373'],
       ],
-      { isLasting: true },
+      { isLongRunning: true },
     );
     await untilMembers(
       [first, second, third],

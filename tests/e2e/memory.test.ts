@@ -138,7 +138,7 @@ describe('remote memory', () => {
     await untilOnline(first, 2);
     assert.equal(hash(await read(first, handle)), hash(data));
     assert.match((await first.muster(['mem', 'read', plain])).stderr, /region not found/);
-    assert.match(await first.expect('mem', 'list'), /survives +1 +ledger/);
+    assert.match(await first.expect('mem', 'list'), /yes +1 +ledger/);
     await first.expect('mem', 'free', handle);
   });
 

@@ -71,7 +71,7 @@ describe('HTTPS access to a node by a client that trusts the cluster CA', () => 
     const printer = await bed.machine('lp');
     const path = join(import.meta.dirname, 'support', 'mdns-peer.ts');
     const args = [path, bed.lan.addressOf(printer), 'printer.local'];
-    const peer = printer.start(process.execPath, args, { isLasting: true });
+    const peer = printer.start(process.execPath, args, { isLongRunning: true });
     await until('the printer is listening', () => peer.stdout !== '');
     const impostor = await bed.node('printer');
     await impostor.up({ join: (await (await first.client()).request('POST /join/codes')).code });

@@ -262,7 +262,7 @@ describe('a new user with a fresh clone', () => {
 
   test('muster lab runs three nodes beside the local node and cleans up on Ctrl-C', async () => {
     const localNodeEnv = restoredHome();
-    const lab = start(['lab', '--nodes', '3'], { isLasting: true });
+    const lab = start(['lab', '--nodes', '3'], { isLongRunning: true });
     const home = await until(
       'the lab is ready',
       () => /export MUSTER_HOME=(\S+)/.exec(lab.stdout + lab.stderr)?.[1],

@@ -56,7 +56,7 @@ describe('services', () => {
   });
 
   test('muster forward opens a local port to the service and redacts the session cookie', async () => {
-    const forward = controller.start(['forward', 'web', '4444'], { isLasting: true });
+    const forward = controller.start(['forward', 'web', '4444'], { isLongRunning: true });
     await until('the local port is listening', () => forward.stdout.includes('127.0.0.1:4444'));
     // A browser sends this cookie to the forwarded port if the user is signed in on this machine.
     const session = ['--cookie', '__Host-muster_session=abc'];

@@ -36,7 +36,7 @@ async function runInTerminal(
   home: MusterHome,
   ...args: readonly string[]
 ): Promise<Screen> {
-  return await openScreen(t, home.atTerminal(...args));
+  return await openScreen(t, home.terminalCommand(...args));
 }
 
 async function runningTask(command: string): Promise<string> {

@@ -87,7 +87,7 @@ export function checkBeacon(input: Uint8Array): boolean {
         cluster: () => cluster,
         signer: () => seal,
         facts: () => record,
-        card: () => null,
+        descriptor: () => null,
       },
       boot: '2'.repeat(24),
       timing: beaconTimings.lan,

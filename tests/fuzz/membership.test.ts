@@ -36,7 +36,7 @@ const attacker = { host: '10.9.9.9', port: 7946 };
 const open: WireSettings = {
   label: new Uint8Array(0),
   keyRing: null,
-  sealVersion: 1,
+  encryptionVersion: 1,
   compress: false,
   makeNonce: () => new Uint8Array(12),
 };

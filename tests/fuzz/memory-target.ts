@@ -28,7 +28,7 @@ export const memorySamples: readonly string[] = [
 ];
 
 const lentBytes = 64 << 20;
-const answers = new ResponseBuffer();
+const responses = new ResponseBuffer();
 
 /** Feeds the chunks to a new session and returns its concatenated responses. */
 function responsesTo(chunks: readonly Uint8Array[]): Buffer {
@@ -46,14 +46,14 @@ function responsesTo(chunks: readonly Uint8Array[]): Buffer {
     resume: () => {},
     end: () => void (isEnded = true),
   };
-  const guide = {
+  const clusterClient = {
     identify: (_: string, done: (code: number) => void) => done(memoryErrors.DENIED),
     route: (_: unknown, done: (code: number) => void) => done(memoryErrors.NOTFOUND),
-    canAsk: true,
+    canForward: true,
     forward: (_head: unknown, _payload: unknown, done: (code: number) => void) =>
       done(memoryErrors.NOTFOUND),
   };
-  const session = new MemorySession({ regions, guide, answers, wire }, 'key:ci', true);
+  const session = new MemorySession({ regions, clusterClient, responses, wire }, 'key:ci', true);
   for (const chunk of chunks) {
     if (!isEnded) session.received(chunk, 0);
     assert.ok(regions.usedBytes <= lentBytes && session.bufferedBytes <= 1 << 20);

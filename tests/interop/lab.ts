@@ -115,7 +115,7 @@ export class Lab {
   }
 
   /** Starts a Muster gossip node. */
-  async ours(host: number, options: Partial<NodeOptions> = {}): Promise<OurMember> {
+  async startMuster(host: number, options: Partial<NodeOptions> = {}): Promise<OurMember> {
     const name = options.name ?? `our${host}`;
     const address = this.#bed.lan.addressOf(this.#host(host));
     const child = this.#spawn(
@@ -130,7 +130,7 @@ export class Lab {
   }
 
   /** Starts a real Serf agent. */
-  async real(
+  async startSerf(
     host: number,
     options: { name?: string; encrypt?: string; join?: string; args?: readonly string[] } = {},
   ): Promise<RealMember> {
@@ -191,7 +191,7 @@ export class OurMember implements LabMember {
   readonly #child: ChildProcess;
   readonly #calls = new Map<number, (message: { value?: unknown; problem?: string }) => void>();
   /** Every event that the node has reported, as its type followed by its arguments. */
-  readonly happened: (readonly unknown[])[] = [];
+  readonly reportedEvents: (readonly unknown[])[] = [];
   #lastCall = 0;
 
   constructor(child: ChildProcess, name: string, address: string) {
@@ -200,7 +200,7 @@ export class OurMember implements LabMember {
     this.address = address;
     this.ended = exited(child);
     child.on('message', (message: NodeProcessMessage) => {
-      if ('happened' in message) this.happened.push([message.happened, ...message.args]);
+      if ('happened' in message) this.reportedEvents.push([message.happened, ...message.args]);
       else this.#calls.get(message.id)?.(message);
     });
   }
@@ -222,7 +222,7 @@ export class OurMember implements LabMember {
     label: string,
     matches: (happened: readonly unknown[]) => boolean,
   ): Promise<void> {
-    await until(label, () => this.happened.some(matches));
+    await until(label, () => this.reportedEvents.some(matches));
   }
 
   async members(): Promise<Members> {

@@ -57,10 +57,10 @@ for (const key of [undefined, randomBytes(32).toString('base64')]) {
     before(async () => {
       lab = await Lab.create(10);
       for (let host = 1; host <= 5; host++) {
-        real.push(await lab.real(host, { ...encrypt, args: [`-tag=role=real${host}`] }));
+        real.push(await lab.startSerf(host, { ...encrypt, args: [`-tag=role=real${host}`] }));
       }
       for (let host = 6; host <= 10; host++) {
-        ours.push(await lab.ours(host, { ...keys, tags: { role: `our${host}` } }));
+        ours.push(await lab.startMuster(host, { ...keys, tags: { role: `our${host}` } }));
       }
     });
     after(() => lab?.destroy());
@@ -193,7 +193,7 @@ for (const key of [undefined, randomBytes(32).toString('base64')]) {
         }
       }
       const failures = ours
-        .flatMap(({ happened }) => happened)
+        .flatMap(({ reportedEvents: happened }) => happened)
         .filter(([, change, name]) => change === 'failed' && !missed.has(name));
       assert.deepEqual(failures, []);
     });
@@ -210,11 +210,11 @@ for (const key of [undefined, randomBytes(32).toString('base64')]) {
     });
 
     it('a name conflict is resolved by majority vote, and the loser shuts down', async () => {
-      const impostor = await lab.ours(1, { ...keys, name: 'our7', port: 7950 });
+      const impostor = await lab.startMuster(1, { ...keys, name: 'our7', port: 7950 });
       await impostor.join(nth(real, 0).address);
       await impostor.untilEvent('the impostor loses the name', ([type]) => type === 'nameLost');
       await untilSeen('our7', 'alive');
-      assert.ok(!nth(ours, 1).happened.some(([type]) => type === 'nameLost'));
+      assert.ok(!nth(ours, 1).reportedEvents.some(([type]) => type === 'nameLost'));
       await impostor.signal('SIGKILL');
     });
 
@@ -227,7 +227,7 @@ for (const key of [undefined, randomBytes(32).toString('base64')]) {
 
     it('a crashed node rejoins from its snapshot without a join address', async () => {
       const snapshot = join(lab.directory, 'snapshot');
-      const first = await lab.ours(10, { ...keys, name: 'comeback', snapshot });
+      const first = await lab.startMuster(10, { ...keys, name: 'comeback', snapshot });
       await first.join(nth(real, 0).address);
       await untilSeen('comeback', 'alive');
       await until('the snapshot lists other members', () =>
@@ -235,7 +235,7 @@ for (const key of [undefined, randomBytes(32).toString('base64')]) {
       );
       await first.signal('SIGKILL');
       await untilSeen('comeback', 'failed', all());
-      const second = await lab.ours(10, { ...keys, name: 'comeback', snapshot });
+      const second = await lab.startMuster(10, { ...keys, name: 'comeback', snapshot });
       await untilSeen('comeback', 'alive', [...all(), second]);
       await second.leave();
       await untilSeen('comeback', 'left');

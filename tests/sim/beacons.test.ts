@@ -35,7 +35,7 @@ for (const lossShare of [0, 0.3]) {
       assert.equal(discovered.length, size - 1);
       const stale = discovered.filter((node) => presenceOf(node, 60_000) !== 'online');
       assert.ok(stale.length <= size * lossShare * 0.1, `${stale.length} are stale`);
-      const descriptorCount = discovered.filter(({ card }) => card !== null).length;
+      const descriptorCount = discovered.filter(({ descriptor: card }) => card !== null).length;
       assert.ok(
         descriptorCount >= (size - listeners) * (1 - lossShare),
         `${descriptorCount} node descriptors`,

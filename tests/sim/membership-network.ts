@@ -16,7 +16,7 @@ import type { Address } from '../../src/lib/ip-address.ts';
 export const wire: WireSettings = {
   label: new Uint8Array(0),
   keyRing: null,
-  sealVersion: 1,
+  encryptionVersion: 1,
   compress: false,
   makeNonce: () => new Uint8Array(12),
 };
@@ -169,7 +169,7 @@ export class MembershipNetwork {
   /** Advances time by `forMs`, or until the condition holds. Returns the elapsed milliseconds. */
   run(forMs: number, condition: () => boolean = () => false): number {
     const startedAt = this.#now;
-    const endsAt = startedAt + forMs;
+    const endOffset = startedAt + forMs;
     let checkAt = startedAt;
     for (;;) {
       if (this.#now >= checkAt) {
@@ -177,8 +177,8 @@ export class MembershipNetwork {
         checkAt = this.#now + 20;
       }
       const next = this.#schedule.peek();
-      if (next === undefined || next.at > endsAt) {
-        this.#now = endsAt;
+      if (next === undefined || next.at > endOffset) {
+        this.#now = endOffset;
         return forMs;
       }
       this.#schedule.pop();

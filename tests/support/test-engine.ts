@@ -13,7 +13,7 @@ export interface TestEngine {
   /** The environment that points Docker clients at this daemon. */
   readonly env: NodeJS.ProcessEnv;
   /** Runs a program in the daemon's network namespace, where container ports are published. */
-  inside(...command: readonly string[]): Promise<string>;
+  runInNamespace(...command: readonly string[]): Promise<string>;
   /** Restarts the daemon, as an upgrade would, and waits until it responds. */
   restart(containers: 'end' | 'live on'): Promise<void>;
   stop(): Promise<void>;
@@ -60,7 +60,7 @@ export async function startEngine(): Promise<TestEngine> {
   const pid = async () => Number(await readFile(settings.pidfile, 'utf8'));
   return {
     env,
-    inside: async (...args) =>
+    runInNamespace: async (...args) =>
       (await run('nsenter', [`--net=/proc/${daemon.pid}/ns/net`, '--', ...args])).stdout,
     async restart(containers) {
       await writeFile(

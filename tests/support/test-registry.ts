@@ -14,7 +14,7 @@ export interface TestRegistry {
   readonly name: string;
   readonly digest: string;
   /** The method and path of every request received. */
-  readonly asked: string[];
+  readonly requests: string[];
   /** The fault to inject. */
   fault: 'none' | 'empty' | 'other bytes' | 'busy' | 'endless';
   /** Number of never-ending layer downloads in progress. */
@@ -32,7 +32,7 @@ export async function startRegistry(t: TestContext, archive: string): Promise<Te
   const digest = `sha256:${createHash('sha256').update(index).digest('hex')}`;
   const server = createServer((request, response) => {
     const { url = '', method = '', headers } = request;
-    registry.asked.push(`${method} ${url.replace(/\?.*/, '')}`);
+    registry.requests.push(`${method} ${url.replace(/\?.*/, '')}`);
     const respond = (status: number, head: Record<string, string>, body?: Buffer | string) => {
       response.writeHead(status, head).end(method === 'HEAD' ? undefined : body);
     };
@@ -84,7 +84,7 @@ export async function startRegistry(t: TestContext, archive: string): Promise<Te
   const registry: TestRegistry = {
     name: `127.0.0.1:${port}/some/image:1`,
     digest,
-    asked: [],
+    requests: [],
     fault: 'none',
     endless: 0,
   };

@@ -67,35 +67,35 @@ fn every_call() {
         };
     }
     let empty_ok = "OK 7 to ALLOC";
-    let three = "OK 7 to PROC_WAIT: it has failed with 3";
+    let three = "OK 7 to PROC_WAIT: failed, exit code 3";
     let minute = Resources { memory_mb: 64, seconds: 60, ..Resources::default() };
     check!("PING 7", empty_ok, machine.ping(), Ok(()));
     check!("AUTH 7", empty_ok, machine.sign_in("mk1_a_b_c"), Ok(()));
-    check!("ALLOC 7: 2048 bytes until they are freed", empty_ok, machine.alloc(2048, Lease::UntilFreed), Ok(REGION));
+    check!("ALLOC 7: 2048 bytes, no expiry", empty_ok, machine.alloc(2048, Lease::UntilFreed), Ok(REGION));
     let persistent = Region { lease: Lease::UntilFreed, persist: true, replicas: 1, gpu: false };
     let replicated = Region { persist: false, replicas: 2, ..persistent };
-    check!("ALLOC 7: 2048 bytes that survive a reboot", empty_ok, machine.alloc(2048, persistent), Ok(REGION));
-    check!("ALLOC 7: 2048 bytes on two machines", empty_ok, machine.alloc(2048, replicated), Ok(REGION));
+    check!("ALLOC 7: 2048 bytes, persistent", empty_ok, machine.alloc(2048, persistent), Ok(REGION));
+    check!("ALLOC 7: 2048 bytes, 2 replicas", empty_ok, machine.alloc(2048, replicated), Ok(REGION));
     let on_gpu = Region { persist: false, gpu: true, ..persistent };
-    check!("ALLOC 7: 2048 bytes of a GPU", empty_ok, machine.alloc(2048, on_gpu), Ok(REGION));
-    check!("REALLOC 7: 2048 bytes, the lease as it is", empty_ok, machine.resize(REGION, 2048), Ok(()));
-    check!("GRANT 7: user:anna may read", empty_ok, machine.grant(REGION, "user:anna", true, false), Ok(()));
+    check!("ALLOC 7: 2048 bytes, GPU memory", empty_ok, machine.alloc(2048, on_gpu), Ok(REGION));
+    check!("REALLOC 7: 2048 bytes, lease unchanged", empty_ok, machine.resize(REGION, 2048), Ok(()));
+    check!("GRANT 7: read access for user:anna", empty_ok, machine.grant(REGION, "user:anna", true, false), Ok(()));
     check!("WRITE 7: hello at 16", empty_ok, machine.write(REGION, 16, b"hello"), Ok(()));
     check!("READ 7: 5 bytes at 16", "OK 7 to READ: hello", machine.read(REGION, 16, &mut text), Ok(()));
     assert_eq!(&text, b"hello");
-    check!("CAS 7: 2 instead of 1 at 8", "OK 7 to ADD: it is 1", machine.swap(REGION, 8, 1, 2), Ok(1));
-    check!("ADD 7: -1 at 8", "OK 7 to ADD: it is 1", machine.add(REGION, 8, -1), Ok(1));
+    check!("CAS 7: expect 1, set 2 at 8", "OK 7 to ADD: value 1", machine.swap(REGION, 8, 1, 2), Ok(1));
+    check!("ADD 7: -1 at 8", "OK 7 to ADD: value 1", machine.add(REGION, 8, -1), Ok(1));
     check!("STAT 7 of a region", "OK 7 to STAT of a region", machine.size(REGION), Ok(1024));
-    let echo = "SPAWN 7: echo hello with 64 MiB, for a minute";
+    let echo = "SPAWN 7: echo hello, 64 MiB, 60 s timeout";
     check!(echo, empty_ok, machine.spawn(&["echo", "hello"], minute), Ok(REGION));
     check!("PROC_STATUS 7", three, machine.state(REGION), Ok(State::Ended(Some(3))));
-    check!("PROC_WAIT 7: up to half a minute", three, machine.wait(REGION), Ok(Some(3)));
+    check!("PROC_WAIT 7: 30 s timeout", three, machine.wait(REGION), Ok(Some(3)));
     check!("PROC_KILL 7", empty_ok, machine.kill(REGION), Ok(()));
-    let more = "OK 7 to PROC_STDOUT: hello, and more may come";
+    let more = "OK 7 to PROC_STDOUT: hello, stream still open";
     let output = machine.set_timeout(Duration::from_secs(60));
     assert_eq!(output, Ok(()));
     check!(
-        "PROC_STDOUT 7: up to 100 bytes from 5 on",
+        "PROC_STDOUT 7: up to 100 bytes at 5",
         more,
         machine.output(REGION, Output::Stdout, 5, 100),
         Ok(b"hello".to_vec())

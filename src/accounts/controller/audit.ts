@@ -63,7 +63,7 @@ export class Audit {
     requireSignedIn(caller);
     try {
       requireStillAuthorised(caller);
-      const commit = this.#commitBy(caller, change);
+      const commit = this.#createCommit(caller, change);
       const result = await work(commit, caller);
       if (!commit.isDone) await this.#limiterFor(caller, change, 'ok').add(caller, change);
       return result;
@@ -95,7 +95,7 @@ export class Audit {
    * Returns an audited commit for a change that requires no role.
    * @param actor The actor to record if the caller was not authenticated before the change.
    */
-  commitOf(caller: Caller, change: AuditLine, actor?: string): AuditedCommit {
+  auditedCommit(caller: Caller, change: AuditLine, actor?: string): AuditedCommit {
     return commitWith(this.#line(caller, change, 'ok', actor));
   }
 
@@ -106,7 +106,7 @@ export class Audit {
 
   /** Records a denied request from a client that is expected to keep retrying. */
   async deniedRepeatedly(caller: Caller, change: AuditLine): Promise<void> {
-    await this.#limiterFor(caller, change, 'denied').addOnce(caller, change);
+    await this.#limiterFor(caller, change, 'denied').addThrottled(caller, change);
   }
 
   #limiterFor(
@@ -126,7 +126,7 @@ export class Audit {
     return lines;
   }
 
-  #commitBy(caller: Caller, change: AuditLine): AuditedCommit {
+  #createCommit(caller: Caller, change: AuditLine): AuditedCommit {
     return new AuditedCommit([this.#line(caller, change, 'ok')], () =>
       requireStillAuthorised(caller),
     );
@@ -176,8 +176,8 @@ export class AuditRateLimiter {
   }
 
   async add(caller: Caller, change: AuditLine): Promise<void> {
-    await this.#beginMinute(caller, change);
-    if (this.#minute.lines >= accountLimits.repeatedAuditLinesMax) {
+    await this.#startWindow(caller, change);
+    if (this.#minute.lines >= accountLimits.repeatedAuditEntriesMax) {
       this.#minute.suppressed += 1;
       return;
     }
@@ -186,19 +186,19 @@ export class AuditRateLimiter {
   }
 
   /** Writes at most one entry per minute and address. For programs and browser tabs that retry. */
-  async addOnce(caller: Caller, change: AuditLine): Promise<void> {
-    await this.#beginMinute(caller, change);
+  async addThrottled(caller: Caller, change: AuditLine): Promise<void> {
+    await this.#startWindow(caller, change);
     const known = `${change.action} ${caller.source}`;
     if (this.#minute.known.has(known)) {
       this.#minute.suppressed += 1;
       return;
     }
     // The entry limit also bounds the size of the set.
-    if (this.#minute.lines < accountLimits.repeatedAuditLinesMax) this.#minute.known.add(known);
+    if (this.#minute.lines < accountLimits.repeatedAuditEntriesMax) this.#minute.known.add(known);
     await this.add(caller, change);
   }
 
-  async #beginMinute(caller: Caller, { action }: AuditLine): Promise<void> {
+  async #startWindow(caller: Caller, { action }: AuditLine): Promise<void> {
     const nowMs = this.#clock.now();
     if (nowMs - this.#minute.sinceMs < minuteMs) return;
     const { suppressed } = this.#minute;

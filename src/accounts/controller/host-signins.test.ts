@@ -30,7 +30,7 @@ function machine() {
     roles: { admin: ['@sudo'], operator: ['carol'], viewer: [] },
     node: () => 'nas',
     clock,
-    isTaken: (name) => taken.has(name),
+    isClusterUser: (name) => taken.has(name),
     dependents: () => dependents,
   });
   return { groups, closed, asked: attempts, accounts, clock, taken, dependents, signins };

@@ -22,7 +22,7 @@ export interface HostSigninDeps {
   /**
    * Whether a cluster user has this name. A cluster user shadows the host account of the same name.
    */
-  isTaken(name: string): boolean;
+  isClusterUser(name: string): boolean;
   /** The names of all accounts that have sessions or keys, including cluster users. */
   dependents(): Iterable<string>;
 }
@@ -70,7 +70,7 @@ export class HostSignins {
   /** Returns the current role of a user such as `alice@nas`, or undefined if the user has none. */
   roleOf(user: string): ApiRole | undefined {
     const name = hostAccountOf(user, this.#deps.node());
-    return name === undefined || this.#deps.isTaken(name) ? undefined : this.#roles.get(name);
+    return name === undefined || this.#deps.isClusterUser(name) ? undefined : this.#roles.get(name);
   }
 
   /**
@@ -82,7 +82,7 @@ export class HostSignins {
     const failureDelay = this.#pause(failureDelayMs);
     const signin = await this.#verify(name, password, source);
     if (signin.kind === 'good') failureDelay.cancel();
-    else await failureDelay.over;
+    else await failureDelay.elapsed;
     return signin;
   }
 
@@ -102,7 +102,7 @@ export class HostSignins {
 
   async #lookUpRole(name: string): Promise<ApiRole | undefined> {
     const { accounts, roles } = this.#deps;
-    if (!isUserName(name) || !mayBeListed(roles, name)) return undefined;
+    if (!isUserName(name) || !mayHaveRole(roles, name)) return undefined;
     const groups = await accounts.groupsOf(name);
     return groups && hostRole(roles, name, groups);
   }
@@ -140,9 +140,9 @@ export class HostSignins {
     return new Set(names);
   }
 
-  #pause(delayMs: number): { readonly over: Promise<void>; cancel(): void } {
+  #pause(delayMs: number): { readonly elapsed: Promise<void>; cancel(): void } {
     const { promise, resolve } = Promise.withResolvers<void>();
-    return { over: promise, cancel: this.#deps.clock.after(delayMs, resolve) };
+    return { elapsed: promise, cancel: this.#deps.clock.after(delayMs, resolve) };
   }
 }
 
@@ -153,7 +153,7 @@ type HostRoles = Readonly<Partial<Record<ApiRole, readonly string[]>>>;
 const order: readonly ApiRole[] = apiRoles.toReversed();
 
 /** Whether the account could have a role, either by name or through a group not yet looked up. */
-export function mayBeListed(roles: HostRoles, name: string): boolean {
+export function mayHaveRole(roles: HostRoles, name: string): boolean {
   return order.some((role) =>
     roles[role]?.some((entry) => entry === name || entry.startsWith('@')),
   );

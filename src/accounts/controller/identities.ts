@@ -66,7 +66,7 @@ export class Identities implements IdentitySource {
     // Local users who can access a root daemon through membership of its Unix group.
     if (kind === 'group') return 'submitter';
     if (kind === 'user') return this.roleOf({ user: name, role: 'admin' });
-    const key = kind === 'key' ? this.#keys.named(name) : undefined;
+    const key = kind === 'key' ? this.#keys.findByName(name) : undefined;
     if (key !== undefined) return this.roleOf({ user: key.user ?? null, role: key.role });
     const sessions = kind === 'session' ? this.#sessions.list() : [];
     const session = sessions.find(({ record }) => record.name === name);
@@ -83,7 +83,7 @@ export class Identities implements IdentitySource {
   #userOf(owner: string): string | null {
     const [kind, name = ''] = owner.split(/:(.*)/s);
     if (kind === 'user') return name;
-    const key = kind === 'key' ? this.#keys.named(name) : undefined;
+    const key = kind === 'key' ? this.#keys.findByName(name) : undefined;
     return key?.user ?? null;
   }
 

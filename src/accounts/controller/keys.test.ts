@@ -78,14 +78,14 @@ test('key names are unique, and a failed commit creates no key', async () => {
 
 test('lookup by name returns the current key, also after a restart', async () => {
   const { keys, open } = await setup();
-  assert.equal(keys.named('ci'), undefined);
+  assert.equal(keys.findByName('ci'), undefined);
   const first = await keys.create(newKey, audit);
-  assert.equal(keys.named('ci')?.id, first.record.id);
+  assert.equal(keys.findByName('ci')?.id, first.record.id);
   const rollBack = keys.end(first.record.id).apply();
-  assert.equal(keys.named('ci'), undefined);
+  assert.equal(keys.findByName('ci'), undefined);
   rollBack();
-  assert.equal(keys.named('ci')?.id, first.record.id);
+  assert.equal(keys.findByName('ci')?.id, first.record.id);
   await keys.remove('ci', audit);
   const second = await keys.create(newKey, audit);
-  for (const one of [keys, await open()]) assert.equal(one.named('ci')?.id, second.record.id);
+  for (const one of [keys, await open()]) assert.equal(one.findByName('ci')?.id, second.record.id);
 });

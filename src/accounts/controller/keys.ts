@@ -87,7 +87,7 @@ export class Keys {
       .toSorted((a, b) => b.createdAt - a.createdAt);
   }
 
-  named(name: string): ApiKeyRecord | undefined {
+  findByName(name: string): ApiKeyRecord | undefined {
     return this.#byName(name);
   }
 
@@ -97,7 +97,7 @@ export class Keys {
     audit: AuditedCommit,
   ): Promise<{ record: ApiKeyRecord; key: string }> {
     const { store, clock, random, authority } = this.#deps;
-    if (this.named(request.name) !== undefined) {
+    if (this.findByName(request.name) !== undefined) {
       throw new MusterError('CONFLICT', 'an API key with this name already exists', {
         details: request.name,
         suggestion: 'choose another name, or remove the old key first',
@@ -138,7 +138,7 @@ export class Keys {
 
   /** Looks up a key by id or name. Throws NOT_FOUND. */
   get(idOrName: string): ApiKeyRecord {
-    const record = this.#records.get(idOrName) ?? this.named(idOrName);
+    const record = this.#records.get(idOrName) ?? this.findByName(idOrName);
     if (record !== undefined) return record;
     const names = this.list().map(({ name }) => name);
     throw noSuch('key', idOrName, names);

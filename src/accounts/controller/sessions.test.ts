@@ -92,12 +92,12 @@ test('the oldest link is evicted at the limit', async () => {
 
 test('a remembered session outlives a normal session that started later', async () => {
   const { clock, sessions, store } = await setup();
-  const long = await sessions.begin(alice, rememberedSessionMs, origin, audit);
-  const short = await sessions.begin(alice, sessionMs, origin, audit);
+  const long = await sessions.create(alice, rememberedSessionMs, origin, audit);
+  const short = await sessions.create(alice, sessionMs, origin, audit);
   clock.advance(sessionMs);
   assert.equal(sessions.find(short.secret), undefined);
   assert.ok(sessions.find(long.secret));
-  await sessions.begin(alice, sessionMs, origin, audit);
+  await sessions.create(alice, sessionMs, origin, audit);
   assert.equal((await store.documents('sessions')).length, 2);
   clock.advance(rememberedSessionMs);
   assert.deepEqual(sessions.list(), []);
@@ -105,7 +105,7 @@ test('a remembered session outlives a normal session that started later', async 
 
 test('a session is revoked by its public id, which is not its secret', async () => {
   const { sessions } = await setup();
-  const session = await sessions.begin(alice, sessionMs, origin, audit);
+  const session = await sessions.create(alice, sessionMs, origin, audit);
   const [listed] = sessions.list();
   assert.ok(listed);
   assert.ok(!session.secret.includes(listed.id));
@@ -118,12 +118,12 @@ test('a session is revoked by its public id, which is not its secret', async () 
 test('all sessions and links of an account are revoked, except the excluded session', async () => {
   const { sessions, store, open } = await setup();
   const all: Secret[] = [];
-  for (let i = 0; i < 3; i++) all.push(await sessions.begin(alice, sessionMs, origin, audit));
+  for (let i = 0; i < 3; i++) all.push(await sessions.create(alice, sessionMs, origin, audit));
   const link = await sessions.createLink(
     { name: 'user:alice', user: 'alice', role: 'viewer' },
     audit,
   );
-  const bob = await sessions.begin({ ...alice, user: 'bob' }, sessionMs, origin, audit);
+  const bob = await sessions.create({ ...alice, user: 'bob' }, sessionMs, origin, audit);
   const keptId = sessions.find(all[1]?.secret ?? '')?.id;
   await audit.commit(store, [], sessions.revokeCreatedBy({ kind: 'user', id: 'alice' }, keptId));
   for (const instance of [sessions, await open()]) {
@@ -137,6 +137,6 @@ test('all sessions and links of an account are revoked, except the excluded sess
 test('a long user agent is truncated', async () => {
   const { sessions } = await setup();
   const agent = 'x'.repeat(10_000);
-  const { record } = await sessions.begin(alice, sessionMs, { ...origin, agent }, audit);
+  const { record } = await sessions.create(alice, sessionMs, { ...origin, agent }, audit);
   assert.equal(record.origin?.agent?.length, 200);
 });

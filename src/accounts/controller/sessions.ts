@@ -109,17 +109,17 @@ export class Sessions {
     const id = hash('sha256', linkSecret);
     const link = this.#links.find(id);
     if (link === undefined) return undefined;
-    return await this.#begin(link, sessionMs, origin, auditOf(link), [this.#links.end(id)]);
+    return await this.#create(link, sessionMs, origin, auditOf(link), [this.#links.end(id)]);
   }
 
   /** Starts a session for a holder that has already been authenticated. */
-  async begin(
+  async create(
     holder: Holder,
     lifetimeMs: number,
     origin: Origin,
     audit: AuditedCommit,
   ): Promise<Secret> {
-    return await this.#begin(holder, lifetimeMs, origin, audit, []);
+    return await this.#create(holder, lifetimeMs, origin, audit, []);
   }
 
   find(sessionSecret: string): ListedSession | undefined {
@@ -131,14 +131,14 @@ export class Sessions {
   /** Newest first. */
   list(): readonly ListedSession[] {
     return this.#sessions
-      .live()
+      .unexpired()
       .map(([id, record]) => ({ id: shortId(id), record }))
       .toSorted((a, b) => b.record.createdAt - a.record.createdAt);
   }
 
   /** Revokes a session immediately. Returns undefined if it does not exist. */
   async end(id: string, audit: AuditedCommit): Promise<SessionRecord | undefined> {
-    const found = this.#sessions.live().find(([fullId]) => shortId(fullId) === id);
+    const found = this.#sessions.unexpired().find(([fullId]) => shortId(fullId) === id);
     if (found === undefined) return undefined;
     const [fullId, record] = found;
     await audit.commit(this.#deps.store, [], [this.#sessions.end(fullId)]);
@@ -152,13 +152,13 @@ export class Sessions {
   revokeCreatedBy(maker: Creator, except?: string): Step[] {
     return [this.#sessions, this.#links].flatMap((secrets) =>
       secrets
-        .live()
+        .unexpired()
         .filter(([id, record]) => isCreatedBy(record, maker) && shortId(id) !== except)
         .map(([id]) => secrets.end(id)),
     );
   }
 
-  async #begin(
+  async #create(
     holder: Holder,
     lifetimeMs: number,
     { source, agent }: Origin,
@@ -221,11 +221,11 @@ class HashedSecrets<Item extends Expiring> {
 
   find(id: string): Item | undefined {
     const record = this.#records.get(id);
-    return record !== undefined && this.#isLive(record) ? record : undefined;
+    return record !== undefined && this.#isUnexpired(record) ? record : undefined;
   }
 
-  live(): readonly (readonly [id: string, record: Item])[] {
-    return this.#records.all().filter(([, record]) => this.#isLive(record));
+  unexpired(): readonly (readonly [id: string, record: Item])[] {
+    return this.#records.all().filter(([, record]) => this.#isUnexpired(record));
   }
 
   /**
@@ -235,7 +235,7 @@ class HashedSecrets<Item extends Expiring> {
   add(id: string, record: Item): Step[] {
     const all = this.#records.all().toSorted(([, a], [, b]) => a.expiresAt - b.expiresAt);
     const excess = Math.max(0, all.length + 1 - this.#countMax);
-    const dropped = all.filter(([, old], index) => index < excess || !this.#isLive(old));
+    const dropped = all.filter(([, old], index) => index < excess || !this.#isUnexpired(old));
     return [
       this.#records.put(id, record),
       ...dropped.map(([oldId]) => this.#records.delete(oldId)),
@@ -246,7 +246,7 @@ class HashedSecrets<Item extends Expiring> {
     return this.#records.delete(id);
   }
 
-  #isLive(record: Item): boolean {
+  #isUnexpired(record: Item): boolean {
     return this.#deps.clock.wallNow() < record.expiresAt;
   }
 }

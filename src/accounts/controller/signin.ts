@@ -46,7 +46,7 @@ export class SigninOperations {
   async redeem(caller: Caller, token: string, agent: string | null): Promise<Secret> {
     const { audit, sessions } = this.#deps;
     const session = await sessions.redeem(token, originOf(caller, agent), ({ name, role }) =>
-      audit.commitOf(caller, { ...begin, subject: name, details: `by link, role ${role}` }),
+      audit.auditedCommit(caller, { ...begin, subject: name, details: `by link, role ${role}` }),
     );
     if (session !== undefined) return session;
     await audit.denied(caller, { ...begin, subject: 'a sign-in link' });
@@ -69,12 +69,12 @@ export class SigninOperations {
     }
     const { user } = signin;
     const change = { ...begin, subject: user, ...(remember && { details: 'for 30 days' }) };
-    const commit = audit.commitOf(caller, change, `user:${user}`);
+    const commit = audit.auditedCommit(caller, change, `user:${user}`);
     // `admin` is only an upper bound. Each request uses the account's current role.
     const maker = { kind: 'user', id: user } as const;
     const holder = { name: user, user, role: 'admin', maker } as const;
     const lifetimeMs = remember ? rememberedSessionMs : sessionMs;
-    return await sessions.begin(holder, lifetimeMs, originOf(caller, agent), commit);
+    return await sessions.create(holder, lifetimeMs, originOf(caller, agent), commit);
   }
 
   /** A cluster user takes precedence over a host account of the same name. */

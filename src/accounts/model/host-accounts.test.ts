@@ -1,7 +1,7 @@
 /** Tests the mapping of host accounts and groups to roles. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { hostAccountOf, hostRole, hostUser, mayBeListed } from '../controller/host-signins.ts';
+import { hostAccountOf, hostRole, hostUser, mayHaveRole } from '../controller/host-signins.ts';
 import { isUserName } from './roles.ts';
 
 const roles = { admin: ['@sudo', 'carol'], operator: ['alice', '@users'], viewer: ['@users'] };
@@ -20,9 +20,9 @@ test('account names and group names do not match each other', () => {
 
 test('unlisted names need no lookup when the settings name no groups', () => {
   const named = { admin: ['carol'], operator: [], viewer: [] };
-  assert.equal(mayBeListed(named, 'carol'), true);
-  assert.equal(mayBeListed(named, 'mallory'), false);
-  assert.equal(mayBeListed(roles, 'mallory'), true);
+  assert.equal(mayHaveRole(named, 'carol'), true);
+  assert.equal(mayHaveRole(named, 'mallory'), false);
+  assert.equal(mayHaveRole(roles, 'mallory'), true);
 });
 
 test('a host account name cannot collide with a cluster user name', () => {

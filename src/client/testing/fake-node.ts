@@ -21,7 +21,7 @@ export interface TestNode {
   readonly socketPath: string;
   readonly seen: readonly SeenRequest[];
   /** Destroys every open connection. */
-  cut(): void;
+  dropConnections(): void;
   close(): Promise<void>;
 }
 
@@ -97,7 +97,7 @@ export async function startTestNode(
     home,
     socketPath,
     seen,
-    cut,
+    dropConnections: cut,
     async close() {
       cut();
       await new Promise((resolve) => server.close(resolve));

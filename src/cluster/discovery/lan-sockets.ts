@@ -79,7 +79,7 @@ export class LanSockets implements Lan {
       (a, b) => a.address.family - b.address.family,
     );
     for (const { own, address } of bindings) {
-      this.#sendBy(own, { host: groups[address.family], port }, bytes);
+      this.#sendFrom(own, { host: groups[address.family], port }, bytes);
     }
   }
 
@@ -96,7 +96,7 @@ export class LanSockets implements Lan {
         : address.interfaceName === zone;
     const binding = bindings.find(isOnLink) ?? bindings[0];
     if (binding === undefined || !isPort(to.port)) this.#unsent += 1;
-    else this.#sendBy(binding.own, to, bytes);
+    else this.#sendFrom(binding.own, to, bytes);
   }
 
   async stop(): Promise<void> {
@@ -109,7 +109,7 @@ export class LanSockets implements Lan {
     if (listener !== undefined) await closeSocket(listener);
   }
 
-  #sendBy(socket: Socket, to: Endpoint, bytes: Uint8Array): void {
+  #sendFrom(socket: Socket, to: Endpoint, bytes: Uint8Array): void {
     socket.send(bytes, to.port, to.host, (error) => {
       if (error !== null) this.#unsent += 1;
     });

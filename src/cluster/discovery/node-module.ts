@@ -34,7 +34,7 @@ export function discoveryModule(
 
   /** Prefers gossip, which probes its members. Beacons still arrive when gossip has lost a node. */
   function locate(nodeId: string): ControllerAddress | undefined {
-    return gossip.whereIs(nodeId) ?? beacon.whereIs(nodeId);
+    return gossip.findControllerAddress(nodeId) ?? beacon.findControllerAddress(nodeId);
   }
 
   const module: NodeModule = { start: () => beacon.start(), stop: () => beacon.stop() };

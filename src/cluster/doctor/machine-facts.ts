@@ -44,7 +44,9 @@ const commandTimeoutMs = 2000;
 export async function readMachineFacts(
   home: string,
   env: NodeJS.ProcessEnv,
-): Promise<Omit<MachineFacts, 'daemonRuns' | 'identityProblem' | 'takenPorts' | 'hostSignin'>> {
+): Promise<
+  Omit<MachineFacts, 'isDaemonRunning' | 'identityProblem' | 'takenPorts' | 'hostSignin'>
+> {
   const [programs, installer, disk, sandboxProblem, cgroups, driver, gpuProblems, chains, engine] =
     await Promise.all([
       findPrograms(programNames),
@@ -54,7 +56,7 @@ export async function readMachineFacts(
       isWritable('/sys/fs/cgroup'),
       readText('/proc/driver/nvidia/version'),
       findGpuProblems(),
-      refusingChains(),
+      defaultDropChains(),
       tryEngine(env),
     ]);
   const found = Object.entries(installers).find(([name]) => installer[name] === true);
@@ -75,7 +77,7 @@ export async function readMachineFacts(
     hasCgroups: cgroups,
     gpuDriver: /Kernel Module\s+(?:for \S+\s+)?(\S+)/.exec(driver ?? '')?.[1] ?? null,
     gpuProblems,
-    refusingChains: chains,
+    defaultDropChains: chains,
   };
 }
 
@@ -168,7 +170,7 @@ interface Chain {
 }
 
 /** Lists the nftables input chains whose policy is `drop`. Returns null if they cannot be read. */
-async function refusingChains(): Promise<readonly string[] | null> {
+async function defaultDropChains(): Promise<readonly string[] | null> {
   if (process.getuid?.() !== 0) return null;
   try {
     const { stdout } = await run('nft', ['-j', 'list', 'chains'], { timeout: commandTimeoutMs });

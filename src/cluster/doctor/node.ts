@@ -32,10 +32,10 @@ import type {
 const peersMax = 64;
 
 const unknown: ProbeResult = {
-  answers: 'no',
-  answersLarge: false,
-  reachesUs: null,
-  hearsUs: null,
+  probeResponse: 'no',
+  respondsToLargeProbe: false,
+  canReachLocalPort: null,
+  outboundBeacons: null,
 };
 
 /**
@@ -63,12 +63,15 @@ interface KnownPeer {
  */
 export interface DoctorTools {
   /** Reads the identity and membership. `problem` holds the error if they cannot be read. */
-  readLocalMember(): Promise<{ readonly standing: LocalMember | null; readonly problem: unknown }>;
+  readLocalMember(): Promise<{
+    readonly localMember: LocalMember | null;
+    readonly problem: unknown;
+  }>;
   /** Returns the error that would prevent a start from this data directory, or null. */
   stateProblem(localMember: LocalMember | null): Promise<MusterError | null>;
   readMachine(
     isController: boolean,
-  ): Promise<Omit<MachineFacts, 'daemonRuns' | 'identityProblem' | 'takenPorts'>>;
+  ): Promise<Omit<MachineFacts, 'isDaemonRunning' | 'identityProblem' | 'takenPorts'>>;
   isPortTaken(port: number): Promise<boolean>;
   queryTimeServer(
     host: string,
@@ -89,17 +92,17 @@ export interface DoctorTools {
  * Checks this machine and its network, with or without a running daemon. Takes a few seconds, and
  * cannot hang because every step has a timeout.
  */
-export async function runDiagnostics(
+export async function runDoctorChecks(
   machine: NodeDeps,
   tools: DoctorTools,
   live: RunningNodeView | null,
 ): Promise<DoctorReport> {
-  const { standing: localMember, problem: readError } = await tools.readLocalMember();
+  const { localMember, problem: readError } = await tools.readLocalMember();
   const found = readError ?? (live ? live.refusal : await tools.stateProblem(localMember));
   const problem = found && identityProblem(found);
   const [machineFacts, clock, network] = await Promise.all([
     gatherMachine(machine, tools, localMember, {
-      daemonRuns: live !== null,
+      isDaemonRunning: live !== null,
       identityProblem: problem,
     }),
     gatherClock(machine, tools, localMember),
@@ -121,13 +124,13 @@ async function gatherMachine(
   { config }: NodeDeps,
   tools: DoctorTools,
   localMember: LocalMember | null,
-  known: Pick<MachineFacts, 'daemonRuns' | 'identityProblem'>,
+  known: Pick<MachineFacts, 'isDaemonRunning' | 'identityProblem'>,
 ): Promise<MachineFacts> {
   const isController = localMember?.membership.node.roles.includes('controller') ?? true;
   const servers = ['https', 'gossip', ...(isController ? (['link'] as const) : [])] as const;
   const takenPorts: string[] = [];
   // If the daemon is running, or may be running as another user, it may hold the ports itself.
-  const isHidden = known.daemonRuns || known.identityProblem?.isForbidden === true;
+  const isHidden = known.isDaemonRunning || known.identityProblem?.isForbidden === true;
   for (const portName of isHidden ? [] : servers) {
     const port = Number(textOf(config, `ports.${portName}`));
     if (await tools.isPortTaken(port)) takenPorts.push(`${portName} ${port}`);
@@ -140,14 +143,14 @@ async function gatherClock(
   tools: DoctorTools,
   localMember: LocalMember | null,
 ): Promise<ClockFacts> {
-  const silent: string[] = [];
-  const answers: ClockFacts['answers'][number][] = [];
+  const unresponsiveServers: string[] = [];
+  const answers: ClockFacts['responses'][number][] = [];
   await Promise.all(
     listOf(config, 'ntp.servers').map(async (server) => {
       try {
         answers.push({ server, ...(await tools.queryTimeServer(server)) });
       } catch (error) {
-        silent.push(`${server}: ${toMusterError(error).message}`);
+        unresponsiveServers.push(`${server}: ${toMusterError(error).message}`);
       }
     }),
   );
@@ -155,8 +158,8 @@ async function gatherClock(
   const names = node && ca ? lanNames(node.name, localAddresses.domain()) : [];
   return {
     now: clock.wallNow(),
-    answers,
-    silent,
+    responses: answers,
+    unresponsiveServers,
     certificate: pem === undefined ? null : validityOf(pem),
     forbiddenName: names.find((name) => !caPermitsName(ca ?? '', name)),
   };
@@ -188,7 +191,7 @@ async function gatherNetwork(
     localMember === null || advertised === null
       ? new Map<string, ProbeResult>()
       : probe(machine, {
-          standing: localMember,
+          localMember,
           peers,
           host: advertised,
           gossipPort: localAddress?.port ?? null,
@@ -201,18 +204,20 @@ async function gatherNetwork(
     advertised: localMember === null ? null : advertised,
     advertisedProblem: advertised === null ? null : await tools.whyUnreachable(advertised),
     isContainerNetwork: await tools.isContainerNetwork(),
-    beaconsOn: network.enabled,
+    areBeaconsEnabled: network.enabled,
     clusters:
       live === null && localMember === null
         ? clusters.map(({ name, address }) => `${name} at ${address}`)
         : null,
-    duplicateAt: network.duplicate_address,
-    ownAnswers:
-      localAddress === null ? null : answers.get(localNode?.name ?? '')?.answers === 'directly',
+    duplicateAddress: network.duplicate_address,
+    localDaemonResponds:
+      localAddress === null
+        ? null
+        : answers.get(localNode?.name ?? '')?.probeResponse === 'directly',
     peers: peers.map((peer, i) => ({
       ...peerFacts(peer, network, answers.get(peer.name), servers[i]),
       // A stopped node sends no beacons, so peers cannot have received any.
-      ...(live === null ? { hearsUs: null } : {}),
+      ...(live === null ? { outboundBeacons: null } : {}),
     })),
   };
 }
@@ -276,22 +281,22 @@ function peerFacts(
   probeResult: ProbeResult = unknown,
   servers: PeerFacts['servers'] = {},
 ): PeerFacts {
-  const heard = nodes.find((node) => node.name === name);
-  const reception = heard?.state === 'online' ? heard.channel : 'none';
-  return { name, host, status, heard: reception, ...probeResult, servers };
+  const discovered = nodes.find((node) => node.name === name);
+  const reception = discovered?.state === 'online' ? discovered.channel : 'none';
+  return { name, host, status, inboundBeacons: reception, ...probeResult, servers };
 }
 
 async function probe(
   { config, clock, random, freePort, datagrams, keyRing, nonces }: NodeDeps,
   options: {
-    readonly standing: LocalMember;
+    readonly localMember: LocalMember;
     readonly peers: readonly KnownPeer[];
     readonly host: string;
     readonly gossipPort: number | null;
     readonly queryTime: number;
   },
 ): Promise<ReadonlyMap<string, ProbeResult>> {
-  const { standing: localMember, peers, host, gossipPort, queryTime } = options;
+  const { localMember, peers, host, gossipPort, queryTime } = options;
   try {
     const port = await freePort(host);
     const gossip = new GossipProbe({
@@ -299,7 +304,7 @@ async function probe(
       wire: {
         label: new Uint8Array(0),
         keyRing: keyRing(gossipKeys(config, localMember.membership)),
-        sealVersion: 1,
+        encryptionVersion: 1,
         compress: false,
         makeNonce: nonces(),
       },

@@ -16,7 +16,7 @@ import { JoinOperations, joiningOperations } from './controller/operations.ts';
 import type { ClusterFacts } from './model/join-messages.ts';
 
 export interface EnrolmentAdapters {
-  readonly neighbourhood: LanProbe;
+  readonly lanProbe: LanProbe;
   /** Called when a machine is waiting for approval to join. */
   onJoinRequest(request: JoinRequestInfo): void;
 }
@@ -36,7 +36,7 @@ export function enrolmentModule(
   context: ControllerContext & EnrolmentAdapters,
   deps: EnrolmentDeps,
 ) {
-  const { store, clock, random, log, cluster, neighbourhood } = context;
+  const { store, clock, random, log, cluster, lanProbe } = context;
   const { ca, programs, onMemberChanged, later } = deps;
   const enrolment = new Enrolment({
     store,
@@ -44,7 +44,7 @@ export function enrolmentModule(
     clock,
     random,
     cluster,
-    neighbourhood,
+    lanProbe,
     facts: () => later().clusterInfo(),
     isService: (name) => later().services.find(name) !== undefined,
     mayInvite: (creator) => later().identities.mayInvite(creator),

@@ -215,7 +215,7 @@ function serfOptions(
     wire: {
       label: new TextEncoder().encode(options.label ?? ''),
       keyRing,
-      sealVersion: 1,
+      encryptionVersion: 1,
       compress: options.compress ?? true,
       makeNonce: createNonceSource(),
     },

@@ -45,7 +45,7 @@ export function gossipModule(
       agent.handlers.memberChanged(change, member);
       membersChanged();
     },
-    heard: agent.handlers,
+    handlers: agent.handlers,
     beaconChannelOf: (nodeId) => later().beacon.beaconChannelOf(nodeId),
     extraSeeds: () => later().beacon.gossipAddresses(),
     keysChanged: (keys) => void saveKeys(keys),

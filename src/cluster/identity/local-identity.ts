@@ -34,17 +34,22 @@ export interface IdentityOptions {
  * @throws INVALID_CONFIG if the copy is a controller's and `isMoved` is not set.
  */
 export async function resolveLocalIdentity(
-  { home, marks, wallNow, log }: { home: string; marks: MachineIds; wallNow: number; log: Log },
+  {
+    home,
+    machineIds,
+    wallNow,
+    log,
+  }: { home: string; machineIds: MachineIds; wallNow: number; log: Log },
   options: IdentityOptions,
 ): Promise<NodeIdentity> {
-  const opened = await openIdentity(home, marks);
+  const opened = await openIdentity(home, machineIds);
   if (options.isNewIdentity && opened.kind !== 'created') {
     await assertNoClusterCa(home);
-    return replaceIdentity(home, marks, wallNow);
+    return replaceIdentity(home, machineIds, wallNow);
   }
   if (opened.kind !== 'moved') return opened.identity;
   if (options.isMoved) {
-    await keepMovedIdentity(home, marks);
+    await keepMovedIdentity(home, machineIds);
     return opened.identity;
   }
   if ((await readAuthorityFiles(home)).length > 0) {
@@ -57,7 +62,7 @@ export async function resolveLocalIdentity(
   log.warn('the data directory was copied from another machine; creating a new node identity', {
     home,
   });
-  return replaceIdentity(home, marks, wallNow);
+  return replaceIdentity(home, machineIds, wallNow);
 }
 
 /**
@@ -99,14 +104,14 @@ export async function assertNoRunningClone({
 export async function readMachineIds(
   env: Readonly<Record<string, string | undefined>>,
 ): Promise<MachineIds> {
-  const marks: [string, string[]][] = [
+  const machineIds: [string, string[]][] = [
     ['machine-id', await machineId()],
     ['product-uuid', await firstLine('/sys/class/dmi/id/product_uuid')],
     ['board-serial', await firstLine('/sys/firmware/devicetree/base/serial-number')],
     ['termux', await termuxPrefix(env['PREFIX'])],
     ['mac', hardwareAddresses()],
   ];
-  return Object.fromEntries(marks.filter(([, values]) => values.length > 0));
+  return Object.fromEntries(machineIds.filter(([, values]) => values.length > 0));
 }
 
 /** Reads the systemd machine id, or else the D-Bus one. Ignores values such as `uninitialized`. */

@@ -57,19 +57,21 @@ export async function readMembership(
 }
 
 /**
- * Reads the identity and membership without changing anything. `standing` is null if the machine is
+ * Reads the identity and membership without changing anything. `localMember` is null if the machine is
  * not in a cluster or the files cannot be read. In the latter case, `problem` holds the error.
  */
-export async function readMembershipStatus(home: string, marks: MachineIds) {
-  const none = { standing: null, problem: null };
+export async function readMembershipStatus(home: string, machineIds: MachineIds) {
+  const none = { localMember: null, problem: null };
   try {
     // `openIdentity` would create a missing identity.
     if (!(await exists(identityDirectory(home)))) return none;
-    const { identity } = await openIdentity(home, marks);
+    const { identity } = await openIdentity(home, machineIds);
     const membership = await readMembership(home, identity);
-    return membership === undefined ? none : { standing: { identity, membership }, problem: null };
+    return membership === undefined
+      ? none
+      : { localMember: { identity, membership }, problem: null };
   } catch (error) {
-    return { standing: null, problem: error };
+    return { localMember: null, problem: error };
   }
 }
 

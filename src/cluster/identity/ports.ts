@@ -95,7 +95,7 @@ export interface AuthorityKeys {
   /** Creates a cluster CA. Its key is on stable storage when this resolves. */
   create(): Promise<SigningAuthority>;
   /** Destroys the keys of all other CAs. Idempotent. */
-  keepOnly(fingerprint: string): Promise<void>;
+  destroyAllExcept(fingerprint: string): Promise<void>;
 }
 
 /** The stored key and certificate of a CA. */

@@ -37,7 +37,7 @@ export class InputPresence implements Presence {
 
   async idleMs(): Promise<number | undefined> {
     const { clock } = this.#deps;
-    const { names, hasUnseen } = await this.#usbDevices();
+    const { names, hasUnobservable } = await this.#usbDevices();
     const [counts, terminals, isRemote] = await Promise.all([
       this.#inputCounts(names),
       this.#terminals(),
@@ -49,8 +49,8 @@ export class InputPresence implements Presence {
     const isUsed = before !== null && [...counts].some(isNew);
     // Assume that an unobservable device is in use, so that the idle time starts when it
     // disconnects.
-    if (isUsed || isRemote || hasUnseen) this.#usedAtMs = clock.now();
-    if (hasUnseen) return undefined;
+    if (isUsed || isRemote || hasUnobservable) this.#usedAtMs = clock.now();
+    if (hasUnobservable) return undefined;
     // A container sees only its own pseudo-terminals, so it cannot detect users of the host.
     if (counts.size === 0 && !isRemote && !terminals.some(({ name }) => name.startsWith('tty')))
       return undefined;
@@ -80,11 +80,11 @@ export class InputPresence implements Presence {
    * Returns the USB devices whose traffic indicates user input. Bluetooth devices are observed
    * through their adapter, unless the adapter is not on USB.
    */
-  async #usbDevices(): Promise<{ names: ReadonlySet<string>; hasUnseen: boolean }> {
+  async #usbDevices(): Promise<{ names: ReadonlySet<string>; hasUnobservable: boolean }> {
     const { files } = this.#deps;
     const inputs = parseInputDevices((await files.read('proc/bus/input/devices')) ?? '');
     const names = new Set([...inputs.usb, ...(await this.#keyboardsAndMice())]);
-    if (!inputs.hasUnplaced) return { names, hasUnseen: false };
+    if (!inputs.hasUnidentified) return { names, hasUnobservable: false };
     const directory = 'sys/class/bluetooth';
     const adapters = await Promise.all(
       (await files.list(directory)).map(async (name) =>
@@ -92,7 +92,7 @@ export class InputPresence implements Presence {
       ),
     );
     const found = adapters.filter((device) => device !== undefined);
-    return { names: new Set([...names, ...found]), hasUnseen: found.length === 0 };
+    return { names: new Set([...names, ...found]), hasUnobservable: found.length === 0 };
   }
 
   async #hasRemoteDesktop(): Promise<boolean> {
@@ -151,21 +151,21 @@ interface InputDevices {
   /** The USB devices that they are attached to. For Bluetooth, this is the adapter. */
   readonly usb: ReadonlySet<string>;
   /** True if a device uses an unidentified Bluetooth adapter or has no sysfs path. */
-  readonly hasUnplaced: boolean;
+  readonly hasUnidentified: boolean;
 }
 
 /** Parses `/proc/bus/input/devices`. */
 function parseInputDevices(text: string): InputDevices {
   const usb = new Set<string>();
-  let hasUnplaced = false;
+  let hasUnidentified = false;
   for (const block of text.split(/\n\s*\n/)) {
     if (!humanInputHandler.test(/^H: Handlers=(.*)$/m.exec(block)?.[1] ?? '')) continue;
     const path = /^S: Sysfs=(.*)$/m.exec(block)?.[1];
     const device = usbDeviceOf(path ?? '');
     if (device !== undefined) usb.add(device);
-    else if (path === undefined || block.includes(`Bus=${bluetoothBus}`)) hasUnplaced = true;
+    else if (path === undefined || block.includes(`Bus=${bluetoothBus}`)) hasUnidentified = true;
   }
-  return { usb, hasUnplaced };
+  return { usb, hasUnidentified };
 }
 
 /** Returns the USB device that a sysfs path belongs to. */

@@ -32,7 +32,8 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
   const { links } = queue;
   const metrics = new NodeMetrics({
     clock,
-    ask: (nodeId, data) => links.get(nodeId)?.send({ message_type: 'metrics_request', data }),
+    requestMetrics: (nodeId, data) =>
+      links.get(nodeId)?.send({ message_type: 'metrics_request', data }),
   });
 
   /** What every member needs to know about the cluster. */

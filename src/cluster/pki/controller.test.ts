@@ -54,7 +54,8 @@ class CrashingController {
   async start() {
     const { store, clock, membership } = this.made;
     const cluster = (await readCluster(store)) ?? assert.fail();
-    const signing = this.keys.kept.get(cluster.caFingerprint) ?? assert.fail('its key is lost');
+    const signing =
+      this.keys.authorities.get(cluster.caFingerprint) ?? assert.fail('its key is lost');
     const ca = testClusterCa({
       store,
       clock,
@@ -65,9 +66,9 @@ class CrashingController {
           this.#step();
           return await this.keys.create();
         },
-        keepOnly: async (fingerprint) => {
+        destroyAllExcept: async (fingerprint) => {
           this.#step();
-          await this.keys.keepOnly(fingerprint);
+          await this.keys.destroyAllExcept(fingerprint);
         },
       },
       replaceAuthority: (replace) =>
@@ -181,12 +182,12 @@ test('a temporarily wrong clock neither ends an overlap early nor extends a hand
     await new Promise((resolve) => setImmediate(resolve));
     return ca.state.caPhase;
   };
-  clock.offMs = 365 * dayMs;
+  clock.wallOffsetMs = 365 * dayMs;
   for (let minute = 0; minute < 50; minute++) assert.equal(await phaseAfter(60_000), 'overlap');
-  clock.offMs = 0;
+  clock.wallOffsetMs = 0;
   for (let hour = 0; hour < 22; hour++) assert.equal(await phaseAfter(dayMs / 24), 'overlap');
   // This time the jump is a real correction, and the clock stays there.
-  clock.offMs = 365 * dayMs;
+  clock.wallOffsetMs = 365 * dayMs;
   assert.equal(await phaseAfter(60_000), 'overlap');
   const notified = home.notified;
   clock.advance(2 * (dayMs / 24));
@@ -195,7 +196,7 @@ test('a temporarily wrong clock neither ends an overlap early nor extends a hand
 
   home.isAnyoneBehind = true;
   await ca.replace(stolen, audit);
-  clock.offMs = 0;
+  clock.wallOffsetMs = 0;
   const countAtCompromise = home.notified;
   clock.advance(caHandoverMs);
   await home.untilNotified(countAtCompromise);
@@ -242,7 +243,7 @@ for (const options of [planned, stolen]) {
       const isReplaced = ca.fingerprint !== oldFingerprint;
       assert.ok(isReplaced || !isDone);
       assert.equal(isReplaced, steps > 0, `${steps}`);
-      assert.deepEqual([...home.keys.kept.keys()], [ca.fingerprint]);
+      assert.deepEqual([...home.keys.authorities.keys()], [ca.fingerprint]);
       assert.equal(ca.state.caPhase !== 'settled', isReplaced);
       await join({ ca, enrolment, authority: ca }, 'nas');
       ca.stop();

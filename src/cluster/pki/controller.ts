@@ -32,12 +32,12 @@ import {
   type CaState,
   caEndMs,
   caFacts,
+  caNextSteps,
   caOverlapMsDefault,
   caOverlapMsMax,
   caOverlapMsMin,
-  caTodo,
   firstCa,
-  isCaChangeOver,
+  isCaRotationComplete,
   mayReplaceCa,
   replaceCa,
   resumeCa,
@@ -151,7 +151,7 @@ export class ClusterCa implements Authority {
   async start(): Promise<void> {
     const { keys, clock, follow } = this.#deps;
     this.#cluster = { ...this.#cluster, ...resumeCa(this.state, clock.wallNow()) };
-    await keys.keepOnly(this.fingerprint);
+    await keys.destroyAllExcept(this.fingerprint);
     await follow();
     this.#scheduleCheck();
   }
@@ -190,7 +190,7 @@ export class ClusterCa implements Authority {
     await this.#steps.run(() => replaceAuthority(change));
     log.warn('cluster CA rotated', { fingerprint: this.fingerprint });
     this.#emitEvent('ca_replaced', isCompromised ? 'the previous CA key was compromised' : null);
-    await keys.keepOnly(this.fingerprint);
+    await keys.destroyAllExcept(this.fingerprint);
     await this.#propagate();
   }
 
@@ -227,11 +227,11 @@ export class ClusterCa implements Authority {
     const { caPhase } = this.state;
     if (this.#isStopped || caPhase === 'settled') return;
     const delayMs = caPhase === 'handover' ? handoverCheckMs : overlapCheckMs;
-    const leftMs = Math.max(0, this.#readEnd() - this.#deps.clock.now());
+    const leftMs = Math.max(0, this.#readOverlapEndMs() - this.#deps.clock.now());
     this.#checkAfter(Math.min(delayMs, leftMs));
   }
 
-  #readEnd(): number {
+  #readOverlapEndMs(): number {
     const { clock } = this.#deps;
     const moment = { nowMs: clock.now(), wallMs: clock.wallNow() };
     this.#endMs = caEndMs(this.state, moment, this.#endMs);
@@ -250,8 +250,8 @@ export class ClusterCa implements Authority {
 
   async #settleIfOver(): Promise<void> {
     const { clock, hasUnmigratedNodes: isAnyoneBehind } = this.#deps;
-    const endMs = this.#readEnd();
-    if (!isCaChangeOver(this.state, !isAnyoneBehind(), clock.now(), endMs))
+    const endMs = this.#readOverlapEndMs();
+    if (!isCaRotationComplete(this.state, !isAnyoneBehind(), clock.now(), endMs))
       return this.#scheduleCheck();
     const audit: AuditRecord = {
       at: clock.wallNow(),
@@ -344,7 +344,7 @@ function caView({ ca, enrolment, queue, keys }: CaOperationsDeps) {
     nodes_total: nodes.length,
     nodes_pending: behind.map(({ id, name, state }) => ({ id, name, state })),
   };
-  return { ...facts, next_steps: caTodo(facts) };
+  return { ...facts, next_steps: caNextSteps(facts) };
 }
 
 function caQueueFull(): MusterError {

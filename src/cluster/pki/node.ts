@@ -109,11 +109,11 @@ export class NodeCertificate {
     this.#checkCount = addressKey === this.#addressKey ? this.#checkCount + 1 : 1;
     this.#addressKey = addressKey;
     const isBackoffOver = (this.#checkCount & (this.#checkCount - 1)) === 0;
-    if (!isBackoffOver || this.#namesAll()) return;
+    if (!isBackoffOver || this.#coversAllNames()) return;
     void this.#serialise(async () => {
       // An earlier renewal may have been sufficient. A second certificate could be lost when the
       // first one restarts the link, and the controller would then wait for this node to use it.
-      if (this.#namesAll()) return;
+      if (this.#coversAllNames()) return;
       try {
         await this.#renew();
       } catch (error) {
@@ -126,10 +126,12 @@ export class NodeCertificate {
   /**
    * Returns true if the certificate lists all local addresses and names, or if there is no network.
    */
-  #namesAll(): boolean {
+  #coversAllNames(): boolean {
     const { localAddresses, membership } = this.#context;
     const addresses = localAddresses.certifiable();
-    return addresses.length === 0 || namesAll(membership(), addresses, namesOf(this.#context));
+    return (
+      addresses.length === 0 || coversAllNames(membership(), addresses, namesOf(this.#context))
+    );
   }
 
   /**
@@ -184,7 +186,7 @@ export class NodeCertificate {
   async #renewIfDue(): Promise<void> {
     const { membership, clock } = this.#context;
     const isDue = renewalDue(validityOf(membership().certificate_pem), clock.wallNow());
-    if (isDue || this.#isBehind() || this.#isMisnamed()) await this.#renew();
+    if (isDue || this.#isSignedByOldCa() || this.#hasOutdatedName()) await this.#renew();
   }
 
   async #renew(): Promise<void> {
@@ -233,17 +235,17 @@ export class NodeCertificate {
   #isUrgent(): boolean {
     const { membership, clock } = this.#context;
     const isValid = isValidAt(validityOf(membership().certificate_pem), clock.wallNow());
-    return !isValid || this.#isBehind() || this.#isMisnamed();
+    return !isValid || this.#isSignedByOldCa() || this.#hasOutdatedName();
   }
 
   /** Returns true if the certificate was not signed by the current CA. */
-  #isBehind(): boolean {
+  #isSignedByOldCa(): boolean {
     const { ca_pem } = this.#clusterCas ?? this.#context.membership();
     return !this.#isHeld && !this.#isSignedBy([ca_pem ?? '']);
   }
 
   /** Returns true if the certificate does not list the node's current name. */
-  #isMisnamed(): boolean {
+  #hasOutdatedName(): boolean {
     const { certificate_pem: pem, node, cluster } = this.#context.membership();
     const certificate = new X509Certificate(certificatesOf(pem).own.at(-1) ?? pem);
     return !this.#isHeld && certificate.checkHost(`${node.name}.${cluster.domain}`) === undefined;
@@ -268,7 +270,7 @@ function namesOf({ localAddresses, membership }: NodeContext): readonly string[]
 }
 
 /** Returns true if the certificate lists all these addresses and names, and no stale address. */
-function namesAll(
+function coversAllNames(
   { certificate_pem: pem, ca_pem: caPem }: JoinAnswer,
   addresses: readonly string[],
   names: readonly string[],

@@ -204,7 +204,7 @@ export class KnownCallers {
     this.#validUntilMs.delete(name);
     this.#validUntilMs.set(name, this.#clock.now() + validForMs);
     const [oldest] = this.#validUntilMs.keys();
-    if (this.#validUntilMs.size > memoryLimits.knownCallersMax && oldest !== undefined) {
+    if (this.#validUntilMs.size > memoryLimits.cachedCallersMax && oldest !== undefined) {
       this.#validUntilMs.delete(oldest);
     }
   }

@@ -68,7 +68,7 @@ export async function testControllerDeps(
     secretBox: await openSecretBox(join(home, 'secrets')),
     fileRetention: { bytesMax: null, accountBytesMax: null, ageMsMax: 30 * 24 * 3600 * 1000 },
     hostAccounts: null,
-    neighbourhood: { domain: () => null, isNodeAt: async () => false, resolveName: async () => [] },
+    lanProbe: { domain: () => null, isNodeAt: async () => false, resolveName: async () => [] },
     programs: testPrograms,
     stdinDirectory: join(home, 'stdin'),
     alertChannels: [],

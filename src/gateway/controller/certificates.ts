@@ -30,7 +30,7 @@ interface CertificateRecord {
 interface CertificatesDeps {
   readonly store: Store;
   readonly clock: Clock;
-  readonly box: SecretBox;
+  readonly secretBox: SecretBox;
   /** Sends the certificates to every node. */
   tell(certificates: CustomCertificates): void;
 }
@@ -54,7 +54,7 @@ export class Certificates {
    */
   get forGateways(): CustomCertificates {
     const certificates = this.#all.all().flatMap(([, { name, hosts, certificatePem, sealed }]) => {
-      const keyPem = this.#deps.box.open(sealName(name), sealed);
+      const keyPem = this.#deps.secretBox.open(sealName(name), sealed);
       if (keyPem === null) return [];
       return [{ hosts: [...hosts], certificate_pem: certificatePem, key_pem: keyPem }];
     });
@@ -65,13 +65,13 @@ export class Certificates {
   get expiries(): readonly {
     readonly name: string;
     readonly until: string;
-    readonly isSoon: boolean;
+    readonly isExpiringSoon: boolean;
   }[] {
     const now = this.#deps.clock.wallNow();
     return this.#all.all().map(([, record]) => ({
       name: record.name,
       until: isoTime(record.notAfter).slice(0, 10),
-      isSoon: expiresSoon(record, now),
+      isExpiringSoon: expiresSoon(record, now),
     }));
   }
 
@@ -82,12 +82,12 @@ export class Certificates {
         .map(([, record]) => viewOf(record))
         .toSorted((a, b) => compareNames(a.name, b.name)),
     set: async ({ name, certificate_pem: pem, key_pem: keyPem }, { commit }) => {
-      const { store, clock, box } = this.#deps;
-      if (!this.#all.get(name) && this.#all.size >= gatewayLimits.ownCertificatesMax)
+      const { store, clock, secretBox } = this.#deps;
+      if (!this.#all.get(name) && this.#all.size >= gatewayLimits.customCertificatesMax)
         throw tooMany();
       const changedAt = clock.wallNow();
       const read = readCertificate(pem, keyPem, changedAt);
-      const record = { name, ...read, changedAt, sealed: box.seal(sealName(name), keyPem) };
+      const record = { name, ...read, changedAt, sealed: secretBox.seal(sealName(name), keyPem) };
       await commit.commit(store, [], [this.#all.put(name, record)]);
       this.#deps.tell(this.forGateways);
       return viewOf(record);
@@ -163,12 +163,12 @@ function readCertificate(pem: string, keyPem: string, wallNow: number) {
   // All certificates are sent to nodes in one message, so one that violates the schema would block
   // the rest.
   if (
-    hosts.length > gatewayLimits.ownCertificateHostsMax ||
+    hosts.length > gatewayLimits.customCertificateHostsMax ||
     hosts.some((it) => it.length > hostLengthMax)
   ) {
     throw invalidCertificate(
       `the certificate has too many or too long host names (${hosts.length} names)`,
-      `the limit is ${gatewayLimits.ownCertificateHostsMax} names of up to ${hostLengthMax} characters: split them across several certificates`,
+      `the limit is ${gatewayLimits.customCertificateHostsMax} names of up to ${hostLengthMax} characters: split them across several certificates`,
     );
   }
   const issuer = /^(?:O|CN)=(.*)$/m.exec(certificate.issuer)?.[1] ?? certificate.issuer;
@@ -204,7 +204,7 @@ function invalidCertificate(problem: string, suggestion: string): MusterError {
 
 function tooMany(): MusterError {
   return new MusterError('RESOURCE_EXHAUSTED', 'too many certificates', {
-    details: `the limit is ${gatewayLimits.ownCertificatesMax}`,
+    details: `the limit is ${gatewayLimits.customCertificatesMax}`,
     suggestion: 'remove a certificate, or use a wildcard certificate for *.DOMAIN',
   });
 }

@@ -14,7 +14,7 @@ async function certificates(owners: Readonly<Record<string, readonly string[]>> 
   const all = new ServiceCertificates({
     authority,
     clock: new ManualClock(),
-    neighbourhood: {
+    lanProbe: {
       domain: () => 'lan',
       isNodeAt: async () => false,
       resolveName: async (name) => owners[name] ?? [],

@@ -15,7 +15,7 @@ const namesCacheMs = 10 * 60_000;
 interface ServiceCertificatesDeps {
   readonly authority: Authority;
   readonly clock: Clock;
-  readonly neighbourhood: LanProbe;
+  readonly lanProbe: LanProbe;
   /** The current members of the cluster. */
   nodes(): readonly Pick<NodeRecord, 'name' | 'addresses'>[];
   isService(name: string): boolean;
@@ -58,14 +58,14 @@ export class ServiceCertificates {
    * the cluster CA.
    */
   #freeNames(service: string): Promise<string[]> {
-    const { clock, neighbourhood, nodes } = this.#deps;
+    const { clock, lanProbe, nodes } = this.#deps;
     const now = clock.now();
     for (const [name, { at }] of this.#names) if (now - at > namesCacheMs) this.#names.delete(name);
     const cached = this.#names.get(service);
     if (cached !== undefined) return cached.names;
     const find = async (): Promise<string[]> => {
-      const names = lanNames(service, neighbourhood.domain());
-      const owners = await Promise.all(names.map((name) => neighbourhood.resolveName(name)));
+      const names = lanNames(service, lanProbe.domain());
+      const owners = await Promise.all(names.map((name) => lanProbe.resolveName(name)));
       const clusterAddresses = new Set(nodes().flatMap(({ addresses }) => addresses));
       const free = names.filter((_name, at) =>
         owners[at]?.every((owner) => clusterAddresses.has(owner)),

@@ -6,19 +6,19 @@ import { gatewayLimits } from '../limits.ts';
 /** Maximum length of a DNS name. */
 export const hostLengthMax = 253;
 
-const pem = Type.String({ minLength: 1, maxLength: gatewayLimits.ownCertificateBytesMax });
+const pem = Type.String({ minLength: 1, maxLength: gatewayLimits.customCertificateBytesMax });
 
 /** The uploaded certificates, each with its private key and the host names that it covers. */
 export const CustomCertificates = Type.Object({
   certificates: Type.Array(
     Type.Object({
       hosts: Type.Array(Type.String({ maxLength: hostLengthMax }), {
-        maxItems: gatewayLimits.ownCertificateHostsMax,
+        maxItems: gatewayLimits.customCertificateHostsMax,
       }),
       certificate_pem: pem,
       key_pem: pem,
     }),
-    { maxItems: gatewayLimits.ownCertificatesMax },
+    { maxItems: gatewayLimits.customCertificatesMax },
   ),
 });
 export type CustomCertificates = Static<typeof CustomCertificates>;

@@ -22,7 +22,7 @@ test('hop-by-hop headers and headers named in Connection are removed', () => {
   ];
   const read = request(...hopByHop, 'X-Other:  2 ');
   assert.ok(!(read instanceof HeadError));
-  assert.deepEqual([read.lines, read.isKept], ['\r\nx-other: 2', false]);
+  assert.deepEqual([read.lines, read.isKeepAlive], ['\r\nx-other: 2', false]);
   // Without Content-Length, the upstream would parse the body as the next request.
   const upload = request('connection: content-length', 'content-length: 3');
   assert.ok(!(upload instanceof HeadError));
@@ -157,7 +157,8 @@ test('load balancing prefers the least loaded replica, then a local one, and unr
   const all = [replica('far', 'b'), replica('near', 'a'), replica('busy', 'a')];
   const uses = new Map([['busy', { outstanding: 3, avoidedUntilMs: 0 }]]);
   const choose = (...tried: readonly string[]) =>
-    chooseReplica(all, { ownNodeId: 'a', now: 5, turn: 0, tried, uses })?.id;
+    chooseReplica(all, { ownNodeId: 'a', now: 5, roundRobinIndex: 0, tried, replicaLoads: uses })
+      ?.id;
   assert.equal(choose(), 'near');
   assert.equal(choose('near'), 'far');
   uses.set('near', { outstanding: 1, avoidedUntilMs: 0 });

@@ -23,7 +23,7 @@ interface Head {
   readonly lines: string;
   readonly framing: Framing;
   /** Whether the connection is keep-alive. */
-  readonly isKept: boolean;
+  readonly isKeepAlive: boolean;
   /** Whether the message requests or accepts a WebSocket upgrade. */
   readonly isWebSocket: boolean;
 }
@@ -35,14 +35,14 @@ export interface RequestHead extends Head {
   /** As sent by the client, possibly with a port. Empty if the request names no host. */
   readonly host: string;
   /** False for HTTP/1.0 clients, which do not support chunked encoding. */
-  readonly knowsChunks: boolean;
+  readonly supportsChunked: boolean;
 }
 
 export interface ResponseHead extends Head {
   readonly status: number;
   readonly reason: string;
   /** Whether the head has no hop-by-hop headers and can be forwarded unchanged. */
-  readonly isWhole: boolean;
+  readonly isUnmodified: boolean;
 }
 
 /** A parse error in a message head, with the HTTP status to respond with. */
@@ -114,10 +114,10 @@ export function readRequest(text: string): RequestHead | HeadError {
     method,
     target,
     host,
-    knowsChunks: !isHttp10,
+    supportsChunked: !isHttp10,
     lines: read.lines,
     framing,
-    isKept: isKeepAlive(read, isHttp10),
+    isKeepAlive: isKeepAlive(read, isHttp10),
     isWebSocket: method === 'GET' && framing.kind === 'none' && isWebSocket(read),
   };
 }
@@ -140,10 +140,10 @@ export function readResponseHead(text: string, method: string): ResponseHead | H
   return {
     status,
     reason: isPlain ? reason : '',
-    isWhole: isPlain && minor === '1' && read.isWhole,
+    isUnmodified: isPlain && minor === '1' && read.isUnmodified,
     lines: read.lines,
     framing,
-    isKept: framing.kind !== 'open' && isKeepAlive(read, minor === '0'),
+    isKeepAlive: framing.kind !== 'open' && isKeepAlive(read, minor === '0'),
     isWebSocket: status === 101 && isWebSocket(read),
   };
 }
@@ -158,7 +158,7 @@ interface Fields {
   readonly connection: readonly string[];
   readonly upgrade: string;
   /** Whether no header was removed, apart from Transfer-Encoding and `Connection: keep-alive`. */
-  readonly isWhole: boolean;
+  readonly isUnmodified: boolean;
 }
 
 /** @param start Offset of the end of the request line or status line. */
@@ -173,7 +173,7 @@ function readFields(text: string, start: number): Fields | HeadError {
   let encoding: string | undefined;
   let connectionValue = '';
   let upgrade = '';
-  let isWhole = true;
+  let isUnmodified = true;
   let from = start;
   interpretedLines.lastIndex = start;
   for (
@@ -196,9 +196,9 @@ function readFields(text: string, start: number): Fields | HeadError {
         trimmed(rawConnection).toLowerCase(),
       );
       // `keep-alive` is also valid on the next hop, so it can be forwarded.
-      if (connectionValue !== 'keep-alive') isWhole = false;
+      if (connectionValue !== 'keep-alive') isUnmodified = false;
     } else {
-      isWhole = false;
+      isUnmodified = false;
       if (rawUpgrade !== undefined) upgrade = trimmed(rawUpgrade).toLowerCase();
       if (rawHost === undefined) continue;
       host = trimmed(rawHost);
@@ -207,7 +207,7 @@ function readFields(text: string, start: number): Fields | HeadError {
   }
   lines += text.slice(from);
   const connection = connectionValue.split(',').map(trimmed);
-  const fields = { lines, host, hosts, length, encoding, connection, upgrade, isWhole };
+  const fields = { lines, host, hosts, length, encoding, connection, upgrade, isUnmodified };
   if (connection.every((word) => standardConnectionOptions.has(word))) return fields;
   const options = new Set(connection);
   // The Connection header must not remove Content-Length, which determines where the next request

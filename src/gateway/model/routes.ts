@@ -79,19 +79,19 @@ export function chooseReplica(
   context: {
     readonly ownNodeId: string;
     readonly now: number;
-    readonly turn: number;
+    readonly roundRobinIndex: number;
     readonly tried: readonly string[];
-    readonly uses: ReadonlyMap<string, ReplicaLoad>;
+    readonly replicaLoads: ReadonlyMap<string, ReplicaLoad>;
   },
 ): ServiceReplica | undefined {
   let best: ServiceReplica | undefined;
   let bestRank = Number.POSITIVE_INFINITY;
   for (let step = 0; step < replicas.length; step++) {
-    const replica = replicas[(context.turn + step) % replicas.length];
+    const replica = replicas[(context.roundRobinIndex + step) % replicas.length];
     if (replica === undefined || context.tried.includes(replica.id)) continue;
     const isLocal = replica.node_id === context.ownNodeId;
     if (!isLocal && replica.gateway === undefined) continue;
-    const { outstanding, avoidedUntilMs } = context.uses.get(replica.id) ?? unused;
+    const { outstanding, avoidedUntilMs } = context.replicaLoads.get(replica.id) ?? unused;
     const rank = outstanding * 2 + (isLocal ? 0 : 1) + (avoidedUntilMs > context.now ? 1e9 : 0);
     if (rank < bestRank) [best, bestRank] = [replica, rank];
   }

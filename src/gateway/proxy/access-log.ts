@@ -26,7 +26,7 @@ export interface AccessRecord {
   /** Size of the response. */
   bytes: number;
   /** Whether the response was aborted before it was complete. */
-  isCut: boolean;
+  isAborted: boolean;
   /** Duration, set when the request finishes. */
   ms: number;
   /** Sequence number, or 0 while the request is in flight. */
@@ -43,7 +43,7 @@ export class AccessLog {
   readonly #counts = new Map<string, ServiceCounts>();
 
   add(record: AccessRecord, now: number): void {
-    const { service, status, bytes, isCut } = record;
+    const { service, status, bytes, isAborted } = record;
     if (service === null) return;
     record.ms = now - record.startedMs;
     let counts = this.#counts.get(service);
@@ -53,7 +53,7 @@ export class AccessLog {
       this.#counts.set(service, counts);
     }
     const seconds = record.ms / 1000;
-    increase(counts.answers, responseClasses.indexOf(isCut ? 'cut' : classOf(status)));
+    increase(counts.answers, responseClasses.indexOf(isAborted ? 'cut' : classOf(status)));
     for (let at = durationBounds.length - 1; at >= 0; at--) {
       if (seconds > (durationBounds[at] ?? 0)) break;
       increase(counts.durations, at);
@@ -67,7 +67,7 @@ export class AccessLog {
   }
 
   /** Drops the counters of services that no longer exist. */
-  keepOnly(isService: (name: string) => boolean): void {
+  pruneServices(isService: (name: string) => boolean): void {
     for (const name of this.#counts.keys()) if (!isService(name)) this.#counts.delete(name);
   }
 

@@ -24,7 +24,7 @@ async function startGateway(context: TestContext) {
   gateway.setRoutes({ services: [{ name: 'web', replicas: [replica(nodeId, server.port)] }] });
   const plainPort = await freePort(host);
   await gateway.listenPlain(host, plainPort);
-  const handled = () => gateway.visits.counts['web']?.answers.reduce((a, b) => a + b) ?? 0;
+  const handled = () => gateway.accessLog.counts['web']?.answers.reduce((a, b) => a + b) ?? 0;
   const own = <Kind extends Socket>(socket: Kind) => {
     context.after(() => socket.destroy());
     return socket.on('error', () => {});

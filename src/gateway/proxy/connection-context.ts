@@ -8,7 +8,7 @@ import type { LoadBalancer } from './load-balancer.ts';
 export interface Http2Request {
   readonly service: string;
   readonly request: RequestHead;
-  readonly visit: AccessRecord;
+  readonly accessRecord: AccessRecord;
   readonly address: string;
 }
 

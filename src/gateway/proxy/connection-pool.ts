@@ -23,7 +23,7 @@ export class ReplicaConnection implements StreamHandlers {
   user: StreamHandlers | null = null;
   /** In monotonic ms. */
   idleSince = 0;
-  isUsedAgain = false;
+  isReused = false;
   #stream: PlainStream | null = null;
 
   /** @param socket A connected socket, or null if `open` will be called. */
@@ -120,7 +120,7 @@ export class ReplicaConnections {
     for (let pooled = idle?.pop(); pooled !== undefined; pooled = idle?.pop()) {
       if (!pooled.isOpen) continue;
       if (now - pooled.idleSince <= idleMs) {
-        pooled.isUsedAgain = true;
+        pooled.isReused = true;
         return pooled;
       }
       pooled.destroy();

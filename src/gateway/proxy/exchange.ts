@@ -78,9 +78,9 @@ export class Exchange implements StreamHandlers {
   #isFramed = false;
   #isFinished = false;
   /** When the request was sent upstream, in monotonic ms. 0 until then. */
-  askedAt = 0;
+  sentAtMs = 0;
   /** Index in the load balancer's array of active exchanges. */
-  place = 0;
+  activeIndex = 0;
 
   constructor(
     replicas: LoadBalancer,
@@ -158,7 +158,7 @@ export class Exchange implements StreamHandlers {
   #send(connection: ReplicaConnection): void {
     this.#connection = connection;
     connection.user = this;
-    this.askedAt = this.#replicas.now();
+    this.sentAtMs = this.#replicas.now();
     connection.write(Buffer.from(this.#upstreamHead, 'latin1'));
     if (this.#pendingBody.length === 0) return;
     for (const chunk of this.#pendingBody) connection.write(chunk);
@@ -229,7 +229,7 @@ export class Exchange implements StreamHandlers {
     } else if (
       this.#isRetryable &&
       this.#partialHead.length === 0 &&
-      connection?.isUsedAgain === true
+      connection?.isReused === true
     ) {
       // The server closed the keep-alive connection while the request was in transit. The replica
       // is probably healthy, so it stays eligible.
@@ -291,7 +291,7 @@ export class Exchange implements StreamHandlers {
       return;
     }
     const isReusable =
-      this.#response?.isKept === true && this.#isRequestComplete && end === bytes.length;
+      this.#response?.isKeepAlive === true && this.#isRequestComplete && end === bytes.length;
     const connection = this.#finish();
     if (connection !== null) {
       if (isReusable) this.#replicas.connections.release(connection);

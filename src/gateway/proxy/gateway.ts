@@ -56,7 +56,7 @@ export interface GatewayDeps {
    * Steers new connections to the other listeners on the same ports. Resolves when these servers
    * may close.
    */
-  passPortsOn(servers: readonly PlainServer[]): Promise<void>;
+  handOverPorts(servers: readonly PlainServer[]): Promise<void>;
   /** Returns a service's certificate, or null if none is available. Never rejects. */
   certificateFor(service: string): Promise<ServiceCertificate | null>;
 }
@@ -77,14 +77,14 @@ interface OpenClient {
 /** The reverse proxy through which clients reach the cluster's services on one node. */
 export class Gateway {
   readonly replicas: LoadBalancer;
-  readonly visits = new AccessLog();
+  readonly accessLog = new AccessLog();
   readonly #deps: GatewayDeps;
   #credentials: TlsCredentials;
   #nodeContext: SecureContext;
   /** Cached TLS contexts by service, with the time at which each certificate was last requested. */
   readonly #serviceContexts = new Map<
     string,
-    { readonly context: SecureContext; askedMs: number }
+    { readonly context: SecureContext; requestedAtMs: number }
   >();
   /** TLS contexts for the custom certificates that users uploaded. */
   #customContexts: readonly {
@@ -102,7 +102,7 @@ export class Gateway {
   readonly #published: PublishedPorts;
   readonly #linked: LinkedPorts;
   #cancelSweep: (() => void) | null = null;
-  #whenEmpty: (() => void) | null = null;
+  #onDrained: (() => void) | null = null;
 
   constructor(deps: GatewayDeps) {
     this.#deps = deps;
@@ -196,7 +196,7 @@ export class Gateway {
   setRoutes(routes: ServiceRoutes): void {
     this.replicas.setRoutes(routes);
     this.#published.setPorts(routes.services.flatMap(({ port }) => port ?? []));
-    this.visits.keepOnly((name) => this.replicas.has(name));
+    this.accessLog.pruneServices((name) => this.replicas.has(name));
     for (const name of this.#serviceContexts.keys()) {
       if (!this.replicas.has(name)) this.#serviceContexts.delete(name);
     }
@@ -223,7 +223,8 @@ export class Gateway {
     this.#tunnels.useCredentials(credentials);
     this.#nodeContext = contextOf(credentials);
     this.#server?.setSecureContext(tlsServerOptions(credentials));
-    for (const cached of this.#serviceContexts.values()) cached.askedMs = Number.NEGATIVE_INFINITY;
+    for (const cached of this.#serviceContexts.values())
+      cached.requestedAtMs = Number.NEGATIVE_INFINITY;
   }
 
   /**
@@ -231,13 +232,13 @@ export class Gateway {
    * @param isReplaced Whether another gateway listens on the same ports.
    */
   async retire(isReplaced: boolean): Promise<void> {
-    if (isReplaced) await this.#deps.passPortsOn(this.#servers);
+    if (isReplaced) await this.#deps.handOverPorts(this.#servers);
     this.#stopListening();
     for (const client of this.#clients.values()) client.retire();
     this.#http2?.retire();
     if (this.#sockets.size === 0) return;
     const { promise, resolve } = Promise.withResolvers<void>();
-    this.#whenEmpty = resolve;
+    this.#onDrained = resolve;
     await promise;
   }
 
@@ -264,7 +265,7 @@ export class Gateway {
   }
 
   report(): GatewayReport {
-    const { counts: services, lines } = this.visits;
+    const { counts: services, lines } = this.accessLog;
     const taken = this.#published.taken;
     return {
       connections: this.#sockets.size,
@@ -297,14 +298,14 @@ export class Gateway {
       startedMs: clock.now(),
       status: 0,
       bytes: 0,
-      isCut: false,
+      isAborted: false,
       ms: 0,
       number: 0,
     };
   }
 
   finishAccessRecord(record: AccessRecord): void {
-    this.visits.add(record, this.now());
+    this.accessLog.add(record, this.now());
   }
 
   notFoundError(host: string): ProxyError {
@@ -350,8 +351,8 @@ export class Gateway {
     if (cached === undefined) return (await this.#fetchContext(service)) ?? this.#nodeContext;
     // Refresh in the background. If the daemon or controller is down, the cached certificate stays
     // in use.
-    if (this.now() - cached.askedMs > certificateRefreshMs) {
-      cached.askedMs = this.now();
+    if (this.now() - cached.requestedAtMs > certificateRefreshMs) {
+      cached.requestedAtMs = this.now();
       void this.#fetchContext(service);
     }
     return cached.context;
@@ -365,7 +366,7 @@ export class Gateway {
         this.#pendingContexts.delete(service);
         if (found === null) return null;
         const context = contextOf({ ...this.#credentials, ...found });
-        this.#serviceContexts.set(service, { context, askedMs: this.now() });
+        this.#serviceContexts.set(service, { context, requestedAtMs: this.now() });
         return context;
       });
     this.#pendingContexts.set(service, pending);
@@ -380,7 +381,7 @@ export class Gateway {
     socket.once('close', () => {
       this.#sockets.delete(socket);
       this.#connections.release(socket);
-      if (this.#sockets.size === 0) this.#whenEmpty?.();
+      if (this.#sockets.size === 0) this.#onDrained?.();
     });
     const from = addressGroup(socket.remoteAddress ?? '');
     for (const excess of this.#connections.take(from, socket)) excess.destroy();

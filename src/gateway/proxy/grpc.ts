@@ -34,7 +34,7 @@ export class Grpc {
   }
 
   /** Proxies one call, trying each replica until one accepts a connection. Never rejects. */
-  async pass(stream: ServerHttp2Stream, target: Http2Request): Promise<void> {
+  async proxy(stream: ServerHttp2Stream, target: Http2Request): Promise<void> {
     const { replicas } = this.#gateway;
     const tried: string[] = [];
     while (!isClosed(stream)) {
@@ -42,7 +42,7 @@ export class Grpc {
       if (replica === undefined) {
         return respondUnavailable(
           stream,
-          target.visit,
+          target.accessRecord,
           replicas.noReplicaError(target.service, tried.length).message,
         );
       }
@@ -81,7 +81,12 @@ export class Grpc {
   #call(
     session: ClientHttp2Session,
     stream: ServerHttp2Stream,
-    { request, visit: record, address, replicaId }: Http2Request & { readonly replicaId: string },
+    {
+      request,
+      accessRecord: record,
+      address,
+      replicaId,
+    }: Http2Request & { readonly replicaId: string },
   ): void {
     const { replicas } = this.#gateway;
     // Cancel with a signal: `close` would first end the stream, as if the request were complete.

@@ -56,8 +56,8 @@ export class Http1Connection implements Downstream {
   /** The response head, held back so that it is written together with the first body chunk. */
   #head = '';
   #framing: 'passthrough' | 'chunks' | 'open' = 'passthrough';
-  #isLast = false;
-  #isOver = false;
+  #closesAfterResponse = false;
+  #isClosed = false;
 
   constructor(gateway: ConnectionContext, socket: Socket, address: string) {
     this.#gateway = gateway;
@@ -85,7 +85,7 @@ export class Http1Connection implements Downstream {
 
   /** Enforces the timeouts. Called by the gateway's periodic sweep. */
   check(now: number): void {
-    if (now < this.#deadline || this.#isOver || this.#exchange !== null) return;
+    if (now < this.#deadline || this.#isClosed || this.#exchange !== null) return;
     if (this.#isIdle) this.#socket.end();
     // The client has sent more requests but has stopped reading the responses.
     else if (this.#unread !== null) this.abortResponse();
@@ -94,12 +94,12 @@ export class Http1Connection implements Downstream {
 
   /** Closes the connection after the current request, or immediately if it is idle. */
   retire(): void {
-    this.#isLast = true;
+    this.#closesAfterResponse = true;
     if (this.#isIdle) this.#socket.end();
   }
 
   #data(bytes: Buffer): void {
-    if (this.#isOver) return;
+    if (this.#isClosed) return;
     if (this.#body !== null) this.#readBody(bytes);
     else if (this.#canStartRequest && this.#unread === null) this.#readHead(bytes);
     else this.#bufferPipelined(bytes);
@@ -118,7 +118,7 @@ export class Http1Connection implements Downstream {
     setImmediate(() => {
       const unread = this.#unread;
       // The end of the current response, or the next 'drain' event, schedules another attempt.
-      if (unread === null || this.#isOver || !this.#canStartRequest) return;
+      if (unread === null || this.#isClosed || !this.#canStartRequest) return;
       this.#unread = null;
       this.#readHead(unread);
       this.#resumeReading();
@@ -145,7 +145,7 @@ export class Http1Connection implements Downstream {
 
   #begin(request: RequestHead): void {
     this.#request = request;
-    if (!request.isKept) this.#isLast = true;
+    if (!request.isKeepAlive) this.#closesAfterResponse = true;
     if (request.framing.kind !== 'none') this.#body = new BodyReader(request.framing);
     const service = serviceOfHost(request.host);
     const record = this.#gateway.beginAccessRecord(service, request, this.#address);
@@ -184,28 +184,34 @@ export class Http1Connection implements Downstream {
   }
 
   onInterimResponse({ status, reason, lines }: ResponseHead): void {
-    if (this.#request?.knowsChunks === false) return;
+    if (this.#request?.supportsChunked === false) return;
     this.#socket.write(headText(status, reason, lines), 'latin1');
   }
 
   onResponseHead(head: ResponseHead): 'whole' | 'framed' | 'plain' {
     const { status, reason, lines, framing } = head;
-    const knowsChunks = this.#request?.knowsChunks === true;
+    const supportsChunked = this.#request?.supportsChunked === true;
     const isChunked = framing.kind === 'chunked' || framing.kind === 'open';
-    if (isChunked && !knowsChunks) this.#isLast = true;
+    if (isChunked && !supportsChunked) this.#closesAfterResponse = true;
     // The request body has not been fully read, so the start of the next request is unknown.
-    if (this.#body !== null) this.#isLast = true;
+    if (this.#body !== null) this.#closesAfterResponse = true;
     if (this.#accessRecord !== null) this.#accessRecord.status = status;
-    if (head.isWhole && knowsChunks && !this.#isLast && framing.kind !== 'open') return 'whole';
-    const more = isChunked && knowsChunks ? '\r\ntransfer-encoding: chunked' : '';
-    const end = this.#isLast
+    if (
+      head.isUnmodified &&
+      supportsChunked &&
+      !this.#closesAfterResponse &&
+      framing.kind !== 'open'
+    )
+      return 'whole';
+    const more = isChunked && supportsChunked ? '\r\ntransfer-encoding: chunked' : '';
+    const end = this.#closesAfterResponse
       ? '\r\nconnection: close'
-      : knowsChunks
+      : supportsChunked
         ? ''
         : '\r\nconnection: keep-alive';
     this.#head = headText(status, reason, lines + more + end);
-    if (framing.kind === 'open') this.#framing = knowsChunks ? 'chunks' : 'open';
-    else this.#framing = isChunked && !knowsChunks ? 'open' : 'passthrough';
+    if (framing.kind === 'open') this.#framing = supportsChunked ? 'chunks' : 'open';
+    else this.#framing = isChunked && !supportsChunked ? 'open' : 'passthrough';
     return this.#framing === 'passthrough' ? 'framed' : 'plain';
   }
 
@@ -240,7 +246,7 @@ export class Http1Connection implements Downstream {
     this.#exchange = null;
     this.#request = null;
     this.#framing = 'passthrough';
-    if (this.#isLast) return this.#close();
+    if (this.#closesAfterResponse) return this.#close();
     this.#deadline = this.#gateway.now() + gatewayLimits.gatewayIdleMsMax;
     if (this.#unread !== null) this.#schedulePipelined();
     else if (this.#socket.isPaused()) this.#socket.resume();
@@ -253,7 +259,7 @@ export class Http1Connection implements Downstream {
 
   /** Flushes the response and performs a lingering close. */
   #close(): void {
-    this.#isOver = true;
+    this.#isClosed = true;
     this.#socket.resume();
     this.#socket.end();
     this.#socket.setTimeout(lingerMs, () => this.#socket.destroy());
@@ -264,7 +270,7 @@ export class Http1Connection implements Downstream {
     if (this.#accessRecord !== null) this.#accessRecord.status = status;
     const upgrade = '\r\nconnection: upgrade\r\nupgrade: websocket';
     this.#socket.write(headText(status, reason, lines + upgrade), 'latin1');
-    this.#isOver = true;
+    this.#isClosed = true;
     if (rest.length > 0) this.#socket.write(rest);
     if (this.#unread !== null) replica.write(this.#unread);
     splice(this.#socket, replica);
@@ -275,8 +281,8 @@ export class Http1Connection implements Downstream {
     const { status, reason, fields, body } = renderProxyError(error, accept);
     if (this.#accessRecord !== null) this.#accessRecord.status = status;
     // Close the connection instead of reading the rest of the request body.
-    if (this.#body !== null) this.#isLast = true;
-    const end = this.#isLast ? '\r\nconnection: close' : '';
+    if (this.#body !== null) this.#closesAfterResponse = true;
+    const end = this.#closesAfterResponse ? '\r\nconnection: close' : '';
     this.#socket.write(headText(status, reason, linesOf(Object.entries(fields)) + end));
     if (this.#request?.method !== 'HEAD') this.#socket.write(body);
     this.#body = null;
@@ -285,7 +291,7 @@ export class Http1Connection implements Downstream {
   }
 
   abortResponse(): void {
-    if (this.#accessRecord !== null) this.#accessRecord.isCut = true;
+    if (this.#accessRecord !== null) this.#accessRecord.isAborted = true;
     this.#socket.destroy();
   }
 
@@ -296,7 +302,7 @@ export class Http1Connection implements Downstream {
    *   header.
    */
   #rejectAndClose(problem: HeadError, received = this.#partialHead.bytes): void {
-    if (this.#isOver) return;
+    if (this.#isClosed) return;
     const accept = received.includes('text/html') ? 'text/html' : '';
     const { status, reason, fields, body } = renderProxyError(proxyErrorOf(problem), accept);
     const lines = `${linesOf(Object.entries(fields))}\r\nconnection: close`;
@@ -307,7 +313,7 @@ export class Http1Connection implements Downstream {
   }
 
   #onClose(): void {
-    this.#isOver = true;
+    this.#isClosed = true;
     this.#exchange?.abort();
     this.#logRequest();
     this.#gateway.removeClient(this);

@@ -90,9 +90,9 @@ export class Http2Connections {
       record.status = 404;
       respondWithError(stream, this.#gateway.notFoundError(request.host), request.method, accept);
     } else if (/^application\/grpc(?:$|[+;])/.test(headers['content-type'] ?? '')) {
-      void grpc.pass(stream, { service: record.service, request, visit: record, address });
+      void grpc.proxy(stream, { service: record.service, request, accessRecord: record, address });
     } else {
-      const target = { service: record.service, request, visit: record, address };
+      const target = { service: record.service, request, accessRecord: record, address };
       new Http2Exchange(this.#gateway, stream, target).start();
     }
   }
@@ -151,13 +151,13 @@ class Http2Exchange implements Downstream {
   }
 
   onResponseHead({ status, lines }: ResponseHead): 'plain' {
-    this.#target.visit.status = status;
+    this.#target.accessRecord.status = status;
     if (!this.#stream.destroyed) this.#stream.respond({ ':status': status, ...headersOf(lines) });
     return 'plain';
   }
 
   onResponseData(bytes: Uint8Array): boolean {
-    this.#target.visit.bytes += bytes.length;
+    this.#target.accessRecord.bytes += bytes.length;
     return this.#stream.destroyed || this.#stream.write(bytes);
   }
 
@@ -170,13 +170,13 @@ class Http2Exchange implements Downstream {
   }
 
   sendError(error: ProxyError): void {
-    this.#target.visit.status = error.status;
+    this.#target.accessRecord.status = error.status;
     const { method, lines } = this.#target.request;
     respondWithError(this.#stream, error, method, fieldOf(lines, 'accept'));
   }
 
   abortResponse(): void {
-    this.#target.visit.isCut = true;
+    this.#target.accessRecord.isAborted = true;
     this.#stream.close(constants.NGHTTP2_INTERNAL_ERROR);
   }
 }

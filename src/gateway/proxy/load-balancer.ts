@@ -24,7 +24,7 @@ const responseTimeoutMs = 10 * 60_000;
 /** The routing key of a published port. It cannot collide with a host name. */
 export const publishedPortKey = (port: number) => `:${port}`;
 
-interface Use extends ReplicaLoad {
+interface MutableReplicaLoad extends ReplicaLoad {
   outstanding: number;
   avoidedUntilMs: number;
 }
@@ -32,9 +32,9 @@ interface Use extends ReplicaLoad {
 /** A request in progress, which the load balancer aborts on a timeout or when its node fails. */
 interface ActiveExchange {
   /** Its index in the list of active exchanges. */
-  place: number;
+  activeIndex: number;
   readonly replica: ServiceReplica | null;
-  readonly askedAt: number;
+  readonly sentAtMs: number;
   readonly hasResponse: boolean;
   retryOrFail(error: ProxyError): void;
 }
@@ -52,7 +52,7 @@ export class LoadBalancer {
   /** Routing keys of the services that a user has stopped. */
   #stopped = new Set<string>();
   #ids = new Set<string>();
-  readonly #uses = new Map<string, Use>();
+  readonly #replicaLoads = new Map<string, MutableReplicaLoad>();
   /**
    * Requests in progress. Each stores its array index in `place` for O(1) removal. A Set would
    * rehash every few requests.
@@ -60,7 +60,7 @@ export class LoadBalancer {
   readonly #exchanges: ActiveExchange[] = [];
   /** When each replica was last probed, in monotonic ms. */
   readonly #probedAt = new Map<string, number>();
-  #turn = 0;
+  #roundRobinIndex = 0;
 
   constructor(deps: {
     readonly clock: Clock;
@@ -140,13 +140,13 @@ export class LoadBalancer {
   }
 
   #chooseAmong(replicas: readonly ServiceReplica[] | undefined, tried: readonly string[]) {
-    this.#turn += 1;
+    this.#roundRobinIndex += 1;
     return chooseReplica(replicas ?? [], {
       ownNodeId: this.#ownNodeId,
       now: this.#clock.now(),
-      turn: this.#turn,
+      roundRobinIndex: this.#roundRobinIndex,
       tried,
-      uses: this.#uses,
+      replicaLoads: this.#replicaLoads,
     });
   }
 
@@ -175,33 +175,33 @@ export class LoadBalancer {
   }
 
   addExchange(exchange: ActiveExchange, replicaId: string): void {
-    exchange.place = this.#exchanges.push(exchange) - 1;
+    exchange.activeIndex = this.#exchanges.push(exchange) - 1;
     this.acquire(replicaId);
   }
 
   removeExchange(exchange: ActiveExchange, replicaId: string): void {
     const last = this.#exchanges.pop();
     if (last !== undefined && last !== exchange) {
-      this.#exchanges[exchange.place] = last;
-      last.place = exchange.place;
+      this.#exchanges[exchange.activeIndex] = last;
+      last.activeIndex = exchange.activeIndex;
     }
     this.release(replicaId);
   }
 
   /** Counts one more request or connection in flight to the replica. */
   acquire(replicaId: string): void {
-    const use = this.#uses.get(replicaId);
-    if (use === undefined) this.#uses.set(replicaId, { outstanding: 1, avoidedUntilMs: 0 });
+    const use = this.#replicaLoads.get(replicaId);
+    if (use === undefined) this.#replicaLoads.set(replicaId, { outstanding: 1, avoidedUntilMs: 0 });
     else use.outstanding += 1;
   }
 
   release(replicaId: string): void {
-    const use = this.#uses.get(replicaId);
+    const use = this.#replicaLoads.get(replicaId);
     if (use !== undefined) use.outstanding -= 1;
   }
 
   markUnreachable(replicaId: string): void {
-    const use = this.#uses.get(replicaId);
+    const use = this.#replicaLoads.get(replicaId);
     if (use !== undefined) use.avoidedUntilMs = this.#clock.now() + avoidMs;
   }
 
@@ -209,14 +209,14 @@ export class LoadBalancer {
   sweep(): boolean {
     const now = this.#clock.now();
     for (const exchange of [...this.#exchanges]) {
-      const { replica, hasResponse, askedAt } = exchange;
-      if (replica === null || hasResponse || askedAt === 0) continue;
-      if (now - askedAt > responseTimeoutMs) exchange.retryOrFail(responseTimeout);
-      else if (now - askedAt > probeAfterMs) this.#probe(replica);
+      const { replica, hasResponse, sentAtMs } = exchange;
+      if (replica === null || hasResponse || sentAtMs === 0) continue;
+      if (now - sentAtMs > responseTimeoutMs) exchange.retryOrFail(responseTimeout);
+      else if (now - sentAtMs > probeAfterMs) this.#probe(replica);
     }
-    for (const [id, use] of this.#uses) {
+    for (const [id, use] of this.#replicaLoads) {
       if (use.outstanding === 0 && use.avoidedUntilMs < now && !this.#ids.has(id)) {
-        this.#uses.delete(id);
+        this.#replicaLoads.delete(id);
         this.#probedAt.delete(id);
       }
     }

@@ -48,7 +48,7 @@ export class PublishedPorts {
    */
   readonly #failed = new Map<number, string>();
   /** When another process was last seen listening on each port, in monotonic ms. */
-  readonly #takenMs = new Map<number, number>();
+  readonly #lastConflictMs = new Map<number, number>();
   #desired: readonly number[] = [];
   #host: string | null = null;
   /** Ports reserved for Muster itself. */
@@ -123,7 +123,7 @@ export class PublishedPorts {
       })
       .on('listening', () => this.#failed.delete(port))
       .on('error', ({ message, code }: NodeJS.ErrnoException) => {
-        if (code === 'EADDRINUSE') this.#takenMs.set(port, clock.now());
+        if (code === 'EADDRINUSE') this.#lastConflictMs.set(port, clock.now());
         this.#servers.delete(port);
         this.#fail(port, message);
       });
@@ -133,8 +133,8 @@ export class PublishedPorts {
     if (this.#shared.includes(port)) return listen();
     void this.#deps.isPortTaken(host, port).then((isTaken) => {
       if (this.#servers.get(port) !== server) return;
-      if (isTaken) this.#takenMs.set(port, clock.now());
-      const freeMs = clock.now() - (this.#takenMs.get(port) ?? Number.NEGATIVE_INFINITY);
+      if (isTaken) this.#lastConflictMs.set(port, clock.now());
+      const freeMs = clock.now() - (this.#lastConflictMs.get(port) ?? Number.NEGATIVE_INFINITY);
       if (freeMs >= restartMs) return listen();
       this.#servers.delete(port);
       const problem = isTaken

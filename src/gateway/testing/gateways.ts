@@ -60,7 +60,7 @@ export async function testGateways(test: TestContext, clock: Clock = createSyste
         networks: { linkedNetworks: () => [], watch() {} },
         publishFailed: (port, problem) => void refused.push(`${port}: ${problem}`),
         isPortTaken,
-        passPortsOn: (servers) => handOverPorts(clock, servers),
+        handOverPorts: (servers) => handOverPorts(clock, servers),
       });
       await gateway.listen('127.0.0.1', 0);
       test.after(() => gateway.close());

@@ -6,9 +6,9 @@
 import { execFile, spawn } from 'node:child_process';
 import { promisify } from 'node:util';
 import { succeeds } from '../errors.ts';
-import { type Subprocess, subprocessArguments } from '../subprocess.ts';
 import { RpcChannel } from '../rpc/channel.ts';
 import type { Dispatch, Operations } from '../rpc/operations.ts';
+import { type Subprocess, subprocessArguments } from '../subprocess.ts';
 
 export interface Confinement {
   /** An open descriptor of the directory that becomes the subprocess's root directory. */

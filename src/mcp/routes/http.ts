@@ -46,7 +46,7 @@ export function addMcpRoutes(server: RouteContext, operations: ToolContext['oper
         operations,
         caller,
         log,
-        life: signal,
+        signal,
         callEndpoint: (at, input) =>
           endpoints.invoke(at, input, { caller, abortSignal: () => signal }),
       };

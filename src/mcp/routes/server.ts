@@ -31,7 +31,7 @@ function createServer(context: ToolContext, version: string): McpServer {
   const server = new McpServer({ name: 'muster', version }, { instructions });
   const { role } = context.caller.principal;
   const tools = compiledTools.filter(
-    ({ needs, tag }) => hasRole(role, needs) && hasScopeFor(context.caller, tag),
+    (tool) => hasRole(role, tool.role) && hasScopeFor(context.caller, tool.tag),
   );
   for (const tool of tools) register(server, tool, context);
   const toolsByName = new Map(tools.map((tool) => [tool.name, tool]));

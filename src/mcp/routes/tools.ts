@@ -308,7 +308,7 @@ const runCommand = tool({
     'finishes within wait_seconds, returns its state and the tail of its output. Otherwise pass the ' +
     'returned ID to wait_for_task. The command does not run in a shell: use ["sh", "-c", "…"] for that. ' +
     'By default the task runs in a sandbox with no network and a private, temporary working directory.',
-  needs: 'submitter',
+  role: 'submitter',
   tag: 'tasks',
   effect: 'adds',
   input: RunInput,
@@ -336,7 +336,7 @@ const cancelTask = tool({
   description:
     'Cancels a task: sends SIGTERM, then SIGKILL after its grace period (10 seconds by default). ' +
     'Its results so far are kept.',
-  needs: 'submitter',
+  role: 'submitter',
   tag: 'tasks',
   effect: 'destroys',
   input: Type.Object({ task: taskField }, closed),
@@ -348,7 +348,7 @@ const retryTask = tool({
   name: 'retry_task',
   title: 'Retry a task',
   description: 'Submits a new task with the same spec as an earlier task.',
-  needs: 'submitter',
+  role: 'submitter',
   tag: 'tasks',
   effect: 'adds',
   input: Type.Object({ task: taskField, wait_seconds: waitField }, closed),
@@ -386,7 +386,7 @@ const tailBytesDefault = 8 << 10;
 
 /** Returns the tail of one attempt's output stream as text, after a line that labels it. */
 async function outputText(
-  { operations, caller, life: signal }: ToolContext,
+  { operations, caller, signal }: ToolContext,
   id: string,
   query: {
     readonly stream: OutputStreamName;
@@ -441,7 +441,7 @@ export interface ToolContext {
   callEndpoint<Where extends Route>(at: Where, input: InputOf<Where>): Promise<OutputOf<Where>>;
   readonly log: Log;
   /** Aborts when the client disconnects. */
-  readonly life: AbortSignal;
+  readonly signal: AbortSignal;
 }
 
 /** An operation on the cluster that is exposed as an MCP tool. */
@@ -451,7 +451,7 @@ export interface Tool {
   /** Shown to the assistant: what the tool does, when to use it and what the arguments mean. */
   readonly description: string;
   /** The required role. The tool is hidden from callers without it. */
-  readonly needs: 'viewer' | 'submitter';
+  readonly role: 'viewer' | 'submitter';
   /** The tag of the equivalent REST routes, which is the scope that an API key needs. */
   readonly tag: string;
   readonly effect: 'reads' | 'adds' | 'destroys';
@@ -468,9 +468,9 @@ type ToolDefinition<Input extends TSchema> = Omit<Tool, 'run' | 'input'> & {
 
 /** Defines a read-only tool. */
 function readOnlyTool<Input extends TSchema>(
-  definition: Omit<ToolDefinition<Input>, 'needs' | 'effect'>,
+  definition: Omit<ToolDefinition<Input>, 'role' | 'effect'>,
 ): Tool {
-  return tool<Input>({ ...definition, needs: 'viewer', effect: 'reads' });
+  return tool<Input>({ ...definition, role: 'viewer', effect: 'reads' });
 }
 
 function tool<Input extends TSchema>(definition: ToolDefinition<Input>): Tool {

@@ -64,8 +64,11 @@ interface RegionRow {
 
 const regionFields = {
   size_bytes: { title: 'size', as: formatSize },
-  ends: { title: 'freed' },
-  is_persistent: { title: 'reboot', as: (survives: boolean) => (survives ? 'survives' : '-') },
+  ends: { title: 'expires' },
+  is_persistent: {
+    title: 'persistent',
+    as: (isPersistent: boolean) => (isPersistent ? 'yes' : '-'),
+  },
   replicas: {
     title: 'replicas',
     text: (it: Pick<RegionRow, 'replicas' | 'replicas_in_sync' | 'is_backup'>) => {

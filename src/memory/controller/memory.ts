@@ -47,7 +47,7 @@ interface MemoryDeps {
 interface Found {
   readonly node: NodeStatus;
   readonly host: string;
-  readonly way: LinkResponse<'memory_access_request'>;
+  readonly access: LinkResponse<'memory_access_request'>;
 }
 
 /**
@@ -102,7 +102,7 @@ export class Memory {
     this.#admitted.delete(entry);
     this.#admitted.add(entry);
     const [oldest] = this.#admitted;
-    if (this.#admitted.size > memoryLimits.memoryGuestsMax && oldest !== undefined)
+    if (this.#admitted.size > memoryLimits.memoryClientRecordsMax && oldest !== undefined)
       this.#admitted.delete(oldest);
   }
 
@@ -117,8 +117,8 @@ export class Memory {
     is_gpu: isGpu = false,
   }: DataOf<'memory_route_request'>) {
     const region = handle ?? (node === 0 ? null : digitsOf(node));
-    const { host, way } = await this.find(region, size, null, '', isGpu);
-    return { address: `${host.includes(':') ? `[${host}]` : host}:${way.port}` };
+    const { host, access } = await this.find(region, size, null, '', isGpu);
+    return { address: `${host.includes(':') ? `[${host}]` : host}:${access.port}` };
   }
 
   /**
@@ -151,7 +151,7 @@ export class Memory {
     const others = this.#nodes().filter(({ id }) => id !== nodeId);
     const principal = `${replicaPrefix}${nodeId}\n${handle}\n${epoch}\n${owner}`;
     const found = await this.#byFreeCapacity(mostFree(others, freeBytes), { principal, handle });
-    const best = found.find(({ way }) => way.holding !== undefined);
+    const best = found.find(({ access }) => access.holding !== undefined);
     if (best !== undefined && freeCapacity(best) >= size) return this.#accessTo(best);
     throw noCapacity(size, best, false);
   }
@@ -186,7 +186,7 @@ export class Memory {
     return addressableNodes(this.#deps.queue.nodes()).filter(({ state }) => state === 'online');
   }
 
-  #accessTo({ node, host, way: { port, ticket } }: Found): MemoryAccessView {
+  #accessTo({ node, host, access: { port, ticket } }: Found): MemoryAccessView {
     return {
       node: node.name,
       node_id: node.id,
@@ -224,7 +224,7 @@ export class Memory {
       query,
     );
     // Only compare with the total. The node itself checks what is free at the time of allocation.
-    if (best !== undefined && best.way.lent_bytes >= size) return best;
+    if (best !== undefined && best.access.lent_bytes >= size) return best;
     throw noCapacity(size, best, isGpu);
   }
 
@@ -235,8 +235,8 @@ export class Memory {
     if (node?.state === 'suspect') throw nodeUnresponsive(node);
     if (node?.state !== 'online' || node.address === null) throw regionNotFound();
     try {
-      const way = await this.#deps.links.request(node.id, 'memory_access_request', query);
-      return { node, host: node.address, way };
+      const access = await this.#deps.links.request(node.id, 'memory_access_request', query);
+      return { node, host: node.address, access };
     } catch (error) {
       // An unresponsive node may still have the region. For GPU memory, UNAVAILABLE can also mean
       // that none is lent.
@@ -252,7 +252,7 @@ export class Memory {
     // All callers that wait for the same region share one polling loop.
     const failover =
       this.#failovers.get(handle) ??
-      this.#untilPrimary(handle).finally(() => this.#failovers.delete(handle));
+      this.#waitForPrimary(handle).finally(() => this.#failovers.delete(handle));
     this.#failovers.set(handle, failover);
     await failover;
     const late = await this.#primaryOf(handle, principal);
@@ -260,7 +260,7 @@ export class Memory {
     throw regionLost(this.#holdersOf(handle), false);
   }
 
-  async #untilPrimary(handle: string): Promise<void> {
+  async #waitForPrimary(handle: string): Promise<void> {
     const { clock } = this.#deps;
     const endMs = clock.now() + failoverTimeoutMs;
     while ((await this.#primaryOf(handle, '')) === null) {
@@ -281,11 +281,11 @@ export class Memory {
       nodes.map((node) => this.#queryWithTimeout(node, principal, handle)),
     );
     const primary = responses.find(
-      (each) => each?.node.id === record.primary && each.way.holding === 'primary',
+      (each) => each?.node.id === record.primary && each.access.holding === 'primary',
     );
     if (primary) return primary;
     const isSame = replicas.get(handle) === record;
-    const isNowhere = responses.every((each) => each?.way.holding === 'none');
+    const isNowhere = responses.every((each) => each?.access.holding === 'none');
     if (isSame && isNowhere) throw regionLost(nodes, true);
     return null;
   }
@@ -321,8 +321,8 @@ export class Memory {
 
   async #query(node: NodeStatus, query: DataOf<'memory_access_request'>): Promise<Found | null> {
     try {
-      const way = await this.#deps.links.request(node.id, 'memory_access_request', query);
-      return node.address === null ? null : { node, host: node.address, way };
+      const access = await this.#deps.links.request(node.id, 'memory_access_request', query);
+      return node.address === null ? null : { node, host: node.address, access };
     } catch {
       // Skip a node that lends no memory or is unreachable.
       return null;
@@ -423,8 +423,8 @@ function isOnGpu(handle = ''): boolean {
   return (parseHandle(handle)?.key ?? 0) >= gpuKeyMin;
 }
 
-function freeCapacity({ way }: Found): number {
-  return way.lent_bytes - way.used_bytes;
+function freeCapacity({ access }: Found): number {
+  return access.lent_bytes - access.used_bytes;
 }
 
 /** @param isConfirmed Whether both nodes responded and confirmed that they no longer hold the region. */
@@ -466,7 +466,7 @@ function nodeUnresponsive({ name }: NodeStatus): MusterError {
 }
 
 function noCapacity(size: number, best: Found | undefined, isGpu: boolean): MusterError {
-  const most = best && `${best.node.name} lends ${formatSize(best.way.lent_bytes)} in total`;
+  const most = best && `${best.node.name} lends ${formatSize(best.access.lent_bytes)} in total`;
   const [what, setting] = isGpu ? ['GPU memory', 'memory.lend_gpu'] : ['memory', 'memory.lend'];
   return new MusterError('RESOURCE_EXHAUSTED', `no node lends ${formatSize(size)} of ${what}`, {
     details: most ?? `no online node lends ${what}`,

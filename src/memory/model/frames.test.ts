@@ -79,35 +79,35 @@ const frames: Readonly<Record<string, Uint8Array>> = {
   'version 1 ALLOC of 1024 bytes': encodeFrame({ command: commands.ALLOC, version: 1, size: 1024 }),
   'PING 7': encodeFrame({ command: commands.PING, requestId: 7 }),
   'AUTH 7': encodeFrame({ command: commands.AUTH, requestId: 7 }, text('mk1_a_b_c')),
-  'ALLOC 7: 1024 bytes for an hour, called weights': encodeFrame(
+  'ALLOC 7: 1024 bytes, 1 h lease, label weights': encodeFrame(
     { command: commands.ALLOC, requestId: 7 },
     encodeAllocation(region),
   ),
-  'ALLOC 7: 2048 bytes until they are freed': encodeFrame(
+  'ALLOC 7: 2048 bytes, no expiry': encodeFrame(
     { command: commands.ALLOC, requestId: 7 },
     encodeAllocation(untilFreed),
   ),
-  'ALLOC 7: 2048 bytes that survive a reboot': encodeFrame(
+  'ALLOC 7: 2048 bytes, persistent': encodeFrame(
     { command: commands.ALLOC, requestId: 7 },
     encodeAllocation({ ...untilFreed, isPersistent: true }),
   ),
-  'ALLOC 7: 2048 bytes on two machines': encodeFrame(
+  'ALLOC 7: 2048 bytes, 2 replicas': encodeFrame(
     { command: commands.ALLOC, requestId: 7 },
     encodeAllocation({ ...untilFreed, replicas: 2 }),
   ),
-  'ALLOC 7: 2048 bytes of a GPU': encodeFrame(
+  'ALLOC 7: 2048 bytes, GPU memory': encodeFrame(
     { command: commands.ALLOC, requestId: 7 },
     encodeAllocation({ ...untilFreed, isOnGpu: true }),
   ),
   'OK 7 to ALLOC': encodeFrame({ command: commands.OK, ...withHandle }),
   'FREE 7': encodeFrame({ command: commands.FREE, ...withHandle }),
-  'REALLOC 7: 2048 bytes, the lease as it is': encodeFrame(
+  'REALLOC 7: 2048 bytes, lease unchanged': encodeFrame(
     { command: commands.REALLOC, ...withHandle },
     encodeAllocation({ size: 2048, lease: sameLease, seconds: 0, label: '' }),
   ),
-  'GRANT 7: user:anna may read': encodeFrame(
+  'GRANT 7: read access for user:anna': encodeFrame(
     { command: commands.GRANT, ...withHandle },
-    encodeGrant({ rights: rights.read, whom: 'user:anna' }),
+    encodeGrant({ rights: rights.read, grantee: 'user:anna' }),
   ),
   'LIST 7': encodeFrame({ command: commands.LIST, requestId: 7 }, Buffer.alloc(4)),
   'OK 7 to LIST: one region': encodeFrame(
@@ -123,12 +123,12 @@ const frames: Readonly<Record<string, Uint8Array>> = {
     encodeRead(16, 5),
   ),
   'OK 7 to READ: hello': encodeFrame({ command: commands.OK, ...withHandle }, hello),
-  'CAS 7: 2 instead of 1 at 8': encodeFrame(
+  'CAS 7: expect 1, set 2 at 8': encodeFrame(
     { command: commands.CAS, ...withHandle },
     encodeWords(8, 1n, 2n),
   ),
   'ADD 7: -1 at 8': encodeFrame({ command: commands.ADD, ...withHandle }, encodeWords(8, -1n)),
-  'OK 7 to ADD: it is 1': encodeFrame(
+  'OK 7 to ADD: value 1': encodeFrame(
     { command: commands.OK, ...withHandle },
     encodeWords(null, 1n),
   ),
@@ -137,11 +137,11 @@ const frames: Readonly<Record<string, Uint8Array>> = {
     { command: commands.OK, ...withHandle },
     encodeRegionInfo({ ...region, handle, rights: all }),
   ),
-  'OK 7 to STAT of a region that survives a reboot': encodeFrame(
+  'OK 7 to STAT of a persistent region': encodeFrame(
     { command: commands.OK, ...withHandle },
     encodeRegionInfo({ ...region, handle, rights: all, isPersistent: true }),
   ),
-  'OK 7 to STAT: on two machines, one of which is missing': encodeFrame(
+  'OK 7 to STAT: 1 of 2 replicas in sync': encodeFrame(
     { command: commands.OK, ...withHandle },
     encodeRegionInfo({ ...region, handle, rights: all, replicas: 2 }),
   ),
@@ -162,35 +162,32 @@ const frames: Readonly<Record<string, Uint8Array>> = {
       encodeFrame({ command: commands.FREE, handle, requestId: 2 }),
     ]),
   ),
-  'SPAWN 7: echo hello with 64 MiB, for a minute': encodeFrame(
+  'SPAWN 7: echo hello, 64 MiB, 60 s timeout': encodeFrame(
     { command: commands.SPAWN, requestId: 7 },
     encodeSpawn(spawned),
   ),
   'PROC_STATUS 7': encodeFrame({ command: commands.PROC_STATUS, ...withHandle }),
   'PROC_KILL 7': encodeFrame({ command: commands.PROC_KILL, ...withHandle }),
-  'PROC_WAIT 7: up to half a minute': encodeFrame(
+  'PROC_WAIT 7: 30 s timeout': encodeFrame(
     { command: commands.PROC_WAIT, ...withHandle },
     encodeWord(30_000),
   ),
-  'PROC_STDOUT 7: up to 100 bytes from 5 on': encodeFrame(
+  'PROC_STDOUT 7: up to 100 bytes at 5': encodeFrame(
     { command: commands.PROC_STDOUT, ...withHandle },
     encodeRead(5, 100),
   ),
-  'OK 7 to PROC_STDOUT: hello, and more may come': encodeFrame(
+  'OK 7 to PROC_STDOUT: hello, stream still open': encodeFrame(
     { command: commands.OK, ...withHandle },
     encodeOutput(true, hello),
   ),
-  'OK 7 to PROC_WAIT: it has failed with 3': encodeFrame(
+  'OK 7 to PROC_WAIT: failed, exit code 3': encodeFrame(
     { command: commands.OK, ...withHandle },
     encodeProcessState(processStates.failed, 3),
   ),
   'GPU_COUNT 7': encodeFrame({ command: commands.GPU_COUNT, requestId: 7 }),
   'OK 7 to GPU_COUNT: two': encodeFrame({ command: commands.OK, requestId: 7 }, encodeWord(2)),
-  'GPU_INFO 7: the second one': encodeFrame(
-    { command: commands.GPU_INFO, requestId: 7 },
-    encodeWord(1),
-  ),
-  'OK 7 to GPU_INFO: the second one': encodeFrame(
+  'GPU_INFO 7: index 1': encodeFrame({ command: commands.GPU_INFO, requestId: 7 }, encodeWord(1)),
+  'OK 7 to GPU_INFO: index 1': encodeFrame(
     { command: commands.OK, requestId: 7 },
     encodeGpu({
       index: 1,
@@ -285,7 +282,7 @@ test('encoding and decoding round-trip', () => {
           isOnGpu: anyLabel.length > 5,
         };
         assert.deepEqual(decodeAllocation(encodeAllocation(allocation)), allocation);
-        const grant = { rights: 3, whom: `user:${anyLabel}` };
+        const grant = { rights: 3, grantee: `user:${anyLabel}` };
         assert.deepEqual(decodeGrant(encodeGrant(grant)), grant);
         const errorPayload = { code: -7, text: anyLabel };
         assert.deepEqual(decodeErrorPayload(encodeErrorPayload(errorPayload)), errorPayload);

@@ -230,16 +230,16 @@ export interface Grant {
   /** Bits of `rights`. 0 revokes the grant. */
   readonly rights: number;
   /** The grantee's name as AUTH returns it, such as `user:anna`. */
-  readonly whom: string;
+  readonly grantee: string;
 }
 
-export function encodeGrant({ rights: allowed, whom: grantee }: Grant): Uint8Array {
+export function encodeGrant({ rights: allowed, grantee }: Grant): Uint8Array {
   return withTail(1, grantee, (view) => view.setUint8(0, allowed));
 }
 
 export function decodeGrant(payload: Uint8Array): Grant | null {
   if (payload.length < 2) return null;
-  return { rights: viewOf(payload).getUint8(0), whom: decodeText(payload.subarray(1)) };
+  return { rights: viewOf(payload).getUint8(0), grantee: decodeText(payload.subarray(1)) };
 }
 
 export function encodeWrite(offset: number, data: Uint8Array): Uint8Array {

@@ -17,8 +17,8 @@ export class Incoming {
   #end = 0;
   #at = 0;
   /** The start of a slice that spans several chunks. */
-  #held = empty;
-  #heldLength = 0;
+  #partial = empty;
+  #partialBytes = 0;
   /** The location of the slice that `take`, `peek` or `put` last selected. */
   bytes = empty;
   view = emptyView;
@@ -28,12 +28,12 @@ export class Incoming {
 
   /** Whether a slice is incomplete or bytes remain to be discarded. */
   get isPartial(): boolean {
-    return this.#heldLength > 0 || this.skipped > 0;
+    return this.#partialBytes > 0 || this.skipped > 0;
   }
 
   /** The number of bytes that this buffer holds. */
   get bufferedBytes(): number {
-    return this.#held.length + this.unreadBytes;
+    return this.#partial.length + this.unreadBytes;
   }
 
   /** The number of unread bytes in the current chunk. */
@@ -49,7 +49,7 @@ export class Incoming {
   /** Adds the first `length` bytes of `chunk`. `view` must be a view of `chunk`. */
   add(chunk: Uint8Array, length: number, view: DataView): void {
     if (this.unreadBytes > 0) {
-      const all = joined(this.rest(this.unreadBytes), chunk.subarray(0, length));
+      const all = joined(this.peekUpTo(this.unreadBytes), chunk.subarray(0, length));
       this.#replace(all, all.length, viewOf(all));
     } else this.#replace(chunk, length, view);
   }
@@ -83,7 +83,7 @@ export class Incoming {
    * and returns false.
    */
   take(count: number): boolean {
-    if (this.#heldLength === 0 && this.unreadBytes >= count) {
+    if (this.#partialBytes === 0 && this.unreadBytes >= count) {
       this.bytes = this.#chunk;
       this.view = this.#chunkView;
       this.start = this.#at;
@@ -91,22 +91,22 @@ export class Incoming {
       return true;
     }
     if (this.unreadBytes === 0) return false;
-    const taken = Math.min(this.unreadBytes, count - this.#heldLength);
-    const length = this.#heldLength + taken;
-    if (length > this.#held.length) {
+    const taken = Math.min(this.unreadBytes, count - this.#partialBytes);
+    const length = this.#partialBytes + taken;
+    if (length > this.#partial.length) {
       const held = new Uint8Array(Math.min(count, Math.max(firstHeldBytes, length * 2)));
-      held.set(this.#held.subarray(0, this.#heldLength));
-      this.#held = held;
+      held.set(this.#partial.subarray(0, this.#partialBytes));
+      this.#partial = held;
     }
-    this.#held.set(this.rest(taken), this.#heldLength);
+    this.#partial.set(this.peekUpTo(taken), this.#partialBytes);
     this.#at += taken;
-    this.#heldLength = length;
+    this.#partialBytes = length;
     if (length < count) return false;
-    this.bytes = this.#held;
-    this.view = viewOf(this.#held);
+    this.bytes = this.#partial;
+    this.view = viewOf(this.#partial);
     this.start = 0;
-    this.#held = empty;
-    this.#heldLength = 0;
+    this.#partial = empty;
+    this.#partialBytes = 0;
     return true;
   }
 
@@ -126,12 +126,12 @@ export class Incoming {
     return true;
   }
 
-  /** Returns up to `count` unread bytes. They remain unread until `pass` is called. */
-  rest(count: number): Uint8Array {
+  /** Returns up to `count` unread bytes. They remain unread until `consume` is called. */
+  peekUpTo(count: number): Uint8Array {
     return this.#chunk.subarray(this.#at, Math.min(this.#at + count, this.#end));
   }
 
-  pass(count: number): void {
+  consume(count: number): void {
     this.#at += count;
   }
 }

@@ -58,7 +58,7 @@ export class ResponseBuffer {
 
 /** The output of one connection. Buffers the bytes that the socket does not accept. */
 export class Outgoing {
-  readonly answers: ResponseBuffer;
+  readonly responses: ResponseBuffer;
   /** See `MemoryTransport`. */
   readonly #wire: { write(bytes: Uint8Array, length: number): number };
   #unsent = empty;
@@ -66,7 +66,7 @@ export class Outgoing {
   isInBatch = false;
 
   constructor(answers: ResponseBuffer, wire: { write(bytes: Uint8Array, length: number): number }) {
-    this.answers = answers;
+    this.responses = answers;
     this.#wire = wire;
   }
 
@@ -94,7 +94,7 @@ export class Outgoing {
     start = 0,
     length = bytes.length,
   ): void {
-    const { answers } = this;
+    const { responses: answers } = this;
     if (!this.canRespond(head, length)) return;
     this.reserve(headerBytes + length);
     answers.putHeader(head, command, length);
@@ -112,7 +112,7 @@ export class Outgoing {
    * false.
    */
   canRespond(head: Header, length: number): boolean {
-    if (!this.isInBatch || this.answers.length + length <= responseBufferBytesMax) return true;
+    if (!this.isInBatch || this.responses.length + length <= responseBufferBytesMax) return true;
     this.respondError(
       head,
       memoryErrors.OVERFLOW,
@@ -125,13 +125,13 @@ export class Outgoing {
   respondError(head: Header, code: number, text = defaultErrorTexts[code] ?? ''): void {
     const payload = head.version === 1 ? empty : encodeErrorPayload({ code, text });
     this.reserve(headerBytes + payload.length);
-    this.answers.putHeader(head, commands.ERROR, payload.length);
-    this.answers.put(payload);
+    this.responses.putHeader(head, commands.ERROR, payload.length);
+    this.responses.put(payload);
   }
 
   /** Sends all responses that `respondToAll` produces as the payload of one response. */
   batch(head: Header, respondToAll: () => void): void {
-    const { answers } = this;
+    const { responses: answers } = this;
     // Reserve the whole buffer, so that nothing is flushed before the total size is known.
     this.reserve(answers.bytes.length);
     const from = answers.length;
@@ -147,13 +147,13 @@ export class Outgoing {
 
   /** Flushes the response buffer if it has less than `length` bytes free. */
   reserve(length: number): void {
-    if (!this.isInBatch && !this.answers.hasRoomFor(length)) this.flush();
+    if (!this.isInBatch && !this.responses.hasRoomFor(length)) this.flush();
   }
 
   flush(): void {
-    const { bytes, length } = this.answers;
+    const { bytes, length } = this.responses;
     if (length === 0) return;
-    this.answers.length = 0;
+    this.responses.length = 0;
     this.send(bytes, length);
   }
 

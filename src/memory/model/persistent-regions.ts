@@ -14,7 +14,7 @@ const metadataChunk = -1;
 export interface StoredRegion extends Pick<RegionInfo, 'size' | 'lease' | 'seconds' | 'label'> {
   readonly key: number;
   readonly owner: string;
-  readonly grants: readonly (readonly [whom: string, rights: number])[];
+  readonly grants: readonly (readonly [grantee: string, rights: number])[];
 }
 
 /** A change to write: a region's metadata or one chunk of its data. */
@@ -102,7 +102,7 @@ class RegionChanges {
   }
 
   /** Fails all waiting callbacks. The changes stay queued. */
-  giveUp(code: number): void {
+  failWaiters(code: number): void {
     const waiting = [...this.#dirty.values()].flatMap((entry) => entry.waiting.splice(0));
     for (const done of waiting) done(code);
   }
@@ -163,7 +163,7 @@ export class PersistentRegions {
    * Stores timed leases again, because the wall clock may have been wrong when they were last
    * stored.
    */
-  storeLeasesAgain(): void {
+  rewriteLeases(): void {
     for (const slot of this.#bySlot.keys())
       if (this.#regions.isLeased(slot)) this.metadataChanged(slot);
   }
@@ -250,7 +250,7 @@ export class PersistentRegions {
       this.changes.postpone(change.region.key);
     }
     for (const { waiting } of taken) for (const done of waiting) done(code);
-    if (code < 0) this.changes.giveUp(code);
+    if (code < 0) this.changes.failWaiters(code);
   }
 
   #keyOf(slot: number): number {

@@ -44,7 +44,7 @@ export class RegionMemory {
   /** Freed buffers that still have to be wiped from `doneBytes` onwards. */
   readonly #wipeQueue: { bytes: Uint8Array; doneBytes: number }[] = [];
   readonly #whenWiped: (() => void)[] = [];
-  readonly #turns: (() => void)[] = [];
+  readonly #slowOperations: (() => void)[] = [];
   /** Callbacks whose wait is over. `work` calls them. */
   readonly #ready: (() => void)[] = [];
   #syncWipeSteps = 0;
@@ -256,13 +256,13 @@ export class RegionMemory {
   }
 
   /** Queues a slow operation. Each call of `work` runs at most one of them. */
-  whenTurn(done: () => void): void {
-    this.#turns.push(done);
+  queueSlowOperation(done: () => void): void {
+    this.#slowOperations.push(done);
   }
 
   /** Whether `work` has anything to do. */
   get isBusy(): boolean {
-    const waiting = this.#ready.length + this.#whenWiped.length + this.#turns.length;
+    const waiting = this.#ready.length + this.#whenWiped.length + this.#slowOperations.length;
     return this.isWiping || this.#moves.size + waiting > 0;
   }
 
@@ -276,7 +276,7 @@ export class RegionMemory {
     if (this.#wipeQueue.length < Math.max(1, length))
       this.#ready.push(...this.#whenWiped.splice(0));
     for (const done of this.#ready.splice(0)) done();
-    this.#turns.shift()?.();
+    this.#slowOperations.shift()?.();
     return this.isBusy;
   }
 

@@ -11,10 +11,10 @@ export interface RegionOwner {
   readonly name: string | null;
   readonly account: Account;
   /** The owner whose account is charged instead of this owner's, if any. */
-  readonly payer: RegionOwner | null;
+  readonly chargedTo: RegionOwner | null;
   readonly number: number;
   /** Reference count of regions and connections. The owner is removed when it reaches 0. */
-  uses: number;
+  referenceCount: number;
 }
 
 /** A connection, in its role as the holder of connection leases. */
@@ -59,26 +59,26 @@ export class RegionOwners {
     const key = keyOf(name, from);
     const existing = key === null ? undefined : this.#byName.get(key);
     if (existing) {
-      existing.uses += 1;
+      existing.referenceCount += 1;
       return existing;
     }
-    const payer = from === null ? null : this.acquire(from);
+    const chargedTo = from === null ? null : this.acquire(from);
     const number = this.#freeNumbers.pop() ?? this.#byNumber.length;
-    const account = payer?.account ?? (name === null ? this.#anonymous : { bytes: 0 });
-    const owner = { name, account, payer, number, uses: 1 };
+    const account = chargedTo?.account ?? (name === null ? this.#anonymous : { bytes: 0 });
+    const owner = { name, account, chargedTo, number, referenceCount: 1 };
     this.#byNumber[number] = owner;
     if (key !== null) this.#byName.set(key, owner);
     return owner;
   }
 
   release(owner: RegionOwner): void {
-    owner.uses -= 1;
-    if (owner.uses > 0) return;
+    owner.referenceCount -= 1;
+    if (owner.referenceCount > 0) return;
     this.#byNumber[owner.number] = null;
     this.#freeNumbers.push(owner.number);
-    const key = keyOf(owner.name, owner.payer?.name ?? null);
+    const key = keyOf(owner.name, owner.chargedTo?.name ?? null);
     if (key !== null) this.#byName.delete(key);
-    if (owner.payer !== null) this.release(owner.payer);
+    if (owner.chargedTo !== null) this.release(owner.chargedTo);
   }
 
   at(number: number): RegionOwner | null {

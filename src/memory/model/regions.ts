@@ -66,7 +66,7 @@ export interface RegionsDeps {
    */
   isStorable?(bytes: number): boolean;
   /** The device that holds all regions. Absent for host memory. */
-  readonly far?: DeviceMemory;
+  readonly deviceMemory?: DeviceMemory;
 }
 
 /**
@@ -87,7 +87,7 @@ export class Regions {
    * The expiry of a timed lease, the user number for a connection lease, or the next entry of the
    * free list.
    */
-  #ends = new Uint32Array(firstSlots);
+  #expiries = new Uint32Array(firstSlots);
   readonly #labels = new Map<number, string>();
   readonly #grants = new Map<number, Map<string, number>>();
   #grantCount = 0;
@@ -96,7 +96,7 @@ export class Regions {
   #firstFree = none;
   #slotCount = 0;
   #count = 0;
-  #nextEnd = Number.POSITIVE_INFINITY;
+  #nextExpiry = Number.POSITIVE_INFINITY;
   /** The persistent regions. */
   readonly persistent = new PersistentRegions(this);
   /** The inactive regions by key. They are not in the index. */
@@ -110,7 +110,7 @@ export class Regions {
 
   constructor(deps: RegionsDeps) {
     this.#deps = deps;
-    this.memory = new RegionMemory(deps.far);
+    this.memory = new RegionMemory(deps.deviceMemory);
   }
 
   get count(): number {
@@ -125,7 +125,7 @@ export class Regions {
 
   /** The quota of one owner. All unauthenticated clients count as one owner. */
   get ownBytesMax(): number {
-    return Math.floor(this.lentBytes * memoryLimits.memoryOwnShareMax);
+    return Math.floor(this.lentBytes * memoryLimits.memoryOwnerShareMax);
   }
 
   allocate(user: RegionUser, requested: RegionRequest, label: string, now: number): number {
@@ -142,7 +142,7 @@ export class Regions {
     let key = this.#deps.newKey();
     while (key === 0 || this.#index.find(key) >= 0 || this.#inactive.has(key))
       key = this.#deps.newKey();
-    user.owner.uses += 1;
+    user.owner.referenceCount += 1;
     const slot = this.#add(key, user.owner, size, label);
     this.memory.assign(slot, piece);
     this.#index.add(slot);
@@ -215,7 +215,7 @@ export class Regions {
     this.#grants.delete(slot);
     const key = this.#keys[slot] ?? 0;
     if (!this.#removeInactive(key)) this.#index.delete(slot);
-    this.#noteFreed(key);
+    this.#recordFreed(key);
     this.persistent.metadataChanged(slot);
     this.persistent.forget(slot);
     if (this.#replicated.has(slot)) {
@@ -224,7 +224,7 @@ export class Regions {
       this.replicas?.freed(handle);
     }
     this.#keys[slot] = 0;
-    this.#ends[slot] = this.#firstFree;
+    this.#expiries[slot] = this.#firstFree;
     this.#firstFree = slot;
     this.#count -= 1;
   }
@@ -337,7 +337,7 @@ export class Regions {
   restore({ key, owner, size, lease, seconds, label, grants }: StoredRegion, now: number): void {
     const piece = this.memory.take(size);
     const slot = this.#addInactive(key, this.owners.acquire(owner), size, piece, label);
-    this.#endAt(slot, lease, now + seconds);
+    this.#setExpiry(slot, lease, now + seconds);
     if (grants.length > 0) this.#grants.set(slot, new Map(grants));
     this.#countGrants(slot, grants.length);
     this.persistent.begin(slot, true);
@@ -349,10 +349,10 @@ export class Regions {
   }
 
   /** Changes the expiry of a timed lease from `from` to `to`, unless the lease has been renewed. */
-  correctEnd(key: number, from: number, to: number): void {
+  correctExpiry(key: number, from: number, to: number): void {
     const slot = this.#slotOf(key);
-    if (slot >= 0 && this.isLeased(slot) && this.#ends[slot] === from)
-      this.#endAt(slot, leases.time, to);
+    if (slot >= 0 && this.isLeased(slot) && this.#expiries[slot] === from)
+      this.#setExpiry(slot, leases.time, to);
   }
 
   /** Adds an inactive region. Null storage means that the allocation failed. */
@@ -392,7 +392,7 @@ export class Regions {
     }
     const slot = this.#addInactive(key, owner, size, piece, label);
     this.#replicated.set(slot, { node, replicasNow: 2 });
-    this.#endAt(slot, lease, now + seconds);
+    this.#setExpiry(slot, lease, now + seconds);
     return 0;
   }
 
@@ -404,7 +404,7 @@ export class Regions {
     const problem = isSameSize ? 0 : this.#growthError(slot, size);
     if (problem < 0) return problem;
     const resized = isSameSize ? 0 : this.#resize(slot, size);
-    if (resized === 0) this.#endAt(slot, lease, now + seconds);
+    if (resized === 0) this.#setExpiry(slot, lease, now + seconds);
     return resized;
   }
 
@@ -440,7 +440,7 @@ export class Regions {
     return this.#slotOf(key);
   }
 
-  grantsOf(slot: number): readonly (readonly [whom: string, rights: number])[] {
+  grantsOf(slot: number): readonly (readonly [grantee: string, rights: number])[] {
     return [...(this.#grants.get(slot) ?? [])];
   }
 
@@ -524,7 +524,7 @@ export class Regions {
     return {
       handle: this.handleOf(slot),
       size: this.sizeOf(slot),
-      seconds: lease === leases.time ? Math.max(0, (this.#ends[slot] ?? 0) - now) : 0,
+      seconds: lease === leases.time ? Math.max(0, (this.#expiries[slot] ?? 0) - now) : 0,
       lease,
       rights: user ? this.rightsOf(slot, user) : 0,
       label: this.#labels.get(slot) ?? '',
@@ -545,7 +545,7 @@ export class Regions {
    */
   list(cursor: number, user: RegionUser | null, max: number): { slots: number[]; next: number } {
     const slots: number[] = [];
-    const end = Math.min(this.#slotCount, cursor + memoryLimits.memorySlotsLookedAtMax);
+    const end = Math.min(this.#slotCount, cursor + memoryLimits.memorySlotsScannedMax);
     let slot = cursor;
     for (; slot < end && slots.length < max; slot++) {
       if (this.#keys[slot] === 0) continue;
@@ -562,20 +562,20 @@ export class Regions {
   closed(user: RegionUser): void {
     for (const key of user.keys) {
       const slot = this.#index.find(key);
-      if (slot >= 0 && this.#endsWith(slot, user)) this.free(slot);
+      if (slot >= 0 && this.#isLeasedTo(slot, user)) this.free(slot);
     }
     this.owners.release(user.owner);
   }
 
   /** Frees the regions whose timed lease has expired. */
   freeExpired(now: number): void {
-    if (now < this.#nextEnd) return;
-    this.#nextEnd = Number.POSITIVE_INFINITY;
+    if (now < this.#nextExpiry) return;
+    this.#nextExpiry = Number.POSITIVE_INFINITY;
     for (let slot = 0; slot < this.#slotCount; slot++) {
       if (this.#leases[slot] !== leases.time || this.#keys[slot] === 0) continue;
-      const end = this.#ends[slot] ?? 0;
+      const end = this.#expiries[slot] ?? 0;
       if (end <= now) this.free(slot);
-      else this.#nextEnd = Math.min(this.#nextEnd, end);
+      else this.#nextExpiry = Math.min(this.#nextExpiry, end);
     }
   }
 
@@ -618,28 +618,28 @@ export class Regions {
 
   #lease(slot: number, user: RegionUser, { lease, seconds }: RegionRequest, now: number): void {
     this.#leases[slot] = lease;
-    if (lease === leases.time) this.#endAt(slot, lease, now + seconds);
+    if (lease === leases.time) this.#setExpiry(slot, lease, now + seconds);
     else if (lease === leases.connection) {
-      this.#ends[slot] = user.number;
+      this.#expiries[slot] = user.number;
       // Prune stale keys at powers of two, so that repeated ALLOC and FREE cannot grow the list
       // forever.
       if (user.keys.length >= 64 && (user.keys.length & (user.keys.length - 1)) === 0)
-        user.keys = user.keys.filter((key) => this.#endsWith(this.#index.find(key), user));
+        user.keys = user.keys.filter((key) => this.#isLeasedTo(this.#index.find(key), user));
       user.keys.push(this.#keys[slot] ?? 0);
     }
   }
 
-  #endAt(slot: number, lease: number, end: number): void {
+  #setExpiry(slot: number, lease: number, end: number): void {
     this.#leases[slot] = lease;
-    this.#ends[slot] = Math.min(end, none);
-    if (lease === leases.time) this.#nextEnd = Math.min(this.#nextEnd, end);
+    this.#expiries[slot] = Math.min(end, none);
+    if (lease === leases.time) this.#nextExpiry = Math.min(this.#nextExpiry, end);
   }
 
-  #endsWith(slot: number, { number }: RegionUser): boolean {
-    return this.#leases[slot] === leases.connection && this.#ends[slot] === number;
+  #isLeasedTo(slot: number, { number }: RegionUser): boolean {
+    return this.#leases[slot] === leases.connection && this.#expiries[slot] === number;
   }
 
-  #noteFreed(key: number): void {
+  #recordFreed(key: number): void {
     this.#freed.add(key);
     const [oldest] = this.#freed;
     if (this.#freed.size > freedMax && oldest !== undefined) this.#freed.delete(oldest);
@@ -648,7 +648,7 @@ export class Regions {
   #freeSlot(): number {
     const slot = this.#firstFree;
     if (slot !== none) {
-      this.#firstFree = this.#ends[slot] ?? none;
+      this.#firstFree = this.#expiries[slot] ?? none;
       return slot;
     }
     if (this.#slotCount === this.#keys.length) this.#grow(this.#slotCount * 2);
@@ -669,7 +669,7 @@ export class Regions {
     this.#sizes = wider(this.#sizes, new Float64Array(length));
     this.#owners = wider(this.#owners, new Uint32Array(length));
     this.#leases = wider(this.#leases, new Uint8Array(length));
-    this.#ends = wider(this.#ends, new Uint32Array(length));
+    this.#expiries = wider(this.#expiries, new Uint32Array(length));
   }
 }
 

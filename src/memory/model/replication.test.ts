@@ -31,7 +31,7 @@ const machines = 4;
 const sizeBytes = 200_000;
 /** The counter at this offset spans two replication chunks. */
 const offset = 49_149;
-const answers = new ResponseBuffer();
+const responses = new ResponseBuffer();
 const anna = { since: 0, owner: 'user:anna' };
 
 /** One incarnation of a node, from its start until it crashes. */
@@ -198,7 +198,12 @@ class World {
       done(reply);
     };
     const unexpected = () => assert.fail('unexpected request to the cluster');
-    const guide = { identify: unexpected, route: unexpected, canAsk: false, forward: unexpected };
+    const clusterClient = {
+      identify: unexpected,
+      route: unexpected,
+      canForward: false,
+      forward: unexpected,
+    };
     const wire = {
       write: (bytes: Uint8Array, length: number) => {
         chunks.push(copyOf(bytes, 0, length));
@@ -212,7 +217,7 @@ class World {
       resume: () => {},
       end: () => end(null),
     };
-    const deps = { regions: machine.regions, guide, answers, wire };
+    const deps = { regions: machine.regions, clusterClient, responses, wire };
     const session = new MemorySession(deps, 'user:anna', true);
     session.received(frame, Math.floor(this.nowMs / 1000));
   }

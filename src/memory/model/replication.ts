@@ -119,14 +119,14 @@ interface Backup {
   sent: number;
   confirmed: number;
   copiedBytes: number;
-  /** The acknowledgement count that the backup must reach next. `awaitedMs` is when it was set. */
-  awaited: number;
-  awaitedMs: number;
+  /** The acknowledgement count that the backup must reach next. `expectedSinceMs` is when it was set. */
+  expectedAckCount: number;
+  expectedSinceMs: number;
   /**
    * The backup may be allowed to take over, so every response must wait for its acknowledgement.
    */
-  isNeeded: boolean;
-  isGone: boolean;
+  isAckRequired: boolean;
+  isLost: boolean;
 }
 
 /** A region for which this node is the primary. */
@@ -137,9 +137,9 @@ interface PrimaryRegion {
   backup: Backup | null;
   waiting: Waiting[];
   /** Whether a message was sent that no request is waiting for yet. */
-  isFresh: boolean;
+  hasUnawaitedMessage: boolean;
   isFreed: boolean;
-  cancelSeek: () => void;
+  cancelBackupSearch: () => void;
 }
 
 /** A region for which this node is the backup. */
@@ -150,9 +150,9 @@ interface BackupRegion {
   /** The epoch at which the controller allowed that primary to replicate. */
   readonly since: number;
   readonly epoch: number;
-  heardMs: number;
+  lastMessageMs: number;
   isClosed: boolean;
-  isAsking: boolean;
+  isClaimPending: boolean;
 }
 
 /** The replication state of one node, as primary for some regions and as backup for others. */
@@ -192,7 +192,7 @@ export class Replication {
     return this.#backups.has(key);
   }
 
-  /** Starts replicating a new region. `whenSafe` reports the result. */
+  /** Starts replicating a new region. `whenReplicated` reports the result. */
   begin(handle: Handle): void {
     this.#becomePrimary(handle, 0);
   }
@@ -210,9 +210,9 @@ export class Replication {
       epoch,
       backup: null,
       waiting: [],
-      isFresh: false,
+      hasUnawaitedMessage: false,
       isFreed: false,
-      cancelSeek: () => {},
+      cancelBackupSearch: () => {},
     };
     this.#primaries.set(handle.key, primary);
     this.#updateReplicaCount(primary);
@@ -220,12 +220,12 @@ export class Replication {
     this.#findBackup(primary);
   }
 
-  /** Like `whenSafe`, for several regions. Reports the lowest code. */
-  whenAllSafe(handles: readonly Handle[], done: (code: number) => void): void {
+  /** Like `whenReplicated`, for several regions. Reports the lowest code. */
+  whenAllReplicated(handles: readonly Handle[], done: (code: number) => void): void {
     let left = handles.length;
     let worst = 0;
     for (const handle of handles) {
-      this.whenSafe(handle, (code) => {
+      this.whenReplicated(handle, (code) => {
         left -= 1;
         worst = Math.min(worst, code);
         if (left === 0) done(worst);
@@ -238,7 +238,7 @@ export class Replication {
    * calls it with a code from `memoryErrors`, or with `notPrimaryCode`, in which case the pending
    * responses must be discarded.
    */
-  whenSafe(handle: Handle, done: (code: number) => void): void {
+  whenReplicated(handle: Handle, done: (code: number) => void): void {
     const primary = this.#primaries.get(handle.key);
     if (!primary) {
       done(this.hasRemotePrimary(handle) ? notPrimaryCode : 0);
@@ -249,12 +249,12 @@ export class Replication {
     // Apply backpressure during the initial copy too, so that unacknowledged messages do not pile
     // up.
     const isBehind = backup !== null && backup.sent - backup.confirmed > unacknowledgedMax;
-    if (!isNew && !backup?.isNeeded && !isBehind) {
+    if (!isNew && !backup?.isAckRequired && !isBehind) {
       done(0);
       return;
     }
-    if (!primary.isFresh && backup) this.#send(primary, opcodes.heartbeat);
-    primary.isFresh = false;
+    if (!primary.hasUnawaitedMessage && backup) this.#send(primary, opcodes.heartbeat);
+    primary.hasUnawaitedMessage = false;
     const count = isNew ? Number.POSITIVE_INFINITY : (backup?.sent ?? Number.POSITIVE_INFINITY);
     primary.waiting.push({ count, sinceMs: this.#deps.nowMs(), done });
   }
@@ -277,8 +277,7 @@ export class Replication {
 
   granted({ key }: Handle, grantee: string, allowed: number): void {
     const primary = this.#primaries.get(key);
-    if (primary)
-      this.#replicate(primary, opcodes.grant, encodeGrant({ whom: grantee, rights: allowed }));
+    if (primary) this.#replicate(primary, opcodes.grant, encodeGrant({ grantee, rights: allowed }));
   }
 
   freed({ key }: Handle): void {
@@ -287,7 +286,7 @@ export class Replication {
     if (!primary) return;
     this.#replicate(primary, opcodes.freed);
     primary.isFreed = true;
-    primary.cancelSeek();
+    primary.cancelBackupSearch();
     this.#claimFreed(primary);
   }
 
@@ -322,10 +321,10 @@ export class Replication {
       wire: null,
       sent: 0,
       confirmed: 0,
-      isNeeded: false,
-      isGone: false,
-      awaited: 0,
-      awaitedMs: this.#deps.nowMs(),
+      isAckRequired: false,
+      isLost: false,
+      expectedAckCount: 0,
+      expectedSinceMs: this.#deps.nowMs(),
       // A new region is all zeros, so there is nothing to copy.
       copiedBytes: primary.epoch === 0 ? regions.sizeOf(slot) : 0,
     };
@@ -335,16 +334,16 @@ export class Replication {
       { handle: primary.handle, ...region },
       {
         opened: (nodeId) => {
-          if (backup.isGone || primary.isFreed) return;
+          if (backup.isLost || primary.isFreed) return;
           if (this.#removedNodes.includes(nodeId)) return backup.wire?.close();
           backup.nodeId = nodeId;
           this.#send(primary, opcodes.begin, this.#metadataOf(primary));
           for (const [grantee, allowed] of regions.grantsOf(slot))
-            this.#send(primary, opcodes.grant, encodeGrant({ whom: grantee, rights: allowed }));
+            this.#send(primary, opcodes.grant, encodeGrant({ grantee, rights: allowed }));
         },
         confirmed: () => {
           backup.confirmed += 1;
-          if (!backup.isGone) this.#confirmed(primary, backup);
+          if (!backup.isLost) this.#confirmed(primary, backup);
         },
         closed: (code) => this.#backupLost(primary, backup, code),
       },
@@ -356,7 +355,7 @@ export class Replication {
       while ((primary.waiting[0]?.count ?? Number.POSITIVE_INFINITY) <= backup.confirmed)
         primary.waiting.shift()?.done(0);
     }
-    if (primary.isFreed || backup.isNeeded) return;
+    if (primary.isFreed || backup.isAckRequired) return;
     const { regions } = this.#deps;
     const slot = regions.slotOf(primary.handle);
     const size = regions.sizeOf(slot);
@@ -371,7 +370,7 @@ export class Replication {
     if (backup.copiedBytes < size || backup.confirmed < backup.sent) return;
     // Wait for the backup from now on, because the claim may be granted even if its response is
     // lost.
-    backup.isNeeded = true;
+    backup.isAckRequired = true;
     this.#join(primary, backup);
   }
 
@@ -379,8 +378,8 @@ export class Replication {
     const { nodeId, claim } = this.#deps;
     const fields = { backup: backup.nodeId, owner: this.#ownerOf(primary) };
     claim(primary.handle, { kind: 'join', epoch: primary.epoch, ...fields }, (record) => {
-      if (backup.isGone || primary.isFreed) return;
-      if (record === undefined) this.#later(() => backup.isGone || this.#join(primary, backup));
+      if (backup.isLost || primary.isFreed) return;
+      if (record === undefined) this.#later(() => backup.isLost || this.#join(primary, backup));
       else if (record?.primary === nodeId && record.backup === backup.nodeId) {
         const isNew = primary.epoch === 0;
         primary.epoch = record.epoch;
@@ -394,10 +393,10 @@ export class Replication {
   }
 
   #backupLost(primary: PrimaryRegion, backup: Backup, code: number): void {
-    if (backup.isGone) return;
-    backup.isGone = true;
+    if (backup.isLost) return;
+    backup.isLost = true;
     if (primary.isFreed) return;
-    if (backup.isNeeded) this.#claimAlone(primary);
+    if (backup.isAckRequired) this.#claimWithoutBackup(primary);
     else if (primary.epoch === 0) this.#abandon(primary, code);
     else {
       this.#release(primary, 0);
@@ -415,19 +414,20 @@ export class Replication {
   #findBackupLater(primary: PrimaryRegion): void {
     primary.backup = null;
     this.#updateReplicaCount(primary);
-    primary.cancelSeek = this.#deps.after(seekMs, () => this.#findBackup(primary));
+    primary.cancelBackupSearch = this.#deps.after(seekMs, () => this.#findBackup(primary));
   }
 
-  #claimAlone(primary: PrimaryRegion): void {
+  #claimWithoutBackup(primary: PrimaryRegion): void {
     const { nodeId, claim } = this.#deps;
     claim(primary.handle, { kind: 'alone', epoch: primary.epoch }, (record) => {
       if (primary.isFreed) return;
-      if (record === undefined) this.#later(() => primary.isFreed || this.#claimAlone(primary));
+      if (record === undefined)
+        this.#later(() => primary.isFreed || this.#claimWithoutBackup(primary));
       else if (record === null && primary.epoch === 0) this.#abandon(primary, memoryErrors.TIMEOUT);
       else if (record?.primary !== nodeId) this.#stepDown(primary);
       else {
         primary.epoch = record.epoch;
-        if (record.backup !== null) this.#claimAlone(primary);
+        if (record.backup !== null) this.#claimWithoutBackup(primary);
         else {
           this.#release(primary, 0);
           this.#findBackupLater(primary);
@@ -460,7 +460,7 @@ export class Replication {
   }
 
   #updateReplicaCount({ handle, backup }: PrimaryRegion): void {
-    this.#deps.regions.replicated(handle, backup?.isNeeded ? 2 : 1);
+    this.#deps.regions.replicated(handle, backup?.isAckRequired ? 2 : 1);
   }
 
   #ownerOf({ handle }: PrimaryRegion): string {
@@ -477,14 +477,14 @@ export class Replication {
 
   #replicate(primary: PrimaryRegion, opcode: number, payload?: Uint8Array): void {
     this.#send(primary, opcode, payload);
-    primary.isFresh = true;
+    primary.hasUnawaitedMessage = true;
   }
 
   #send({ backup }: PrimaryRegion, opcode: number, payload: Uint8Array = new Uint8Array(0)): void {
     // A backup that is not connected yet receives the full state once it is.
     if (backup === null || backup.nodeId === '') return;
     backup.sent += 1;
-    if (backup.isGone) return;
+    if (backup.isLost) return;
     const message = new Uint8Array(1 + payload.length);
     message[0] = opcode;
     message.set(payload, 1);
@@ -502,7 +502,7 @@ export class Replication {
     if (message[0] === opcodes.begin) return this.#becomeBackup(from, handle, payload, copyGrant);
     const replica = this.#backups.get(handle.key);
     if (replica?.from !== from || replica.handle.node !== handle.node) return memoryErrors.NOTFOUND;
-    replica.heardMs = nowMs();
+    replica.lastMessageMs = nowMs();
     switch (message[0]) {
       case opcodes.heartbeat:
         return 0;
@@ -519,7 +519,7 @@ export class Replication {
         const grant = decodeGrant(payload);
         const most = rights.read | rights.write;
         if (grant === null || grant.rights > most) return memoryErrors.INVALID;
-        return Math.min(0, regions.grant(regions.slotOf(handle), grant.whom, grant.rights));
+        return Math.min(0, regions.grant(regions.slotOf(handle), grant.grantee, grant.rights));
       }
       case opcodes.freed:
         this.#dropBackup(replica);
@@ -548,7 +548,7 @@ export class Replication {
     const code = regions.addBackup(handle, { ...metadata, owner }, `${replicaPrefix}${from}`, now);
     if (code < 0) return code;
     const { epoch } = metadata;
-    const state = { heardMs: nowMs(), isClosed: false, isAsking: false };
+    const state = { lastMessageMs: nowMs(), isClosed: false, isClaimPending: false };
     this.#backups.set(handle.key, { handle, from, since, epoch, ...state });
     this.#deposedKeys.delete(handle.key);
     this.#scheduleHeartbeat();
@@ -569,9 +569,9 @@ export class Replication {
   #claimTakeover(replica: BackupRegion): void {
     const { nodeId, regions, claim } = this.#deps;
     const { handle, epoch } = replica;
-    replica.isAsking = true;
+    replica.isClaimPending = true;
     claim(handle, { kind: 'take', epoch }, (record) => {
-      replica.isAsking = false;
+      replica.isClaimPending = false;
       // The primary may have restarted the copy in the meantime.
       if (record === undefined || this.#backups.get(handle.key) !== replica) return;
       if (record?.primary !== nodeId) {
@@ -586,10 +586,10 @@ export class Replication {
 
   #checkLag(backup: Backup): void {
     const nowMs = this.#deps.nowMs();
-    if (backup.nodeId !== '' && backup.confirmed >= backup.awaited) {
-      backup.awaited = backup.sent;
-      backup.awaitedMs = nowMs;
-    } else if (nowMs - backup.awaitedMs >= lagTimeoutMs) backup.wire?.close();
+    if (backup.nodeId !== '' && backup.confirmed >= backup.expectedAckCount) {
+      backup.expectedAckCount = backup.sent;
+      backup.expectedSinceMs = nowMs;
+    } else if (nowMs - backup.expectedSinceMs >= lagTimeoutMs) backup.wire?.close();
   }
 
   #scheduleHeartbeat(): void {
@@ -602,7 +602,7 @@ export class Replication {
     this.#isHeartbeatScheduled = false;
     const nowMs = this.#deps.nowMs();
     for (const primary of this.#primaries.values()) {
-      if (primary.backup?.isGone === false) {
+      if (primary.backup?.isLost === false) {
         this.#send(primary, opcodes.heartbeat);
         this.#checkLag(primary.backup);
       }
@@ -611,9 +611,9 @@ export class Replication {
         primary.waiting.shift()?.done(memoryErrors.TIMEOUT);
     }
     for (const replica of this.#backups.values()) {
-      const silenceMs = nowMs - replica.heardMs;
+      const silenceMs = nowMs - replica.lastMessageMs;
       const isTimedOut = silenceMs >= (replica.isClosed ? takeoverAfterCloseMs : takeoverAfterMs);
-      if (isTimedOut && !replica.isAsking) this.#claimTakeover(replica);
+      if (isTimedOut && !replica.isClaimPending) this.#claimTakeover(replica);
     }
     if (this.#primaries.size + this.#backups.size > 0) this.#scheduleHeartbeat();
   }

@@ -190,7 +190,9 @@ function allocate(session: SessionState, head: Header): void {
   const regions = session.regions;
   if (isOnGpu && !session.memory.isDeviceMemory) {
     const canForward =
-      session.guide.canAsk && !session.output.isInBatch && allocation.lease !== leases.connection;
+      session.clusterClient.canForward &&
+      !session.output.isInBatch &&
+      allocation.lease !== leases.connection;
     if (canForward) forward(session, head, defaultErrorTexts);
     else session.output.respondError(head, memoryErrors.INVALID, gpuRequirementsText);
     return;
@@ -232,13 +234,13 @@ function allocate(session: SessionState, head: Header): void {
 function grantRights(session: SessionState, head: Header): void {
   const grant = decodeGrant(session.payload(head));
   const most = rights.read | rights.write;
-  const isName = grant !== null && /^(?:local$|[a-z]+:.)/.test(grant.whom);
+  const isName = grant !== null && /^(?:local$|[a-z]+:.)/.test(grant.grantee);
   if (!isName || grant.rights > most || head.size > namesBytesMax) {
     session.output.respondError(head, memoryErrors.INVALID, invalidGrantText);
     return;
   }
   const slot = session.findRegion(head, rights.own);
-  const done = slot < 0 ? 0 : session.regions.grant(slot, grant.whom, grant.rights);
+  const done = slot < 0 ? 0 : session.regions.grant(slot, grant.grantee, grant.rights);
   if (done < 0) session.output.respondError(head, done);
   else if (slot >= 0) session.output.respond(head, empty);
 }
@@ -291,7 +293,7 @@ function authenticate(session: SessionState, head: Header): void {
   }
   const key = decodeText(session.payload(head));
   session.waitFor<string | number>(
-    (done) => session.guide.identify(key, done),
+    (done) => session.clusterClient.identify(key, done),
     (response) => {
       // See `Memory.accessFor` of the controller.
       const fields = typeof response === 'string' ? response.split('\n') : [];
@@ -315,7 +317,7 @@ function route(session: SessionState, head: Header): void {
   const size = key === 0 ? readUint64(session.input.view, session.input.start) : 0;
   const handle = key === 0 ? '' : handleText(head.handle);
   session.waitFor<string | number>(
-    (done) => session.guide.route({ node, size, handle, isGpu: key >= gpuKeyMin }, done),
+    (done) => session.clusterClient.route({ node, size, handle, isGpu: key >= gpuKeyMin }, done),
     (address) => respondWithText(session, head, address),
   );
 }
@@ -330,7 +332,7 @@ function forward(
   const payload = copyOf(session.payload(head));
   session.forwardedBytes = payload.length + responseBytes;
   session.waitFor<ForwardedResponse>(
-    (done) => session.guide.forward(head, payload, done),
+    (done) => session.clusterClient.forward(head, payload, done),
     (response) => {
       session.forwardedBytes = 0;
       if (typeof response === 'number')

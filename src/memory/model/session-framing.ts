@@ -26,23 +26,23 @@ export function headerProblem(head: Header): string | null {
   if (flags !== 0) return 'flags must be 0';
   if (version === 1 && requestId !== 0) return 'the last field must be 0 in version 1';
   const sizeMax = command === commands.WRITE ? payloadBytesMax : bufferedBytesMax;
-  return isSizeAnArgument(head) || size <= sizeMax
+  return isSizeFieldArgument(head) || size <= sizeMax
     ? null
     : `the payload may have at most ${sizeMax} bytes`;
 }
 
 /** In version 1, the size field of ALLOC and READ is the requested size, and no payload follows. */
-export function isSizeAnArgument({ version, command }: Header): boolean {
+export function isSizeFieldArgument({ version, command }: Header): boolean {
   return version === 1 && (command === commands.ALLOC || command === commands.READ);
 }
 
 /** Returns true if the command modifies the content of a region. */
-export function isChange(command: number): boolean {
+export function isMutation(command: number): boolean {
   return command === commands.WRITE || command === commands.CAS || command === commands.ADD;
 }
 
 /** Returns true if the request addresses an existing region. */
-export function isAboutRegion({ version, command, handle }: Header): boolean {
+export function addressesRegion({ version, command, handle }: Header): boolean {
   const isAbout = command >= commands.FREE && command <= commands.STAT && command !== commands.LIST;
   return version === 2 && isAbout && handle.key !== 0;
 }

@@ -39,7 +39,7 @@ export interface MemoryClusterClient {
   /** Returns the `host:port` of the node that has a region, or that has capacity for a new one. */
   route(requested: Route, done: (address: string | number) => void): void;
   /** True if the client has sent an API key, so that requests can be forwarded on its behalf. */
-  readonly canAsk: boolean;
+  readonly canForward: boolean;
   /** Forwards a process or GPU request, or a request for a region on another node. */
   forward(head: Header, payload: Uint8Array, done: (result: ForwardedResponse) => void): void;
 }
@@ -60,8 +60,8 @@ export interface Route {
 
 export interface SessionDeps {
   readonly regions: Regions;
-  readonly guide: MemoryClusterClient;
-  readonly answers: ResponseBuffer;
+  readonly clusterClient: MemoryClusterClient;
+  readonly responses: ResponseBuffer;
   readonly wire: MemoryTransport;
 }
 
@@ -71,13 +71,13 @@ export interface Transfer {
   /** Offset of the next byte in the region. */
   offset: number;
   /** Bytes that remain. */
-  left: number;
+  remainingBytes: number;
 }
 
 export class SessionState {
   readonly regions: Regions;
   readonly memory: RegionMemory;
-  readonly guide: MemoryClusterClient;
+  readonly clusterClient: MemoryClusterClient;
   readonly wire: MemoryTransport;
   readonly user: RegionUser;
   readonly input = new Incoming();
@@ -115,9 +115,9 @@ export class SessionState {
   ) {
     this.regions = deps.regions;
     this.memory = deps.regions.memory;
-    this.guide = deps.guide;
+    this.clusterClient = deps.clusterClient;
     this.wire = deps.wire;
-    this.output = new Outgoing(deps.answers, deps.wire);
+    this.output = new Outgoing(deps.responses, deps.wire);
     this.allowsAnonymous = allowsAnonymous;
     this.user = deps.regions.owners.newUser(name);
     this.#resume = resume;

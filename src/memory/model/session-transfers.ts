@@ -56,55 +56,55 @@ export function sendRange(
   const isDirect = deviceBuffer === null && !regions.isReplicated(slot);
   const first = isDirect ? bufferedBytesMax : 0;
   session.output.reserve(headerBytes + first);
-  session.output.answers.putHeader(head, commands.OK, length);
+  session.output.responses.putHeader(head, commands.OK, length);
   if (isDirect)
-    session.output.answers.put(
+    session.output.responses.put(
       session.memory.bytesOf(slot),
       session.memory.startOf(slot) + offset,
       first,
     );
   session.output.flush();
   session.replicated.length = 0;
-  const transfer = { head, offset: offset + first, left: length - first };
+  const transfer = { head, offset: offset + first, remainingBytes: length - first };
   session.streamedRead = transfer;
   if (!session.output.hasBackpressure) continueRead(session, transfer);
 }
 
 /** Streams a large response until the socket is full. The region may move, so each chunk looks it up. */
 export function continueRead(session: SessionState, transfer: Transfer): void {
-  while (transfer.left > 0 && !session.output.hasBackpressure) {
+  while (transfer.remainingBytes > 0 && !session.output.hasBackpressure) {
     const { handle } = transfer.head;
     const slot = session.regions.find(handle, session.user, rights.read);
     if (slot === memoryErrors.BUSY)
       return session.waitFor<void>(session.untilLoaded(handle), () =>
         continueRead(session, transfer),
       );
-    const end = transfer.offset + transfer.left;
+    const end = transfer.offset + transfer.remainingBytes;
     if (slot < 0 || end > session.regions.sizeOf(slot)) {
       // The region was freed mid-response. Closing the connection is the only way to report that.
       session.end();
       return;
     }
-    const count = Math.min(transfer.left, responseBufferBytesMax);
+    const count = Math.min(transfer.remainingBytes, responseBufferBytesMax);
     const chunk = chunkOf(session, slot, transfer.offset, count);
     if (chunk === null) return session.end();
     if (session.regions.isReplicated(slot))
       return sendWhenReplicated(session, transfer, copyOf(chunk));
     const taken = session.wire.write(chunk, chunk.length);
     transfer.offset += taken;
-    transfer.left -= taken;
+    transfer.remainingBytes -= taken;
     if (taken < count) return;
   }
-  if (transfer.left === 0) session.streamedRead = null;
+  if (transfer.remainingBytes === 0) session.streamedRead = null;
 }
 
 /** Holds a chunk until the backup has it, so that no client sees data that a failover could lose. */
 function sendWhenReplicated(session: SessionState, transfer: Transfer, bytes: Uint8Array): void {
   session.waitFor<number>(
-    (done) => session.regions.replicas?.whenSafe(transfer.head.handle, done),
+    (done) => session.regions.replicas?.whenReplicated(transfer.head.handle, done),
     (code) => {
       transfer.offset += bytes.length;
-      transfer.left -= bytes.length;
+      transfer.remainingBytes -= bytes.length;
       if (code < 0) session.end();
       else {
         session.output.send(bytes);
@@ -190,7 +190,7 @@ export function beginWrite(session: SessionState, head: Header): void {
   const length = isVersion1 ? head.size : head.size - 8;
   const slot = session.requireClient(head) ? session.findRegion(head, rights.write) : -1;
   if (slot >= 0 && session.requireRange(head, slot, offset, length))
-    session.streamedWrite = { head, offset, left: length };
+    session.streamedWrite = { head, offset, remainingBytes: length };
   else session.input.skipped = length;
   // An error response may be held for the backup. An accepted write waits chunk by chunk.
   if (session.streamedWrite !== null) session.replicated.length = 0;
@@ -207,9 +207,9 @@ export function continueWrite(
     session.waitFor<void>(session.untilLoaded(transfer.head.handle), () => {});
     return true;
   }
-  if (slot < 0 || transfer.offset + transfer.left > session.regions.sizeOf(slot)) {
+  if (slot < 0 || transfer.offset + transfer.remainingBytes > session.regions.sizeOf(slot)) {
     session.streamedWrite = null;
-    session.input.skipped = transfer.left;
+    session.input.skipped = transfer.remainingBytes;
     session.output.respondError(
       transfer.head,
       memoryErrors.NOTFOUND,
@@ -217,23 +217,23 @@ export function continueWrite(
     );
     return true;
   }
-  const count = Math.min(available, transfer.left);
+  const count = Math.min(available, transfer.remainingBytes);
   if (count === 0) return false;
-  const bytes = session.input.rest(count);
+  const bytes = session.input.peekUpTo(count);
   if (!copyIntoRegion(session, slot, transfer.offset, bytes, { from: 0, length: bytes.length })) {
     session.streamedWrite = null;
-    session.input.skipped = transfer.left;
+    session.input.skipped = transfer.remainingBytes;
     session.output.respondError(transfer.head, memoryErrors.CORRUPT, gpuLostText);
     return true;
   }
-  session.input.pass(bytes.length);
+  session.input.consume(bytes.length);
   transfer.offset += count;
-  transfer.left -= count;
+  transfer.remainingBytes -= count;
   const { size, version, handle } = transfer.head;
   const isReplicated = session.regions.isReplicated(slot);
   // Forward each chunk to the backup as it arrives.
   if (isReplicated) session.regions.changed(slot, transfer.offset - count, count);
-  if (transfer.left > 0) {
+  if (transfer.remainingBytes > 0) {
     if (isReplicated) awaitBackup(session, transfer);
     return true;
   }
@@ -248,12 +248,12 @@ export function continueWrite(
 /** Suspends a large WRITE until the backup has the data so far. */
 function awaitBackup(session: SessionState, transfer: Transfer): void {
   session.waitFor<number>(
-    (done) => session.regions.replicas?.whenSafe(transfer.head.handle, done),
+    (done) => session.regions.replicas?.whenReplicated(transfer.head.handle, done),
     (code) => {
       if (code === notPrimaryCode) session.end();
       else if (code < 0) {
         session.streamedWrite = null;
-        session.input.skipped = transfer.left;
+        session.input.skipped = transfer.remainingBytes;
         session.output.respondError(transfer.head, code, outcomeUnknownText);
       }
     },
@@ -282,7 +282,7 @@ export function updateAtomically(session: SessionState, head: Header): void {
     return session.output.respondError(head, memoryErrors.CORRUPT, gpuLostText);
   session.regions.changed(slot, offset, 8);
   session.output.reserve(headerBytes + 8);
-  session.output.answers.putHeader(head, commands.OK, 8);
-  session.output.answers.view.setBigUint64(session.output.answers.length, isCas ? before : sum);
-  session.output.answers.length += 8;
+  session.output.responses.putHeader(head, commands.OK, 8);
+  session.output.responses.view.setBigUint64(session.output.responses.length, isCas ? before : sum);
+  session.output.responses.length += 8;
 }

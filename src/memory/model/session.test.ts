@@ -113,12 +113,12 @@ class Client {
   }
 }
 
-type Node = { regions: Regions; answers: ResponseBuffer; guide: MemoryClusterClient };
-const answers = new ResponseBuffer();
-const guide: MemoryClusterClient = {
+type Node = { regions: Regions; responses: ResponseBuffer; clusterClient: MemoryClusterClient };
+const responses = new ResponseBuffer();
+const clusterClient: MemoryClusterClient = {
   identify: (key, done) => done(key === 'good' ? 'key:ci' : DENIED),
   route: (_, done) => done('10.0.0.1:9999'),
-  canAsk: false,
+  canForward: false,
   forward: ({ handle }, payload, done) => done({ handle, payload }),
 };
 
@@ -131,7 +131,7 @@ function newNode(): Node {
     isStorable: () => true,
   });
   regions.lentBytes = 1 << 30;
-  return { regions, answers, guide };
+  return { regions, responses, clusterClient };
 }
 
 test('a region can be written, read, updated atomically, resized, listed and freed', () => {
@@ -183,7 +183,7 @@ test('invalid requests get the matching error code', () => {
   assert.equal(ben.codeOf(commands.STAT, handle), DENIED);
   assert.equal(ben.codeOf(commands.READ, { node: 7, key: 99 }, encodeRead(0, 1)), NOTFOUND);
   assert.equal(ben.codeOf(commands.READ, { node: 8, key: handle.key }, encodeRead(0, 1)), NOTFOUND);
-  anna.request(commands.GRANT, handle, encodeGrant({ rights: 1, whom: 'user:ben' }));
+  anna.request(commands.GRANT, handle, encodeGrant({ rights: 1, grantee: 'user:ben' }));
   assert.equal(ben.codeOf(commands.READ, handle, encodeRead(0, 1)), 0);
   assert.equal(ben.codeOf(commands.WRITE, handle, encodeWrite(0, hello)), DENIED);
   assert.equal(ben.codeOf(commands.FREE, handle), DENIED);
@@ -226,7 +226,11 @@ test('a ticket-scoped session can access only its region and its own allocations
   const other = owner.allocate({ lease: 2 });
   const identify: MemoryClusterClient['identify'] = (_, done) =>
     done(`key:ci\n${handleText(wanted)}`);
-  const helper = new Client({ ...node, guide: { ...guide, identify } }, null, false);
+  const helper = new Client(
+    { ...node, clusterClient: { ...clusterClient, identify } },
+    null,
+    false,
+  );
   assert.equal(decodeText(helper.request(commands.AUTH).payload), 'key:ci');
   const codes = [wanted, other, helper.allocate({ lease: 2 })].map((handle) =>
     helper.codeOf(commands.READ, handle, encodeRead(0, 8)),
@@ -259,8 +263,8 @@ test('a network client must authenticate with AUTH before it can allocate', () =
 
 test('a request that waits for the cluster blocks later requests', () => {
   let done: (name: string | number) => void = () => {};
-  const slow = { ...guide, identify: (_: string, then: typeof done) => void (done = then) };
-  const client = new Client({ ...newNode(), guide: slow }, null, false);
+  const slow = { ...clusterClient, identify: (_: string, then: typeof done) => void (done = then) };
+  const client = new Client({ ...newNode(), clusterClient: slow }, null, false);
   const auth = encodeFrame({ command: commands.AUTH, requestId: 1 }, Buffer.from('good'));
   const ping = encodeFrame({ command: commands.PING, requestId: 2 });
   assert.deepEqual(client.send(auth, ping), []);
@@ -279,7 +283,11 @@ test('a request that waits for the cluster blocks later requests', () => {
 test('requests of up to 1 MiB for a remote region are forwarded if the client has an API key', () => {
   const elsewhere: Handle = { node: 8, key: 5 };
   const megabyte = 1 << 20;
-  const client = new Client({ ...newNode(), guide: { ...guide, canAsk: true } }, 'key:ci', false);
+  const client = new Client(
+    { ...newNode(), clusterClient: { ...clusterClient, canForward: true } },
+    'key:ci',
+    false,
+  );
   const write = (size: number) => encodeWrite(0, new Uint8Array(size));
   const { head, payload } = client.request(commands.WRITE, elsewhere, write(megabyte));
   assert.deepEqual([head.command, payload.length], [commands.OK, 8 + megabyte]);

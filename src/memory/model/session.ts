@@ -47,14 +47,14 @@ import {
 import { notPrimaryCode, requestedSizeIn } from './replication.ts';
 import { execute, executeV1 } from './session-commands.ts';
 import {
+  addressesRegion,
   bufferedBytesMax,
   forwardedBytesMax,
   handleAt,
   headerProblem,
   headersOf,
-  isAboutRegion,
-  isChange,
-  isSizeAnArgument,
+  isMutation,
+  isSizeFieldArgument,
   offsetBytes,
 } from './session-framing.ts';
 import { type SessionDeps, SessionState } from './session-state.ts';
@@ -66,7 +66,7 @@ export class MemorySession {
   #head: Header | null = null;
   #postponed: { readonly head: Header; readonly payload: Uint8Array } | null = null;
   /** Number of stray bytes that Ether's client may send after a version 1 ALLOC or READ. */
-  #stray = 0;
+  #strayBytes = 0;
   #isPaused = false;
 
   /**
@@ -125,7 +125,7 @@ export class MemorySession {
   /** Holds the responses from offset `from` until their changes are on disk or on the backup. */
   #holdUntilDurable(from: number, isStored: boolean): void {
     const state = this.#state;
-    const answers = state.output.answers.takeFrom(from);
+    const answers = state.output.responses.takeFrom(from);
     const handles = state.replicated.splice(0);
     const isNew = state.isNewReplicated && handles.length === 1;
     state.isNewReplicated = false;
@@ -139,7 +139,7 @@ export class MemorySession {
             return;
           }
           text = noBackupCapacityText;
-          replicas.whenAllSafe(handles, done);
+          replicas.whenAllReplicated(handles, done);
         };
         if (isStored) copied(0);
         else persistent.changes.whenStored(copied);
@@ -152,7 +152,7 @@ export class MemorySession {
           for (const head of headersOf(answers)) state.output.respondError(head, code, problem);
         } else {
           state.output.reserve(answers.length);
-          state.output.answers.put(answers);
+          state.output.responses.put(answers);
         }
       },
     );
@@ -169,7 +169,7 @@ export class MemorySession {
     while (state.isReady && this.#step()) {
       const isStored = changes.count === count;
       if (isStored && state.replicated.length === 0) continue;
-      if (from < 0) from = state.output.answers.lastStart;
+      if (from < 0) from = state.output.responses.lastStart;
       if (this.#head !== null || this.#canShareWait(from)) continue;
       this.#holdUntilDurable(from, isStored);
       ({ count } = changes);
@@ -188,14 +188,14 @@ export class MemorySession {
   #canShareWait(from: number): boolean {
     const state = this.#state;
     const incoming = state.input;
-    const { answers } = state.output;
+    const { responses: answers } = state.output;
     if (!incoming.peek(headerBytes)) return false;
     const { version, command, flags, handle, size } = readHeader(incoming.view, incoming.start);
     const last = readHandle(answers.view, answers.lastStart + handleAt);
     const isSame = handle.node === last.node && handle.key === last.key;
     const isPlain = version === 2 && flags === 0 && size <= bufferedBytesMax;
     if (!isSame || !isPlain || !incoming.peek(headerBytes + size)) return false;
-    if (command !== commands.READ && !isChange(command)) return false;
+    if (command !== commands.READ && !isMutation(command)) return false;
     const length =
       size === 12 ? incoming.view.getUint32(incoming.start + headerBytes + offsetBytes) : 0;
     // Held responses must not be flushed to make room for the next one.
@@ -207,10 +207,10 @@ export class MemorySession {
   #step(): boolean {
     const state = this.#state;
     const { unreadBytes: left } = state.input;
-    if (this.#stray > 0 && left > 0) {
+    if (this.#strayBytes > 0 && left > 0) {
       // Stray bytes start with a malloc chunk size, whose low four bits never match the magic.
-      if (state.input.first !== frameMagic >>> 24) state.input.skipped = this.#stray;
-      this.#stray = 0;
+      if (state.input.first !== frameMagic >>> 24) state.input.skipped = this.#strayBytes;
+      this.#strayBytes = 0;
     }
     if (state.input.skipped > 0) return state.input.skip();
     if (state.streamedWrite !== null) return continueWrite(state, state.streamedWrite, left);
@@ -241,7 +241,7 @@ export class MemorySession {
   #executeOrPostpone(head: Header, hasWaited = false): void {
     const state = this.#state;
     const isList = head.command === commands.LIST && state.regions.isListingSlow && !hasWaited;
-    const untilTurn = isList ? (done: () => void) => state.memory.whenTurn(done) : null;
+    const untilTurn = isList ? (done: () => void) => state.memory.queueSlowOperation(done) : null;
     const wait = state.isRemote ? null : (untilTurn ?? this.#untilCapacity(head));
     if (wait === null) return execute(state, head);
     this.#postponed = { head, payload: copyOf(state.payload(head)) };
@@ -265,12 +265,14 @@ export class MemorySession {
       return false;
     }
     const { size } = head;
-    if (isSizeAnArgument(head)) {
-      this.#stray = size;
+    if (isSizeFieldArgument(head)) {
+      this.#strayBytes = size;
       executeV1(state, head);
     } else {
       state.isRemote =
-        isAboutRegion(head) && state.guide.canAsk && state.regions.mayBeRemote(head.handle);
+        addressesRegion(head) &&
+        state.clusterClient.canForward &&
+        state.regions.mayBeRemote(head.handle);
       if (state.isRemote && size > offsetBytes + forwardedBytesMax) {
         state.output.respondError(head, memoryErrors.INVALID, forwardTooLargeText);
         state.input.skipped = size;

@@ -110,8 +110,8 @@ export class RegionStore {
     const { regions } = this.#deps;
     const now = this.#now();
     for (const [region, end] of restored)
-      regions.correctEnd(region.key, end, now + this.#secondsLeft(region));
-    regions.persistent.storeLeasesAgain();
+      regions.correctExpiry(region.key, end, now + this.#secondsLeft(region));
+    regions.persistent.rewriteLeases();
   }
 
   #secondsLeft({ endWallMs }: PersistedRegion): number {

@@ -27,7 +27,7 @@ const clientsMax = 64;
 const readersMax = 256;
 const waitMsMax = 60_000;
 /** How long a read waits for output before it returns an empty result. */
-const quietMs = 100;
+const outputWaitMs = 100;
 /** How long a read that already has data waits for more. */
 const soonMs = 5;
 
@@ -266,7 +266,7 @@ class OutputReader {
       if (chunk.length > 0) found.push(chunk);
       end += chunk.length;
       if (chunk.length > 0) continue;
-      const isMore = await this.#fetchNext(found.length > 0 ? soonMs : quietMs);
+      const isMore = await this.#fetchNext(found.length > 0 ? soonMs : outputWaitMs);
       if (isMore === true) continue;
       if (found.length === 0) return encodeOutput(isMore === null, new Uint8Array(0));
       break;

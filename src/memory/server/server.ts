@@ -49,11 +49,11 @@ export interface MemoryServerDeps {
  */
 export class MemoryServer {
   readonly #deps: MemoryServerDeps;
-  readonly #answers = new ResponseBuffer();
+  readonly #responses = new ResponseBuffer();
   /** Open sockets, by client address. */
   readonly #connections: FairShare<Socket>;
   /** Bytes buffered for partial requests and unsent responses, by client address. */
-  readonly #buffered = new FairShare<Socket>(memoryLimits.memoryKeptBytesMax);
+  readonly #buffered = new FairShare<Socket>(memoryLimits.memoryBufferedBytesMax);
   /** Connections in the middle of a request or response, with the time of their last progress. */
   readonly #busy = new Map<Socket, number>();
   /** TLS connections that have not authenticated, with their start time, oldest first. */
@@ -204,8 +204,8 @@ export class MemoryServer {
       },
       end: () => output.end(),
     };
-    const guide = this.#clusterClientFor(socket, tls);
-    const deps = { regions, guide, answers: this.#answers, wire };
+    const clusterClient = this.#clusterClientFor(socket, tls);
+    const deps = { regions, clusterClient, responses: this.#responses, wire };
     const session = new MemorySession(deps, null, tls === null);
     /** Updates the buffer quota and the stall timeout of this connection. */
     const account = () => {
@@ -235,7 +235,7 @@ export class MemoryServer {
     const { requestCluster: ask, forward } = this.#deps;
     let apiKey: string | null = null;
     return {
-      get canAsk() {
+      get canForward() {
         return apiKey !== null;
       },
       identify: (key, done) => {

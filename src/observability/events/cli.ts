@@ -38,7 +38,7 @@ export async function showEvents(
   const followed = client.followEvents({
     ...(kind === undefined ? {} : { kind }),
     ...(since === undefined ? {} : { since }),
-    onCut: () => void cli.note('connection lost; reconnecting …').catch(() => {}),
+    onDisconnect: () => void cli.note('connection lost; reconnecting …').catch(() => {}),
   });
   for await (const next of followed) {
     if (next.type === 'event') await show(next.event);

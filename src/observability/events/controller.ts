@@ -18,7 +18,7 @@ import {
 /** A subscriber to the event stream. */
 export interface EventFollower {
   /** Called once, when the subscription has been accepted. */
-  begun(): void;
+  onAccepted(): void;
   /** Resolves when the subscriber is ready for the next item (backpressure). */
   emit(followed: Followed): Promise<void>;
 }
@@ -98,12 +98,12 @@ export class Events {
   async follow(
     after: number,
     kinds: readonly EventKind[],
-    { begun, emit }: EventFollower,
+    { onAccepted, emit }: EventFollower,
     signal: AbortSignal,
   ): Promise<void> {
-    if (this.#followers >= observabilityLimits.eventFollowersMax) throw tooManyFollowers();
+    if (this.#followers >= observabilityLimits.eventSubscribersMax) throw tooManyFollowers();
     this.#followers += 1;
-    begun();
+    onAccepted();
     // On abort, wake all subscribers so that this one exits its loop. Racing the signal for each
     // event would leak memory for as long as the stream lasts.
     signal.addEventListener('abort', () => this.#changes.notify(), { once: true });
@@ -127,7 +127,7 @@ export class Events {
 
 function tooManyFollowers(): MusterError {
   return new MusterError('RESOURCE_EXHAUSTED', 'too many open event streams', {
-    details: `the limit is ${observabilityLimits.eventFollowersMax} streams`,
+    details: `the limit is ${observabilityLimits.eventSubscribersMax} streams`,
     suggestion: 'try again later, or poll /api/v1/events',
   });
 }
@@ -140,7 +140,7 @@ export type FollowedView =
 /** The event endpoints. */
 export class EventOperations {
   readonly #events: Events;
-  readonly #quota = new CallerQuota(observabilityLimits.eventFollowersMax);
+  readonly #quota = new CallerQuota(observabilityLimits.eventSubscribersMax);
 
   constructor(events: Events) {
     this.#events = events;
@@ -163,7 +163,7 @@ export class EventOperations {
       lastId,
       kind,
     }: { readonly lastId?: string | undefined; readonly kind?: EventKind | undefined },
-    { begun, emit }: { begun(): void; emit(followed: FollowedView): Promise<void> },
+    { onAccepted, emit }: { onAccepted(): void; emit(followed: FollowedView): Promise<void> },
     signal: AbortSignal,
   ): Promise<void> {
     const [boot, sequence] = /^([0-9a-f]+)-(\d{1,15})$/.exec(lastId ?? '')?.slice(1) ?? [];
@@ -178,7 +178,7 @@ export class EventOperations {
       else await emit({ type: 'event', event: this.#view(followed.event) });
     };
     await this.#quota.withSlot(caller, () =>
-      this.#events.follow(from, kindsOf(kind), { begun, emit: send }, signal),
+      this.#events.follow(from, kindsOf(kind), { onAccepted, emit: send }, signal),
     );
   }
 

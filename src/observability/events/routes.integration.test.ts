@@ -92,7 +92,7 @@ test('events are not buffered for a slow reader, which receives a gap event inst
     }
     if (followed.event?.sequence === events.last) stopping.abort();
   };
-  const following = events.follow(0, ['task'], { begun: () => {}, emit }, stopping.signal);
+  const following = events.follow(0, ['task'], { onAccepted: () => {}, emit }, stopping.signal);
   events.record([event]);
   await stalled.promise;
   events.record(Array.from({ length: observabilityLimits.taskEventsMax + 10 }, () => event));
@@ -105,8 +105,8 @@ test('events are not buffered for a slow reader, which receives a gap event inst
 test('the number of concurrent readers is limited', async () => {
   const events = new Events('abc');
   const stopping = new AbortController();
-  const follower = { begun: () => {}, emit: async () => {} };
-  const all = Array.from({ length: observabilityLimits.eventFollowersMax }, () =>
+  const follower = { onAccepted: () => {}, emit: async () => {} };
+  const all = Array.from({ length: observabilityLimits.eventSubscribersMax }, () =>
     events.follow(0, ['node'], follower, stopping.signal),
   );
   await assert.rejects(events.follow(0, ['node'], follower, stopping.signal), {

@@ -47,7 +47,7 @@ function eventStream(app: App, events: EventOperations, stopping: AbortSignal): 
       const sse = new SseStream(reply, signal);
       let remaining = limit;
       const follower = {
-        begun: () => {
+        onAccepted: () => {
           disableIdleTimeout(request.raw);
           sse.open();
           if (remaining === 0) limitReached.abort();

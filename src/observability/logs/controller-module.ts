@@ -25,6 +25,6 @@ export function nodeLogsModule(
   const module: ControllerModule = {};
   return {
     ...module,
-    operations: new NodeLogOperations({ queue, logs, nodeLog, node, places: quota }),
+    operations: new NodeLogOperations({ queue, logs, nodeLog, node, readerQuota: quota }),
   };
 }

@@ -14,7 +14,7 @@ import { observabilityLimits } from '../limits.ts';
 /** Receives log lines until the signal aborts. */
 export interface LogLineReader {
   /** Called once, when the request has been accepted. */
-  begun(): void;
+  onAccepted(): void;
   emit(line: LogLineView): Promise<void>;
   readonly signal: AbortSignal;
 }
@@ -29,8 +29,8 @@ export class LocalLogOperations {
     this.#nodeLog = nodeLog;
   }
 
-  async read(query: LogLinesQuery, { begun, emit, signal }: LogLineReader): Promise<void> {
-    begun();
+  async read(query: LogLinesQuery, { onAccepted, emit, signal }: LogLineReader): Promise<void> {
+    onAccepted();
     for await (const line of this.#nodeLog.read(query, signal)) await emit(line);
   }
 }
@@ -40,7 +40,7 @@ export class NodeLogOperations {
   readonly #deps: {
     readonly queue: Queue;
     readonly logs: Logs;
-    readonly places: CallerQuota;
+    readonly readerQuota: CallerQuota;
     readonly ownId: string;
   };
   readonly own: LocalLogOperations;
@@ -51,7 +51,7 @@ export class NodeLogOperations {
     readonly nodeLog: NodeLog;
     node(): { readonly id: string };
     /** The quota shared by all log readers. */
-    readonly places: CallerQuota;
+    readonly readerQuota: CallerQuota;
   }) {
     this.#deps = { ...deps, ownId: deps.node().id };
     this.own = new LocalLogOperations(deps.nodeLog);
@@ -66,10 +66,10 @@ export class NodeLogOperations {
     query: LogLinesQuery,
     reader: LogLineReader,
   ): Promise<void> {
-    const { queue, logs, places, ownId } = this.#deps;
+    const { queue, logs, readerQuota, ownId } = this.#deps;
     const { id } = findNode(queue, nameOrId);
     if (id === ownId) return await this.own.read(query, reader);
-    await places.withSlot(caller, () => readNodeLog(logs, id, query, reader));
+    await readerQuota.withSlot(caller, () => readNodeLog(logs, id, query, reader));
   }
 }
 
@@ -82,17 +82,17 @@ async function readNodeLog(
   logs: Logs,
   nodeId: string,
   { sinceMs, ...query }: LogLinesQuery,
-  { begun, emit, signal }: LogLineReader,
+  { onAccepted, emit, signal }: LogLineReader,
 ): Promise<void> {
   const since = sinceMs === null ? {} : { since_ms: sinceMs };
   const requestFor = (id: string) =>
     ({ message_type: 'node_log_request', data: { stream_id: id, ...query, ...since } }) as const;
   let rest = '';
   let hasBegun = false;
-  let remainingBytes = query.follow ? Infinity : observabilityLimits.logBytesShownMax;
+  let remainingBytes = query.follow ? Infinity : observabilityLimits.logFetchBytesMax;
   const decoder = new TextDecoder();
   await logs.receive(nodeId, requestFor, signal, async (chunk) => {
-    if (!hasBegun) begun();
+    if (!hasBegun) onAccepted();
     hasBegun = true;
     remainingBytes -= chunk.length;
     if (remainingBytes < 0) throw logTooLargeError(nodeId);
@@ -109,7 +109,7 @@ async function readNodeLog(
 
 function logTooLargeError(nodeId: string): MusterError {
   return new MusterError('UNAVAILABLE', 'the log output from the node exceeds the size limit', {
-    details: `node ${nodeId} sent more than ${observabilityLimits.logBytesShownMax} bytes`,
+    details: `node ${nodeId} sent more than ${observabilityLimits.logFetchBytesMax} bytes`,
     suggestion: 'request fewer lines, or follow the log',
   });
 }

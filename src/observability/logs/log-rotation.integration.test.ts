@@ -18,7 +18,11 @@ test('rotation bounds the size and number of log files without losing lines betw
   const directory = await makeDirectory(t);
   const path = join(directory, 'muster.log');
   await writeFile(path, '', { mode: 0o600 });
-  const log = createPinoLog('info', path, new LogRotation(path, { bytesMax: 1000, kept: 2 }));
+  const log = createPinoLog(
+    'info',
+    path,
+    new LogRotation(path, { bytesMax: 1000, rotatedFilesMax: 2 }),
+  );
   for (let number = 0; number < 100; number++) log.info('a line', { number });
   const names = (await readdir(directory)).sort();
   assert.deepEqual(names, ['muster.log', 'muster.log.1', 'muster.log.2']);
@@ -42,7 +46,7 @@ test('rotation bounds the size and number of log files without losing lines betw
 test('the size of an existing log file counts towards the limit', async (t) => {
   const path = join(await makeDirectory(t), 'muster.log');
   await writeFile(path, 'x'.repeat(999));
-  new LogRotation(path, { bytesMax: 1000, kept: 2 }).wrote(1);
+  new LogRotation(path, { bytesMax: 1000, rotatedFilesMax: 2 }).recordWrite(1);
   assert.equal((await stat(path)).size, 0);
   assert.equal((await stat(`${path}.1`)).size, 999);
 });
@@ -52,7 +56,7 @@ test('a log file is truncated even if it cannot be copied', async (t) => {
   await writeFile(path, 'x'.repeat(2000));
   // A non-empty directory at the target path makes the copy fail.
   await mkdir(join(`${path}.1`, 'inside'), { recursive: true });
-  new LogRotation(path, { bytesMax: 1000, kept: 1 }).wrote(1);
+  new LogRotation(path, { bytesMax: 1000, rotatedFilesMax: 1 }).recordWrite(1);
   assert.equal((await stat(path)).size, 0);
 });
 

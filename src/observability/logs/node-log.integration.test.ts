@@ -20,7 +20,7 @@ async function logIn(t: TestContext, bytesMax: number | null) {
   t.after(() => rm(directory, { recursive: true }));
   const path = join(directory, 'muster.log');
   await writeFile(path, '');
-  const rotation = new LogRotation(path, { bytesMax: bytesMax ?? 1e9, kept: 3 });
+  const rotation = new LogRotation(path, { bytesMax: bytesMax ?? 1e9, rotatedFilesMax: 3 });
   const log = createTappedLog(createPinoLog('info', path, rotation), clock, 5);
   return { path, log, own: (file: string | null) => new LocalLog({ tap: log, path: file, clock }) };
 }

@@ -39,7 +39,7 @@ export class LocalLog implements NodeLog {
     const stop = query.follow ? tap.follow((line) => queue.add(viewOf(line))) : () => {};
     try {
       // Take the snapshot in the same tick as subscribing, so that no line is missed or duplicated.
-      const past = this.#past();
+      const past = this.#readHistory();
       yield* await newest(past, query.lines, matches);
       if (!query.follow) return;
       for await (const line of queue.lines()) if (matches(line)) yield line;
@@ -51,7 +51,7 @@ export class LocalLog implements NodeLog {
   /**
    * Returns past lines in chunks, newest chunk first. The lines within a chunk are oldest first.
    */
-  #past(): AsyncIterable<readonly LogLineView[]> {
+  #readHistory(): AsyncIterable<readonly LogLineView[]> {
     const { path, tap } = this.#deps;
     const size = path === null ? undefined : statSync(path, { throwIfNoEntry: false })?.size;
     if (path === null || size === undefined) return inOrder([tap.recent().map(viewOf)]);
@@ -72,7 +72,7 @@ class LineQueue {
 
   add(line: LogLineView): void {
     this.#lines.push(line);
-    if (this.#lines.length > observabilityLimits.logLinesWaitingMax) this.#lines.shift();
+    if (this.#lines.length > observabilityLimits.logLinesBufferedMax) this.#lines.shift();
     this.#wake();
   }
 
@@ -108,7 +108,7 @@ async function newest(
 /** Reads the current file backwards from offset `size`, and then the rotated files. */
 async function* fileChunks(path: string, size: number): AsyncGenerator<readonly LogLineView[]> {
   yield* backwards(path, size);
-  for (let age = 1; age <= observabilityLimits.oldLogFilesMax; age++) {
+  for (let age = 1; age <= observabilityLimits.rotatedLogFilesMax; age++) {
     const older = `${path}.${age}`;
     const olderSize = statSync(older, { throwIfNoEntry: false })?.size;
     if (olderSize === undefined) return;
@@ -196,7 +196,7 @@ const refillIntervalMs = 6000;
 
 interface Bucket {
   /** The number of lines that can still be logged without waiting. */
-  left: number;
+  tokens: number;
   /** The time of the last refill, in monotonic milliseconds. */
   atMs: number;
   suppressed: number;
@@ -214,19 +214,19 @@ export function createRateLimitedLog(log: Log, clock: Clock): Log {
     (message: string, fields: LogFields = {}) => {
       const nowMs = clock.now();
       const bucket = buckets.get(message) ?? {
-        left: observabilityLimits.logRepeatsMax,
+        tokens: observabilityLimits.logRepeatsMax,
         atMs: nowMs,
         suppressed: 0,
       };
       buckets.set(message, bucket);
       const refills = Math.floor((nowMs - bucket.atMs) / refillIntervalMs);
-      bucket.left = Math.min(observabilityLimits.logRepeatsMax, bucket.left + refills);
+      bucket.tokens = Math.min(observabilityLimits.logRepeatsMax, bucket.tokens + refills);
       bucket.atMs += refills * refillIntervalMs;
-      if (bucket.left === 0) {
+      if (bucket.tokens === 0) {
         bucket.suppressed += 1;
         return;
       }
-      bucket.left -= 1;
+      bucket.tokens -= 1;
       log[level](
         message,
         bucket.suppressed === 0 ? fields : { ...fields, suppressed: bucket.suppressed },

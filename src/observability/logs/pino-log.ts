@@ -51,7 +51,7 @@ export function createPinoLog(
     {
       write(line: string) {
         target.write(line);
-        rotation?.wrote(Buffer.byteLength(line));
+        rotation?.recordWrite(Buffer.byteLength(line));
       },
     },
   );
@@ -67,7 +67,7 @@ export function createPinoLog(
 export interface LogBounds {
   readonly bytesMax: number;
   /** The number of rotated files to retain. `PATH.1` is the newest. */
-  readonly kept: number;
+  readonly rotatedFilesMax: number;
 }
 
 /**
@@ -84,7 +84,7 @@ export class LogRotation {
     path: string,
     bounds: LogBounds = {
       bytesMax: observabilityLimits.logFileBytesMax,
-      kept: observabilityLimits.oldLogFilesMax,
+      rotatedFilesMax: observabilityLimits.rotatedLogFilesMax,
     },
   ) {
     this.#path = path;
@@ -93,7 +93,7 @@ export class LogRotation {
   }
 
   /** Must be called after each line is written. */
-  wrote(bytes: number): void {
+  recordWrite(bytes: number): void {
     this.#bytes += bytes;
     if (this.#bytes < this.#bounds.bytesMax) return;
     this.#bytes = 0;
@@ -103,7 +103,7 @@ export class LogRotation {
 
   #copyToRotated(): void {
     const nameOf = (age: number) => `${this.#path}.${age}`;
-    for (let age = this.#bounds.kept - 1; age > 0; age--) {
+    for (let age = this.#bounds.rotatedFilesMax - 1; age > 0; age--) {
       if (existsSync(nameOf(age))) renameSync(nameOf(age), nameOf(age + 1));
     }
     copyFileSync(this.#path, nameOf(1));

@@ -127,16 +127,20 @@ async function sendLog(
   const signal = requestAbortSignal(reply, stopping);
   if (!options.follow || request.method === 'HEAD') {
     const lines: LogLineView[] = [];
-    await read(options, { begun: () => {}, emit: async (line) => void lines.push(line), signal });
+    await read(options, {
+      onAccepted: () => {},
+      emit: async (line) => void lines.push(line),
+      signal,
+    });
     return success(request, lines);
   }
   const sse = new SseStream(reply, signal);
-  const begun = () => {
+  const onAccepted = () => {
     disableIdleTimeout(request.raw);
     sse.open();
   };
   try {
-    await read(options, { begun, emit: (line) => sse.send('line', line), signal });
+    await read(options, { onAccepted, emit: (line) => sse.send('line', line), signal });
   } catch (error) {
     if (!sse.isStarted) throw error;
   }

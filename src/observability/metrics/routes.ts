@@ -13,7 +13,7 @@ interface RouteMetrics {
   readonly route: string;
   readonly duration: Histogram;
   /** Response counts by status class, such as `2xx`. */
-  readonly answers: Map<string, number>;
+  readonly responseCounts: Map<string, number>;
 }
 
 /** Counts and times an API server's requests by route pattern, which bounds label cardinality. */
@@ -29,7 +29,7 @@ export class RequestMetrics {
       done();
     });
     app.addHook('onResponse', (request, reply, done) => {
-      const { answers } = this.#of(request);
+      const { responseCounts: answers } = this.#of(request);
       const status = `${Math.floor(reply.statusCode / 100)}xx`;
       answers.set(status, (answers.get(status) ?? 0) + 1);
       done();
@@ -37,16 +37,18 @@ export class RequestMetrics {
   }
 
   samples(): readonly Sample[] {
-    return [...this.#routes.values()].flatMap(({ method, route, duration, answers }) => [
-      ...[...answers].map(([status, value]): Sample => {
-        return { name: 'muster_http_requests_total', value, labels: { method, route, status } };
-      }),
-      {
-        name: 'muster_http_request_duration_seconds',
-        value: duration.value,
-        labels: { method, route },
-      },
-    ]);
+    return [...this.#routes.values()].flatMap(
+      ({ method, route, duration, responseCounts: answers }) => [
+        ...[...answers].map(([status, value]): Sample => {
+          return { name: 'muster_http_requests_total', value, labels: { method, route, status } };
+        }),
+        {
+          name: 'muster_http_request_duration_seconds',
+          value: duration.value,
+          labels: { method, route },
+        },
+      ],
+    );
   }
 
   /** Requests that match no route share one series, so that clients cannot create labels. */
@@ -56,7 +58,7 @@ export class RequestMetrics {
     const key = `${method} ${route}`;
     let metrics = this.#routes.get(key);
     if (!metrics) {
-      metrics = { method, route, duration: new Histogram(bounds), answers: new Map() };
+      metrics = { method, route, duration: new Histogram(bounds), responseCounts: new Map() };
       this.#routes.set(key, metrics);
     }
     return metrics;

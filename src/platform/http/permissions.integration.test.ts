@@ -117,7 +117,7 @@ test('a download is aborted when its key is revoked', async () => {
 
 test('repeated denied requests cannot flood the audit log', async () => {
   const viewer = await cluster.key('viewer');
-  for (let tries = 0; tries < accountLimits.repeatedAuditLinesMax + 10; tries++) {
+  for (let tries = 0; tries < accountLimits.repeatedAuditEntriesMax + 10; tries++) {
     const { status } = await client.call('DELETE', '/api/v1/keys/none', { key: viewer });
     assert.equal(status, 403);
   }
@@ -126,7 +126,7 @@ test('repeated denied requests cannot flood the audit log', async () => {
     const lines: readonly AuditView[] = json.data;
     return lines.filter(({ action, result }) => action === 'key.remove' && result === 'denied');
   };
-  assert.equal((await denials()).length, accountLimits.repeatedAuditLinesMax);
+  assert.equal((await denials()).length, accountLimits.repeatedAuditEntriesMax);
   clock.advance(60_000);
   await client.call('DELETE', '/api/v1/keys/none', { key: viewer });
   assert.equal((await denials())[1]?.subject, '10 earlier entries suppressed');
@@ -134,12 +134,12 @@ test('repeated denied requests cannot flood the audit log', async () => {
 
 test('repeated permitted requests cannot flood the audit log', async () => {
   const submitter = await cluster.key('submitter');
-  for (let tries = 0; tries < accountLimits.repeatedAuditLinesMax + 10; tries++) {
+  for (let tries = 0; tries < accountLimits.repeatedAuditEntriesMax + 10; tries++) {
     const path = `/api/v1/tasks/${'0'.repeat(20)}/cancel`;
     assert.equal((await client.call('POST', path, { key: submitter, json: {} })).status, 404);
   }
   const { json } = await local.call('GET', '/api/v1/audit?page_size=100');
   const lines: readonly AuditView[] = json.data;
   const cancels = lines.filter(({ action }) => action === 'task.cancel');
-  assert.equal(cancels.length, accountLimits.repeatedAuditLinesMax);
+  assert.equal(cancels.length, accountLimits.repeatedAuditEntriesMax);
 });

@@ -38,7 +38,7 @@ export function linkModule(
   const handlers = {};
   const server: LinkServer = new LinkServer({
     listener: context.listener({
-      isAllowed: (peer) => enrolment.mayLink(peer),
+      isAllowed: (peer) => enrolment.authoriseLink(peer),
       refused(address, reason) {
         server.counters.refused_peer += 1;
         log.warn('control link rejected', address === null ? { reason } : { address, reason });

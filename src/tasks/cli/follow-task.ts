@@ -95,11 +95,11 @@ export class TaskFollower {
   async #print(id: string): Promise<TaskView> {
     const signal = this.#detached.signal;
     const show = disconnectReporter(this.#cli);
-    const onCut = (error: MusterError) => {
+    const onDisconnect = (error: MusterError) => {
       show(error);
       if (this.#signal) this.#startResponseTimer(this.#signal);
     };
-    for await (const event of this.#client.followLog(id, { signal, onCut })) {
+    for await (const event of this.#client.followLog(id, { signal, onDisconnect })) {
       this.#clearResponseTimer();
       if (event.type === 'end') return event.task;
       await this.#show(event);

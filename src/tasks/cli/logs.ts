@@ -162,7 +162,7 @@ async function followLogs(cli: Cli, id: string, query: LogQuery, fromLine = fals
   const client = await cli.client();
   // Resolve the ID first: after a reconnection, a name could refer to another task.
   const task = await client.request('GET /tasks/:id', { id });
-  const events = client.followLog(task.id, { ...query, onCut: disconnectReporter(cli) });
+  const events = client.followLog(task.id, { ...query, onDisconnect: disconnectReporter(cli) });
   for await (const event of events) {
     if (event.type !== 'log') continue;
     const start = isSkipping ? event.bytes.indexOf(lineFeed) + 1 : 0;
@@ -228,12 +228,12 @@ async function followNodeLog(cli: Cli, query: NodeLogQuery): Promise<void> {
     );
   }
   let isDisconnected = false;
-  const onCut = () => {
+  const onDisconnect = () => {
     // Report an outage once, not on every retry.
     if (!isDisconnected) void cli.note('connection lost; reconnecting …').catch(() => {});
     isDisconnected = true;
   };
-  for await (const line of (await cli.client()).followNodeLog(query, { onCut })) {
+  for await (const line of (await cli.client()).followNodeLog(query, { onDisconnect })) {
     isDisconnected = false;
     await cli.out.write(lineText(cli, line));
   }

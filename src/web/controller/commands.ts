@@ -23,7 +23,7 @@ export interface CommandRun {
   /** Aborts when this daemon stops. Tasks that the command started keep running. */
   readonly stopping: AbortSignal;
   /** Called once the command has passed the concurrency limits. */
-  begun?(): void;
+  onAccepted?(): void;
   print(stream: CommandStream, text: string): Promise<void>;
 }
 
@@ -56,7 +56,7 @@ export class CommandOperations {
     if (callerCount >= webLimits.commandsPerCallerMax || all >= webLimits.commandsMax)
       throw tooMany();
     this.#running.set(actor, callerCount + 1);
-    run.begun?.();
+    run.onAccepted?.();
     const timeout = new AbortController();
     const cancel = this.#clock.after(webLimits.commandMs, () => timeout.abort());
     let printed = 0;

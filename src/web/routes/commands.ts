@@ -65,11 +65,11 @@ export function commandRoutes(app: App, commands: CommandOperations, stopping: A
         const sse = new SseStream(reply, disconnected);
         disableIdleTimeout(request.raw);
         const print = (stream: string, text: string) => sse.send('output', { stream, text });
-        const begun = () => sse.open();
+        const onAccepted = () => sse.open();
         try {
           const exitCode = await commands.run(authenticatedCaller(caller), invocation, {
             ...common,
-            begun,
+            onAccepted,
             print,
           });
           await sse.send('exit', { exit_code: exitCode });

@@ -41,9 +41,9 @@ export class Chaos {
   }
 
   /** Starts injecting faults on a node. The faults and their timing depend only on the seed. */
-  disturb(node: MusterNode): void {
+  injectFaults(node: MusterNode): void {
     const random = new Random(this.#seed * 100 + this.#bed.nodes.indexOf(node));
-    const running = this.#disturb(node, random);
+    const running = this.#injectFaults(node, random);
     // `stop` also reports this failure, but log it now because it may cause later failures.
     running.catch((error: unknown) => console.log(`chaos: ${this.history.at(-1)} failed:`, error));
     this.#loops.push(running);
@@ -55,7 +55,7 @@ export class Chaos {
     await Promise.all(this.#loops);
   }
 
-  async #disturb(node: MusterNode, random: Random): Promise<void> {
+  async #injectFaults(node: MusterNode, random: Random): Promise<void> {
     const faults = this.#daemonFaults();
     faults.push(...(node === this.#controller ? this.#storeFaults() : this.#machineFaults()));
     // Inject each fault once in random order, then choose by weight.

@@ -4,7 +4,7 @@ import type { TaskSpec } from '../../../src/tasks/model/spec.ts';
 import type { TaskState } from '../../../src/tasks/model/states.ts';
 
 /** A task spec and its expected result. */
-interface Chore {
+interface WorkloadTask {
   readonly spec: TaskSpec;
   /** Data to send to the task's stdin, or null for none. */
   readonly stdin: string | null;
@@ -23,7 +23,7 @@ const kinds = 8;
  * and exit code.
  * @param directory Where unsandboxed tasks append a line each time they start.
  */
-export function choreOf(number: number, directory: string): Chore {
+export function workloadTask(number: number, directory: string): WorkloadTask {
   const text = `chore ${number}`;
   const digest = `${createHash('sha256').update(text).digest('hex')}  -\n`;
   const recordStart = `echo >>"${directory}/$MUSTER_TASK.$MUSTER_ATTEMPT_NUMBER"`;
@@ -31,8 +31,8 @@ export function choreOf(number: number, directory: string): Chore {
   const chore = (
     script: string,
     rest: Partial<TaskSpec>,
-    expected: Partial<Chore> = {},
-  ): Chore => ({
+    expected: Partial<WorkloadTask> = {},
+  ): WorkloadTask => ({
     spec: {
       name: `chore-${number}`,
       command: ['sh', '-c', script, 'sh', text],

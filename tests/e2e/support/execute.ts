@@ -24,7 +24,7 @@ export interface ExecuteOptions {
   /** Leaves stdin open after writing `stdin`. */
   readonly keepStdinOpen?: boolean;
   /** Disables the timeout, for a process that runs until the test stops it. */
-  readonly isLasting?: boolean;
+  readonly isLongRunning?: boolean;
 }
 
 /** A child process in its own process group, as an interactive shell would start it. */
@@ -35,7 +35,7 @@ export class Running {
   stderr = '';
 
   constructor(program: string, args: readonly string[], options: ExecuteOptions = {}) {
-    const { cwd, env = {}, stdin, keepStdinOpen = false, isLasting = false } = options;
+    const { cwd, env = {}, stdin, keepStdinOpen = false, isLongRunning = false } = options;
     this.child = spawn(program, args, {
       detached: true,
       env: { ...userEnvironment(), ...env },
@@ -46,7 +46,7 @@ export class Running {
     this.child.stdin?.on('error', () => {});
     if (stdin !== undefined) this.child.stdin?.write(stdin);
     if (!keepStdinOpen) this.child.stdin?.end();
-    this.ended = this.#collect(`${program} ${args.join(' ')}`, isLasting);
+    this.ended = this.#collect(`${program} ${args.join(' ')}`, isLongRunning);
     // Avoid an unhandled rejection if the caller never awaits `ended`.
     this.ended.catch(() => {});
   }
@@ -67,7 +67,7 @@ export class Running {
     return this.child.pid;
   }
 
-  async #collect(commandLine: string, isLasting: boolean): Promise<Ended> {
+  async #collect(commandLine: string, isLongRunning: boolean): Promise<Ended> {
     const chunks: Buffer[] = [];
     this.child.stdout?.on('data', (chunk: Buffer) => {
       chunks.push(chunk);
@@ -81,7 +81,7 @@ export class Running {
       hasTimedOut = true;
       this.signal('SIGKILL');
     };
-    const timer = isLasting ? undefined : setTimeout(onTimeout, timeoutMs);
+    const timer = isLongRunning ? undefined : setTimeout(onTimeout, timeoutMs);
     try {
       await once(this.child, 'close');
     } finally {

@@ -69,11 +69,11 @@ export class Lan {
 
   /** Partitions these machines from the rest. They can still reach each other. */
   async separate(partition: readonly Machine[]): Promise<void> {
-    await this.#fault('add', this.#across(partition));
+    await this.#fault('add', this.#pairsAcross(partition));
   }
 
   async healSeparation(partition: readonly Machine[]): Promise<void> {
-    await this.#fault('delete', this.#across(partition));
+    await this.#fault('delete', this.#pairsAcross(partition));
   }
 
   /** Drops multicast to these groups, as some wireless access points do to save airtime. */
@@ -98,7 +98,7 @@ export class Lan {
     await this.#switch.powerOff();
   }
 
-  #across(partition: readonly Machine[]): [Machine, Machine][] {
+  #pairsAcross(partition: readonly Machine[]): [Machine, Machine][] {
     const others = [...this.#ports.keys()].filter((machine) => !partition.includes(machine));
     return partition.flatMap((one): [Machine, Machine][] =>
       others.flatMap((other): [Machine, Machine][] => [

@@ -30,7 +30,7 @@ export class Tunnel {
   static async open(from: Machine, host: string, port: number): Promise<Tunnel> {
     const path = `${from.directory}/${host}-${port}.sock`;
     const args = ['-e', relay, path, host, String(port)];
-    const running = from.start(process.execPath, args, { isLasting: true });
+    const running = from.start(process.execPath, args, { isLongRunning: true });
     await until('the tunnel is open', () => running.stdout === 'ready\n');
     return new Tunnel(path);
   }

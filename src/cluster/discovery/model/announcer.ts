@@ -25,7 +25,7 @@ export interface BeaconSelf {
   signer(): BeaconSigner;
   facts(): Omit<BeaconFacts, 'card'>;
   /** The node descriptor (slowly changing details of this node), or null if there is none. */
-  card(): JsonObject | null;
+  descriptor(): JsonObject | null;
 }
 
 /** A datagram to send. If `to` is null, it is multicast to the LAN. */
@@ -40,7 +40,7 @@ type DigestRequest = Extract<BeaconMessage, { type: 'digest_req' }>;
 export class Announcer {
   readonly #self: BeaconSelf;
   readonly #boot: string;
-  readonly #everyMs: number;
+  readonly #intervalMs: number;
   readonly #outbox: Outgoing[] = [];
   #seq: number;
   #descriptor: { readonly source: JsonObject | null; readonly packed: PackedDescriptor } = {
@@ -52,13 +52,13 @@ export class Announcer {
   constructor(self: BeaconSelf, boot: string, timing: BeaconTiming) {
     this.#self = self;
     this.#boot = boot;
-    this.#everyMs = timing.heartbeatMs;
+    this.#intervalMs = timing.heartbeatMs;
     // Keeps `seq` increasing across restarts, for receivers that ignore the boot id.
     this.#seq = Math.floor(bootTimeMs(boot) / 1000);
   }
 
   /** Number of messages dropped because they were too large even after truncation. */
-  get unfit(): number {
+  get oversizedCount(): number {
     return this.#oversized;
   }
 
@@ -97,7 +97,7 @@ export class Announcer {
   }
 
   #record(wallNow: number): BeaconRecord {
-    const source = this.#self.card();
+    const source = this.#self.descriptor();
     if (source !== this.#descriptor.source) {
       const packed =
         source === null ? noDescriptor : packDescriptor(this.#self.signer().crypto.sha256, source);
@@ -109,7 +109,7 @@ export class Announcer {
       seq: this.#seq,
       timestamp: beaconTimestamp(wallNow),
       epoch: Math.floor(wallNow) / 1000,
-      every_ms: this.#everyMs,
+      every_ms: this.#intervalMs,
       card: this.#descriptor.packed.digest,
     };
   }

@@ -73,7 +73,7 @@ describe('Beacon', () => {
     const [neighbour] = b.beacon.neighbours(6000);
     assert.ok(neighbour);
     assert.deepEqual(
-      [neighbour.record.name, neighbour.address, neighbour.card],
+      [neighbour.record.name, neighbour.address, neighbour.descriptor],
       ['a', a.address, descriptor],
     );
   });
@@ -160,7 +160,7 @@ describe('Beacon', () => {
     listener.beacon.receive(at(0), { host: '10.0.0.1', port: 1 }, 'multicast', bytes);
     listener.beacon.receive(at(9000), { host: '10.0.0.9', port: 1 }, 'multicast', bytes);
     assert.equal(listener.beacon.counters.repeated, 1);
-    assert.equal(listener.beacon.neighbours(9000)[0]?.heardAtMs, 0);
+    assert.equal(listener.beacon.neighbours(9000)[0]?.lastSeenMs, 0);
   });
 
   test('requests go to the signed address, not to the source of a replay', () => {
@@ -391,7 +391,7 @@ describe('Beacon', () => {
     beacon.tick(at(0));
     const [sent] = beacon.drain();
     assert.ok(sent && sent.bytes.length <= clusterLimits.beaconBytesMax);
-    assert.equal(beacon.unfit, 0);
+    assert.equal(beacon.oversizedCount, 0);
   });
 
   test('a flood of 10,000 invalid packets per second from one address does not affect members', () => {

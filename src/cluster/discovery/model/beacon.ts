@@ -23,8 +23,8 @@ import {
 } from './messages.ts';
 import {
   type Channel,
+  type ClockReading,
   channelOf,
-  type Moment,
   type Neighbour,
   Neighbours,
   type ReceivedRecord,
@@ -84,7 +84,7 @@ export class Beacon {
   #peers: readonly Address[] = [];
   #peerCursor = 0;
   #duplicate: { readonly host: string; readonly atMs: number } | null = null;
-  #ownServer: (Address & { readonly atMs: number }) | null = null;
+  #duplicateServer: (Address & { readonly atMs: number }) | null = null;
 
   constructor(options: BeaconOptions, now: number) {
     const { self, boot, timing, random, isSilent } = options;
@@ -100,7 +100,7 @@ export class Beacon {
     return this.#schedule.wakeAt();
   }
 
-  tick({ now, wallNow }: Moment): void {
+  tick({ now, wallNow }: ClockReading): void {
     if (this.#schedule.takeHeartbeat(now)) this.#announcer.heartbeat(wallNow);
     if (this.#schedule.takeDigest(now)) this.#runDigestRound(now);
   }
@@ -119,8 +119,8 @@ export class Beacon {
    */
   announceSoon(now: number): void {
     if (this.#options.isSilent) return;
-    this.#schedule.hurryHeartbeat(now, 0);
-    this.#schedule.hurryDigest(now);
+    this.#schedule.expediteHeartbeat(now, 0);
+    this.#schedule.expediteDigest(now);
   }
 
   drain(): readonly Outgoing[] {
@@ -137,8 +137,8 @@ export class Beacon {
   }
 
   /** Number of messages dropped because they did not fit in a datagram. */
-  get unfit(): number {
-    return this.#announcer.unfit;
+  get oversizedCount(): number {
+    return this.#announcer.oversizedCount;
   }
 
   /** Cluster members that are online or stale. */
@@ -165,15 +165,15 @@ export class Beacon {
    * boot id. The address may be stale, because anyone can replay a beacon that this node sent before
    * it restarted.
    */
-  get ownServer(): (Address & { readonly atMs: number }) | null {
-    return this.#ownServer;
+  get duplicateServer(): (Address & { readonly atMs: number }) | null {
+    return this.#duplicateServer;
   }
 
   /** Handles one untrusted datagram. Never throws. */
-  receive(at: Moment, source: Address, channel: Channel, bytes: Uint8Array): void {
+  receive(at: ClockReading, source: Address, channel: Channel, bytes: Uint8Array): void {
     this.counters.received += 1;
     const isMember = () => this.#neighbours.hasAddress(source.host, at.now);
-    if (!this.#limiter.admits(at.now, source.host, isMember)) {
+    if (!this.#limiter.allow(at.now, source.host, isMember)) {
       this.counters.throttled += 1;
       return;
     }
@@ -188,20 +188,20 @@ export class Beacon {
       crypto,
       proofKeys,
       cluster: self.cluster(),
-      mayVerifyUnknownPeer: () => this.#limiter.mayVerify(at.now),
+      mayVerifyUnknownPeer: () => this.#limiter.takeVerificationToken(at.now),
     });
     if (opened.kind === 'dropped') this.counters[opened.problem] += 1;
     else if (opened.kind === 'unsigned') {
       const { name, gpus } = opened;
-      this.#countUnknownPeer(this.#unknownPeers.noteUnsigned(at.now, name, gpus, source.host));
+      this.#countUnknownPeer(this.#unknownPeers.recordUnsigned(at.now, name, gpus, source.host));
     } else {
       this.#limiter.remember(digest);
-      this.#dispatch(at, source, channel, opened.standing, opened.beacon);
+      this.#dispatch(at, source, channel, opened.senderStatus, opened.beacon);
     }
   }
 
   #dispatch(
-    at: Moment,
+    at: ClockReading,
     source: Address,
     channel: Channel,
     status: SenderStatus,
@@ -215,12 +215,12 @@ export class Beacon {
       }
     } else if (beacon.type === 'heartbeat') {
       const { record } = beacon;
-      this.#handleRecord(at, { from, record, source, channel, isAnswer: false });
+      this.#handleRecord(at, { from, record, source, channel, isResponse: false });
     } else if (beacon.type === 'digest_req') this.#handleRequest(at, beacon, source);
     else this.#handleResponse(at, beacon, source, channel);
   }
 
-  #handleRecord(at: Moment, received: ReceivedRecord): void {
+  #handleRecord(at: ClockReading, received: ReceivedRecord): void {
     const { from, record, source } = received;
     const acceptance = this.#neighbours.receiveRecord(at, received);
     this.counters[acceptance] += 1;
@@ -231,21 +231,22 @@ export class Beacon {
     }
     if (acceptance === 'first') this.#unknownPeers.forget(from.node_id);
     const node = this.#neighbours.get(from.node_id, at.now);
-    if (node === undefined || node.card !== null || node.record.card === '') return;
+    if (node === undefined || node.descriptor !== null || node.record.card === '') return;
     this.#sendRequest(at.now, node.id, node.address, node.record.card);
   }
 
   #handleResponse(
-    at: Moment,
+    at: ClockReading,
     { from, nonce, record, part }: Extract<BeaconMessage, { type: 'digest_resp' }>,
     source: Address,
     channel: Channel,
   ): void {
-    if (!this.#requests.isAnswered(at.now, nonce, from.node_id)) {
+    if (!this.#requests.matchesResponse(at.now, nonce, from.node_id)) {
       this.counters.unanswered += 1;
       return;
     }
-    if (record !== null) this.#handleRecord(at, { from, record, source, channel, isAnswer: true });
+    if (record !== null)
+      this.#handleRecord(at, { from, record, source, channel, isResponse: true });
     const { sha256 } = this.#options.self.signer().crypto;
     if (part !== null) this.#neighbours.addDescriptorPart(sha256, from.node_id, part);
   }
@@ -259,15 +260,15 @@ export class Beacon {
   ): void {
     this.#countUnknownPeer(this.#unknownPeers.note(now, kind, from, record, source.host));
     const isController = this.#options.self.facts().roles.includes('controller');
-    const isAnswered = kind === 'joining' && isController && !this.#options.isSilent;
-    if (isAnswered) this.#schedule.hurryHeartbeat(now, newcomerMs);
+    const matchesResponse = kind === 'joining' && isController && !this.#options.isSilent;
+    if (matchesResponse) this.#schedule.expediteHeartbeat(now, newcomerMs);
   }
 
   #countUnknownPeer(isRecorded: boolean): void {
     this.counters[isRecorded ? 'strangers' : 'crowded'] += 1; // legacy name: returned by the API
   }
 
-  #handleOwnBeacon({ now, wallNow }: Moment, beacon: BeaconMessage, source: Address): void {
+  #handleOwnBeacon({ now, wallNow }: ClockReading, beacon: BeaconMessage, source: Address): void {
     this.counters.own += 1;
     const { from } = beacon;
     const { host } = source;
@@ -275,7 +276,7 @@ export class Beacon {
     // An earlier boot id may be a replay. A later one can only come from another machine.
     if (from.boot > this.#options.boot) this.#duplicate = { host, atMs: now };
     if (beacon.type === 'digest_req' || beacon.record === null) return;
-    this.#ownServer = { host, port: beacon.record.ports.https, atMs: now };
+    this.#duplicateServer = { host, port: beacon.record.ports.https, atMs: now };
     // Respond immediately, so that a clone that has just started detects this node before it acts.
     if (beacon.type === 'heartbeat' && !this.#options.isSilent) {
       const nonce = toHex(this.#options.random.bytes(nonceBytes));
@@ -284,7 +285,7 @@ export class Beacon {
   }
 
   #handleRequest(
-    at: Moment,
+    at: ClockReading,
     { from, target, nonce, card }: Extract<BeaconMessage, { type: 'digest_req' }>,
     to: Address,
   ): void {
@@ -292,7 +293,7 @@ export class Beacon {
     if (isSilent || (target !== '' && target !== self.nodeId)) return;
     // If the requester's multicast does not arrive here, request its record by unicast too.
     const requester = this.#neighbours.get(from.node_id, at.now);
-    if (requester === undefined || at.now - requester.heardAtMs > timing.heartbeatMs) {
+    if (requester === undefined || at.now - requester.lastSeenMs > timing.heartbeatMs) {
       this.#sendRequest(at.now, from.node_id, to, '');
     }
     this.#announcer.sendDigestResponse(to, at.wallNow, { nonce, card });
@@ -348,14 +349,14 @@ class IngressLimiter {
   }
 
   /** @param isMember Returns whether a live member has this address. */
-  admits(now: number, host: string, isMember: () => boolean): boolean {
+  allow(now: number, host: string, isMember: () => boolean): boolean {
     // Limit per address, not per IPv6 prefix, because all machines on a LAN share the prefix.
     if (isMember()) return this.#members.take(now, host);
     return this.#sources.take(now, host) && this.#unknownPeers.take(now);
   }
 
   /** Takes a token for verifying a non-member's signature. Returns false if none is left. */
-  mayVerify(now: number): boolean {
+  takeVerificationToken(now: number): boolean {
     return this.#checks.take(now);
   }
 
@@ -367,7 +368,7 @@ class IngressLimiter {
   remember(digest: string): void {
     this.#recent.add(digest);
     const [oldest = ''] = this.#recent;
-    if (this.#recent.size > clusterLimits.beaconRecentMax) this.#recent.delete(oldest);
+    if (this.#recent.size > clusterLimits.beaconDedupCacheMax) this.#recent.delete(oldest);
   }
 }
 
@@ -381,7 +382,7 @@ const responseTimeoutMs = 5000;
 interface PendingRequest {
   readonly target: string;
   readonly address: Address;
-  readonly askedAtMs: number;
+  readonly sentAtMs: number;
 }
 
 /** Pending unicast requests by nonce. Only a node that has seen a request can respond to it. */
@@ -405,11 +406,11 @@ class PendingRequests {
       other.address.port === address.port;
     if ([...this.#pending.values()].some(isSame)) return undefined;
     const [oldest] = this.#pending.keys();
-    if (this.#pending.size >= clusterLimits.beaconQuestionsMax && oldest !== undefined) {
+    if (this.#pending.size >= clusterLimits.beaconPendingRequestsMax && oldest !== undefined) {
       this.#pending.delete(oldest);
     }
     const nonce = toHex(this.#randomBytes(nonceBytes));
-    this.#pending.set(nonce, { target, address, askedAtMs: now });
+    this.#pending.set(nonce, { target, address, sentAtMs: now });
     return nonce;
   }
 
@@ -417,15 +418,15 @@ class PendingRequests {
    * Whether a response matches a pending request. The request stays pending: responses have several
    * parts.
    */
-  isAnswered(now: number, nonce: string, nodeId: string): boolean {
+  matchesResponse(now: number, nonce: string, nodeId: string): boolean {
     this.#expire(now);
     const request = this.#pending.get(nonce);
     return request !== undefined && (request.target === '' || request.target === nodeId);
   }
 
   #expire(now: number): void {
-    for (const [nonce, { askedAtMs }] of this.#pending) {
-      if (now - askedAtMs < responseTimeoutMs) return;
+    for (const [nonce, { sentAtMs }] of this.#pending) {
+      if (now - sentAtMs < responseTimeoutMs) return;
       this.#pending.delete(nonce);
     }
   }
@@ -474,14 +475,14 @@ class Schedule {
   }
 
   /** Schedules a heartbeat at a random time within `withinMs`, respecting the minimum interval. */
-  hurryHeartbeat(now: number, withinMs: number): void {
+  expediteHeartbeat(now: number, withinMs: number): void {
     const preferred = now + (withinMs * this.#uint32()) / 0xffff_ffff;
     const earliest = Math.max(preferred, this.#lastHeartbeatMs + heartbeatFloorMs);
     this.#heartbeatAtMs = Math.min(this.#heartbeatAtMs, earliest);
   }
 
   /** Makes a digest round due immediately. */
-  hurryDigest(now: number): void {
+  expediteDigest(now: number): void {
     this.#digestAtMs = Math.min(this.#digestAtMs, now);
   }
 

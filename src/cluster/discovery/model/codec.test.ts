@@ -88,7 +88,7 @@ describe('beacon codec', () => {
         const opened = openBeacon(encodeBeacon(beacon, signer), options);
         assert.deepEqual(JSON.parse(JSON.stringify(opened)), {
           kind: 'signed',
-          standing: 'member',
+          senderStatus: 'member',
           beacon: expected,
         });
       }),
@@ -230,7 +230,7 @@ describe('beacon codec', () => {
 
   test('an oversized descriptor is not sent', () => {
     const packed = packDescriptor(testCrypto.sha256, {
-      text: 'x'.repeat(clusterLimits.beaconCardBytesMax),
+      text: 'x'.repeat(clusterLimits.beaconDescriptorBytesMax),
     });
     assert.deepEqual(packed, { digest: '', parts: [] });
   });

@@ -125,7 +125,9 @@ const modelLengthMax = 128;
 const pcieLengthMax = 32;
 /** Characters per descriptor part. A part fits in a beacon even if every character is escaped. */
 export const descriptorPartLengthMax = 384;
-const descriptorPartsMax = Math.ceil(clusterLimits.beaconCardBytesMax / descriptorPartLengthMax);
+const descriptorPartsMax = Math.ceil(
+  clusterLimits.beaconDescriptorBytesMax / descriptorPartLengthMax,
+);
 
 /** A hex string that encodes `bytes` bytes, or the empty string. */
 function optionalHex(value: Json | undefined, bytes: number): string | undefined {
@@ -270,7 +272,7 @@ export type BeaconDropReason =
   | 'unchecked';
 
 type OpenedBeacon =
-  | { readonly kind: 'signed'; readonly standing: SenderStatus; readonly beacon: BeaconMessage }
+  | { readonly kind: 'signed'; readonly senderStatus: SenderStatus; readonly beacon: BeaconMessage }
   /** A heartbeat in CoreLink's format. It is unauthenticated, so anyone can send one. */
   | { readonly kind: 'unsigned'; readonly name: string; readonly gpus: number }
   | { readonly kind: 'dropped'; readonly problem: BeaconDropReason };
@@ -306,10 +308,10 @@ export function openBeacon(bytes: Uint8Array, options: OpenOptions): OpenedBeaco
   const publicKey = fromHex(beacon.from.pub) ?? new Uint8Array();
   if (nodeIdOfKey(crypto.sha256, publicKey) !== beacon.from.node_id) return dropped('forged');
   const body = signedBytes(message);
-  const standing = senderStatusOf(beacon, message, body, options);
-  if (standing !== 'member' && !options.mayVerifyUnknownPeer()) return dropped('unchecked');
+  const senderStatus = senderStatusOf(beacon, message, body, options);
+  if (senderStatus !== 'member' && !options.mayVerifyUnknownPeer()) return dropped('unchecked');
   if (!crypto.verify(publicKey, signatureInput(body), signature)) return dropped('forged');
-  return { kind: 'signed', standing, beacon };
+  return { kind: 'signed', senderStatus, beacon };
 }
 
 function senderStatusOf(

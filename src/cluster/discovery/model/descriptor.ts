@@ -37,7 +37,7 @@ export const noDescriptor: PackedDescriptor = { digest: '', parts: [] };
 
 /**
  * Splits a descriptor into parts. Returns `noDescriptor` if it exceeds
- * `clusterLimits.beaconCardBytesMax`.
+ * `clusterLimits.beaconDescriptorBytesMax`.
  */
 export function packDescriptor(sha256: Sha256, card: JsonObject): PackedDescriptor {
   // Escape non-ASCII characters, so that a part's length in characters equals its size in bytes.
@@ -45,7 +45,7 @@ export function packDescriptor(sha256: Sha256, card: JsonObject): PackedDescript
     /[^ -~]/g,
     (char) => `\\u${char.charCodeAt(0).toString(16).padStart(4, '0')}`,
   );
-  if (text.length > clusterLimits.beaconCardBytesMax) return noDescriptor;
+  if (text.length > clusterLimits.beaconDescriptorBytesMax) return noDescriptor;
   const digest = digestOf(sha256, text);
   const count = Math.ceil(text.length / descriptorPartLengthMax);
   const parts = Array.from({ length: count }, (_, part) => ({

@@ -13,8 +13,8 @@ const peer = (changes: Partial<UnknownPeer>): UnknownPeer => ({
   roles: ['worker'],
   ports: { https: 7443, link: 0, gossip: 7946 },
   gpus: 0,
-  heardAtMs: 100,
-  everyMs: 5000,
+  lastSeenMs: 100,
+  intervalMs: 5000,
   ...changes,
 });
 

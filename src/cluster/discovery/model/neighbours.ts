@@ -11,7 +11,7 @@ import { type Presence, presenceAfter } from './timing.ts';
 export type Channel = 'multicast' | 'unicast';
 
 /** The current time: monotonic ms for durations, and wall-clock ms for comparing clocks. */
-export interface Moment {
+export interface ClockReading {
   readonly now: number;
   readonly wallNow: number;
 }
@@ -31,8 +31,8 @@ export interface Neighbour {
    */
   readonly clockAheadMs: number;
   /** Monotonic ms of the last accepted record. */
-  readonly heardAtMs: number;
-  readonly card: JsonObject | null;
+  readonly lastSeenMs: number;
+  readonly descriptor: JsonObject | null;
 }
 
 /**
@@ -60,13 +60,13 @@ export interface ReceivedRecord {
   /**
    * True for a response to a pending request, which cannot be a replay regardless of its timestamp.
    */
-  readonly isAnswer: boolean;
+  readonly isResponse: boolean;
 }
 
 /**
  * Replay window: the maximum deviation of a heartbeat's timestamp from the sender's expected clock.
  */
-export const freshMs = 60_000;
+export const replayWindowMs = 60_000;
 
 type Watermark = Pick<Neighbour, 'boot'> & { readonly seq: number };
 
@@ -81,16 +81,16 @@ export class Neighbours {
   readonly #watermarks = new Map<string, Watermark>();
   readonly #assemblies = new Map<string, DescriptorAssembly>();
 
-  receiveRecord(at: Moment, received: ReceivedRecord): Acceptance {
+  receiveRecord(at: ClockReading, received: ReceivedRecord): Acceptance {
     const { from, record } = received;
     const watermark = this.#watermarks.get(from.node_id);
     if (watermark !== undefined) {
       const order = compare(watermark, { boot: from.boot, seq: record.seq });
-      if (order === 0 && !received.isAnswer) return 'repeated';
+      if (order === 0 && !received.isResponse) return 'repeated';
       if (order > 0) return 'stale';
     }
     const known = this.#live(from.node_id, at.now);
-    if (!received.isAnswer && !isFresh(at, record, known)) return 'unconfirmed';
+    if (!received.isResponse && !isFresh(at, record, known)) return 'unconfirmed';
     if (!this.#nodes.has(from.node_id) && !this.#ensureCapacity(at.now)) return 'full';
     this.#store(at, received, known);
     if (known === undefined) return 'first';
@@ -104,14 +104,14 @@ export class Neighbours {
     part: DescriptorPart,
   ): void {
     const node = this.#nodes.get(nodeId);
-    if (node === undefined || node.record.card !== part.digest || node.card !== null) return;
+    if (node === undefined || node.record.card !== part.digest || node.descriptor !== null) return;
     let assembly = this.#assemblies.get(nodeId);
     if (assembly?.digest !== part.digest) assembly = new DescriptorAssembly(part.digest);
     this.#assemblies.set(nodeId, assembly);
     const card = assembly.add(sha256, part);
     if (card === undefined) return;
     this.#assemblies.delete(nodeId);
-    this.#nodes.set(nodeId, { ...node, card });
+    this.#nodes.set(nodeId, { ...node, descriptor: card });
   }
 
   /** Returns undefined if the node is unknown or removed. */
@@ -140,7 +140,11 @@ export class Neighbours {
     return node !== undefined && presenceOf(node, now) !== 'removed' ? node : undefined;
   }
 
-  #store({ now, wallNow }: Moment, received: ReceivedRecord, known: Neighbour | undefined): void {
+  #store(
+    { now, wallNow }: ClockReading,
+    received: ReceivedRecord,
+    known: Neighbour | undefined,
+  ): void {
     const { from, record, channel } = received;
     const id = from.node_id;
     const address = addressOf(received);
@@ -153,8 +157,9 @@ export class Neighbours {
       address,
       multicastAtMs: channel === 'multicast' ? now : (known?.multicastAtMs ?? -Infinity),
       clockAheadMs: record.epoch * 1000 - wallNow,
-      heardAtMs: now,
-      card: known !== undefined && known.record.card === record.card ? known.card : null,
+      lastSeenMs: now,
+      descriptor:
+        known !== undefined && known.record.card === record.card ? known.descriptor : null,
     });
     // Reinsert to keep LRU order, so that the nodes absent the longest are evicted first.
     this.#watermarks.delete(id);
@@ -179,7 +184,7 @@ export class Neighbours {
 }
 
 export function presenceOf(node: Neighbour, now: number): Presence {
-  return presenceAfter(now - node.heardAtMs, node.record.every_ms);
+  return presenceAfter(now - node.lastSeenMs, node.record.every_ms);
 }
 
 /**
@@ -209,7 +214,11 @@ function addressOf({ record, source }: ReceivedRecord): Address {
 }
 
 /** Checks the timestamp against the node's known clock offset, which tolerates a constant skew. */
-function isFresh({ wallNow }: Moment, record: BeaconRecord, known: Neighbour | undefined): boolean {
+function isFresh(
+  { wallNow }: ClockReading,
+  record: BeaconRecord,
+  known: Neighbour | undefined,
+): boolean {
   const aheadMs = record.epoch * 1000 - wallNow;
-  return Math.abs(aheadMs - (known?.clockAheadMs ?? 0)) <= freshMs;
+  return Math.abs(aheadMs - (known?.clockAheadMs ?? 0)) <= replayWindowMs;
 }

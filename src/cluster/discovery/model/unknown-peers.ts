@@ -32,8 +32,8 @@ export interface UnknownPeer {
   readonly ports: BeaconPorts;
   readonly gpus: number;
   /** Monotonic ms of the last beacon. */
-  readonly heardAtMs: number;
-  readonly everyMs: number;
+  readonly lastSeenMs: number;
+  readonly intervalMs: number;
 }
 
 /** The table of unknown peers, bounded both in total and per address. */
@@ -53,13 +53,13 @@ export class UnknownPeers {
       roles: record.roles,
       ports: record.ports,
       gpus: record.gpus.length,
-      heardAtMs: now,
-      everyMs: record.every_ms,
+      lastSeenMs: now,
+      intervalMs: record.every_ms,
     });
   }
 
   /** Records an unsigned peer. Returns false if a limit is reached. */
-  noteUnsigned(now: number, name: string, gpus: number, host: string): boolean {
+  recordUnsigned(now: number, name: string, gpus: number, host: string): boolean {
     return this.#store(now, {
       kind: 'unsigned',
       id: name,
@@ -70,8 +70,8 @@ export class UnknownPeers {
       roles: [],
       ports: { https: 0, link: 0, gossip: 0 },
       gpus,
-      heardAtMs: now,
-      everyMs: unsignedEveryMs,
+      lastSeenMs: now,
+      intervalMs: unsignedEveryMs,
     });
   }
 
@@ -115,7 +115,7 @@ export class UnknownPeers {
 }
 
 function isExpired(peer: UnknownPeer, now: number): boolean {
-  return presenceAfter(now - peer.heardAtMs, peer.everyMs) === 'removed';
+  return presenceAfter(now - peer.lastSeenMs, peer.intervalMs) === 'removed';
 }
 
 /**
@@ -167,7 +167,7 @@ export function discoveredClusters(
       node: best.name,
       is_controller: isController(best),
       nodes: nodes.length,
-      age_ms: Math.round(now - best.heardAtMs),
+      age_ms: Math.round(now - best.lastSeenMs),
     };
   });
   return clusters.toSorted((a, b) => (a.name + a.id < b.name + b.id ? -1 : 1));

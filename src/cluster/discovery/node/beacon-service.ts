@@ -12,7 +12,7 @@ import type {
   UnknownPeerView,
 } from '../api.ts';
 import { Beacon, type BeaconOptions } from '../model/beacon.ts';
-import { channelOf, type Moment, type Neighbour, presenceOf } from '../model/neighbours.ts';
+import { type ClockReading, channelOf, type Neighbour, presenceOf } from '../model/neighbours.ts';
 import type { UnknownPeer } from '../model/unknown-peers.ts';
 
 interface BeaconServiceOptions {
@@ -37,7 +37,7 @@ export class BeaconService {
   #cancel: () => void = () => {};
   #isRunning = false;
   #reportedDuplicateHost = '';
-  #reportedOwnServerMs = -Infinity;
+  #reportedDuplicateServerMs = -Infinity;
   #reportedOnline: ReadonlySet<string> = new Set();
 
   constructor(options: BeaconServiceOptions) {
@@ -51,9 +51,9 @@ export class BeaconService {
     this.#isRunning = true;
     await lan.start({
       received: (from, isMulticast, bytes) => {
-        this.beacon.receive(this.#moment(), from, isMulticast ? 'multicast' : 'unicast', bytes);
+        this.beacon.receive(this.#readClocks(), from, isMulticast ? 'multicast' : 'unicast', bytes);
         this.#reportDuplicate();
-        this.#reportOwnServer();
+        this.#reportDuplicateServer();
         this.#tick();
         this.#options.received?.();
       },
@@ -97,7 +97,7 @@ export class BeaconService {
     const { clock, lan, peers } = this.#options;
     if (clock.now() >= this.beacon.wakeAt()) {
       this.beacon.setPeers(peers());
-      this.beacon.tick(this.#moment());
+      this.beacon.tick(this.#readClocks());
     }
     for (const { to, bytes } of this.beacon.drain()) {
       if (to === null) lan.announce(bytes);
@@ -133,14 +133,14 @@ export class BeaconService {
     );
   }
 
-  #reportOwnServer(): void {
-    const server = this.beacon.ownServer;
-    if (server === null || server.atMs === this.#reportedOwnServerMs) return;
-    this.#reportedOwnServerMs = server.atMs;
+  #reportDuplicateServer(): void {
+    const server = this.beacon.duplicateServer;
+    if (server === null || server.atMs === this.#reportedDuplicateServerMs) return;
+    this.#reportedDuplicateServerMs = server.atMs;
     this.#options.onOwnIdentitySeen?.(server);
   }
 
-  #moment(): Moment {
+  #readClocks(): ClockReading {
     const { clock } = this.#options;
     return { now: clock.now(), wallNow: clock.wallNow() };
   }
@@ -185,7 +185,7 @@ export function networkView(
     nodes: beacon.neighbours(now).map((node) => nodeView(node, now)),
     unknown_peers: beacon.unknownPeers(now).map((peer) => unknownPeerView(peer, now)),
     duplicate_address: duplicate && now - duplicate.atMs < duplicateTtlMs ? duplicate.host : null,
-    counters: { ...beacon.counters, unsent, unfit: beacon.unfit },
+    counters: { ...beacon.counters, unsent, unfit: beacon.oversizedCount },
   };
 }
 
@@ -195,7 +195,7 @@ function interfaceView(found: LanInterface): NetworkInterfaceView {
 }
 
 function nodeView(node: Neighbour, now: number): DiscoveredNodeView {
-  const { id, record, address, card } = node;
+  const { id, record, address, descriptor: card } = node;
   return {
     id,
     name: record.name,
@@ -205,7 +205,7 @@ function nodeView(node: Neighbour, now: number): DiscoveredNodeView {
     roles: record.roles,
     version: record.ver,
     gpus: record.gpus.length,
-    age_ms: Math.round(now - node.heardAtMs),
+    age_ms: Math.round(now - node.lastSeenMs),
     clock_ahead_ms: Math.round(node.clockAheadMs),
     descriptor: card,
   };
@@ -223,6 +223,6 @@ function unknownPeerView(peer: UnknownPeer, now: number): UnknownPeerView {
     https_port: ports.https || null,
     roles,
     gpus,
-    age_ms: Math.round(now - peer.heardAtMs),
+    age_ms: Math.round(now - peer.lastSeenMs),
   };
 }

@@ -84,7 +84,7 @@ export async function discover(
         publicKey,
         cluster: () => '',
         signer: () => signer,
-        card: () => null,
+        descriptor: () => null,
         facts: () => ({ ...emptyInfo, name, addr: advertisedAddresses(lan.interfaces) }),
       },
       boot: makeBoot(clock.wallNow(), random.bytes(bootRandomBytes)),
@@ -125,7 +125,7 @@ export async function listenPassively(
         cluster: () => member?.membership.cluster.id ?? '',
         signer: () => signer,
         facts: () => emptyInfo,
-        card: () => null,
+        descriptor: () => null,
       },
       // The lowest possible boot id, so that any beacon with this identity counts as a duplicate.
       boot: makeBoot(0, new Uint8Array(0)),

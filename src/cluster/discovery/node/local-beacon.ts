@@ -94,7 +94,7 @@ export class LocalBeacon {
    * A controller's current addresses from its beacons. Undefined if it is not seen or has no link
    * port.
    */
-  whereIs(nodeId: string): ControllerAddress | undefined {
+  findControllerAddress(nodeId: string): ControllerAddress | undefined {
     const now = this.#context.clock.now();
     const node = this.#service?.beacon.neighbour(nodeId, now);
     if (node === undefined || node.record.ports.link === 0) return undefined;
@@ -138,7 +138,7 @@ export class LocalBeacon {
       cluster: () => membership().cluster.id,
       signer: () => this.#currentSigner(),
       facts: () => this.#facts(),
-      card: () => this.#currentDescriptor(),
+      descriptor: () => this.#currentDescriptor(),
     };
   }
 

@@ -101,7 +101,7 @@ export function testSelf(options: TestBeaconOptions): BeaconSelf {
     cluster: () => cluster,
     signer: () => signer,
     facts: () => facts,
-    card: () => card,
+    descriptor: () => card,
   };
 }
 

@@ -11,11 +11,11 @@ const peer: PeerFacts = {
   name: 'nas',
   host: '10.0.0.2',
   status: 'alive',
-  heard: 'multicast',
-  hearsUs: 'multicast',
-  answers: 'directly',
-  answersLarge: true,
-  reachesUs: true,
+  inboundBeacons: 'multicast',
+  outboundBeacons: 'multicast',
+  probeResponse: 'directly',
+  respondsToLargeProbe: true,
+  canReachLocalPort: true,
   servers: { gossip: { port: 7946, problem: null, clockAheadMs: null } },
 };
 
@@ -38,15 +38,15 @@ const healthyFacts: Facts = {
     hasNvidiaCard: false,
     installCommand: 'dnf install',
     hostSignin: null,
-    daemonRuns: true,
+    isDaemonRunning: true,
     identityProblem: null,
     takenPorts: [],
-    refusingChains: [],
+    defaultDropChains: [],
   },
   clock: {
     now,
-    answers: [{ server: 'time', offsetMs: 3, roundTripMs: 20 }],
-    silent: [],
+    responses: [{ server: 'time', offsetMs: 3, roundTripMs: 20 }],
+    unresponsiveServers: [],
     certificate: { notBefore: now - day, notAfter: now + 80 * day },
   },
   network: {
@@ -54,10 +54,10 @@ const healthyFacts: Facts = {
     advertised: '10.0.0.1',
     advertisedProblem: null,
     isContainerNetwork: false,
-    beaconsOn: true,
+    areBeaconsEnabled: true,
     clusters: null,
-    duplicateAt: null,
-    ownAnswers: true,
+    duplicateAddress: null,
+    localDaemonResponds: true,
     peers: [peer],
   },
 };
@@ -92,7 +92,7 @@ test('a healthy machine has only ok findings', () => {
 });
 
 test('a blocker makes the report unhealthy, a warning does not', () => {
-  const warned = { ...healthyFacts, machine: { ...healthyFacts.machine, daemonRuns: false } };
+  const warned = { ...healthyFacts, machine: { ...healthyFacts.machine, isDaemonRunning: false } };
   assert.ok(diagnose(warned).healthy);
   const blocked = {
     ...healthyFacts,
@@ -178,23 +178,26 @@ test('a missing container prerequisite is a note with an install suggestion', ()
   assert.deepEqual([none.level, /dnf install podman/.test(none.suggestion ?? '')], ['note', true]);
   const machine = { hasNvidiaCard: true };
   assert.match(verdict(findingFor('containers', { machine })), /note: docker cannot pass GPUs/);
-  const silent = { engine: null, engineProblem: 'Is the docker daemon running?' };
-  const { level, details } = findingFor('containers', { machine: silent });
+  const unresponsive = { engine: null, engineProblem: 'Is the docker daemon running?' };
+  const { level, details } = findingFor('containers', { machine: unresponsive });
   assert.deepEqual([level, details], ['note', ['Is the docker daemon running?']]);
 });
 
 test('the clock check uses the NTP server with the shortest round trip', () => {
   const clock = {
-    answers: [
+    responses: [
       { server: 'far', offsetMs: 99_000, roundTripMs: 900 },
       { server: 'near', offsetMs: -2000, roundTripMs: 10 },
     ],
   };
   assert.match(verdict(findingFor('clock', { clock })), /^warning: .* 2s ahead of near$/);
-  const wrong = { answers: [{ server: 'near', offsetMs: day, roundTripMs: 10 }] };
+  const wrong = { responses: [{ server: 'near', offsetMs: day, roundTripMs: 10 }] };
   assert.equal(findingFor('clock', { clock: wrong }).level, 'blocker');
-  assert.equal(findingFor('clock', { clock: { answers: [], silent: ['x'] } }).level, 'note');
-  assert.equal(findingFor('clock', { clock: { answers: [] } }).level, 'ok');
+  assert.equal(
+    findingFor('clock', { clock: { responses: [], unresponsiveServers: ['x'] } }).level,
+    'note',
+  );
+  assert.equal(findingFor('clock', { clock: { responses: [] } }).level, 'ok');
 });
 
 test('reports a DNS name that the CA name constraints exclude', () => {
@@ -212,7 +215,7 @@ test('distinguishes an invalid certificate from a wrong clock', () => {
   const early = { certificate: { notBefore: now + day, notAfter: now + 90 * day } };
   const over = { certificate: { notBefore: now - 90 * day, notAfter: now - day } };
   const timeServer = (offsetMs: number) => ({
-    answers: [{ server: 'x', offsetMs, roundTripMs: 1 }],
+    responses: [{ server: 'x', offsetMs, roundTripMs: 1 }],
   });
   const describeFinding = (clock: Partial<Facts['clock']>) => {
     const { summary, suggestion } = findingFor('certificate', { clock });
@@ -227,7 +230,7 @@ test('distinguishes an invalid certificate from a wrong clock', () => {
     /local clock is behind\. set the clock/,
   );
   assert.match(
-    describeFinding({ ...early, answers: [] }),
+    describeFinding({ ...early, responses: [] }),
     /is behind, or the issuer clock was ahead\. set the clock/,
   );
   assert.match(describeFinding(over), /has expired\. start the node: it renews the certificate/);
@@ -238,16 +241,21 @@ test('distinguishes an invalid certificate from a wrong clock', () => {
 });
 
 test('detects filtered, one-way and partial multicast', () => {
-  const level = (heard: PeerFacts['heard'], hearsUs: PeerFacts['hearsUs']) =>
-    verdict(findingFor('multicast', { peer: { heard, hearsUs } }));
+  const level = (
+    inboundBeacons: PeerFacts['inboundBeacons'],
+    outboundBeacons: PeerFacts['outboundBeacons'],
+  ) => verdict(findingFor('multicast', { peer: { inboundBeacons, outboundBeacons } }));
   assert.match(level('unicast', 'unicast'), /^blocker: multicast is filtered/);
   assert.match(level('none', null), /^blocker: multicast is filtered/);
   assert.match(level('multicast', 'none'), /^blocker: .* one way, outbound is blocked/);
   assert.match(level('unicast', 'multicast'), /^blocker: .* one way, inbound is blocked/);
   assert.match(level('multicast', null), /^ok: /);
-  const some = [peer, { ...peer, name: 'pi', heard: 'unicast' as const }];
+  const some = [peer, { ...peer, name: 'pi', inboundBeacons: 'unicast' as const }];
   assert.equal(findingFor('multicast', { network: { peers: some } }).level, 'warning');
-  assert.equal(findingFor('multicast', { peer: { answers: 'no', heard: 'none' } }).level, 'ok');
+  assert.equal(
+    findingFor('multicast', { peer: { probeResponse: 'no', inboundBeacons: 'none' } }).level,
+    'ok',
+  );
 });
 
 test('explains why host accounts cannot sign in', () => {
@@ -276,8 +284,13 @@ test('a machine outside any cluster warns if it discovers none', () => {
 });
 
 test('peers are not reported as faulty when the local daemon ignores the probe', () => {
-  const mute = { ...peer, answers: 'no', answersLarge: false, reachesUs: null } as const;
-  const changed = { network: { ownAnswers: false, peers: [mute] } };
+  const mute = {
+    ...peer,
+    probeResponse: 'no',
+    respondsToLargeProbe: false,
+    canReachLocalPort: null,
+  } as const;
+  const changed = { network: { localDaemonResponds: false, peers: [mute] } };
   assert.equal(findingFor('gossip', changed).level, 'warning');
   assert.equal(findingFor('peer:nas', changed).level, 'ok');
 });
@@ -300,25 +313,30 @@ test('suggests the host network for a container on an engine network', () => {
 test('reports only the first problem with a peer', () => {
   const of = (changed: Partial<PeerFacts>) => verdict(findingFor('peer:nas', { peer: changed }));
   const closed = { gossip: { port: 7946, problem: 'no response', clockAheadMs: null } };
-  const deaf = { answers: 'no', answersLarge: false, reachesUs: null, heard: 'none' } as const;
-  const silent = { ...deaf, servers: closed };
+  const deaf = {
+    probeResponse: 'no',
+    respondsToLargeProbe: false,
+    canReachLocalPort: null,
+    inboundBeacons: 'none',
+  } as const;
+  const unreachable = { ...deaf, servers: closed };
   assert.match(
-    of({ answers: 'relayed' }),
+    of({ probeResponse: 'relayed' }),
     /^blocker: .* receives packets from this node, but .* \(one way\)/,
   );
   assert.match(
-    of({ ...silent, heard: 'multicast' }),
+    of({ ...unreachable, inboundBeacons: 'multicast' }),
     /^blocker: .* reaches this node, but .*one way/,
   );
-  assert.match(of(silent), /^blocker: .* cannot be reached/);
-  assert.match(of({ ...silent, status: 'failed' }), /^warning: .*gossip status: failed/);
+  assert.match(of(unreachable), /^blocker: .* cannot be reached/);
+  assert.match(of({ ...unreachable, status: 'failed' }), /^warning: .*gossip status: failed/);
   const tcp = { gossip: { port: 7946, problem: null, clockAheadMs: null } };
-  assert.match(of({ ...silent, servers: tcp }), /^blocker: .* over TCP, but .* over UDP/);
-  assert.match(of({ answersLarge: false }), /^blocker: .* MTU/);
-  assert.match(of({ reachesUs: false }), /^blocker: .* do not reach the local gossip port/);
+  assert.match(of({ ...unreachable, servers: tcp }), /^blocker: .* over TCP, but .* over UDP/);
+  assert.match(of({ respondsToLargeProbe: false }), /^blocker: .* MTU/);
+  assert.match(of({ canReachLocalPort: false }), /^blocker: .* do not reach the local gossip port/);
   const shut = { https: { port: 7443, problem: 'no response', clockAheadMs: null } };
   assert.match(of({ servers: shut }), /^blocker: .* https port failed: no response/);
   const early = { https: { port: 7443, problem: null, clockAheadMs: -day } };
   assert.match(of({ servers: early }), /^blocker: the clock of nas .* behind the local clock/);
-  assert.match(of({ reachesUs: null }), /^ok: .* not tested/);
+  assert.match(of({ canReachLocalPort: null }), /^ok: .* not tested/);
 });

@@ -42,14 +42,20 @@ function diagnoseClock(clock: ClockFacts): readonly Finding[] {
   return [driftFinding(clock), ...certificateFinding(clock)];
 }
 
-function driftFinding({ answers, silent }: ClockFacts): Finding {
+function driftFinding({ responses: answers, unresponsiveServers }: ClockFacts): Finding {
   // The response with the shortest round trip is the most accurate.
   const best = answers.toSorted((a, b) => a.roundTripMs - b.roundTripMs)[0];
-  if (best === undefined && silent.length === 0) {
+  if (best === undefined && unresponsiveServers.length === 0) {
     return ok('clock', 'the clock was not checked: ntp.servers is empty');
   }
   if (best === undefined) {
-    return issue('note', 'clock', 'no NTP server responded', 'set ntp.servers', silent);
+    return issue(
+      'note',
+      'clock',
+      'no NTP server responded',
+      'set ntp.servers',
+      unresponsiveServers,
+    );
   }
   const offMs = Math.abs(best.offsetMs);
   const way = best.offsetMs > 0 ? 'behind' : 'ahead of';
@@ -68,7 +74,7 @@ function driftFinding({ answers, silent }: ClockFacts): Finding {
 function certificateFinding({
   now,
   certificate,
-  answers,
+  responses: answers,
   forbiddenName: name,
 }: ClockFacts): readonly Finding[] {
   if (certificate === null) return [];
@@ -134,8 +140,8 @@ function identityFinding({ message, details, suggestion, isForbidden }: Identity
   return issue('warning', 'identity', summary, 'run muster doctor as the daemon user');
 }
 
-function daemonFinding({ daemonRuns }: MachineFacts): Finding {
-  if (daemonRuns) return ok('daemon', 'the node is running');
+function daemonFinding({ isDaemonRunning }: MachineFacts): Finding {
+  if (isDaemonRunning) return ok('daemon', 'the node is running');
   return issue('warning', 'daemon', 'the node is not running', 'start it: muster up');
 }
 
@@ -263,27 +269,27 @@ function portsFinding({ takenPorts }: MachineFacts): Finding {
   return issue('blocker', 'ports', summary, 'stop those processes, or configure other ports');
 }
 
-function firewallFinding({ refusingChains }: MachineFacts): Finding {
-  if (refusingChains === null) {
+function firewallFinding({ defaultDropChains }: MachineFacts): Finding {
+  if (defaultDropChains === null) {
     return ok('firewall', 'firewall rules were not checked (requires root and nft)');
   }
-  if (refusingChains.length === 0)
+  if (defaultDropChains.length === 0)
     return ok('firewall', 'no firewall chain drops inbound traffic by default');
-  const summary = `the firewall drops inbound traffic by default: ${refusingChains.join(', ')}`;
+  const summary = `the firewall drops inbound traffic by default: ${defaultDropChains.join(', ')}`;
   const fix = 'allow inbound 7443/tcp, 7946/tcp+udp, 47100:47101/udp; on controllers 7947/tcp';
   return issue('note', 'firewall', summary, fix);
 }
 
 /** Checks the choice of network interface and the connectivity to peers in both directions. */
 function diagnoseNetwork(network: NetworkFacts): readonly Finding[] {
-  const { duplicateAt, peers, clusters } = network;
+  const { duplicateAddress, peers, clusters } = network;
   return [
     interfaceFinding(network),
-    ...(duplicateAt === null ? [] : [duplicateFinding(duplicateAt)]),
+    ...(duplicateAddress === null ? [] : [duplicateFinding(duplicateAddress)]),
     clusters === null ? multicastFinding(network) : clusterFinding(clusters, network),
-    ...(network.ownAnswers === false ? [settingsMismatchFinding()] : []),
+    ...(network.localDaemonResponds === false ? [settingsMismatchFinding()] : []),
     ...peers.map((peer) =>
-      diagnosePeer(network.ownAnswers === false ? withoutUdpResults(peer) : peer),
+      diagnosePeer(network.localDaemonResponds === false ? withoutUdpResults(peer) : peer),
     ),
   ];
 }
@@ -301,7 +307,12 @@ function settingsMismatchFinding(): Finding {
  * Discards the UDP probe results, which are meaningless if even the local daemon does not respond.
  */
 function withoutUdpResults(peer: PeerFacts): PeerFacts {
-  return { ...peer, answers: 'directly', answersLarge: true, reachesUs: null };
+  return {
+    ...peer,
+    probeResponse: 'directly',
+    respondsToLargeProbe: true,
+    canReachLocalPort: null,
+  };
 }
 
 function interfaceFinding(network: NetworkFacts): Finding {
@@ -349,8 +360,9 @@ function duplicateFinding(at: string): Finding {
   return issue('blocker', 'duplicate', summary, fix);
 }
 
-function clusterFinding(clusters: readonly string[], { beaconsOn }: NetworkFacts): Finding {
-  if (!beaconsOn) return ok('clusters', 'this machine is not in a cluster; beacons are disabled');
+function clusterFinding(clusters: readonly string[], { areBeaconsEnabled }: NetworkFacts): Finding {
+  if (!areBeaconsEnabled)
+    return ok('clusters', 'this machine is not in a cluster; beacons are disabled');
   if (clusters.length > 0) return ok('clusters', `clusters discovered: ${clusters.join(', ')}`);
   const summary = 'this machine is not in a cluster, and no cluster was discovered';
   const fix =
@@ -359,14 +371,18 @@ function clusterFinding(clusters: readonly string[], { beaconsOn }: NetworkFacts
   return issue('warning', 'clusters', summary, fix);
 }
 
-function multicastFinding({ beaconsOn, peers }: NetworkFacts): Finding {
-  if (!beaconsOn) return ok('multicast', 'beacons are disabled');
-  const present = peers.filter(({ answers, heard }) => answers !== 'no' || heard !== 'none');
-  const reporting = present.filter(({ hearsUs }) => hearsUs !== null);
+function multicastFinding({ areBeaconsEnabled, peers }: NetworkFacts): Finding {
+  if (!areBeaconsEnabled) return ok('multicast', 'beacons are disabled');
+  const present = peers.filter(
+    ({ probeResponse: answers, inboundBeacons }) => answers !== 'no' || inboundBeacons !== 'none',
+  );
+  const reporting = present.filter(({ outboundBeacons }) => outboundBeacons !== null);
   if (present.length === 0)
     return ok('multicast', 'no peers are reachable, so multicast was not tested');
-  const inbound = present.filter(({ heard }) => heard === 'multicast').length;
-  const outboundOk = reporting.filter(({ hearsUs }) => hearsUs === 'multicast').length;
+  const inbound = present.filter(({ inboundBeacons }) => inboundBeacons === 'multicast').length;
+  const outboundOk = reporting.filter(
+    ({ outboundBeacons }) => outboundBeacons === 'multicast',
+  ).length;
   const details = present.map(beaconDetail);
   const summary =
     `receiving multicast from ${inbound} of ${present.length} peers; ` +
@@ -388,10 +404,10 @@ function multicastFinding({ beaconsOn, peers }: NetworkFacts): Finding {
   return ok('multicast', summary, details);
 }
 
-function beaconDetail({ name, heard, hearsUs }: PeerFacts): string {
+function beaconDetail({ name, inboundBeacons, outboundBeacons }: PeerFacts): string {
   const words = { multicast: 'multicast', unicast: 'unicast only', none: 'none' };
-  const outbound = hearsUs === null ? 'unknown' : words[hearsUs];
-  return `${name}: inbound beacons: ${words[heard]}; outbound beacons: ${outbound}`;
+  const outbound = outboundBeacons === null ? 'unknown' : words[outboundBeacons];
+  return `${name}: inbound beacons: ${words[inboundBeacons]}; outbound beacons: ${outbound}`;
 }
 
 const clockBlockerMs = 10 * 60_000;
@@ -401,7 +417,7 @@ const clockWarningMs = 5000;
  * Checks connectivity with one peer. Reports only the first problem, which explains any later ones.
  */
 function diagnosePeer(peer: PeerFacts): Finding {
-  const { name, host, answers } = peer;
+  const { name, host, probeResponse: answers } = peer;
   const check = `peer:${name}`;
   if (answers === 'relayed') {
     return issue(
@@ -413,7 +429,7 @@ function diagnosePeer(peer: PeerFacts): Finding {
     );
   }
   if (answers === 'no') return unresponsivePeerFinding(peer, check);
-  if (!peer.answersLarge) {
+  if (!peer.respondsToLargeProbe) {
     return issue(
       'blocker',
       check,
@@ -422,7 +438,7 @@ function diagnosePeer(peer: PeerFacts): Finding {
       ['a 1,400-byte datagram, the largest that gossip sends, was lost'],
     );
   }
-  if (peer.reachesUs === false) {
+  if (peer.canReachLocalPort === false) {
     return issue(
       'blocker',
       check,
@@ -438,7 +454,7 @@ function diagnosePeer(peer: PeerFacts): Finding {
 }
 
 function unresponsivePeerFinding(
-  { name, host, heard, status, servers }: PeerFacts,
+  { name, host, inboundBeacons, status, servers }: PeerFacts,
   check: string,
 ): Finding {
   const details = Object.entries(servers).map(
@@ -453,7 +469,7 @@ function unresponsivePeerFinding(
       details,
     );
   }
-  if (heard !== 'none') {
+  if (inboundBeacons !== 'none') {
     return issue(
       'blocker',
       check,
@@ -505,9 +521,12 @@ function peerClockFinding({ name, host, servers }: PeerFacts, check: string): Fi
   return issue(level, check, summary, 'enable time synchronisation (NTP) on both machines');
 }
 
-function healthyPeerFinding({ name, host, servers, reachesUs }: PeerFacts, check: string): Finding {
+function healthyPeerFinding(
+  { name, host, servers, canReachLocalPort }: PeerFacts,
+  check: string,
+): Finding {
   const open = ['UDP in both directions', ...Object.keys(servers)].join(', ');
-  const caveat = reachesUs === true ? '' : '; unsolicited inbound UDP was not tested';
+  const caveat = canReachLocalPort === true ? '' : '; unsolicited inbound UDP was not tested';
   return ok(check, `${name} (${host}): ${open}${caveat}`);
 }
 

@@ -49,13 +49,13 @@ export interface MachineFacts {
   readonly installCommand: string;
   /** State of PAM sign-in for host accounts, or null if it is disabled. */
   readonly hostSignin: HostSigninFacts | null;
-  readonly daemonRuns: boolean;
+  readonly isDaemonRunning: boolean;
   /** Why the node cannot start with its stored identity. Null if it can, or if it has none. */
   readonly identityProblem: IdentityProblem | null;
   /** Configured ports that are in use although the daemon is not running. */
   readonly takenPorts: readonly string[];
   /** Firewall chains that drop inbound traffic by default, or null if they cannot be read. */
-  readonly refusingChains: readonly string[] | null;
+  readonly defaultDropChains: readonly string[] | null;
 }
 
 export interface IdentityProblem {
@@ -82,13 +82,13 @@ export interface ClockFacts {
   /** Wall-clock time in ms. */
   readonly now: number;
   /** NTP responses. `offsetMs` is positive if the server is ahead of the local clock. */
-  readonly answers: readonly {
+  readonly responses: readonly {
     readonly server: string;
     readonly offsetMs: number;
     readonly roundTripMs: number;
   }[];
   /** NTP servers that did not respond, each with the error. */
-  readonly silent: readonly string[];
+  readonly unresponsiveServers: readonly string[];
   /**
    * Validity period of the node certificate in wall-clock ms, or null if the node is not in a
    * cluster.
@@ -116,13 +116,13 @@ export interface NetworkFacts {
   readonly advertisedProblem: string | null;
   /** True in a container that uses an engine network instead of the host network. */
   readonly isContainerNetwork: boolean;
-  readonly beaconsOn: boolean;
+  readonly areBeaconsEnabled: boolean;
   /** Display names of the discovered clusters, or null if this machine is already in a cluster. */
   readonly clusters: readonly string[] | null;
   /** Address of another machine that uses this node's identity. */
-  readonly duplicateAt: string | null;
+  readonly duplicateAddress: string | null;
   /** Whether the local daemon responded to the gossip probe, or null if it is not running. */
-  readonly ownAnswers: boolean | null;
+  readonly localDaemonResponds: boolean | null;
   readonly peers: readonly PeerFacts[];
 }
 
@@ -142,20 +142,20 @@ export interface PeerFacts {
   /** Gossip status, or null if unknown. */
   readonly status: string | null;
   /** How this node receives the peer's beacons. */
-  readonly heard: BeaconReception;
+  readonly inboundBeacons: BeaconReception;
   /** How the peer reports receiving this node's beacons, or null if it did not report. */
-  readonly hearsUs: BeaconReception | null;
+  readonly outboundBeacons: BeaconReception | null;
   /**
    * How the response to a UDP probe arrived: directly, only through another member, or not at all.
    */
-  readonly answers: 'directly' | 'relayed' | 'no';
+  readonly probeResponse: 'directly' | 'relayed' | 'no';
   /** Whether the peer responds to the largest datagram that gossip sends. */
-  readonly answersLarge: boolean;
+  readonly respondsToLargeProbe: boolean;
   /**
    * Whether the peer's unsolicited datagrams reach the local gossip port. Null if unknown, or if
    * nothing listens on that port.
    */
-  readonly reachesUs: boolean | null;
+  readonly canReachLocalPort: boolean | null;
   /** Results by port name: gossip, https, link. */
   readonly servers: Readonly<Record<string, ServerFacts>>;
 }

@@ -60,7 +60,7 @@ export interface EnrolmentDeps {
   /**
    * Verifies the addresses that members claim. If absent, they keep the addresses they joined with.
    */
-  readonly neighbourhood?: LanProbe;
+  readonly lanProbe?: LanProbe;
   /** Whether the API key or account that created a join code may still invite. Defaults to true. */
   mayInvite?(maker: Creator): boolean;
   /** Whether a service has this name, in which case no node may use it. Defaults to false. */

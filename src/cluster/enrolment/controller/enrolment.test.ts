@@ -367,14 +367,14 @@ test('a node counts as migrated once it connects with its newest certificate', a
   };
   const first = peerOf(await join(controller, applicant));
   const second = peerOf(await renew(controller, applicant));
-  assert.equal(enrolment.mayLink(first), true);
+  assert.equal(enrolment.authoriseLink(first), true);
   await enrolment.stop();
   assert.equal(enrolment.usesCurrentCa(nodeId), false);
-  assert.equal(enrolment.mayLink(second), true);
+  assert.equal(enrolment.authoriseLink(second), true);
   await enrolment.stop();
   assert.equal(enrolment.usesCurrentCa(nodeId), true);
   await enrolment.removeNode(nodeId, audit);
-  assert.equal(enrolment.mayLink(second), false);
+  assert.equal(enrolment.authoriseLink(second), false);
 });
 
 test('node names are unique, including previous names', async () => {

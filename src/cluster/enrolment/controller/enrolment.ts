@@ -221,13 +221,13 @@ export class Enrolment {
     request: RenewalRequest,
     claim: Claim | null,
   ): Promise<JoinAnswer> {
-    const { neighbourhood } = this.#deps;
+    const { lanProbe } = this.#deps;
     const node = this.#member(nodeId);
     const { addresses } = node;
     return await this.#renew(nodeId, request, async () => {
-      if (!neighbourhood) return { addresses, names: [] };
-      if (claim) return await verifyClaim(node, claim, neighbourhood);
-      return { addresses, names: await freeNames(node, addresses, neighbourhood) };
+      if (!lanProbe) return { addresses, names: [] };
+      if (claim) return await verifyClaim(node, claim, lanProbe);
+      return { addresses, names: await freeNames(node, addresses, lanProbe) };
     });
   }
 
@@ -265,7 +265,7 @@ export class Enrolment {
    * Returns whether a peer with a verified certificate may open a control link. Also records the
    * first use of a node's newest certificate, because the previous one is needed until then.
    */
-  mayLink({ nodeId, serial }: PeerIdentity): boolean {
+  authoriseLink({ nodeId, serial }: PeerIdentity): boolean {
     const node = this.#registry.get(nodeId);
     if (node?.state !== 'active' || this.revocations.isRevoked({ nodeId, serial })) return false;
     if (node.certificateSerial === serial && node.isCertificateUsed !== true) {

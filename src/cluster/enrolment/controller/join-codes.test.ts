@@ -84,7 +84,7 @@ test('five wrong secrets invalidate a join code, even across restarts', async ()
   const code = await newCode(controller);
   const wrong = { ...code, secret: new Uint8Array(12) };
   const applicant = testApplicant('guesser');
-  for (let tried = 1; tried <= clusterLimits.joinCodeTriesMax; tried++) {
+  for (let tried = 1; tried <= clusterLimits.joinCodeAttemptsMax; tried++) {
     const enrolment = await controller.restart();
     const server = testServer({ ...controller, enrolment });
     await assert.rejects(joinByCode(applicant, wrong, server), rejectedWith(/is incorrect/));
@@ -99,7 +99,7 @@ test('a join code still works after four wrong secrets', async () => {
   const controller = await testController();
   const code = await newCode(controller);
   const wrong = { ...code, secret: new Uint8Array(12) };
-  for (let tried = 1; tried < clusterLimits.joinCodeTriesMax; tried++) {
+  for (let tried = 1; tried < clusterLimits.joinCodeAttemptsMax; tried++) {
     await assert.rejects(joinByCode(testApplicant('x'), wrong, testServer(controller)));
   }
   await joinByCode(testApplicant('x'), code, testServer(controller));
@@ -114,7 +114,7 @@ test('concurrent guesses are all counted', async () => {
   );
   const messages = (await Promise.all(guesses)).map(String);
   const compared = messages.filter((message) => message.includes('is incorrect'));
-  assert.equal(compared.length, clusterLimits.joinCodeTriesMax);
+  assert.equal(compared.length, clusterLimits.joinCodeAttemptsMax);
 });
 
 test('a used join code works again only for the node that used it', async () => {

@@ -189,7 +189,7 @@ export class JoinCodes {
         (record) =>
           record.usedBy === null &&
           now < record.expiresAt &&
-          record.wrongTries < clusterLimits.joinCodeTriesMax &&
+          record.wrongTries < clusterLimits.joinCodeAttemptsMax &&
           this.#isCreatorAuthorised(record),
       ),
       expired: records.filter((record) => now >= record.expiresAt).map((record) => record.id),

@@ -39,9 +39,9 @@ interface JoinRequest {
   readonly deadlineMs: number;
   state: JoinRequestState;
   digits: string | null;
-  answer: JoinAnswer | null;
+  response: JoinAnswer | null;
   /** Monotonic time in ms at which the request was opened or its last poll ended. */
-  heardMs: number;
+  lastPollMs: number;
   /** Ends the current long poll. */
   wake: (() => void) | null;
 }
@@ -81,8 +81,8 @@ export class JoinRequests {
       deadlineMs: this.#deps.clock.now() + joinRequestMs,
       state: 'opened',
       digits: null,
-      answer: null,
-      heardMs: this.#deps.clock.now(),
+      response: null,
+      lastPollMs: this.#deps.clock.now(),
       wake: null,
     };
     this.#requests.set(request.id, request);
@@ -106,7 +106,7 @@ export class JoinRequests {
     const fromNetwork = guesses.filter((other) => networkOf(other) === network).length;
     if (fromGroup >= clusterLimits.joinRequestsPerAddressMax) throw tooMany('from this address');
     if (fromNetwork >= clusterLimits.joinRequestsPerNetworkMax) throw tooMany('from this network');
-    if (guesses.length >= clusterLimits.joinRequestsOpenedMax) throw tooMany('from many networks');
+    if (guesses.length >= clusterLimits.joinRequestsTotalMax) throw tooMany('from many networks');
   }
 
   /** Accepts the node's nonce, after which both sides can compute the digits. */
@@ -130,10 +130,10 @@ export class JoinRequests {
     if (isUndecided(request)) {
       const leftMs = request.deadlineMs - this.#deps.clock.now();
       await this.#waitForDecision(request, Math.min(message.wait_ms, leftMs));
-      request.heardMs = this.#deps.clock.now();
+      request.lastPollMs = this.#deps.clock.now();
       this.#sweep();
     }
-    if (request.answer) return { state: 'approved', answer: request.answer };
+    if (request.response) return { state: 'approved', answer: request.response };
     const { state } = request;
     return { state: state === 'denied' || state === 'expired' ? state : 'waiting' };
   }
@@ -161,7 +161,7 @@ export class JoinRequests {
     // The node is already a member, even if the request expired during the commit.
     request.state = 'approved';
     this.#slots.release(request);
-    request.answer = answer;
+    request.response = answer;
     request.wake?.();
   }
 
@@ -229,8 +229,8 @@ export class JoinRequests {
   }
 
   /** Whether the node is still polling. An abandoned request still counts towards the limits. */
-  #isPolling({ wake, heardMs }: JoinRequest): boolean {
-    return wake !== null || this.#deps.clock.now() - heardMs < joinSilenceMs;
+  #isPolling({ wake, lastPollMs }: JoinRequest): boolean {
+    return wake !== null || this.#deps.clock.now() - lastPollMs < joinSilenceMs;
   }
 
   /**

@@ -25,9 +25,9 @@ test('a join code is valid until its exact expiry time', () => {
 });
 
 test('a join code is void after too many wrong attempts, even with the correct secret', () => {
-  const last = { ...record, wrongTries: clusterLimits.joinCodeTriesMax - 1 };
+  const last = { ...record, wrongTries: clusterLimits.joinCodeAttemptsMax - 1 };
   assert.equal(joinCodeVerdict(last, rightHash, 'n', 0), 'good');
-  const tried = { ...record, wrongTries: clusterLimits.joinCodeTriesMax };
+  const tried = { ...record, wrongTries: clusterLimits.joinCodeAttemptsMax };
   assert.equal(joinCodeVerdict(tried, rightHash, 'n', 0), 'void');
 });
 

@@ -164,7 +164,7 @@ export function joinCodeVerdict(
 ): JoinCodeVerdict {
   if (!record) return 'unknown';
   if (wallNow >= record.expiresAt) return 'expired';
-  if (record.wrongTries >= clusterLimits.joinCodeTriesMax) return 'void';
+  if (record.wrongTries >= clusterLimits.joinCodeAttemptsMax) return 'void';
   if (!equalBytes(fromHex(record.secretHash) ?? new Uint8Array(), secretHash)) return 'wrong';
   return record.usedBy === null || record.usedBy === nodeId ? 'good' : 'used';
 }

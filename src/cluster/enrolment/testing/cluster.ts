@@ -39,7 +39,7 @@ import type { Applicant } from '../node.ts';
 export class ManualClock implements Clock {
   #nowMs = 0;
   /** Offset added to the wall clock. */
-  offMs = 0;
+  wallOffsetMs = 0;
   readonly #startMs = Date.now();
   #timers: { readonly atMs: number; readonly callback: () => void }[] = [];
 
@@ -48,7 +48,7 @@ export class ManualClock implements Clock {
   }
 
   wallNow(): number {
-    return this.#startMs + this.#nowMs + this.offMs;
+    return this.#startMs + this.#nowMs + this.wallOffsetMs;
   }
 
   after(delayMs: number, callback: () => void): () => void {
@@ -107,7 +107,7 @@ export interface TestController {
   /** Ids of the nodes that `onChanged` reported as removed. */
   readonly removed: readonly string[];
   /** Simulates a controller restart on the same store. */
-  restart(neighbourhood?: LanProbe): Promise<Enrolment>;
+  restart(lanProbe?: LanProbe): Promise<Enrolment>;
 }
 
 /** Creates a one-node cluster on the in-memory store. */
@@ -143,7 +143,7 @@ export async function testController(
   const authority = authorities[0] ?? raise();
   const cluster = (await readCluster(store)) ?? raise();
   const removed: string[] = [];
-  const restart = async (neighbourhood?: LanProbe) => {
+  const restart = async (lanProbe?: LanProbe) => {
     const enrolment = new Enrolment({
       store,
       clock,
@@ -152,7 +152,7 @@ export async function testController(
       cluster,
       isService: (name) => name === 'web',
       facts: () => membership,
-      ...(neighbourhood && { neighbourhood }),
+      ...(lanProbe && { lanProbe }),
       onChanged: (node) => {
         if (node.state === 'removed') removed.push(node.id);
       },

@@ -45,7 +45,7 @@ describe('agent RPC with misbehaving clients', () => {
       assert.equal(read.problem, undefined);
       if (read.problem !== undefined) break;
       errors.push(read.value.error);
-      at = read.endsAt;
+      at = read.endOffset;
     }
     return errors;
   };

@@ -25,7 +25,7 @@ function newProbe(keys: readonly string[], localPort: number | null): GossipProb
     wire: {
       label: new Uint8Array(0),
       keyRing: createKeyRing(keys),
-      sealVersion: 1,
+      encryptionVersion: 1,
       compress: false,
       makeNonce: createNonceSource(),
     },
@@ -38,7 +38,7 @@ function newProbe(keys: readonly string[], localPort: number | null): GossipProb
       gossipPort: localPort,
     },
     queryTime: 1,
-    answerMs: 1000,
+    responseTimeoutMs: 1000,
   });
 }
 
@@ -86,31 +86,38 @@ describe('GossipProbe', () => {
   after(() => Promise.all(nodes.map((node) => node.stop())));
 
   it('a healthy member passes all checks and reaches the local node', async () => {
-    const isComplete = ({ answersLarge, reachesUs, hearsUs }: ProbeResult) =>
-      answersLarge && reachesUs !== null && hearsUs !== null;
+    const isComplete = ({
+      respondsToLargeProbe,
+      canReachLocalPort,
+      outboundBeacons,
+    }: ProbeResult) =>
+      respondsToLargeProbe && canReachLocalPort !== null && outboundBeacons !== null;
     const found = await probeUntil(isComplete, gossipPort);
     assert.deepEqual(found.get('other'), {
-      answers: 'directly',
-      answersLarge: true,
-      reachesUs: true,
-      hearsUs: 'multicast',
+      probeResponse: 'directly',
+      respondsToLargeProbe: true,
+      canReachLocalPort: true,
+      outboundBeacons: 'multicast',
     });
     assert.ok(largestBytes > 1000);
   });
 
   it('reports that a member cannot reach the local node', async () => {
-    const found = await probeUntil(({ reachesUs }) => reachesUs !== null, gossipPort + 1);
-    assert.equal(found.get('other')?.reachesUs, false);
+    const found = await probeUntil(
+      ({ canReachLocalPort }) => canReachLocalPort !== null,
+      gossipPort + 1,
+    );
+    assert.equal(found.get('other')?.canReachLocalPort, false);
   });
 
   it('reports no response for a wrong key or an absent member', async () => {
     const other = randomBytes(32).toString('base64');
     const wrongKey = await newProbe([other], null).probe([target]);
-    assert.equal(wrongKey.get('other')?.answers, 'no');
+    assert.equal(wrongKey.get('other')?.probeResponse, 'no');
     const absent = { name: 'nobody', address: { host: '127.0.3.12', port: gossipPort } };
-    const respondsDirectly = ({ answers }: ProbeResult) => answers === 'directly';
+    const respondsDirectly = ({ probeResponse: answers }: ProbeResult) => answers === 'directly';
     const found = await probeUntil(respondsDirectly, null, [absent, target]);
-    assert.equal(found.get('nobody')?.answers, 'no');
+    assert.equal(found.get('nobody')?.probeResponse, 'no');
   });
 
   it('returns no results for no targets', async () => {

@@ -41,7 +41,10 @@ export interface ProbeTarget {
 }
 
 /** The probe results for one member. */
-export type ProbeResult = Pick<PeerFacts, 'answers' | 'answersLarge' | 'reachesUs' | 'hearsUs'>;
+export type ProbeResult = Pick<
+  PeerFacts,
+  'probeResponse' | 'respondsToLargeProbe' | 'canReachLocalPort' | 'outboundBeacons'
+>;
 
 export interface GossipProbeDeps {
   readonly datagrams: Datagrams;
@@ -62,7 +65,7 @@ export interface GossipProbeDeps {
    */
   readonly queryTime: number;
   /** How long to wait for responses. */
-  readonly answerMs?: number;
+  readonly responseTimeoutMs?: number;
 }
 
 type Mutable = { -readonly [Key in keyof ProbeResult]: ProbeResult[Key] };
@@ -80,7 +83,7 @@ export class GossipProbe {
   /** Sent checks by query id or sequence number. */
   readonly #sent = new Map<
     number,
-    { readonly target: ProbeTarget; readonly question: CheckKind }
+    { readonly target: ProbeTarget; readonly checkKind: CheckKind }
   >();
   readonly #hosts = new Set<string>();
   readonly #timeoutMs: number;
@@ -88,7 +91,7 @@ export class GossipProbe {
 
   constructor(deps: GossipProbeDeps) {
     this.#deps = deps;
-    this.#timeoutMs = deps.answerMs ?? timeoutMsDefault;
+    this.#timeoutMs = deps.responseTimeoutMs ?? timeoutMsDefault;
   }
 
   /**
@@ -99,10 +102,10 @@ export class GossipProbe {
     const { datagrams, clock, self } = this.#deps;
     for (const { name, address, isOwn = false } of targets) {
       this.#results.set(name, {
-        answers: 'no',
-        answersLarge: false,
-        reachesUs: isOwn ? true : null,
-        hearsUs: null,
+        probeResponse: 'no',
+        respondsToLargeProbe: false,
+        canReachLocalPort: isOwn ? true : null,
+        outboundBeacons: null,
       });
       this.#hosts.add(address.host);
     }
@@ -123,30 +126,31 @@ export class GossipProbe {
   #sendChecks(targets: readonly ProbeTarget[]): void {
     for (const target of targets) {
       const result = this.#results.get(target.name);
-      if (result?.answers !== 'directly' || result.hearsUs === null) this.#query(target, 'small');
-      if (result?.answersLarge !== true) this.#query(target, 'large');
-      if (result?.reachesUs !== true) this.#requestIndirectPing(target);
+      if (result?.probeResponse !== 'directly' || result.outboundBeacons === null)
+        this.#query(target, 'small');
+      if (result?.respondsToLargeProbe !== true) this.#query(target, 'large');
+      if (result?.canReachLocalPort !== true) this.#requestIndirectPing(target);
     }
   }
 
-  #register(target: ProbeTarget, question: CheckKind): number {
+  #register(target: ProbeTarget, checkKind: CheckKind): number {
     const number = this.#deps.random.uint32() >>> 1;
-    this.#sent.set(number, { target, question });
+    this.#sent.set(number, { target, checkKind });
     return number;
   }
 
-  #query(target: ProbeTarget, question: 'small' | 'large'): void {
+  #query(target: ProbeTarget, checkKind: 'small' | 'large'): void {
     const { self, queryTime } = this.#deps;
-    const paddingBytes = question === 'large' ? largeBytes - overheadBytes : 0;
+    const paddingBytes = checkKind === 'large' ? largeBytes - overheadBytes : 0;
     const message = encodeMessage(serfTypes.query, query, {
       lTime: queryTime,
-      id: this.#register(target, question),
+      id: this.#register(target, checkKind),
       addr: ipToBytes(self.address.host) ?? new Uint8Array(0),
       port: self.address.port,
       sourceNode: self.name,
       filters: [],
       flags: queryFlags.ack | queryFlags.noBroadcast,
-      relayFactor: question === 'small' ? relays : 0,
+      relayFactor: checkKind === 'small' ? relays : 0,
       timeout: this.#timeoutMs * nanosecondsPerMs,
       name: doctorQuery,
       payload: encodeDoctorQuery(self.nodeId, paddingBytes),
@@ -185,11 +189,11 @@ export class GossipProbe {
     if (typeof messages === 'string') return;
     for (const message of messages) this.#handleMessage(from, message);
     const isComplete = [...this.#results.values()].every(
-      ({ answers, answersLarge, reachesUs, hearsUs }) =>
+      ({ probeResponse: answers, respondsToLargeProbe, canReachLocalPort, outboundBeacons }) =>
         answers === 'directly' &&
-        answersLarge &&
-        hearsUs !== null &&
-        (reachesUs === true || this.#deps.self.gossipPort === null),
+        respondsToLargeProbe &&
+        outboundBeacons !== null &&
+        (canReachLocalPort === true || this.#deps.self.gossipPort === null),
     );
     if (isComplete) this.#finish();
   }
@@ -208,10 +212,11 @@ export class GossipProbe {
     }
   }
 
-  #handlePingResult(number: number, reachesUs: boolean): void {
+  #handlePingResult(number: number, canReachLocalPort: boolean): void {
     const sent = this.#sent.get(number);
     const result = sent === undefined ? undefined : this.#results.get(sent.target.name);
-    if (sent?.question === 'back' && result !== undefined) result.reachesUs ||= reachesUs;
+    if (sent?.checkKind === 'back' && result !== undefined)
+      result.canReachLocalPort ||= canReachLocalPort;
   }
 
   #handleResponse(from: Endpoint, { id, flags, payload }: QueryResponseMessage): void {
@@ -219,9 +224,10 @@ export class GossipProbe {
     const result = sent === undefined ? undefined : this.#results.get(sent.target.name);
     if (sent === undefined || result === undefined) return;
     const isRelayed = from.host !== sent.target.address.host && this.#hosts.has(from.host);
-    if (!isRelayed) result.answers = 'directly';
-    else if (result.answers === 'no') result.answers = 'relayed';
-    if (sent.question === 'large') result.answersLarge = true;
-    if ((flags & queryFlags.ack) === 0) result.hearsUs ??= parseDoctorResponse(payload) ?? null;
+    if (!isRelayed) result.probeResponse = 'directly';
+    else if (result.probeResponse === 'no') result.probeResponse = 'relayed';
+    if (sent.checkKind === 'large') result.respondsToLargeProbe = true;
+    if ((flags & queryFlags.ack) === 0)
+      result.outboundBeacons ??= parseDoctorResponse(payload) ?? null;
   }
 }

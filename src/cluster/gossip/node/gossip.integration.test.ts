@@ -44,7 +44,7 @@ async function started(name: string, host: string, seeds: readonly Address[] = [
           profile: { ...profiles.local, deadNodeReclaimMs: 1 },
           timing: { broadcastTimeoutMs: 500, leavePropagateMs: 50 },
           random,
-          wire: { ...wire, sealVersion: 1, makeNonce },
+          wire: { ...wire, encryptionVersion: 1, makeNonce },
         },
         datagrams: new UdpSocket(bind),
         streams: new TcpStreams(bind, 1000),

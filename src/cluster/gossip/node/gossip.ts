@@ -33,7 +33,7 @@ interface GossipDeps {
   /** Called for each member event. */
   changed(change: MemberChange, member: Member): void;
   /** Handlers for user events and queries. */
-  readonly heard: Required<Pick<SerfHandlers, 'userEvent' | 'query'>>;
+  readonly handlers: Required<Pick<SerfHandlers, 'userEvent' | 'query'>>;
   /** The channel by which a member's beacons arrive, or undefined if the beacon is not running. */
   beaconChannelOf(nodeId: string): BeaconReception | undefined;
   /** Additional seed addresses, learned from beacons. */
@@ -59,9 +59,9 @@ export class Gossip {
       create: (host, own) =>
         this.#create(host, {
           ...own,
-          userEvent: callbacks.heard.userEvent,
+          userEvent: callbacks.handlers.userEvent,
           query: (query) => {
-            callbacks.heard.query(query);
+            callbacks.handlers.query(query);
             this.#respondToDoctor(query, callbacks.beaconChannelOf);
           },
         }),
@@ -120,7 +120,7 @@ export class Gossip {
   /**
    * A controller's current addresses from gossip, or undefined if no alive controller has this id.
    */
-  whereIs(nodeId: string): ControllerAddress | undefined {
+  findControllerAddress(nodeId: string): ControllerAddress | undefined {
     for (const member of this.members()) {
       const tags = decodeNodeTags(member.tags);
       if (tags?.id !== nodeId || member.status !== 'alive') continue;
@@ -202,7 +202,7 @@ export class Gossip {
         wire: {
           label: new Uint8Array(0),
           keyRing: this.#keyRing,
-          sealVersion: 1,
+          encryptionVersion: 1,
           compress: true,
           makeNonce: this.#context.nonces(),
         },

@@ -124,10 +124,10 @@ export function validityOf(certificatePem: string): Validity {
  */
 export function controllerCandidates(
   known: readonly ControllerAddress[],
-  whereIs: (nodeId: string) => ControllerAddress | undefined,
+  findControllerAddress: (nodeId: string) => ControllerAddress | undefined,
 ): readonly ControllerAddress[] {
   return known.flatMap((controller) => {
-    const observed = whereIs(controller.node_id);
+    const observed = findControllerAddress(controller.node_id);
     if (observed === undefined) return [controller];
     const hasMoved = observed.link !== controller.link || observed.https !== controller.https;
     return hasMoved ? [observed, controller] : [controller];

@@ -67,7 +67,7 @@ test('retains 15 minutes in full, and a day as five-minute means and maxima', ()
   assert.equal(recent.at.length, recentMs / 5000);
   assert.ok(recent.at.every((atMs) => atMs >= nowMs - recentMs));
   const means = history.means(dayMs, ['cpu_usage']);
-  assert.equal(means.at.length, clusterLimits.thinnedPointsMax);
+  assert.equal(means.at.length, clusterLimits.downsampledPointsMax);
   assert.deepEqual([...new Set(means.series.cpu_usage)], [29.5]);
   assert.deepEqual([...new Set(history.maxima(nowMs).series.cpu_usage)], [59]);
 });

@@ -7,7 +7,7 @@ import { clusterLimits } from '../../limits.ts';
 export const recentMs = 15 * 60_000;
 /** Bucket width of the downsampled history. */
 export const downsampleStepMs = 5 * 60_000;
-const downsampledRetentionMs = clusterLimits.thinnedPointsMax * downsampleStepMs;
+const downsampledRetentionMs = clusterLimits.downsampledPointsMax * downsampleStepMs;
 
 /** Selected series of a node, with their timestamps. A null value was not measured. */
 export interface HistoryPart {
@@ -19,8 +19,8 @@ export interface HistoryPart {
 /** A node's metrics: every sample for 15 minutes, and 5-minute means and maxima for one day. */
 export class NodeHistory {
   readonly #recent = new MetricRing(metricNames.length, clusterLimits.recentPointsMax);
-  readonly #means = new MetricRing(metricNames.length, clusterLimits.thinnedPointsMax);
-  readonly #maxima = new MetricRing(metricNames.length, clusterLimits.thinnedPointsMax);
+  readonly #means = new MetricRing(metricNames.length, clusterLimits.downsampledPointsMax);
+  readonly #maxima = new MetricRing(metricNames.length, clusterLimits.downsampledPointsMax);
   #bucket: Bucket | null = null;
 
   /**

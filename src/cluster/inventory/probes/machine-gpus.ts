@@ -51,9 +51,9 @@ export class MachineGpus implements GpuProbe {
   readonly #devices = new Map<string, DeviceFiles>();
   /** The most recent result of `gpus`. */
   #latest: readonly Gpu[] = [];
-  #plugged: readonly PciGpu[] = [];
+  #pciDevices: readonly PciGpu[] = [];
   #needsSmi = false;
-  #hasLoadedMemory = false;
+  #hasLoadedUnifiedMemory = false;
   /** On a Jetson, `nvidia-smi` is missing or reports almost nothing. */
   #isJetson = false;
   #cancelScan: (() => void) | null = null;
@@ -94,15 +94,15 @@ export class MachineGpus implements GpuProbe {
     const seen = new Set(nvidia.map(({ bus }) => bus));
     let id = Math.max(-1, ...nvidia.map((gpu) => gpu.id));
     const others: Gpu[] = [];
-    for (const { bus, vendor } of this.#plugged) {
+    for (const { bus, vendor } of this.#pciDevices) {
       if (seen.has(bus)) continue;
       id += 1;
       const gpu = await this.#pci.measure(id, bus);
-      if (gpu) others.push(this.#withLink(await this.#completeOther(gpu, vendor, bus)));
+      if (gpu) others.push(this.#withLink(await this.#completeNonNvidiaGpu(gpu, vendor, bus)));
     }
     const all = [...nvidia, ...others];
     this.#latest = (
-      all.some(({ vendor }) => vendor === 'nvidia') ? all : [...all, ...this.#unseen(id)]
+      all.some(({ vendor }) => vendor === 'nvidia') ? all : [...all, ...this.#placeholderGpus(id)]
     )
       .slice(0, platformLimits.devicesPerNodeMax)
       .map((gpu) => this.#withMachineMemory(gpu));
@@ -122,7 +122,7 @@ export class MachineGpus implements GpuProbe {
     cancel();
   }
 
-  async #completeOther(gpu: Gpu, vendor: PciGpu['vendor'], bus: string): Promise<Gpu> {
+  async #completeNonNvidiaGpu(gpu: Gpu, vendor: PciGpu['vendor'], bus: string): Promise<Gpu> {
     if (vendor === 'nvidia') return this.#unmeasured(gpu);
     return vendor === 'amd' ? { ...gpu, processes: await this.#kfd.on(bus) } : gpu;
   }
@@ -131,7 +131,7 @@ export class MachineGpus implements GpuProbe {
    * Returns a placeholder GPU if the driver fails and no GPU is visible on the bus, as in a
    * container.
    */
-  #unseen(lastId: number): readonly Gpu[] {
+  #placeholderGpus(lastId: number): readonly Gpu[] {
     const problem = this.#needsSmi ? this.#smi.lastError() : undefined;
     if (problem === undefined) return [];
     return [{ id: lastId + 1, model: 'GPU', vendor: 'nvidia', state: 'no_driver', problem }];
@@ -185,21 +185,21 @@ export class MachineGpus implements GpuProbe {
 
   /** Rescans the PCI bus. Never rejects, because `KernelFiles` does not. */
   async #scanBus(): Promise<void> {
-    const before = this.#plugged.map(({ bus }) => bus).join();
-    this.#plugged = await this.#pci.find();
-    if (this.#plugged.some(({ vendor }) => vendor === 'amd')) await this.#kfd.find();
-    for (const gpu of this.#plugged) {
+    const before = this.#pciDevices.map(({ bus }) => bus).join();
+    this.#pciDevices = await this.#pci.find();
+    if (this.#pciDevices.some(({ vendor }) => vendor === 'amd')) await this.#kfd.find();
+    for (const gpu of this.#pciDevices) {
       const link = await this.#pci.pcie(gpu.bus);
       if (link) this.#links.set(gpu.bus, link);
       this.#devices.set(gpu.bus, await this.#devicesOf(gpu));
     }
-    const hasChanged = before !== this.#plugged.map(({ bus }) => bus).join();
+    const hasChanged = before !== this.#pciDevices.map(({ bus }) => bus).join();
     const neededSmi = this.#needsSmi;
     this.#needsSmi = await this.#hasNvidia();
     if (this.#isStopped) return;
     if (this.#needsSmi) await this.#loadUnifiedMemory();
     if (this.#needsSmi && (hasChanged || !neededSmi)) {
-      const cards = this.#plugged.filter(({ vendor }) => vendor === 'nvidia');
+      const cards = this.#pciDevices.filter(({ vendor }) => vendor === 'nvidia');
       this.#smi.restart(cards.map((gpu) => gpu.bus));
     }
     this.#cancelScan = this.#deps.clock.after(scanIntervalMs, () => void this.#scanBus());
@@ -212,16 +212,16 @@ export class MachineGpus implements GpuProbe {
    */
   async #loadUnifiedMemory(): Promise<void> {
     const { files, nvidiaModprobe: program = 'nvidia-modprobe' } = this.#deps;
-    const isLoaded = this.#hasLoadedMemory || (await files.exists('dev/nvidia-uvm'));
+    const isLoaded = this.#hasLoadedUnifiedMemory || (await files.exists('dev/nvidia-uvm'));
     if (isLoaded || !(await files.exists('proc/driver/nvidia/version'))) return;
-    this.#hasLoadedMemory = true;
+    this.#hasLoadedUnifiedMemory = true;
     await run(program, ['-u', '-c=0'], { timeout: firstSeenMsMax }).catch(() => undefined);
   }
 
   /** In containers and WSL, the driver can be present although the PCI bus shows no GPU. */
   async #hasNvidia(): Promise<boolean> {
     if (this.#isJetson) return false;
-    if (this.#plugged.some(({ vendor }) => vendor === 'nvidia')) return true;
+    if (this.#pciDevices.some(({ vendor }) => vendor === 'nvidia')) return true;
     const { files } = this.#deps;
     return (await files.exists('dev/nvidiactl')) || (await files.exists('dev/dxg'));
   }

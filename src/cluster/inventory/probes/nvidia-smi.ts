@@ -29,7 +29,7 @@ const missedMsMin = 3000;
 const processesMax = 4 * clusterLimits.processesPerGpuMax;
 
 interface Seen<Value> {
-  readonly thing: Value;
+  readonly value: Value;
   readonly atMs: number;
 }
 
@@ -59,10 +59,10 @@ export class NvidiaSmi {
   /** Running processes, keyed by the GPU that they query. */
   readonly #running = new Map<string, readonly LineProcess[]>();
   /** PCI addresses of the GPUs on the bus. */
-  #plugged: readonly string[] = [];
+  #busAddresses: readonly string[] = [];
   /** GPUs whose query process has exited. */
   readonly #exited = new Set<string>();
-  #isOneByOne = false;
+  #queriesEachGpu = false;
   #hasFailed = false;
   #fields: readonly GpuQueryField[] = gpuQueryFields;
   #intervalMs: number;
@@ -80,12 +80,12 @@ export class NvidiaSmi {
 
   /**
    * Starts or restarts the queries, so that they pick up newly added GPUs.
-   * @param plugged PCI addresses of the NVIDIA GPUs, if the bus is visible.
+   * @param busAddresses PCI addresses of the NVIDIA GPUs, if the bus is visible.
    */
-  restart(plugged: readonly string[]): void {
+  restart(busAddresses: readonly string[]): void {
     this.#isStopped = false;
-    this.#plugged = plugged;
-    this.#isOneByOne = this.#hasFailed = false;
+    this.#busAddresses = busAddresses;
+    this.#queriesEachGpu = this.#hasFailed = false;
     this.#launch();
   }
 
@@ -117,7 +117,7 @@ export class NvidiaSmi {
   gpus(): readonly Gpu[] {
     const sinceMs = this.#presentSince();
     return [...this.#gpus.values()]
-      .map(({ thing, atMs }) => (atMs >= sinceMs ? thing : this.#lost(thing)))
+      .map(({ value, atMs }) => (atMs >= sinceMs ? value : this.#lost(value)))
       .toSorted((a, b) => a.id - b.id);
   }
 
@@ -126,7 +126,7 @@ export class NvidiaSmi {
     for (const [key, { atMs }] of this.#processes) {
       if (atMs < sinceMs) this.#processes.delete(key);
     }
-    return [...this.#processes.values()].map(({ thing }) => thing);
+    return [...this.#processes.values()].map(({ value }) => value);
   }
 
   /** Returns the latest error output for the GPU at this PCI address, or for the all-GPU query. */
@@ -161,16 +161,16 @@ export class NvidiaSmi {
     for (const replaced of [...this.#running.values()].flat()) void replaced.stop();
     this.#running.clear();
     this.#exited.clear();
-    const cards = this.#cards();
-    this.#isOneByOne = this.#hasFailed && !this.#isOneByOne && cards.length > 1;
+    const gpuIds = this.#gpuIds();
+    this.#queriesEachGpu = this.#hasFailed && !this.#queriesEachGpu && gpuIds.length > 1;
     this.#hasFailed = false;
-    for (const card of this.#isOneByOne ? cards : [allCards]) this.#startQueries(card);
+    for (const card of this.#queriesEachGpu ? gpuIds : [allCards]) this.#startQueries(card);
   }
 
   /** Returns the identifiers of all current and previously seen GPUs. */
-  #cards(): readonly string[] {
-    const seen = [...this.#gpus.values()].map(({ thing }) => thing);
-    const others = this.#plugged.filter((bus) => !seen.some((gpu) => gpu.bus === bus));
+  #gpuIds(): readonly string[] {
+    const seen = [...this.#gpus.values()].map(({ value }) => value);
+    const others = this.#busAddresses.filter((bus) => !seen.some((gpu) => gpu.bus === bus));
     return [...this.#gpus.keys(), ...others].slice(0, platformLimits.devicesPerNodeMax);
   }
 
@@ -209,7 +209,7 @@ export class NvidiaSmi {
     const gpu = parseGpuLine(line, this.#fields);
     if (gpu?.uuid === undefined) return this.#otherLine(card, line, errorLines);
     if (!this.#gpus.has(gpu.uuid) && this.#gpus.size >= platformLimits.devicesPerNodeMax) return;
-    this.#gpus.set(gpu.uuid, { thing: gpu, atMs: this.#clock.now() });
+    this.#gpus.set(gpu.uuid, { value: gpu, atMs: this.#clock.now() });
     this.#errors.delete(card);
     errorLines.length = 0;
     this.#restartMs = restartMsMin;
@@ -236,8 +236,8 @@ export class NvidiaSmi {
     const key = `${gpuUuid} ${pid}`;
     if (!this.#processes.has(key) && this.#processes.size >= processesMax) return;
     const memory = memoryBytes === undefined ? {} : { memory_bytes: memoryBytes };
-    const thing = { gpuUuid, process: { pid, ...memory } };
-    this.#processes.set(key, { thing, atMs: this.#clock.now() });
+    const value = { gpuUuid, process: { pid, ...memory } };
+    this.#processes.set(key, { value, atMs: this.#clock.now() });
   }
 
   /** Handles the exit of a GPU query, which indicates a faulty driver or GPU. */

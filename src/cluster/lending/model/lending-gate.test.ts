@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
 import type { LendingConditions } from './lending-gate.ts';
-import { LendingGate, quietMs } from './lending-gate.ts';
+import { LendingGate, resumeDelayMs } from './lending-gate.ts';
 import { type LendingRules, unrestrictedLending } from './rules.ts';
 
 const machine = { milliCpus: 8000, memoryBytes: 2 ** 33 };
@@ -60,17 +60,17 @@ test('the gate closes immediately and reopens after a quiet minute', () => {
   assert.equal(look(0, { mains: true }).is_open, true);
   assert.match(look(5000, { mains: false }).reasons.join(), /lending requires mains power/);
   assert.match(look(10_000, { mains: true }).reasons.join(), /within the last minute/);
-  assert.equal(look(5000 + quietMs - 1, { mains: true }).is_open, false);
-  assert.equal(look(5000 + quietMs, { mains: true }).is_open, true);
+  assert.equal(look(5000 + resumeDelayMs - 1, { mains: true }).is_open, false);
+  assert.equal(look(5000 + resumeDelayMs, { mains: true }).is_open, true);
 });
 
 test('a machine that was too hot must cool down well below its limit', () => {
   const look = gate({ temperature_max: 80 });
   assert.equal(look(0, { temperature: 79 }).is_open, true);
   assert.equal(look(1, { temperature: 81 }).is_open, false);
-  assert.equal(look(2 * quietMs, { temperature: 79 }).is_open, false);
-  assert.equal(look(3 * quietMs - 1, { temperature: 75 }).is_open, false);
-  assert.equal(look(4 * quietMs, { temperature: 79 }).is_open, true);
+  assert.equal(look(2 * resumeDelayMs, { temperature: 79 }).is_open, false);
+  assert.equal(look(3 * resumeDelayMs - 1, { temperature: 75 }).is_open, false);
+  assert.equal(look(4 * resumeDelayMs, { temperature: 79 }).is_open, true);
 });
 
 test('a rule that cannot be checked keeps the gate closed, with a reason', () => {
@@ -106,7 +106,7 @@ test('the gate never opens within a minute of a violation', () => {
         nowMs += waitMs;
         if (!mains) brokenMs = nowMs;
         const { is_open: isOpen, reasons } = look(nowMs, { mains });
-        assert.equal(isOpen, nowMs - brokenMs >= quietMs);
+        assert.equal(isOpen, nowMs - brokenMs >= resumeDelayMs);
         assert.equal(isOpen, reasons.length === 0);
       }
     }),

@@ -8,7 +8,7 @@ import { Hours, momentText, type ZoneOffset } from './hours.ts';
 import type { LendingRules, LendingState } from './rules.ts';
 
 /** How long the measured rules must hold before lending resumes. */
-export const quietMs = 60_000;
+export const resumeDelayMs = 60_000;
 
 /** The current monotonic and wall-clock time, and the machine's time zone. */
 interface LocalMoment {
@@ -19,14 +19,14 @@ interface LocalMoment {
 
 /**
  * Decides whether the machine is lent. The gate is open or closed. It closes as soon as a rule is
- * violated. After a battery or temperature violation it reopens only after `quietMs`, to prevent
+ * violated. After a battery or temperature violation it reopens only after `resumeDelayMs`, to prevent
  * flapping. Schedule changes and owner commands take effect immediately.
  */
 export class LendingGate {
   readonly #machine: Resources;
   /** When each measured rule was last violated. */
-  readonly #brokenAtMs = measuredRules.map(() => Number.NEGATIVE_INFINITY);
-  #wasBroken = measuredRules.map(() => false);
+  readonly #violatedAtMs = measuredRules.map(() => Number.NEGATIVE_INFINITY);
+  #wasViolated = measuredRules.map(() => false);
 
   /** @param machine The machine's total resources. */
   constructor(machine: Resources) {
@@ -65,21 +65,21 @@ export class LendingGate {
 
   /** Clears past violations. Called when the owner changes the rules. */
   resetViolations(): void {
-    this.#brokenAtMs.fill(Number.NEGATIVE_INFINITY);
-    this.#wasBroken.fill(false);
+    this.#violatedAtMs.fill(Number.NEGATIVE_INFINITY);
+    this.#wasViolated.fill(false);
   }
 
   #measured(nowMs: number, rules: LendingRules, now: LendingConditions): string[] {
     const found = measuredRules.map((rule, index) =>
-      rule.broken(rules, now, this.#wasBroken[index] ?? false),
+      rule.violation(rules, now, this.#wasViolated[index] ?? false),
     );
-    this.#wasBroken = found.map((reason) => reason !== null);
-    return measuredRules.flatMap(({ over }, index) => {
+    this.#wasViolated = found.map((reason) => reason !== null);
+    return measuredRules.flatMap(({ pastViolation: over }, index) => {
       const reason = found[index] ?? null;
-      if (reason !== null) this.#brokenAtMs[index] = nowMs;
-      const sinceMs = nowMs - (this.#brokenAtMs[index] ?? 0);
+      if (reason !== null) this.#violatedAtMs[index] = nowMs;
+      const sinceMs = nowMs - (this.#violatedAtMs[index] ?? 0);
       if (reason !== null) return [reason];
-      return over !== null && sinceMs < quietMs ? [`${over} within the last minute`] : [];
+      return over !== null && sinceMs < resumeDelayMs ? [`${over} within the last minute`] : [];
     });
   }
 }
@@ -128,9 +128,9 @@ export interface LendingConditions {
 /** A rule based on a sensor reading. It counts as violated if the reading is unavailable. */
 interface MeasuredRule {
   /** Returns the reason if the rule is violated, or null if it holds or is not configured. */
-  broken(rules: LendingRules, now: LendingConditions, wasBroken: boolean): string | null;
+  violation(rules: LendingRules, now: LendingConditions, wasViolated: boolean): string | null;
   /** Describes the past violation during the quiet period. Null if the rule has no quiet period. */
-  readonly over: string | null;
+  readonly pastViolation: string | null;
 }
 
 /** Hysteresis in °C: an overheated machine must cool to this far below its limit. */
@@ -140,8 +140,8 @@ const hysteresis = 5;
 const measuredRules: readonly MeasuredRule[] = [
   {
     // The idle time is already a quiet period.
-    over: null,
-    broken({ idle_ms: requiredMs }, { idleMs }) {
+    pastViolation: null,
+    violation({ idle_ms: requiredMs }, { idleMs }) {
       if (requiredMs === null) return null;
       if (idleMs === undefined) return 'user activity cannot be detected';
       const required = formatDuration(requiredMs);
@@ -151,8 +151,8 @@ const measuredRules: readonly MeasuredRule[] = [
     },
   },
   {
-    over: 'on battery power',
-    broken({ mains_only: isMainsOnly }, now) {
+    pastViolation: 'on battery power',
+    violation({ mains_only: isMainsOnly }, now) {
       if (!isMainsOnly || now.mains === true || hasNoBattery(now)) return null;
       return now.mains === false
         ? 'on battery power, and lending requires mains power'
@@ -160,20 +160,20 @@ const measuredRules: readonly MeasuredRule[] = [
     },
   },
   {
-    over: 'battery was low',
-    broken({ battery_min: min }, now) {
+    pastViolation: 'battery was low',
+    violation({ battery_min: min }, now) {
       if (min === null || hasNoBattery(now)) return null;
       if (now.battery === undefined) return 'the battery level cannot be read';
       return now.battery < min ? `battery is below ${min} %` : null;
     },
   },
   {
-    over: 'overheated',
-    broken({ temperature_max: max }, { temperature }, wasBroken) {
+    pastViolation: 'overheated',
+    violation({ temperature_max: max }, { temperature }, wasViolated) {
       if (max === null) return null;
       if (temperature === undefined) return 'the temperature cannot be read';
       if (temperature > max) return `temperature is above ${max} °C`;
-      const isCool = !wasBroken || temperature <= max - hysteresis;
+      const isCool = !wasViolated || temperature <= max - hysteresis;
       return isCool
         ? null
         : `temperature exceeded ${max} °C and must fall to ${max - hysteresis} °C`;

@@ -20,13 +20,13 @@ export class NodeMetrics {
   readonly #histories = new Map<string, NodeHistory>();
   readonly #watches = new Map<string, { readonly atMs: number; readonly intervalMs: number }>();
 
-  /** `deps.ask` sends a request to a node if its control link is open. */
+  /** `deps.requestMetrics` sends a request to a node if its control link is open. */
   constructor(deps: {
     clock: Clock;
-    ask: (nodeId: string, request: DataOf<'metrics_request'>) => void;
+    requestMetrics: (nodeId: string, request: DataOf<'metrics_request'>) => void;
   }) {
     this.#clock = deps.clock;
-    this.#send = deps.ask;
+    this.#send = deps.requestMetrics;
   }
 
   /** Records a sample from a member. */

@@ -184,7 +184,7 @@ export async function leaveCluster(
   },
 ): Promise<void> {
   const nodeId = requireNode(caller);
-  const commit = audit.commitOf(caller, { action: 'node.leave', subject: nodeId });
+  const commit = audit.auditedCommit(caller, { action: 'node.leave', subject: nodeId });
   await enrolment.removeNode(nodeId, withCredentialRevocation(identities, nodeId, commit));
 }
 

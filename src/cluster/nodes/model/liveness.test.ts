@@ -65,7 +65,7 @@ test('a node seen by gossip or beacon is suspect, not offline, when its lease ex
   node.setGossipVerdict('alive');
   assert.equal(state(node, 1000 + leaseMs), 'suspect: alive in gossip, but control link is down');
   node.setGossipVerdict('unknown');
-  node.hasRecentBeacon = true;
+  node.isBeaconReceived = true;
   assert.equal(state(node, 1000 + leaseMs), 'suspect: beacon received, but control link is down');
 });
 
@@ -115,7 +115,7 @@ test('every reachable transition is in the transition table', () => {
       for (const event of steps) {
         if (event.type === 'wait') nowMs += 'ms' in event ? event.ms : 0;
         if ('verdict' in event) node.setGossipVerdict(event.verdict);
-        if ('heard' in event) node.hasRecentBeacon = event.heard;
+        if ('heard' in event) node.isBeaconReceived = event.heard;
         if (event.type === 'open') {
           Object.assign(node, { session: 1, stopping: false });
           node.markSeen(nowMs, 0);

@@ -34,7 +34,7 @@ export interface LivenessFacts {
   readonly silentMs: number;
   readonly gossip: GossipVerdict;
   /** Whether the node's beacon is being received. */
-  readonly hasRecentBeacon: boolean;
+  readonly isBeaconReceived: boolean;
 }
 
 export interface Liveness {
@@ -86,10 +86,10 @@ function withoutLink(facts: LivenessFacts, nowMs: number): Liveness {
 /**
  * State after the lease expires. A node that is still seen on the network is suspect, not offline.
  */
-function afterLeaseExpiry({ gossip, hasRecentBeacon }: LivenessFacts, cause: string): Liveness {
+function afterLeaseExpiry({ gossip, isBeaconReceived }: LivenessFacts, cause: string): Liveness {
   if (gossip === 'alive')
     return { state: 'suspect', cause: 'alive in gossip, but control link is down' };
-  if (hasRecentBeacon)
+  if (isBeaconReceived)
     return { state: 'suspect', cause: 'beacon received, but control link is down' };
   return { state: 'offline', cause };
 }

@@ -159,7 +159,7 @@ export async function trustAuthority(
     for (const store of toChange) await (remove ? store.remove(authority) : store.add(authority));
   }
   const now = remove ? 'does not trust the CA' : 'trusts the CA';
-  for (const { name, place } of writable) await cli.note(`${name} ${now}: ${place}`);
+  for (const { name, directory: place } of writable) await cli.note(`${name} ${now}: ${place}`);
   if (file === undefined && !remove) await removeRetiredCas(cli, writable);
   for (const hint of hints) await cli.note(hint);
   return 0;
@@ -176,7 +176,7 @@ export async function caTrustRemovals(cli: Cli, pem: string): Promise<readonly R
   return trusting
     .filter(({ needsRoot }) => isRoot || !needsRoot)
     .map((store) => ({
-      description: `the cluster CA in the trust store of ${store.name}: ${store.place}`,
+      description: `the cluster CA in the trust store of ${store.name}: ${store.directory}`,
       remove: () => store.remove(authority),
     }));
 }
@@ -191,7 +191,7 @@ async function removeRetiredCas(cli: Cli, stores: readonly TrustStore[]): Promis
     for (const store of stores) {
       if (!(await store.has(authority))) continue;
       await store.remove(authority);
-      await cli.note(`${store.name} no longer trusts the previous CA: ${store.place}`);
+      await cli.note(`${store.name} no longer trusts the previous CA: ${store.directory}`);
     }
   }
 }
@@ -259,7 +259,7 @@ function plan(
   stores: readonly TrustStore[],
   remove: boolean,
 ): string {
-  const places = stores.map(({ name, place }) => `  ${name}: ${place}`);
+  const places = stores.map(({ name, directory }) => `  ${name}: ${directory}`);
   return [
     `${printable(subject)}, SHA-256 ${fingerprintText(fingerprint)}`,
     `will ${remove ? 'no longer ' : ''}be trusted for TLS servers by:`,

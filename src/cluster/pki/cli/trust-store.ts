@@ -19,7 +19,7 @@ export interface TrustStore {
   /** Display name, such as `the system` or `Firefox`. */
   readonly name: string;
   /** The store's directory. */
-  readonly place: string;
+  readonly directory: string;
   /** Whether changing the store requires root. */
   readonly needsRoot: boolean;
   /**
@@ -112,7 +112,7 @@ function systemStore({ directory, extension, add, remove }: Layout): TrustStore 
   const fileOf = ({ storeName }: StoredAuthority) => join(directory, `${storeName}.${extension}`);
   return {
     name: 'the system',
-    place: directory,
+    directory,
     needsRoot: true,
     async has(authority) {
       const text = await readFile(fileOf(authority), 'utf8').catch(() => '');
@@ -187,7 +187,7 @@ function nssStore(name: string, directory: string): TrustStore {
   const has = async ({ storeName }: StoredAuthority) => await succeeds(call('-L', '-n', storeName));
   return {
     name,
-    place: directory,
+    directory,
     needsRoot: false,
     has,
     add: async ({ pem, storeName }) => {

@@ -8,7 +8,7 @@ import {
   caEndMs,
   caHandoverMs,
   firstCa,
-  isCaChangeOver,
+  isCaRotationComplete,
   mayReplaceCa,
   replaceCa,
   resumeCa,
@@ -36,11 +36,11 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 
 const numberOf = (fingerprint: string) => Number(fingerprint.slice(2));
 
-/** Evaluates `isCaChangeOver` with identical monotonic and wall clocks. */
+/** Evaluates `isCaRotationComplete` with identical monotonic and wall clocks. */
 function isOver(state: CaState, now: number, hasEveryoneMoved = false): boolean {
   const since = state.caSince ?? 0;
   const endMs = caEndMs(state, { nowMs: since, wallMs: since });
-  return isCaChangeOver(state, hasEveryoneMoved, now, endMs);
+  return isCaRotationComplete(state, hasEveryoneMoved, now, endMs);
 }
 
 /**
@@ -149,8 +149,8 @@ test('nodes get a grace period to migrate after a controller restart', () => {
     assert.equal(isOver(state, 40 * dayMs), true);
     const resumed = resumeCa(state, 40 * dayMs);
     const endMs = caEndMs(resumed, { nowMs: 0, wallMs: 40 * dayMs });
-    assert.equal(isCaChangeOver(resumed, false, 60_000, endMs), false);
-    assert.equal(isCaChangeOver(resumed, false, dayMs, endMs), true);
+    assert.equal(isCaRotationComplete(resumed, false, 60_000, endMs), false);
+    assert.equal(isCaRotationComplete(resumed, false, dayMs, endMs), true);
     assert.deepEqual(resumeCa(settleCa(state), 40 * dayMs), settleCa(state));
   }
 });

@@ -128,7 +128,7 @@ export function replaceCa(state: CaState, next: CaReplacement, wallNow: number):
 }
 
 /** The current time on the monotonic clock and on the wall clock. */
-interface Moment {
+interface ClockReading {
   readonly nowMs: number;
   readonly wallMs: number;
 }
@@ -141,7 +141,7 @@ interface Moment {
  */
 export function caEndMs(
   { caPhase, caUntil }: CaState,
-  { nowMs, wallMs }: Moment,
+  { nowMs, wallMs }: ClockReading,
   knownMs?: number,
 ): number {
   // Ignore the wall clock, so that a clock change cannot give an attacker more time.
@@ -155,7 +155,7 @@ export function caEndMs(
  * @param hasEveryoneMoved Whether every connected node uses a certificate from the new CA.
  * @param endMs The result of `caEndMs`.
  */
-export function isCaChangeOver(
+export function isCaRotationComplete(
   { caPhase }: CaState,
   hasEveryoneMoved: boolean,
   nowMs: number,
@@ -199,7 +199,7 @@ interface CaFacts {
 }
 
 /** Lists the steps that operators still have to take after a rotation. */
-export function caTodo(ca: CaFacts): readonly string[] {
+export function caNextSteps(ca: CaFacts): readonly string[] {
   const { phase, since, until, nodes_pending: behind, invalid_api_keys: keys } = ca;
   if (since === null) return [];
   const end = until?.slice(0, 16).replace('T', ' ');

@@ -6,12 +6,12 @@ import { createAuthority, openAuthority } from '../x509/authority.ts';
 
 /** In-memory CA keys by fingerprint. Like files, they survive a simulated restart. */
 export class MemoryAuthorityKeys implements AuthorityKeys {
-  readonly kept = new Map<string, SigningAuthority>();
+  readonly authorities = new Map<string, SigningAuthority>();
   readonly #clock: Clock;
 
   constructor(clock: Clock, first: SigningAuthority) {
     this.#clock = clock;
-    this.kept.set(first.fingerprint, first);
+    this.authorities.set(first.fingerprint, first);
   }
 
   async create(): Promise<SigningAuthority> {
@@ -19,12 +19,13 @@ export class MemoryAuthorityKeys implements AuthorityKeys {
     const domain = 'muster.internal';
     const files = await createAuthority({ clusterName: 'home', domain, wallNow: wallNow() });
     const authority = openAuthority({ ...files, domain, wallNow });
-    this.kept.set(authority.fingerprint, authority);
+    this.authorities.set(authority.fingerprint, authority);
     return authority;
   }
 
-  async keepOnly(fingerprint: string): Promise<void> {
-    for (const other of this.kept.keys()) if (other !== fingerprint) this.kept.delete(other);
+  async destroyAllExcept(fingerprint: string): Promise<void> {
+    for (const other of this.authorities.keys())
+      if (other !== fingerprint) this.authorities.delete(other);
   }
 }
 

@@ -43,7 +43,7 @@ export class AuthorityStore {
     if (!files) return null;
     const keys: AuthorityKeys = {
       create: () => this.#create(clusterName, domain, null),
-      keepOnly: (fingerprint) => this.#keepOnly(fingerprint),
+      destroyAllExcept: (fingerprint) => this.#destroyAllExcept(fingerprint),
     };
     return { signing: this.#open(files, domain), keys };
   }
@@ -62,7 +62,7 @@ export class AuthorityStore {
     return this.#open(files, domain);
   }
 
-  async #keepOnly(fingerprint: string): Promise<void> {
+  async #destroyAllExcept(fingerprint: string): Promise<void> {
     for (const { name, certificatePem } of await readAuthorityFiles(this.#home)) {
       if (fingerprintOf(certificatePem) === fingerprint) continue;
       await removeAuthorityFiles(this.#home, name);

@@ -251,8 +251,8 @@ const grpcType = 'application/grpc';
 
 interface Rpc<Request extends TSchema = TSchema> {
   readonly name: string;
-  readonly needs: RoleRequirement;
-  readonly takes: Request;
+  readonly role: RoleRequirement;
+  readonly input: Request;
   /** Returns the `response` field of the HTTP route. The gRPC route encodes it as a message. */
   handler(workloads: Workloads, request: Static<Request>): Promise<object | string>;
 }
@@ -264,26 +264,26 @@ function rpc<Request extends TSchema>(it: Rpc<Request>): Rpc {
 const rpcs: readonly Rpc[] = [
   rpc({
     name: 'Spawn',
-    needs: 'submitter',
-    takes: SpawnRequest,
+    role: 'submitter',
+    input: SpawnRequest,
     handler: (workloads, request) => workloads.spawn(request),
   }),
   rpc({
     name: 'Stop',
-    needs: 'submitter',
-    takes: WorkloadRequest,
+    role: 'submitter',
+    input: WorkloadRequest,
     handler: (workloads, request) => workloads.stop(request),
   }),
   rpc({
     name: 'List',
-    needs: 'viewer',
-    takes: Type.Object({}, closed),
+    role: 'viewer',
+    input: Type.Object({}, closed),
     handler: (workloads) => workloads.list(),
   }),
   rpc({
     name: 'Logs',
-    needs: 'viewer',
-    takes: WorkloadRequest,
+    role: 'viewer',
+    input: WorkloadRequest,
     handler: (workloads, request) => workloads.logs(request),
   }),
 ];
@@ -314,13 +314,13 @@ function handleCall({ handler }: Rpc, deps: Deps, request: FastifyRequest, reply
 function httpRoutes(app: App, deps: Deps): void {
   app.setErrorHandler(errorHandler(sendJsonError));
   for (const one of rpcs) {
-    const { name, needs, takes } = one;
+    const { name, role, input } = one;
     const isSpawn = name === 'Spawn';
-    const common = { hide: true, tags: ['services'], needs };
+    const common = { hide: true, tags: ['services'], needs: role };
     app.route({
       method: isSpawn ? ['POST'] : ['GET', 'POST'],
       url: `/${name.toLowerCase()}`,
-      schema: { ...common, ...(isSpawn ? { body: takes } : { querystring: takes }) },
+      schema: { ...common, ...(isSpawn ? { body: input } : { querystring: input }) },
       handler: async (request, reply) => {
         // `/stop` accepts GET, so cookie-authenticated requests need a CSRF check for every method.
         if (request.caller.principal?.kind === 'session')
@@ -332,7 +332,7 @@ function httpRoutes(app: App, deps: Deps): void {
 }
 
 function grpcRoute(app: App, one: Rpc, deps: Deps): void {
-  const { name, needs, takes } = one;
+  const { name, role, input } = one;
   app.setErrorHandler(errorHandler(sendGrpcError));
   app.removeAllContentTypeParsers();
   app.addContentTypeParser(
@@ -347,8 +347,8 @@ function grpcRoute(app: App, one: Rpc, deps: Deps): void {
       schema: {
         hide: true,
         tags: ['services'],
-        needs,
-        body: takes,
+        needs: role,
+        body: input,
       },
     },
     async (request, reply) => {

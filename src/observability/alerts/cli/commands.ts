@@ -36,7 +36,7 @@ function defineReading(alerts: MusterCommand, run: Run): void {
     .option('--firing', 'show only firing alerts')
     .number('-n, --limit <n>', 'number of resolved alerts to show (default: 20)', {
       min: 0,
-      max: observabilityLimits.alertsKeptMax,
+      max: observabilityLimits.alertHistoryMax,
     })
     .remoteAction(run(async () => (await actions()).listAlerts));
 

@@ -71,7 +71,7 @@ class RecordingChannel implements AlertChannel {
 }
 
 interface World {
-  readonly certificates: { name: string; until: string; isSoon: boolean }[];
+  readonly certificates: { name: string; until: string; isExpiringSoon: boolean }[];
   readonly clock: ManualClock;
   readonly store: Store;
   readonly listener: RecordingChannel;
@@ -139,11 +139,11 @@ const offline = (): NodeStatus => ({ ...machine('nas'), state: 'offline', cause:
 
 test('an expiring certificate sends a notification', async (t) => {
   const it = await world(t);
-  it.certificates.push({ name: 'home', until: '2027-01-01', isSoon: false });
+  it.certificates.push({ name: 'home', until: '2027-01-01', isExpiringSoon: false });
   const alerts = await it.start();
   await advance(it, alerts, 0);
   assert.equal(it.listener.messages.length, 0);
-  it.certificates.splice(0, 1, { name: 'home', until: '2027-01-01', isSoon: true });
+  it.certificates.splice(0, 1, { name: 'home', until: '2027-01-01', isExpiringSoon: true });
   await advance(it, alerts, 0);
   assert.match(it.listener.messages[0]?.title ?? '', /home expires on 2027-01-01/);
 });
@@ -242,7 +242,7 @@ test('delivery is retried with exponential backoff until retries are exhausted',
   await advance(it, alerts, 1000);
   await advance(it, alerts, 5 * minuteMs);
   const triedAt = [it.clock.now()];
-  while (it.listener.tries < observabilityLimits.alertTriesMax) {
+  while (it.listener.tries < observabilityLimits.alertDeliveryAttemptsMax) {
     await advance(it, alerts, 5000);
     if (it.listener.tries > triedAt.length) triedAt.push(it.clock.now());
   }
@@ -250,7 +250,7 @@ test('delivery is retried with exponential backoff until retries are exhausted',
   assert.deepEqual(pauses.slice(0, 5), [5, 10, 20, 40, 80]);
   assert.equal(Math.max(...pauses), 15 * 60);
   await advance(it, alerts, 60 * minuteMs);
-  assert.equal(it.listener.tries, observabilityLimits.alertTriesMax);
+  assert.equal(it.listener.tries, observabilityLimits.alertDeliveryAttemptsMax);
   assert.equal(alerts.channels[0]?.counts.given_up, 1);
 });
 

@@ -43,8 +43,8 @@ import {
   alertRuleNames,
   alertRules,
   duplicateControllerAlertMs,
+  effectiveRules,
   failuresWindowMs,
-  rulesInForce,
 } from '../model/rules.ts';
 import type { AlertChannel } from '../ports.ts';
 import { ChannelSender } from './delivery.ts';
@@ -85,10 +85,10 @@ export class Alerts {
   readonly #failures: SlidingWindowCounter;
   readonly silences: Silences;
   readonly #senders: readonly ChannelSender<AlertRecord>[];
-  #duplicate: { readonly at: string; readonly heardMs: number } | null = null;
+  #duplicate: { readonly at: string; readonly lastSeenMs: number } | null = null;
   #changes: AlertRuleChanges = {};
   /** The numbers of alerts whose latest state has not been stored yet. */
-  readonly #unstored = new Set<number>();
+  readonly #unsavedNumbers = new Set<number>();
   #cancelEvaluation: () => void = () => {};
   #isStopped = true;
   #startedMs = 0;
@@ -112,7 +112,7 @@ export class Alerts {
     this.#tracker.restore(
       // Only this service writes alert records.
       records.map(({ body }) => body as AlertRecord),
-      this.#moment(),
+      this.#readClocks(),
     );
     await this.silences.start();
     await this.#loadRecentFailures();
@@ -155,7 +155,7 @@ export class Alerts {
    * @param at The duplicate's address.
    */
   onDuplicateController(at: string): void {
-    this.#duplicate = { at, heardMs: this.#deps.clock.now() };
+    this.#duplicate = { at, lastSeenMs: this.#deps.clock.now() };
     this.#scheduleEvaluation(0);
   }
 
@@ -179,7 +179,7 @@ export class Alerts {
   }
 
   get rules(): Readonly<Record<AlertRuleName, AlertRule>> {
-    return rulesInForce(this.#changes);
+    return effectiveRules(this.#changes);
   }
 
   isChanged(rule: AlertRuleName): boolean {
@@ -191,7 +191,7 @@ export class Alerts {
   }
 
   isSilenced(alert: Pick<AlertRecord, 'rule' | 'nodeId'>): boolean {
-    return this.silences.cover(alert);
+    return this.silences.matches(alert);
   }
 
   /** @param change Null resets the rule to its defaults. */
@@ -255,7 +255,7 @@ export class Alerts {
     const { nodes, publishEvents: happened } = this.#deps;
     const all = nodes();
     const copy = this.#duplicate;
-    const moment = this.#moment();
+    const moment = this.#readClocks();
     const changed = this.#tracker.evaluate(moment, {
       readings: readingsOf(all, {
         services: this.#deps.services(),
@@ -263,7 +263,7 @@ export class Alerts {
         failures: this.#failures.count(moment.nowMs),
         copy: copy && {
           at: copy.at,
-          isRecent: moment.nowMs - copy.heardMs < duplicateControllerAlertMs,
+          isRecent: moment.nowMs - copy.lastSeenMs < duplicateControllerAlertMs,
         },
         isStarting: moment.nowMs - this.#startedMs < defaultTiming.reconnectMs,
       }),
@@ -289,14 +289,14 @@ export class Alerts {
 
   /** Stores these alerts and retries earlier failed writes. Never rejects. */
   async #persist(changed: readonly AlertRecord[], others: readonly Write[] = []): Promise<void> {
-    for (const { number } of changed) this.#unstored.add(number);
-    if (this.#unstored.size + others.length === 0) return;
-    const numbers = [...this.#unstored];
+    for (const { number } of changed) this.#unsavedNumbers.add(number);
+    if (this.#unsavedNumbers.size + others.length === 0) return;
+    const numbers = [...this.#unsavedNumbers];
     const records = numbers.map((number) => this.#tracker.find(number));
     const puts = records.filter((record) => record !== undefined).map(putAlert);
     try {
       await this.#deps.store.commit([...puts, ...others]);
-      for (const number of numbers) this.#unstored.delete(number);
+      for (const number of numbers) this.#unsavedNumbers.delete(number);
     } catch (error) {
       // Notifications are still sent, but may be repeated after a restart.
       const problem = toMusterError(error).message;
@@ -360,7 +360,7 @@ export class Alerts {
     });
   }
 
-  #moment(): Moment {
+  #readClocks(): Moment {
     const { clock } = this.#deps;
     return { nowMs: clock.now(), wallMs: clock.wallNow() };
   }
@@ -500,7 +500,7 @@ class Silences {
     return this.#records.all().flatMap(([, silence]) => (now < silence.until ? [silence] : []));
   }
 
-  cover(alert: Pick<AlertRecord, 'rule' | 'nodeId'>): boolean {
+  matches(alert: Pick<AlertRecord, 'rule' | 'nodeId'>): boolean {
     return isSilenced(alert, this.list(), this.#deps.clock.wallNow());
   }
 

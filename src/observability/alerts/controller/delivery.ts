@@ -170,7 +170,7 @@ export class ChannelSender<Item> {
     if (this.#abortController.signal.aborted) return;
     const { channel, log, recordDelivery } = this.#deps;
     this.#failures += 1;
-    if (this.#failures >= observabilityLimits.alertTriesMax) {
+    if (this.#failures >= observabilityLimits.alertDeliveryAttemptsMax) {
       this.#failures = 0;
       this.#record.counts.given_up += alerts.length;
       log.error('alert delivery failed; retries exhausted', { channel: channel.name });

@@ -6,7 +6,7 @@ import { observabilityLimits } from '../../limits.ts';
 import { type AlertRecord, isSilenced, needsDelivery, withDeliveryStatus } from './alert.ts';
 import { type AlertEvaluationInput, AlertTracker } from './alert-state.ts';
 import type { Reading } from './readings.ts';
-import { type AlertRuleChanges, rulesInForce } from './rules.ts';
+import { type AlertRuleChanges, effectiveRules } from './rules.ts';
 
 const minuteMs = 60_000;
 const members = new Set(['n1']);
@@ -21,7 +21,7 @@ function disk(value: number | null): Reading {
 }
 
 function input(readings: readonly Reading[], changes: AlertRuleChanges = {}): AlertEvaluationInput {
-  return { readings, rules: rulesInForce(changes), members };
+  return { readings, rules: effectiveRules(changes), members };
 }
 
 /** Returns a tracker in which the disk alert for n1 has been firing since minute 10. */
@@ -193,7 +193,7 @@ test('for any readings, each alert fires before it resolves and the alert count 
   tracker.evaluate(moment(11), input(many, { disk_full: { enabled: false } }));
   assert.equal(
     tracker.pruneResolved().length,
-    observabilityLimits.alertsActiveMax - observabilityLimits.alertsKeptMax,
+    observabilityLimits.alertsActiveMax - observabilityLimits.alertHistoryMax,
   );
-  assert.equal(tracker.resolved.length, observabilityLimits.alertsKeptMax);
+  assert.equal(tracker.resolved.length, observabilityLimits.alertHistoryMax);
 });

@@ -35,7 +35,7 @@ interface Pending {
 interface Firing {
   record: AlertRecord;
   /** When the reading recovered (monotonic ms), or null if it has not. */
-  calmSinceMs: number | null;
+  recoveredSinceMs: number | null;
   /** When the data stopped (monotonic ms), or null if there is data. */
   unknownSinceMs: number | null;
 }
@@ -59,7 +59,7 @@ export class AlertTracker {
       this.#lastNumber = record.number;
       if (record.state === 'resolved') this.#resolved.push(record);
       else {
-        const unknown = { calmSinceMs: null, unknownSinceMs: nowMs };
+        const unknown = { recoveredSinceMs: null, unknownSinceMs: nowMs };
         this.#firing.set(keyOf(record), { record, ...unknown });
       }
     }
@@ -124,7 +124,7 @@ export class AlertTracker {
 
   /** Removes and returns the oldest resolved alerts above the retention limit. */
   pruneResolved(): readonly AlertRecord[] {
-    const count = Math.max(0, this.#resolved.length - observabilityLimits.alertsKeptMax);
+    const count = Math.max(0, this.#resolved.length - observabilityLimits.alertHistoryMax);
     return this.#resolved.splice(0, count);
   }
 
@@ -157,7 +157,7 @@ export class AlertTracker {
       acknowledged: null,
       told: {}, // legacy name: stored in alert records
     };
-    this.#firing.set(key, { record, calmSinceMs: null, unknownSinceMs: null });
+    this.#firing.set(key, { record, recoveredSinceMs: null, unknownSinceMs: null });
     return record;
   }
 
@@ -171,18 +171,18 @@ export class AlertTracker {
     if (verdict === 'unknown') return this.#handleNoData(moment, key, firing);
     firing.unknownSinceMs = null;
     if (verdict !== 'good') {
-      firing.calmSinceMs = null;
+      firing.recoveredSinceMs = null;
       const { text, value } = reading;
       firing.record = { ...firing.record, text, value };
       return null;
     }
-    firing.calmSinceMs ??= nowMs;
-    if (nowMs - firing.calmSinceMs < alertRules[reading.rule].calmMs) return null;
+    firing.recoveredSinceMs ??= nowMs;
+    if (nowMs - firing.recoveredSinceMs < alertRules[reading.rule].recoveryMs) return null;
     return this.#resolve(moment, key, firing, reading.text);
   }
 
   #handleNoData(moment: Moment, key: string, firing: Firing): AlertRecord | null {
-    firing.calmSinceMs = null;
+    firing.recoveredSinceMs = null;
     firing.unknownSinceMs ??= moment.nowMs;
     if (moment.nowMs - firing.unknownSinceMs < noDataTimeoutMs) return null;
     return this.#resolve(moment, key, firing, 'no data for ten minutes');

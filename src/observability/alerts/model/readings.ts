@@ -29,7 +29,7 @@ export interface ReadingInputs {
   readonly certificates: readonly {
     readonly name: string;
     readonly until: string;
-    readonly isSoon: boolean;
+    readonly isExpiringSoon: boolean;
   }[];
   /** The last duplicate controller detected, or null if there has been none since startup. */
   readonly copy: { readonly at: string; readonly isRecent: boolean } | null;
@@ -131,14 +131,14 @@ function serviceReading({ name, ready, replicas }: ServiceCount, isStarting: boo
 function certificateReading({
   name,
   until,
-  isSoon,
+  isExpiringSoon,
 }: ReadingInputs['certificates'][number]): Reading {
   return {
     rule: 'certificate_ends',
     subject: name,
     node: null,
     nodeId: null,
-    value: Number(isSoon),
+    value: Number(isExpiringSoon),
     text: `the certificate ${name} expires on ${until}; upload a new one with: muster certificates set ${name}`,
   };
 }

@@ -33,7 +33,7 @@ export interface AlertRuleDefinition {
   /** Hold time: how long the condition must last before the alert fires. */
   readonly holdMs: number;
   /** Recovery time: how long the condition must stay clear before the alert resolves. */
-  readonly calmMs: number;
+  readonly recoveryMs: number;
 }
 
 const minuteMs = 60_000;
@@ -54,7 +54,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     thresholdMax: 0,
     margin: 0,
     holdMs: 5 * minuteMs,
-    calmMs: 0,
+    recoveryMs: 0,
   },
   gpu_hot: {
     about: 'GPU temperature',
@@ -63,7 +63,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     thresholdMax: 150,
     margin: 5,
     holdMs: 5 * minuteMs,
-    calmMs: minuteMs,
+    recoveryMs: minuteMs,
   },
   gpu_lost: {
     about: 'a GPU is lost or has no driver',
@@ -72,7 +72,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     thresholdMax: 0,
     margin: 0,
     holdMs: 5 * minuteMs,
-    calmMs: minuteMs,
+    recoveryMs: minuteMs,
   },
   disk_full: {
     about: 'usage of the disk that holds task data',
@@ -81,7 +81,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     thresholdMax: 100,
     margin: 2,
     holdMs: 10 * minuteMs,
-    calmMs: minuteMs,
+    recoveryMs: minuteMs,
   },
   memory_full: {
     about: 'memory usage',
@@ -90,7 +90,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     thresholdMax: 100,
     margin: 5,
     holdMs: 10 * minuteMs,
-    calmMs: minuteMs,
+    recoveryMs: minuteMs,
   },
   clock_drift: {
     about: 'clock offset of a node, in either direction',
@@ -99,7 +99,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     thresholdMax: 86_400,
     margin: 1,
     holdMs: 15 * minuteMs,
-    calmMs: 0,
+    recoveryMs: 0,
   },
   tasks_failed: {
     about: 'tasks that failed or timed out in the last 15 minutes',
@@ -108,7 +108,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     thresholdMax: taskLimits.activeTasksMax,
     margin: 0,
     holdMs: 0,
-    calmMs: 0,
+    recoveryMs: 0,
   },
   service_short: {
     about: 'a service has fewer ready replicas than desired',
@@ -117,7 +117,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     thresholdMax: 0,
     margin: 0,
     holdMs: 5 * minuteMs,
-    calmMs: minuteMs,
+    recoveryMs: minuteMs,
   },
   certificate_ends: {
     about: 'an uploaded service certificate expires within 14 days',
@@ -126,7 +126,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     thresholdMax: 0,
     margin: 0,
     holdMs: 0,
-    calmMs: 0,
+    recoveryMs: 0,
   },
   controller_copied: {
     about: 'a copy of the controller was started within the last hour',
@@ -135,7 +135,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     thresholdMax: 0,
     margin: 0,
     holdMs: 0,
-    calmMs: 0,
+    recoveryMs: 0,
   },
 };
 
@@ -151,7 +151,7 @@ export type AlertRuleChange = Partial<AlertRule>;
 export type AlertRuleChanges = Readonly<Partial<Record<AlertRuleName, AlertRuleChange>>>;
 
 /** Returns the effective rules: the defaults with the overrides applied. */
-export function rulesInForce(
+export function effectiveRules(
   changes: AlertRuleChanges,
 ): Readonly<Record<AlertRuleName, AlertRule>> {
   const entries = alertRuleNames.map((name) => {

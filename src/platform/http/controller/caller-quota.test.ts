@@ -17,10 +17,10 @@ test('one caller cannot use up all event stream slots', async () => {
     events.follow(
       caller(actor),
       {},
-      { begun: () => {}, emit: () => Promise.resolve() },
+      { onAccepted: () => {}, emit: () => Promise.resolve() },
       stopping.signal,
     );
-  const greedy = Array.from({ length: observabilityLimits.eventFollowersMax }, () =>
+  const greedy = Array.from({ length: observabilityLimits.eventSubscribersMax }, () =>
     follow('key:greedy'),
   );
   const results = Promise.allSettled(greedy);
@@ -28,13 +28,13 @@ test('one caller cannot use up all event stream slots', async () => {
   stopping.abort();
   await other;
   const rejected = (await results).filter(({ status }) => status === 'rejected');
-  assert.equal(rejected.length, observabilityLimits.eventFollowersMax / 2);
+  assert.equal(rejected.length, observabilityLimits.eventSubscribersMax / 2);
   const again = new AbortController();
   again.abort();
   await events.follow(
     caller('key:greedy'),
     {},
-    { begun: () => {}, emit: () => Promise.resolve() },
+    { onAccepted: () => {}, emit: () => Promise.resolve() },
     again.signal,
   );
 });

@@ -272,7 +272,7 @@ export class Dispatcher {
         );
       case 'beacons':
         return this.#applyEvidence(at, (node) => {
-          node.hasRecentBeacon = input.nodeIds.has(node.id);
+          node.isBeaconReceived = input.nodeIds.has(node.id);
         });
       case 'limits':
         this.#shares.limits = input.limits;

@@ -166,7 +166,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
   expectsLink = true;
   isNew: boolean;
   gossip: GossipVerdict = 'unknown';
-  hasRecentBeacon = false;
+  isBeaconReceived = false;
   /** The last state that was published. */
   publishedState: NodeState;
   publishedCause: string | null = null;

@@ -191,10 +191,10 @@ export class RequestDecoder {
     const bodyType = requestBodies[command] as WireType<unknown> | null;
     const body =
       bodyType === null
-        ? { value: null, endsAt: header.endsAt }
-        : this.#read(bodyType, header.endsAt, bytesMax);
+        ? { value: null, endOffset: header.endOffset }
+        : this.#read(bodyType, header.endOffset, bytesMax);
     if (body === undefined) return this.#waitOrFail(bytesMax);
-    this.#buffer = copyOf(this.#buffer, body.endsAt);
+    this.#buffer = copyOf(this.#buffer, body.endOffset);
     this.#neededBytes = 1;
     // The body was decoded with the type for this command.
     return { type: 'request', request: { command, seq, body: body.value } as RpcRequest };
@@ -212,10 +212,10 @@ export class RequestDecoder {
     type: WireType<T>,
     start: number,
     bytesMax: number,
-  ): { readonly value: T; readonly endsAt: number } | undefined {
+  ): { readonly value: T; readonly endOffset: number } | undefined {
     const reader = new MsgpackReader(this.#buffer.subarray(0, bytesMax), start);
     const value = type.read(reader);
-    if (reader.problem === undefined) return { value, endsAt: reader.position };
+    if (reader.problem === undefined) return { value, endOffset: reader.position };
     if (reader.problem === 'truncated') this.#neededBytes = reader.neededBytes;
     else this.#error = reader.problem;
     return undefined;

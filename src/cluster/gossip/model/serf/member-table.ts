@@ -72,7 +72,7 @@ export class MemberTable {
       member: toMember(swim, status),
       ip: swim.ip,
       statusLTime: known?.statusLTime ?? intent?.lTime ?? 0,
-      goneAt: 0,
+      departedAtMs: 0,
     };
     this.#entries.set(swim.name, entry);
     this.#deps.changed('join', entry);
@@ -90,7 +90,7 @@ export class MemberTable {
     const entry = this.#entries.get(swim.name);
     const status = entry?.member.status;
     if (entry === undefined || (status !== 'leaving' && status !== 'alive')) return;
-    entry.goneAt = this.#deps.timers.now;
+    entry.departedAtMs = this.#deps.timers.now;
     const hasLeft = status === 'leaving';
     this.#setStatus(entry, hasLeft ? 'left' : 'failed');
     this.#deps.changed(hasLeft ? 'leave' : 'failed', entry);
@@ -161,7 +161,7 @@ export class MemberTable {
       const retentionMs =
         status === 'failed' ? timing.reconnectTimeoutMs : timing.tombstoneTimeoutMs;
       const isGone = status === 'failed' || status === 'left';
-      if (isGone && timers.now - entry.goneAt > retentionMs) this.#erase(entry);
+      if (isGone && timers.now - entry.departedAtMs > retentionMs) this.#erase(entry);
     }
     this.#intents.forgetBefore(timers.now - timing.recentIntentTimeoutMs);
   }

@@ -127,7 +127,7 @@ export interface MemberEntry {
   /** Lamport time of the last intent. */
   statusLTime: number;
   /** The `Timers.now` time at which the member failed or left. */
-  goneAt: number;
+  departedAtMs: number;
 }
 
 /** Builds a Serf member from a SWIM member and a status. */

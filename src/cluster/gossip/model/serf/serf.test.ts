@@ -9,7 +9,7 @@ import { Snapshot } from './snapshot.ts';
 const wire = {
   label: new Uint8Array(0),
   keyRing: null,
-  sealVersion: 1,
+  encryptionVersion: 1,
   compress: false,
   makeNonce: () => new Uint8Array(12),
 } as const;

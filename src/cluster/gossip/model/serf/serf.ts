@@ -659,6 +659,6 @@ function forwardRelayed({ relay }: Receivers, message: Uint8Array): boolean {
   const { ip, port } = header.value.destAddr;
   const host = ipToText(ip);
   if (host === undefined || port === 0) return false;
-  relay({ host, port }, message.subarray(header.endsAt));
+  relay({ host, port }, message.subarray(header.endOffset));
   return true;
 }

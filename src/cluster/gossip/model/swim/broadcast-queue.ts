@@ -100,7 +100,12 @@ export class BroadcastQueue {
     let freeBytes = bytesMax;
     let at = 0;
     while (taken.length < swimLimits.takenMax) {
-      const run = this.#takeRun(at, swimLimits.takenMax - taken.length, overheadBytes, freeBytes);
+      const run = this.#takeConsecutive(
+        at,
+        swimLimits.takenMax - taken.length,
+        overheadBytes,
+        freeBytes,
+      );
       taken.push(...run);
       for (const { lengthBytes } of run) freeBytes -= overheadBytes + lengthBytes;
       const tooLong = this.#pending[at];
@@ -119,7 +124,7 @@ export class BroadcastQueue {
   }
 
   /** Removes and returns consecutive messages, up to the first that does not fit. */
-  #takeRun(
+  #takeConsecutive(
     from: number,
     countMax: number,
     overheadBytes: number,

@@ -50,7 +50,7 @@ export interface SwimMember {
   versions: Versions;
   incarnation: number;
   /** Limits how fast incoming messages may raise this member's incarnation. */
-  readonly leaps: TokenBucket;
+  readonly incarnationLimiter: TokenBucket;
   state: MemberState;
   /** The `Timers.now` time of the last state change. */
   changedAt: number;

@@ -121,7 +121,7 @@ export class Prober {
 
   #probeIndirectly(member: SwimMember, seqNo: number, timeoutMs: number): FailedPing {
     const { members, profile, name, send, sendStreamRequest: ask } = this.#context;
-    const failure: FailedPing = { nacksExpected: 0, nacks: 0, isReachedByStream: false };
+    const failure: FailedPing = { nacksExpected: 0, nacks: 0, isReachableOverTcp: false };
     const relays = members.pick(
       profile.indirectChecks,
       (other) => other.state === 'alive' && other.name !== name && other.name !== member.name,
@@ -141,7 +141,7 @@ export class Prober {
       const message = encodeMessage(messageTypes.ping, ping, this.#ping(seqNo, member.name));
       ask(member.address, message, timeoutMs, (response) => {
         if (typeof response === 'string' || response.type !== 'ack') return;
-        failure.isReachedByStream = response.ack.seqNo === seqNo;
+        failure.isReachableOverTcp = response.ack.seqNo === seqNo;
       });
     }
     return failure;
@@ -153,7 +153,7 @@ export class Prober {
    */
   #handleProbeTimeout(member: SwimMember, failure: FailedPing | undefined): void {
     const { awareness, counters } = this.#context;
-    if (failure?.isReachedByStream === true) {
+    if (failure?.isReachableOverTcp === true) {
       awareness.add(-1);
       return;
     }
@@ -226,7 +226,7 @@ export class Prober {
 interface FailedPing {
   nacksExpected: number;
   nacks: number;
-  isReachedByStream: boolean;
+  isReachableOverTcp: boolean;
 }
 
 /** The source address in the message, or the packet's source if the message has none. */

@@ -144,7 +144,7 @@ export class Rumours {
       meta: copyOf(claim.meta),
       versions: versionsOf(claim.vsn),
       incarnation: -1,
-      leaps: new TokenBucket(
+      incarnationLimiter: new TokenBucket(
         incarnationLeapPerSecond,
         incarnationLeapMax,
         this.#context.timers.now,
@@ -297,10 +297,10 @@ export class Rumours {
    * forgery.
    */
   #isPlausible(
-    { leaps, incarnation: known }: SwimMember,
+    { incarnationLimiter, incarnation: known }: SwimMember,
     { incarnation }: Accusation | Alive,
   ): boolean {
-    return leaps.take(this.#context.timers.now, Math.max(0, incarnation - known));
+    return incarnationLimiter.take(this.#context.timers.now, Math.max(0, incarnation - known));
   }
 
   /**
@@ -346,7 +346,7 @@ export class Suspicion {
   readonly #minMs: number;
   readonly #maxMs: number;
   readonly #expired: () => void;
-  readonly #accusers: Set<string>;
+  readonly #confirmers: Set<string>;
   #confirmations = 0;
   #timer: Timer;
 
@@ -369,7 +369,7 @@ export class Suspicion {
     this.#minMs = times.minMs;
     this.#maxMs = times.maxMs;
     this.#expired = expired;
-    this.#accusers = new Set([accuser]);
+    this.#confirmers = new Set([accuser]);
     const firstMs = times.confirmationsWanted < 1 ? times.minMs : times.maxMs;
     this.#timer = timers.after(firstMs, expired);
   }
@@ -378,10 +378,10 @@ export class Suspicion {
    * Records a confirmation. Returns false if the accuser is already counted or no more are needed.
    */
   confirm(accuser: string): boolean {
-    if (this.#confirmations >= this.#confirmationsExpected || this.#accusers.has(accuser)) {
+    if (this.#confirmations >= this.#confirmationsExpected || this.#confirmers.has(accuser)) {
       return false;
     }
-    this.#accusers.add(accuser);
+    this.#confirmers.add(accuser);
     this.#confirmations += 1;
     const share = Math.log(this.#confirmations + 1) / Math.log(this.#confirmationsExpected + 1);
     const lengthMs = Math.max(this.#minMs, this.#maxMs - share * (this.#maxMs - this.#minMs));

@@ -306,8 +306,8 @@ export class Swim {
 
   /** The number of bytes available for broadcasts in one packet. */
   #broadcastCapacity(): number {
-    const { label, keyRing, sealVersion } = this.#options.wire;
-    const encryptionBytes = keyRing === null ? 0 : encryptionOverheadBytes(sealVersion);
+    const { label, keyRing, encryptionVersion } = this.#options.wire;
+    const encryptionBytes = keyRing === null ? 0 : encryptionOverheadBytes(encryptionVersion);
     const labelBytes = label.length === 0 ? 0 : 2 + label.length;
     const userBytes = this.#options.userBytesMax + compoundEntryBytes + 1;
     const defaultBytes =

@@ -46,7 +46,7 @@ const captured: {
 const unencrypted: WireSettings = {
   label: new Uint8Array(0),
   keyRing: null,
-  sealVersion: 1,
+  encryptionVersion: 1,
   compress: false,
   makeNonce: () => new Uint8Array(12),
 };
@@ -86,8 +86,8 @@ function roundTrip(message: Uint8Array): string {
   const header = decode(relayHeader, inner, 1);
   assert.ok(header.problem === undefined);
   const encoded = encodeMessage(serfType, relayHeader, header.value);
-  assert.deepEqual(encoded, new Uint8Array(inner.subarray(0, header.endsAt)));
-  roundTrip(Uint8Array.of(messageTypes.user, ...inner.subarray(header.endsAt)));
+  assert.deepEqual(encoded, new Uint8Array(inner.subarray(0, header.endOffset)));
+  roundTrip(Uint8Array.of(messageTypes.user, ...inner.subarray(header.endOffset)));
   return 'serf 9';
 }
 
@@ -100,7 +100,7 @@ function assertReencodes(
   assert.ok(struct !== undefined, `unknown message type: ${layer} ${type}`);
   const decoded = decode(struct, message, 1);
   assert.ok(decoded.problem === undefined, decoded.problem);
-  assert.equal(decoded.endsAt, message.length);
+  assert.equal(decoded.endOffset, message.length);
   assert.deepEqual(encodeMessage(type, struct, decoded.value), new Uint8Array(message));
   return `${layer} ${type}`;
 }

@@ -11,7 +11,7 @@ const message = Uint8Array.of(messageTypes.nack, 1, 2, 3);
 const unencrypted: WireSettings = {
   label: new Uint8Array(0),
   keyRing: null,
-  sealVersion: 1,
+  encryptionVersion: 1,
   compress: false,
   makeNonce: () => new Uint8Array(12),
 };

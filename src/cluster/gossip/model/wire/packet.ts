@@ -75,7 +75,7 @@ export function makePacket(
   const { label, keyRing, compress } = settings;
   let body = compress && message.length >= compressBytesMin ? compressMessage(message) : message;
   if (keyRing !== null) {
-    const { sealVersion: version, makeNonce } = settings;
+    const { encryptionVersion: version, makeNonce } = settings;
     body = encryptPayload(keyRing, body, { version, nonce: makeNonce(), authData: label });
   } else if (checksum) {
     body = withChecksum(body);

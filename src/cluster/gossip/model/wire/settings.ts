@@ -7,7 +7,7 @@ export interface WireSettings {
   readonly label: Uint8Array;
   /** Null disables encryption. */
   readonly keyRing: KeyRing | null;
-  readonly sealVersion: EncryptionVersion;
+  readonly encryptionVersion: EncryptionVersion;
   /**
    * Compress outgoing messages if that makes them smaller. Incoming ones are always decompressed.
    */

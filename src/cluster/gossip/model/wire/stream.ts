@@ -23,7 +23,7 @@ import type { WireType } from './struct.ts';
 
 /** Frames one message for a stream: compresses it, encrypts it and adds the label. */
 export function makeStreamBytes(message: Uint8Array, settings: WireSettings): Uint8Array {
-  const { label, keyRing, compress, sealVersion: version, makeNonce } = settings;
+  const { label, keyRing, compress, encryptionVersion: version, makeNonce } = settings;
   let body = compress ? compressMessage(message) : message;
   if (keyRing !== null) {
     const header = concatBytes(
@@ -180,11 +180,11 @@ export class StreamDecoder {
     const authData = concatBytes(bytes.subarray(0, encryptedHeaderBytes), label);
     const plain = decryptPayload(keyRing, bytes.subarray(encryptedHeaderBytes, end), authData);
     if (plain === undefined) return problem('no installed keys could decrypt the message');
-    return this.#readWhole(plain);
+    return this.#decodeComplete(plain);
   }
 
   /** Decodes a message that has been received in full. */
-  #readWhole(bytes: Uint8Array): StreamMessage {
+  #decodeComplete(bytes: Uint8Array): StreamMessage {
     return this.#readPlain(bytes) ?? problem('the message is truncated');
   }
 
@@ -228,7 +228,7 @@ export class StreamDecoder {
         return problem('the user state is too large');
       }
       this.#header = read.value;
-      this.#position = read.endsAt;
+      this.#position = read.endOffset;
     }
     while (this.#nodes.length < this.#header.nodes) {
       const read = this.#readStruct(nodeState, bytes, this.#position);
@@ -241,7 +241,7 @@ export class StreamDecoder {
         meta: copyOf(value.meta),
         vsn: copyOf(value.vsn),
       });
-      this.#position = read.endsAt;
+      this.#position = read.endOffset;
     }
     const end = this.#position + this.#header.userStateLen;
     if (bytes.length < end) return this.#await(end);
@@ -253,21 +253,21 @@ export class StreamDecoder {
   #readUser(bytes: Uint8Array): StreamMessage | undefined {
     const read = this.#readStruct(userMessageHeader, bytes, 1);
     if (read === undefined || 'type' in read) return read;
-    const { value, endsAt } = read;
+    const { value, endOffset } = read;
     if (value.userMsgLen > wireLimits.streamBytesMax) return problem('the message is too large');
-    const end = endsAt + value.userMsgLen;
+    const end = endOffset + value.userMsgLen;
     if (bytes.length < end) return this.#await(end);
-    return { type: 'user', message: copyOf(bytes, endsAt, end) };
+    return { type: 'user', message: copyOf(bytes, endOffset, end) };
   }
 
   #readStruct<T>(
     type: WireType<T>,
     bytes: Uint8Array,
     start: number,
-  ): { readonly value: T; readonly endsAt: number } | StreamMessage | undefined {
+  ): { readonly value: T; readonly endOffset: number } | StreamMessage | undefined {
     const reader = new MsgpackReader(bytes, start);
     const value = type.read(reader);
-    if (reader.problem === undefined) return { value, endsAt: reader.position };
+    if (reader.problem === undefined) return { value, endOffset: reader.position };
     if (reader.problem !== 'truncated') return problem(reader.problem);
     return this.#await(reader.neededBytes);
   }

@@ -214,7 +214,7 @@ function readField(
 
 /** A decoded value or an error. Trailing bytes are ignored, as in Go. */
 export type Decoded<T> =
-  | { readonly value: T; readonly endsAt: number; readonly problem?: undefined }
+  | { readonly value: T; readonly endOffset: number; readonly problem?: undefined }
   | { readonly problem: string };
 
 /** Reads one value that begins at `start`. */
@@ -222,7 +222,7 @@ export function decode<T>(type: WireType<T>, from: Uint8Array, start = 0): Decod
   const reader = new MsgpackReader(from, start);
   const value = type.read(reader);
   return reader.problem === undefined
-    ? { value, endsAt: reader.position }
+    ? { value, endOffset: reader.position }
     : { problem: reader.problem };
 }
 
