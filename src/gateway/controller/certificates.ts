@@ -32,7 +32,7 @@ interface CertificatesDeps {
   readonly clock: Clock;
   readonly secretBox: SecretBox;
   /** Sends the certificates to every node. */
-  tell(certificates: CustomCertificates): void;
+  broadcast(certificates: CustomCertificates): void;
 }
 
 /** Manages the certificates that users upload for their own domains. Every gateway serves them. */
@@ -89,7 +89,7 @@ export class Certificates {
       const read = readCertificate(pem, keyPem, changedAt);
       const record = { name, ...read, changedAt, sealed: secretBox.seal(sealName(name), keyPem) };
       await commit.commit(store, [], [this.#all.put(name, record)]);
-      this.#deps.tell(this.forGateways);
+      this.#deps.broadcast(this.forGateways);
       return viewOf(record);
     },
     remove: async ({ id }, { commit }) => {
@@ -97,7 +97,7 @@ export class Certificates {
       const names = this.#all.all().map(([name]) => name);
       if (record === undefined) throw noSuch('certificate', id, names);
       await commit.commit(this.#deps.store, [], [this.#all.delete(id)]);
-      this.#deps.tell(this.forGateways);
+      this.#deps.broadcast(this.forGateways);
       return viewOf(record);
     },
   };
