@@ -12,6 +12,7 @@ import { ContainerDriver, containerLevel } from '../drivers/container/container-
 import { routedDriver } from '../drivers/container/routed-driver.ts';
 import { LoopbackPorts } from '../drivers/network/loopback-ports.ts';
 import { AttemptNetworks } from '../drivers/network/network-namespaces.ts';
+import { openNetworkAccess } from '../drivers/network/socket-client.ts';
 import { ExecDriver } from '../drivers/process/exec-driver.ts';
 import { VolumeDirectories } from '../drivers/process/volumes.ts';
 import { HelperPtys, loginCommand } from '../drivers/pty/helper-pty.ts';
@@ -55,7 +56,7 @@ export async function createWorkerDeps(
     gpus: new MachineGpus({ files, clock, intervalMs: defaultTiming.heartbeatMs }),
     driver: levelMax < containerLevel ? exec : routedDriver(exec, new ContainerDriver(containers)),
     directories: new FileAttemptDirectories({ root: attemptsDirectory, clock }),
-    ownPorts: new LoopbackPorts(random, networks),
+    ownPorts: new LoopbackPorts(random, openNetworkAccess(home, 'daemon')),
     cache,
     ptys,
     presence: new InputPresence({ files, clock, ownTerminals: () => ptys.names }),

@@ -2,7 +2,8 @@
 import type { Socket } from 'node:net';
 import { MachineLoopback } from '../drivers/network/connect-loopback.ts';
 import { isPortTaken } from '../drivers/network/free-port.ts';
-import { AttemptNetworks } from '../drivers/network/network-namespaces.ts';
+import type { NetworkAccess } from '../drivers/network/network-namespaces.ts';
+import { openNetworkAccess } from '../drivers/network/socket-client.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
 import { handOverPorts } from '../lib/net/reuse-port.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
@@ -31,12 +32,17 @@ const defaultPorts = [443, 8443, 0] as const;
 export async function runGateway(home: string): Promise<void> {
   const clock = createSystemClock();
   returnIdleMemory(clock);
-  await serveDaemonConnections(home, 'gw', clock, new RunningGateway(new AttemptNetworks(home)));
+  await serveDaemonConnections(
+    home,
+    'gw',
+    clock,
+    new RunningGateway(openNetworkAccess(home, 'gateway')),
+  );
   process.exit(0);
 }
 
 class RunningGateway {
-  readonly #networks: AttemptNetworks;
+  readonly #networks: NetworkAccess;
   readonly #ended = Promise.withResolvers<void>();
   readonly #daemons = new Set<Socket>();
   readonly #pendingCertificates = new Map<
@@ -50,7 +56,7 @@ class RunningGateway {
   #customCertificates: CustomCertificates = { certificates: [] };
   #isRetired = false;
 
-  constructor(networks: AttemptNetworks) {
+  constructor(networks: NetworkAccess) {
     this.#networks = networks;
   }
 

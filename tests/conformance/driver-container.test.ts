@@ -217,9 +217,8 @@ describe('a container image', { skip: missing ?? false }, () => {
     const server = createServer((socket) => socket.end('found\n'));
     t.after(() => server.close());
     await until('the attempt registers its links', () => networks.linkedNetworks().length > 0);
-    for (const { links: targets, runInNamespace } of networks.linkedNetworks()) {
-      for (const { address, port } of targets) runInNamespace(() => server.listen(port, address));
-    }
+    for (const { id } of networks.linkedNetworks())
+      server.listen({ fd: networks.listen(id, 'db') });
     await until(
       'the attempt reaches the service',
       async () => (await attempt.stdout()) === 'found\n',

@@ -1,29 +1,29 @@
 /** TCP connections to local ports. */
 import { connect, Socket } from 'node:net';
 import type { Loopback, PlainStream, StreamHandlers } from '../../lib/ports/network.ts';
-import type { AttemptNetworks } from './network-namespaces.ts';
+import type { NetworkAccess } from './network-namespaces.ts';
 
 const hostname = '127.0.0.1';
 
 /** Connects to loopback ports in the host's network namespace or in an attempt's. */
 export class MachineLoopback implements Loopback {
-  readonly #networks: AttemptNetworks;
+  readonly #networks: NetworkAccess;
 
-  constructor(networks: AttemptNetworks) {
+  constructor(networks: NetworkAccess) {
     this.#networks = networks;
   }
 
   async stream(port: number, handlers: StreamHandlers): Promise<PlainStream> {
     const data = new LoopbackStream(handlers);
-    const fd = this.#networks.connect(port);
+    const fd = await this.#networks.connect(port);
     await (fd === undefined
       ? Bun.connect({ hostname, port, socket: events, data })
       : Bun.connect({ fd, socket: events, data }));
     return data;
   }
 
-  socket(port: number): Socket {
-    const fd = this.#networks.connect(port);
+  async socket(port: number): Promise<Socket> {
+    const fd = await this.#networks.connect(port);
     return fd === undefined
       ? connect({ host: hostname, port, allowHalfOpen: true, noDelay: true })
       : new Socket({ fd, allowHalfOpen: true }).setNoDelay(true);

@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { toMusterError } from '../../lib/errors.ts';
+import { socketsAt } from './listening-sockets.ts';
 
 /**
  * Returns an unused TCP port on `host`, for protocols that must know their port before they bind.
@@ -38,7 +39,9 @@ export async function isPortTaken(host: string, port: number): Promise<boolean> 
     server.listen({ host, port, exclusive: true });
     await once(server, 'listening');
   } catch (error) {
-    return error instanceof Error && 'code' in error && error.code === 'EADDRINUSE';
+    const code = error instanceof Error && 'code' in error ? error.code : undefined;
+    // An unprivileged process cannot bind ports below 1024, whether or not they are in use.
+    return code === 'EACCES' ? (await socketsAt([port])).length > 0 : code === 'EADDRINUSE';
   }
   server.close();
   await once(server, 'close');

@@ -10,10 +10,11 @@ import type { Duplex } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { LocalPorts } from '../../lib/ports/network.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
+import { serviceUids } from '../../lib/system/service-users.ts';
 import { MachineLoopback } from './connect-loopback.ts';
 import { isPortTaken } from './free-port.ts';
 import { type Socket, socketsAt } from './listening-sockets.ts';
-import { type AttemptNetworks, notListeningError } from './network-namespaces.ts';
+import { type NetworkAccess, notListeningError } from './network-namespaces.ts';
 import { attemptsOf, processesWithSocket } from './port-owners.ts';
 
 const host = '127.0.0.1';
@@ -31,7 +32,7 @@ const headBytesMax = 16_384;
 
 export class LoopbackPorts implements LocalPorts {
   readonly #random: RandomSource;
-  readonly #networks: AttemptNetworks;
+  readonly #networks: NetworkAccess;
   readonly #loopback: MachineLoopback;
   readonly #recent = new Set<number>();
   /**
@@ -39,7 +40,7 @@ export class LoopbackPorts implements LocalPorts {
    */
   readonly #verified = new Map<number, string>();
 
-  constructor(random: RandomSource, networks: AttemptNetworks) {
+  constructor(random: RandomSource, networks: NetworkAccess) {
     this.#random = random;
     this.#networks = networks;
     this.#loopback = new MachineLoopback(networks);
@@ -79,12 +80,12 @@ export class LoopbackPorts implements LocalPorts {
   async findPortConflict(ports: readonly number[], directory: string): Promise<string | null> {
     const hostPorts = ports.filter((port) => !this.#networks.has(port));
     if (hostPorts.length === 0 || directory === '') return null;
-    const isRoot = process.getuid?.() === 0;
-    const { gid = 0 } = (isRoot && (await stat(directory).catch(() => undefined))) || {};
-    if (isRoot && gid === 0) return null;
+    const hasOwnUids = [0, serviceUids.daemon].includes(process.getuid?.() ?? -1);
+    const { gid = 0 } = (hasOwnUids && (await stat(directory).catch(() => undefined))) || {};
+    if (hasOwnUids && gid === 0) return null;
     for (const port of hostPorts) {
       const sockets = await socketsAt([port]);
-      const isTaken = isRoot
+      const isTaken = hasOwnUids
         ? sockets.some(({ uid }) => uid !== gid)
         : await this.#areOwnedByOtherAttempt(port, sockets, directory);
       if (isTaken) return `port ${port} is in use by another process`;
@@ -118,7 +119,7 @@ export class LoopbackPorts implements LocalPorts {
   }
 
   async connect(port: number): Promise<Duplex> {
-    const socket = this.#loopback.socket(port);
+    const socket = await this.#loopback.socket(port);
     if (!socket.connecting) return socket;
     try {
       await once(socket, 'connect');
@@ -132,7 +133,7 @@ export class LoopbackPorts implements LocalPorts {
     const { promise, resolve } = Promise.withResolvers<string | null>();
     let socket: TcpSocket;
     try {
-      socket = this.#loopback.socket(port);
+      socket = await this.#loopback.socket(port);
     } catch (error) {
       return toMusterError(error).message;
     }

@@ -2,7 +2,10 @@
  * Maps node ports to ports in attempts' network namespaces, and opens sockets in those namespaces.
  */
 import {
+  chmodSync,
+  chownSync,
   closeSync,
+  fchownSync,
   mkdirSync,
   openSync,
   readdirSync,
@@ -26,12 +29,21 @@ interface PortTarget {
   readonly port: number;
 }
 
+/** Access to attempts' networks, either directly or through the privileged process. */
+export interface NetworkAccess extends LinkedNetworks {
+  /** Whether the node port is mapped into an attempt's network. */
+  has(number: number): boolean;
+  /** See `AttemptNetworks.connect`. */
+  connect(number: number): Promise<number | undefined> | number | undefined;
+}
+
 /**
  * Port mappings for attempts that have their own network namespace. Nothing listens on these node
  * ports in the host network. Each mapping is a symbolic link `NUMBER → PID:START:PORT`, which the
  * daemon and the gateway read for every connection, so that either can run without the other.
+ * Opening a socket requires root; see socket-server.ts.
  */
-export class AttemptNetworks implements LinkedNetworks {
+export class AttemptNetworks implements NetworkAccess {
   readonly #directory: string;
 
   /** @param home The data directory. */
@@ -49,6 +61,18 @@ export class AttemptNetworks implements LinkedNetworks {
 
   has(number: number): boolean {
     return this.#find(number) !== undefined;
+  }
+
+  /** Returns the port in the attempt's network to which a node port is mapped. */
+  targetPort(number: number): number | undefined {
+    return this.#find(number)?.port;
+  }
+
+  /** Lets the group list and watch the records. Other users can only look up a record by its name. */
+  shareWith(gid: number): void {
+    mkdirSync(this.#directory, { recursive: true, mode: 0o700 });
+    chownSync(this.#directory, 0, gid);
+    chmodSync(this.#directory, 0o751);
   }
 
   /** Removes the mappings of processes that have exited. */
@@ -91,12 +115,23 @@ export class AttemptNetworks implements LinkedNetworks {
       const linked = linksFilePattern.test(name) ? this.#linked(name) : undefined;
       if (linked === undefined) return [];
       const { pid, startTicks, links } = linked;
-      return {
-        id: `${pid}:${startTicks}`,
-        links,
-        runInNamespace: (work) => within(pid, startTicks, work),
-      };
+      return { id: `${pid}:${startTicks}`, links };
     });
+  }
+
+  /**
+   * @param uid The owner of the socket. Defaults to this process's user.
+   * @throws UNAVAILABLE if the link is not recorded or its port is in use
+   */
+  listen(network: string, service: string, uid?: number): number {
+    const linked = this.#linked(`links-${Number.parseInt(network, 10)}`);
+    const link = linked?.links.find((each) => each.service === service);
+    if (linked && link && network === `${linked.pid}:${linked.startTicks}`) {
+      const open = () => listenAt(ipv4(link.port, link.address), uid);
+      const socket = within(linked.pid, linked.startTicks, open);
+      if (socket !== undefined) return socket;
+    }
+    throw new MusterError('UNAVAILABLE', `cannot listen for the linked service ${service}`);
   }
 
   watch(changed: () => void): void {
@@ -107,13 +142,12 @@ export class AttemptNetworks implements LinkedNetworks {
   #linked(name: string) {
     const pid = Number(linksFilePattern.exec(name)?.[1]);
     const [startTicks = '', ...hosts] = this.#read(name).split(' ');
-    const stat = readProcessStat(pid);
-    if (stat?.startTicks !== Number(startTicks) || stat.isZombie) return undefined;
+    if (!isRunning(pid, Number(startTicks))) return undefined;
     const links = hosts.map((text) => {
       const [service = '', address = '', port = ''] = text.split(':');
       return { service, address, port: Number(port) };
     });
-    return { pid, startTicks: stat.startTicks, links };
+    return { pid, startTicks: Number(startTicks), links };
   }
 
   #write(name: string, text: string): void {
@@ -151,10 +185,20 @@ export class AttemptNetworks implements LinkedNetworks {
 
   #find(number: number): PortTarget | undefined {
     const [pid = 0, startTicks = 0, port = 0] = this.#read(String(number)).split(':').map(Number);
-    const stat = readProcessStat(pid);
-    return stat?.startTicks === startTicks && !stat.isZombie
-      ? { pid, startTicks, port }
-      : undefined;
+    return isRunning(pid, startTicks) ? { pid, startTicks, port } : undefined;
+  }
+}
+
+function isRunning(pid: number, startTicks: number): boolean {
+  if (!(pid > 0)) return false;
+  const stat = readProcessStat(pid);
+  if (stat !== undefined) return stat.startTicks === startTicks && !stat.isZombie;
+  // With the `hidepid` mount option, /proc omits the processes of other users.
+  try {
+    process.kill(pid, 0);
+    return false;
+  } catch (error) {
+    return error instanceof Error && 'code' in error && error.code === 'EPERM';
   }
 }
 
@@ -172,6 +216,7 @@ const newNetwork = 0x4000_0000;
 const streamType = 1 | 0o4000 | 0o2000000;
 const pollWritable = 4;
 const pollFailed = 8 | 16;
+const linux = { SOL_SOCKET: 1, SO_REUSEADDR: 2, SO_REUSEPORT: 15, SOMAXCONN: 4096 } as const;
 
 /**
  * Only plain system calls with fixed-size arguments, so these FFI calls cannot crash the process.
@@ -181,6 +226,9 @@ const openLibc = () =>
     setns: { args: ['int', 'int'], returns: 'int' },
     socket: { args: ['int', 'int', 'int'], returns: 'int' },
     connect: { args: ['int', 'ptr', 'int'], returns: 'int' },
+    setsockopt: { args: ['int', 'int', 'int', 'ptr', 'int'], returns: 'int' },
+    bind: { args: ['int', 'ptr', 'int'], returns: 'int' },
+    listen: { args: ['int', 'int'], returns: 'int' },
     poll: { args: ['ptr', 'u64', 'int'], returns: 'int' },
   });
 let libc: ReturnType<typeof openLibc> | undefined;
@@ -234,6 +282,29 @@ function socketTo(address: Uint8Array): number | undefined {
   if (((pollFd[3] ?? 0) & pollFailed) === 0) return fd;
   closeSync(fd);
   return undefined;
+}
+
+/** Listens with SO_REUSEPORT, so that a new gateway can take over. Undefined on failure. */
+function listenAt(address: Uint8Array, uid?: number): number | undefined {
+  libc ??= openLibc();
+  const { socket, setsockopt, bind, listen } = libc;
+  const fd = socket(address[0] ?? 0, streamType, 0);
+  if (fd < 0) return undefined;
+  const enable = (option: number) =>
+    setsockopt(fd, linux.SOL_SOCKET, option, Int32Array.of(1), 4) === 0;
+  let isListening = false;
+  try {
+    // The kernel compares owners when it binds, so the owner is set first.
+    if (uid !== undefined) fchownSync(fd, uid, uid);
+    isListening =
+      enable(linux.SO_REUSEADDR) &&
+      enable(linux.SO_REUSEPORT) &&
+      bind(fd, address, address.length) === 0 &&
+      listen(fd, linux.SOMAXCONN) === 0;
+  } finally {
+    if (!isListening) closeSync(fd);
+  }
+  return isListening ? fd : undefined;
 }
 
 /** Encodes a `struct sockaddr_in`. */

@@ -152,7 +152,7 @@ export class ReplicaConnections {
   async openSocket(replica: ServiceReplica): Promise<Socket> {
     const { ownNodeId, loopback, openTunnel } = this.#deps;
     if (replica.node_id !== ownNodeId) return await openTunnel(replica, connectTimeoutMs);
-    const socket = loopback.socket(replica.port);
+    const socket = await loopback.socket(replica.port);
     return socket.connecting ? await opened(socket, 'connect', connectTimeoutMs) : socket;
   }
 

@@ -175,7 +175,7 @@ export class Gateway {
     await listening(server);
     this.#server = server;
     this.#published.listen(host, [this.port, ...ownPorts], published);
-    this.#linked.listen();
+    await this.#linked.listen();
   }
 
   /**

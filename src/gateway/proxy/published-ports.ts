@@ -2,6 +2,7 @@
  * TCP proxies to replicas: ports that services publish on every node, and ports that are opened
  * inside the network namespaces of linked attempts.
  */
+import { once } from 'node:events';
 import { createServer, type Server, type Socket } from 'node:net';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { LinkedNetwork, LinkedNetworks } from '../../lib/ports/network.ts';
@@ -21,6 +22,8 @@ const restartMs = 5 * 60_000;
 
 /** Poll interval for closing the listeners of attempts that have ended. */
 const pollMs = 10_000;
+/** Delay before another attempt to listen for a link. */
+const linkRetryMs = 250;
 
 export interface PublishedPortsDeps {
   readonly clock: Clock;
@@ -220,7 +223,8 @@ async function proxyToReplica(
 export class LinkedPorts {
   readonly #deps: Pick<PublishedPortsDeps, 'clock' | 'replicas' | 'trackConnection'>;
   readonly #networks: LinkedNetworks;
-  readonly #servers = new Map<string, readonly Server[]>();
+  /** Keyed by network and service. A server is added before its socket has been obtained. */
+  readonly #servers = new Map<string, Server>();
   #cancelPoll = () => {};
   #isClosed = false;
 
@@ -233,12 +237,13 @@ export class LinkedPorts {
   }
 
   get servers(): readonly Server[] {
-    return [...this.#servers.values()].flat();
+    return [...this.#servers.values()];
   }
 
-  listen(): void {
-    this.#networks.watch(() => this.#reconcile());
-    this.#reconcile();
+  /** Resolves when the current links are listening or have failed. Never rejects. */
+  async listen(): Promise<void> {
+    this.#networks.watch(() => void this.#reconcile());
+    await this.#reconcile();
   }
 
   close(): void {
@@ -248,40 +253,54 @@ export class LinkedPorts {
     this.#servers.clear();
   }
 
-  #reconcile(): void {
+  /** Opens and closes listeners to match the recorded links. Never rejects. */
+  async #reconcile(): Promise<void> {
     if (this.#isClosed) return;
-    const networks = new Map(this.#networks.linkedNetworks().map((each) => [each.id, each]));
-    for (const [id, servers] of this.#servers) {
-      if (networks.has(id)) continue;
-      for (const server of servers) server.close();
-      this.#servers.delete(id);
-    }
-    for (const network of networks.values()) {
-      if (!this.#servers.has(network.id)) this.#servers.set(network.id, this.#open(network));
+    const recorded = new Map(
+      this.#networks
+        .linkedNetworks()
+        .flatMap(({ id, links }) =>
+          links.map((link) => [[id, link.service].join(' '), { id, link }] as const),
+        ),
+    );
+    for (const [key, server] of this.#servers) {
+      if (recorded.has(key)) continue;
+      server.close();
+      this.#servers.delete(key);
     }
     this.#cancelPoll();
     // A listening socket keeps the network namespace of a finished attempt alive.
-    if (networks.size > 0)
-      this.#cancelPoll = this.#deps.clock.after(pollMs, () => this.#reconcile());
+    if (recorded.size > 0) this.#reconcileAfter(pollMs);
+    const missing = [...recorded].filter(([key]) => !this.#servers.has(key));
+    await Promise.all(missing.map(([key, { id, link }]) => this.#open(key, id, link)));
   }
 
-  #open(network: LinkedNetwork): readonly Server[] {
-    const { trackConnection: arrived, replicas } = this.#deps;
-    const servers = network.links.map(({ service, address: host, port }) => ({
-      server: createServer(
-        { noDelay: true, allowHalfOpen: true, pauseOnConnect: true },
-        (socket) => {
-          arrived(socket);
-          void proxyToReplica(socket, replicas, (tried) =>
-            replicas.chooseLinked(service, port, tried),
-          );
-        },
-      ).on('error', () => undefined),
-      place: { host, port, reusePort: true },
-    }));
-    network.runInNamespace(() => {
-      for (const { server, place } of servers) server.listen(place);
-    });
-    return servers.map(({ server }) => server);
+  #reconcileAfter(delayMs: number): void {
+    this.#cancelPoll();
+    if (!this.#isClosed)
+      this.#cancelPoll = this.#deps.clock.after(delayMs, () => void this.#reconcile());
+  }
+
+  async #open(key: string, network: string, { service, port }: LinkedNetwork['links'][number]) {
+    const { trackConnection, replicas } = this.#deps;
+    const server = createServer(
+      { noDelay: true, allowHalfOpen: true, pauseOnConnect: true },
+      (socket) => {
+        trackConnection(socket);
+        void proxyToReplica(socket, replicas, (tried) =>
+          replicas.chooseLinked(service, port, tried),
+        );
+      },
+    ).on('error', () => undefined);
+    this.#servers.set(key, server);
+    try {
+      server.listen({ fd: await this.#networks.listen(network, service) });
+      await once(server, 'listening');
+      // The attempt may have ended, or the gateway retired, in the meantime.
+      if (this.#servers.get(key) !== server) server.close();
+    } catch {
+      if (this.#servers.get(key) === server) this.#servers.delete(key);
+      this.#reconcileAfter(linkRetryMs);
+    }
   }
 }

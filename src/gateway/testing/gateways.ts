@@ -57,7 +57,11 @@ export async function testGateways(test: TestContext, clock: Clock = createSyste
         credentials,
         certificateFor,
         loopback,
-        networks: { linkedNetworks: () => [], watch() {} },
+        networks: {
+          linkedNetworks: () => [],
+          watch() {},
+          listen: () => Promise.reject(new Error('no links')),
+        },
         publishFailed: (port, problem) => void refused.push(`${port}: ${problem}`),
         isPortTaken,
         handOverPorts: (servers) => handOverPorts(clock, servers),

@@ -151,17 +151,17 @@ export interface LinkedNetwork {
     readonly address: string;
     readonly port: number;
   }[];
-  /**
-   * Runs `work` so that the sockets it creates belong to this network. Returns undefined if the
-   * network no longer exists.
-   */
-  runInNamespace<Result>(work: () => Result): Result | undefined;
 }
 
 export interface LinkedNetworks {
   linkedNetworks(): readonly LinkedNetwork[];
   /** Registers a permanent listener that is called when the set of networks may have changed. */
   watch(changed: () => void): void;
+  /**
+   * Returns the descriptor of a socket that listens at a link's address, inside the network with this ID.
+   * Fails with UNAVAILABLE if the network no longer exists or the port is in use.
+   */
+  listen(network: string, service: string): Promise<number> | number;
 }
 
 /** Connects to attempts that listen only locally, by the port number that this node assigned. */
@@ -169,10 +169,10 @@ export interface Loopback {
   /** Rejects if nothing is listening on the port. */
   stream(port: number, handlers: StreamHandlers): Promise<PlainStream>;
   /**
-   * Returns a socket that may still be connecting. Throws if it is already known that nothing is
+   * Returns a socket that may still be connecting. Rejects if it is already known that nothing is
    * listening.
    */
-  socket(port: number): Socket;
+  socket(port: number): Promise<Socket>;
 }
 
 /** An open, mutually authenticated, line-oriented connection. */

@@ -1,0 +1,29 @@
+/**
+ * The protocol with which the daemon and the gateway obtain sockets in attempts' network namespaces.
+ *
+ * The client sends one line per request: `connect PORT` or `listen NETWORK SERVICE`. The server replies in
+ * order, with a status byte and, on success, the socket's descriptor.
+ *
+ * The runtime discards descriptors when it reads from a socket, and cannot wait for a socket without
+ * reading. The server's first message therefore carries a second socket, the notification socket, to which
+ * it writes a byte after replying. The client's event loop waits on that socket only.
+ */
+import { join } from 'node:path';
+
+export type SocketClientRole = 'daemon' | 'gateway';
+
+export const replyStatus = {
+  ok: 0,
+  /** The port belongs to the host network. */
+  notMapped: 1,
+  /** Nothing listens on the port, or the link cannot be opened. */
+  failed: 2,
+} as const;
+
+/** Unanswered requests per connection. Their replies fit in the default send buffer of a Unix socket. */
+export const requestsInFlightMax = 64;
+
+/** The names are no longer than `muster.sock`, whose length is validated. */
+export function networkSocketPath(home: string, role: SocketClientRole): string {
+  return join(home, 'run', role === 'daemon' ? 'net-d' : 'net-gw');
+}

@@ -1,0 +1,134 @@
+/**
+ * Runs as root and creates sockets in attempts' network namespaces for the daemon and the gateway. Both may
+ * be compromised, so a request can only name a port mapping or a link that a driver has recorded.
+ */
+import { chmodSync, chownSync, closeSync, mkdirSync, rmSync } from 'node:fs';
+import { dirname } from 'node:path';
+import {
+  createSocketPair,
+  type DescriptorMessage,
+  sendMessage,
+} from '../../lib/system/descriptor-passing.ts';
+import { serviceUids } from '../../lib/system/service-users.ts';
+import type { AttemptNetworks } from './network-namespaces.ts';
+import {
+  networkSocketPath,
+  replyStatus,
+  requestsInFlightMax,
+  type SocketClientRole,
+} from './socket-protocol.ts';
+
+/** Connections per role. Replaced gateways stay connected while they drain. */
+const clientsMax = 64;
+const requestBytesMax = 256;
+
+export interface NetworkSocketServer {
+  /** Number of connected clients. A running gateway is always connected. */
+  readonly clientCount: number;
+  /** Disconnects all clients, which then wait for the next server. Idempotent. */
+  close(): void;
+}
+
+interface Client {
+  /** The server's end of the notification socket. */
+  readonly notifications: number;
+  /** The start of an incomplete request. */
+  unread: string;
+}
+
+/** Listens on one Unix socket per role, to which only that role's user can connect. */
+export function serveNetworkSockets(home: string, networks: AttemptNetworks): NetworkSocketServer {
+  networks.shareWith(serviceUids.gateway);
+  const servers = (['daemon', 'gateway'] as const).map((role) => serveRole(home, role, networks));
+  return {
+    get clientCount() {
+      return servers.reduce((sum, { clients }) => sum + clients.size, 0);
+    },
+    close() {
+      for (const { listener } of servers) listener.stop(true);
+    },
+  };
+}
+
+function serveRole(home: string, role: SocketClientRole, networks: AttemptNetworks) {
+  const clients = new Map<Bun.Socket<undefined>, Client>();
+  const disconnect = (socket: Bun.Socket<undefined>) => socket.terminate();
+  const listener = listenFor(serviceUids[role], networkSocketPath(home, role), {
+    open(socket) {
+      const pair = clients.size < clientsMax ? createSocketPair() : undefined;
+      if (pair === undefined) return disconnect(socket);
+      clients.set(socket, { notifications: pair[0], unread: '' });
+      if (!reply(socket, { byte: replyStatus.ok, fd: pair[1] })) disconnect(socket);
+    },
+    data(socket, bytes) {
+      const client = clients.get(socket);
+      if (client === undefined) return;
+      const requests = (client.unread + bytes.toString('latin1')).split(
+        '\n',
+        requestsInFlightMax + 2,
+      );
+      client.unread = requests.pop() ?? '';
+      if (requests.length > requestsInFlightMax || client.unread.length > requestBytesMax) {
+        return disconnect(socket);
+      }
+      for (const request of requests) {
+        const message = handleRequest(request, role, networks);
+        if (message === undefined || !reply(socket, message)) return disconnect(socket);
+      }
+      // If the buffer is full, the client has unread notifications anyway.
+      sendMessage(client.notifications, { byte: 0 });
+    },
+    close(socket) {
+      const client = clients.get(socket);
+      clients.delete(socket);
+      if (client !== undefined) closeSync(client.notifications);
+    },
+    drain() {},
+    end: disconnect,
+    error: disconnect,
+    connectError() {},
+  });
+  return { listener, clients };
+}
+
+function listenFor(uid: number, path: string, socket: Bun.SocketHandlers<undefined>): Bun.Listener {
+  mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
+  chmodSync(dirname(path), 0o711);
+  rmSync(path, { force: true });
+  // Stop other users from connecting before the owner is set.
+  const umask = process.umask(0o077);
+  try {
+    const listener = Bun.listen({ unix: path, socket });
+    chownSync(path, uid, uid);
+    return listener;
+  } finally {
+    process.umask(umask);
+  }
+}
+
+/** Sends a message and closes its descriptor. Returns false if the client does not read its replies. */
+function reply(socket: Bun.Socket<undefined>, message: DescriptorMessage): boolean {
+  const isSent = sendMessage(socket.fd, message);
+  if (message.fd !== undefined) closeSync(message.fd);
+  return isSent;
+}
+
+/** Returns the reply, or undefined if the request is malformed or not allowed for the role. */
+function handleRequest(
+  request: string,
+  role: SocketClientRole,
+  networks: AttemptNetworks,
+): DescriptorMessage | undefined {
+  const [, port] = /^connect (\d{1,5})$/.exec(request) ?? [];
+  const [, network, service] = /^listen (\d{1,10}:\d{1,20}) (\S{1,200})$/.exec(request) ?? [];
+  try {
+    if (port !== undefined) {
+      const fd = networks.connect(Number(port));
+      return fd === undefined ? { byte: replyStatus.notMapped } : { byte: replyStatus.ok, fd };
+    }
+    if (role !== 'gateway' || network === undefined || service === undefined) return undefined;
+    return { byte: replyStatus.ok, fd: networks.listen(network, service, serviceUids.gateway) };
+  } catch {
+    return { byte: replyStatus.failed };
+  }
+}
