@@ -44,13 +44,16 @@ import { connectBackup } from './server/backup-connection.ts';
 import type { RemoteProcesses } from './server/remote-processes.ts';
 import { MemoryServer } from './server/server.ts';
 
-/** The fraction of the machine's memory that always stays free for its owner. */
+/** The fraction of the machine's memory that regions must leave free for the machine's owner. */
 const reservedShare = 0.05;
 /** Timeout for requests to the cluster. */
 const clusterTimeoutMs = 15_000;
 /** How long a successful authentication can be reused while the cluster is unreachable. */
 const authCacheMs = 8 * 3600 * 1000;
-/** Without a daemon, the process checks at this interval whether it is empty, and exits if so. */
+/**
+ * While no daemon is connected, the process checks at this interval whether it still has regions or
+ * clients, and exits if it has neither.
+ */
 const orphanCheckMs = 30_000;
 const usagePollMs = 1000;
 const gpuIdleSecondsMax = 60;
@@ -177,7 +180,7 @@ class RunningMemory {
     this.#ended.resolve();
   }
 
-  /** Exits once the process is empty, because a daemon may never reconnect. */
+  /** Exits once the process has no regions and no clients, because a daemon may never reconnect. */
   #exitWhenEmpty(): void {
     this.#cancelOrphanCheck = this.#clock.after(orphanCheckMs, () => {
       if (this.#isEmpty) void this.#end();
@@ -316,8 +319,8 @@ class RunningMemory {
   }
 
   /**
-   * Memory that can still be lent. Subtracts the owner's reserve, and allocated pages that are not
-   * resident yet.
+   * Returns the memory that can still be lent: the system's free memory, minus the reserve for the
+   * machine's owner, minus the pages of existing regions that are not resident yet.
    */
   #freeBytes(): number {
     const untouched = Math.max(0, (this.#regions?.usedBytes ?? 0) - process.memoryUsage.rss());
@@ -422,8 +425,8 @@ function newKey(random: RandomSource): number {
 /** Selects the port to listen on. Rejects with UNAVAILABLE if the configured port is in use. */
 async function portFor({ host, port }: MemoryListenAddress): Promise<number> {
   const candidate = port ?? defaultMemoryPort;
-  // The server uses SO_REUSEPORT, so it would silently share the port with the same user's other
-  // programs.
+  // Test the port first. The server uses SO_REUSEPORT, so instead of failing, it would silently
+  // share a port that another program of the same user listens on.
   const isTaken = candidate !== 0 && (await isPortTaken(host, candidate));
   if (!isTaken) return candidate;
   if (port === null) return 0;

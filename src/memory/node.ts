@@ -26,8 +26,8 @@ const retryMs = 5000;
 /** Timeout for any message from the process, so that a hung process does not block the node. */
 const responseTimeoutMs = 10_000;
 /**
- * Timeout for a process left by a previous daemon. It is longer because ending that process loses
- * its regions.
+ * Timeout for the first message from a process that a previous daemon left running. It is longer
+ * than `responseTimeoutMs`, because terminating that process on timeout loses its regions.
  */
 const adoptTimeoutMs = 60_000;
 /** Lifetime of a ticket. */
@@ -252,7 +252,8 @@ export class NodeMemory {
       const port = await promise.finally(cancel);
       if (this.#endIfStopped(memory)) return;
       this.#port = port;
-      // The process reports this shortly, but callers that waited for the start need it now.
+      // Set `lentBytes` now. The process reports it shortly, but callers that waited for the start
+      // need it immediately.
       this.#use = { ...this.#use, lentBytes };
       this.#current = memory;
       this.#deps.changed();
@@ -265,8 +266,9 @@ export class NodeMemory {
   }
 
   /**
-   * Terminates a process that started after shutdown began. The next daemon would not know it and
-   * would start a second process for the same persistent regions.
+   * Terminates a process that started after shutdown began, and returns whether it did. Otherwise
+   * the next daemon would not find the process, and would start a second one for the same
+   * persistent regions.
    */
   #endIfStopped(memory: MemoryProcess): boolean {
     if (this.#isStopped) memory.end({ kind: 'end' });

@@ -29,7 +29,10 @@ const failoverTimeoutMs = 15_000;
 const failoverPollMs = 300;
 /** Timeout for a request to a node that may have failed. */
 const nodeTimeoutMs = 2000;
-/** For placement, only this many nodes with the most free memory are queried. */
+/**
+ * To place a region, the controller queries at most this many nodes: those with the most free
+ * memory.
+ */
 const candidatesMax = 8;
 
 interface MemoryDeps {
@@ -55,11 +58,11 @@ interface Found {
  */
 export class Memory {
   readonly #deps: MemoryDeps;
-  /** Pending waits for a failover, by handle. */
+  /** Promises that resolve when a region has a primary again after a failover, by region handle. */
   readonly #failovers = new Map<string, Promise<void>>();
   /**
-   * Pairs of node and owner that were granted access. A node may replicate regions only for these
-   * owners.
+   * Records which owners were granted access to which node's memory, as `NODE_ID\nOWNER`. A node
+   * may create replicated regions only for the owners recorded for it.
    */
   readonly #admitted = new Set<string>();
 
@@ -122,8 +125,9 @@ export class Memory {
   }
 
   /**
-   * Grants an attempt access on behalf of its owner, either to an input region of its task or to
-   * capacity for its outputs. The ticket is limited to that one region, or to new regions.
+   * Issues a ticket with which a task's attempt can read an input region, or allocate regions for
+   * its outputs, on behalf of the task's owner. The ticket is limited to that one region, or to new
+   * regions.
    */
   async accessFor(
     { task_id: taskId, attempt, handle, size_bytes: size }: DataOf<'region_access_request'>,
@@ -223,7 +227,8 @@ export class Memory {
       mostFree(nodes, isGpu ? freeGpuBytes : freeBytes),
       query,
     );
-    // Only compare with the total. The node itself checks what is free at the time of allocation.
+    // Compare the size with the total that the node lends, not with what is free now. The node
+    // itself checks its free memory when the client allocates.
     if (best !== undefined && best.access.lent_bytes >= size) return best;
     throw noCapacity(size, best, isGpu);
   }
@@ -238,8 +243,9 @@ export class Memory {
       const access = await this.#deps.links.request(node.id, 'memory_access_request', query);
       return { node, host: node.address, access };
     } catch (error) {
-      // An unresponsive node may still have the region. For GPU memory, UNAVAILABLE can also mean
-      // that none is lent.
+      // Report an unresponsive node as UNAVAILABLE, because it may still have the region. For GPU
+      // memory, report NOT_FOUND, because UNAVAILABLE can also mean that the node lends no GPU
+      // memory.
       const isUnresponsive = toMusterError(error).code === 'UNAVAILABLE' && query.is_gpu !== true;
       throw isUnresponsive ? error : regionNotFound();
     }
@@ -376,9 +382,9 @@ export class Memory {
 }
 
 /**
- * Returns the nodes that handles can refer to. A handle contains the first four digits of a node
- * id, and a node can choose its id. If prefixes collide, only the node that joined first may hold
- * regions, even while it is offline.
+ * Returns the nodes that may hold regions. A region's handle identifies its node by the first four
+ * digits of the node id, and a node can choose its own id. If several ids start with the same
+ * digits, only the node that joined first may hold regions, even while it is offline.
  */
 export function addressableNodes<Node extends Pick<NodeStatus, 'id' | 'joinedAt'>>(
   nodes: readonly Node[],
@@ -427,7 +433,11 @@ function freeCapacity({ access }: Found): number {
   return access.lent_bytes - access.used_bytes;
 }
 
-/** @param isConfirmed Whether both nodes responded and confirmed that they no longer hold the region. */
+/**
+ * Returns the error for a replicated region that no node is serving.
+ * @param isConfirmed Whether the primary and the backup both reported that they no longer hold the
+ *   region.
+ */
 function regionLost(nodes: readonly NodeStatus[], isConfirmed: boolean): MusterError {
   const names = nodes.map(({ name }) => name).join(' and ') || 'its former nodes';
   if (isConfirmed) {

@@ -58,8 +58,8 @@ export class ReplicaRecords {
     const before = this.get(handle);
     const after = afterClaim(before, nodeId, claim);
     if (after === before) return after;
-    // An honest node stays below this limit. It stops a malicious one from using up the cluster's
-    // limit.
+    // A well-behaved node enforces the per-node limit itself. Check it here too, so that a
+    // malicious node cannot use up the cluster-wide limit.
     const isAtNodeLimit =
       (this.#primaryCounts.get(nodeId) ?? 0) >= memoryLimits.memoryReplicatedMax;
     if (before === null && (isAtNodeLimit || this.#all.size >= memoryLimits.replicatedRegionsMax)) {

@@ -3,10 +3,12 @@ import { dlopen } from 'bun:ffi';
 import { MusterError } from '../../lib/errors.ts';
 import type { DeviceBuffer, DeviceMemory } from '../model/region-memory.ts';
 
-/** CUresult (cuda.h). */
+/** Result codes of the CUDA driver, from `CUresult` in cuda.h. */
 const success = 0;
 const outOfMemory = 2;
-/** The fraction of GPU memory that stays free, because the usage of other programs fluctuates. */
+/**
+ * The fraction of GPU memory that is never lent, because the usage of other programs fluctuates.
+ */
 const reservedShare = 0.05;
 const testBytes = 1 << 16;
 
@@ -126,8 +128,8 @@ export class CudaMemory implements DeviceMemory {
   }
 
   /**
-   * Records a failure, which is permanent for this process. Returns whether the GPU is still
-   * usable.
+   * Checks the result code of a driver call. After any failure, this process stops using the GPU.
+   * Returns whether the GPU is still usable.
    */
   #check(code: number): boolean {
     if (code !== success) this.#failure ??= code;

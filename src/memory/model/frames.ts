@@ -1,7 +1,8 @@
 /**
  * Wire format of the remote memory protocol, as specified in docs/guides/remote-memory.md. A frame
  * is a 24-byte header followed by the payload, and all numbers are big-endian. Version 1 is the
- * Ether protocol. Version 2 moves arguments into the payload and allows many requests in flight.
+ * protocol of Ether, a separate remote memory project whose clients Muster supports. Version 2
+ * moves arguments into the payload and allows many requests in flight.
  */
 
 export const frameMagic = 0xe7e7e7e7;
@@ -61,7 +62,7 @@ export const rights = { read: 1, write: 2, own: 4 } as const;
 
 /**
  * Identifies a region in the cluster: a 16-bit prefix of its node's id and an unguessable 48-bit
- * key. Each part fits in a number.
+ * key. The parts are stored separately, so that each fits in a JavaScript number.
  */
 export interface Handle {
   readonly node: number;
@@ -78,8 +79,8 @@ export interface Header {
   readonly flags: number;
   readonly handle: Handle;
   /**
-   * The payload length. In version 1, ALLOC and READ have no payload and use it for the requested
-   * size.
+   * The payload length. In version 1, ALLOC and READ have no payload, and this field holds the
+   * number of bytes to allocate or read.
    */
   readonly size: number;
   /** Echoed in the response in version 2. Always 0 in version 1. */
@@ -88,7 +89,10 @@ export interface Header {
 
 const word = 2 ** 32;
 
-/** Values above 2^53 lose precision, but still exceed every valid size. */
+/**
+ * Reads a 64-bit integer as a number. Values above 2^53 lose precision, which is harmless because
+ * they still exceed every valid size.
+ */
 export function readUint64(view: DataView, at: number): number {
   return view.getUint32(at) * word + view.getUint32(at + 4);
 }
@@ -254,8 +258,8 @@ export function encodeRead(offset: number, length: number): Uint8Array {
 }
 
 /**
- * Encodes the arguments of CAS (expected, new) or ADD (addend). With a null offset, encodes their
- * response.
+ * Encodes an offset and 64-bit values. CAS takes the expected and the new value, and ADD takes the
+ * addend. A null offset is omitted, which gives the payload of a response to these commands.
  */
 export function encodeWords(offset: number | null, ...words: readonly bigint[]): Uint8Array {
   const start = offset === null ? 0 : 8;
@@ -394,7 +398,10 @@ export function decodeSpawn(payload: Uint8Array): Spawn | null {
   };
 }
 
-/** Process states, numbered as in Ether's roadmap. */
+/**
+ * The states of a process that was started with SPAWN. The numbers come from the Ether project's
+ * roadmap.
+ */
 export const processStates = {
   pending: 0,
   running: 1,

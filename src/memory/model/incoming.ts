@@ -19,7 +19,7 @@ export class Incoming {
   /** The start of a slice that spans several chunks. */
   #partial = empty;
   #partialBytes = 0;
-  /** The location of the slice that `take`, `peek` or `put` last selected. */
+  /** `bytes`, `view` and `start` locate the slice that `take`, `peek` or `put` last selected. */
   bytes = empty;
   view = emptyView;
   start = 0;

@@ -1,4 +1,6 @@
-/** A compact hash index from region keys to slots. */
+/**
+ * A compact hash index from a region's key to its slot, which is its position in the region table.
+ */
 
 /**
  * Maps a region's key to its slot. Uses open addressing with linear probing, at 8 to 16 bytes per
@@ -21,14 +23,14 @@ export class KeyIndex {
     return (this.#cells[cell] ?? 0) - 1;
   }
 
-  /** Adds a slot. Its key must already be set. */
+  /** Adds a slot to the index. `keyOf` must already return the slot's key. */
   add(slot: number): void {
     if (this.#count * 2 >= this.#cells.length) this.#grow();
     this.#cells[this.#cellOf(this.#keyOf(slot))] = slot + 1;
     this.#count += 1;
   }
 
-  /** Removes a slot. Its key must still be set. */
+  /** Removes a slot from the index. `keyOf` must still return the slot's key. */
   delete(slot: number): void {
     const mask = this.#cells.length - 1;
     let gap = this.#cellOf(this.#keyOf(slot));

@@ -14,7 +14,7 @@ export const memoryAccessFields = {
 };
 const MemoryAccessResponse = Type.Object(memoryAccessFields);
 
-/** The messages by type. */
+/** The control link messages for remote memory, by message type. */
 export const memoryMessages = defineMessages({
   /**
    * Requests access to a node's memory server for a principal. The `ack` contains a port and a
@@ -25,7 +25,7 @@ export const memoryMessages = defineMessages({
       principal: text(512),
       /** Selects GPU memory. Absent means main memory. */
       is_gpu: Type.Optional(Type.Boolean()),
-      /** Also requests the node's role for this region. */
+      /** If set, the response also reports whether the node is this region's primary or backup. */
       handle: Type.Optional(text(16)),
     },
     response: Type.Object({
@@ -41,7 +41,10 @@ export const memoryMessages = defineMessages({
     }),
   },
 
-  /** Claims a role for a replicated region. See `ReplicaClaim`. */
+  /**
+   * Requests a change to the controller's record of a region's primary and backup. See
+   * `ReplicaClaim`.
+   */
   replica_claim_request: {
     data: {
       handle: text(16),
@@ -118,7 +121,8 @@ export const memoryMessages = defineMessages({
   },
 
   /**
-   * Authenticates an API key or a node, or rechecks a principal by name. The `ack` contains the name.
+   * Authenticates an API key or a node, or checks that an already authenticated principal is still
+   * authorised. The response contains the principal's name.
    */
   auth_request: {
     data: {
@@ -131,8 +135,8 @@ export const memoryMessages = defineMessages({
   },
 
   /**
-   * Locates the memory server for the handle prefix `node` or, if that is 0, one with `size_bytes`
-   * free.
+   * Locates a memory server. `node` is the first 16 bits of a region's handle, which identify its
+   * node. If `node` is 0, the controller selects a server that has `size_bytes` free.
    */
   memory_route_request: {
     data: {

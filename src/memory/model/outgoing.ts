@@ -16,12 +16,16 @@ import { copyBytes, joined } from './incoming.ts';
  * Responses are coalesced up to this size. It is also the size limit for the response to a BATCH.
  */
 export const responseBufferBytesMax = 1 << 20;
-/** Extra capacity for the responses without data that one batch can still produce at the limit. */
+/**
+ * Extra capacity in the response buffer. After a BATCH reaches the size limit, its remaining
+ * requests still produce responses that carry no data, such as errors.
+ */
 const spareBytes = 1 << 20;
 const empty: Uint8Array = new Uint8Array(0);
 
 /**
- * Coalesces responses into one write. All sessions share one buffer, so each must leave it empty.
+ * Coalesces responses into one socket write. All sessions share one buffer, so a session must flush
+ * it before returning to the event loop.
  */
 export class ResponseBuffer {
   readonly bytes = new Uint8Array(responseBufferBytesMax + spareBytes);

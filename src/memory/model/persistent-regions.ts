@@ -7,7 +7,7 @@ import type { PersistedRegionTable } from './region-table.ts';
 
 /** Persistent regions are stored in chunks of this size. */
 export const storedChunkBytes = 16 << 10;
-/** The chunk index that stands for a region's metadata. */
+/** A special chunk index, which means that a region's metadata has changed rather than its data. */
 const metadataChunk = -1;
 
 /** The stored metadata of a region. */
@@ -84,7 +84,8 @@ class RegionChanges {
   }
 
   /**
-   * Removes up to `max` entries from the front, stopping at the first that is not like the others.
+   * Removes and returns up to `max` entries from the front of the queue. Stops at the first entry
+   * for which `isAlike(first, entry)` is false.
    */
   take(
     max: number,
@@ -160,8 +161,8 @@ export class PersistentRegions {
   }
 
   /**
-   * Stores timed leases again, because the wall clock may have been wrong when they were last
-   * stored.
+   * Queues the metadata of all regions with timed leases to be stored again. Expiry is stored as
+   * wall clock time, and that clock may have been wrong at the last write.
    */
   rewriteLeases(): void {
     for (const slot of this.#bySlot.keys())
@@ -220,7 +221,8 @@ export class PersistentRegions {
       ];
     }
     const offset = piece * storedChunkBytes;
-    // The region has shrunk since this chunk changed.
+    // Skip a chunk that now lies beyond the end, because the region shrank after the chunk was
+    // queued.
     if (offset >= size) return [];
     const start = regions.memory.startOf(slot) + offset;
     const end = start + Math.min(storedChunkBytes, size - offset);
@@ -235,7 +237,8 @@ export class PersistentRegions {
       if (code === 0 && persistent && piece === metadataChunk) persistent.isStored = true;
       if (code === 0) continue;
       if (persistent?.isStored === false) {
-        // The ALLOC fails, so no client receives the handle, and nothing is on disk yet.
+        // The first write of a new region failed, so its ALLOC fails. Free the region: no client
+        // receives its handle, and nothing is on disk yet.
         this.forget(slot);
         this.#regions.free(slot);
       } else if (persistent || piece === metadataChunk) this.changes.add(key, piece);

@@ -45,7 +45,7 @@ export class RegionMemory {
   readonly #wipeQueue: { bytes: Uint8Array; doneBytes: number }[] = [];
   readonly #whenWiped: (() => void)[] = [];
   readonly #slowOperations: (() => void)[] = [];
-  /** Callbacks whose wait is over. `work` calls them. */
+  /** Callbacks that were waiting for a wipe or a move and can now run. `work` calls them. */
   readonly #ready: (() => void)[] = [];
   #syncWipeSteps = 0;
   readonly #moves = new Map<number, Move>();
@@ -118,8 +118,8 @@ export class RegionMemory {
   }
 
   /**
-   * Returns the move of the slot's current region, ignoring one left by a previous region in the
-   * slot.
+   * Returns the incremental copy that is resizing the region in this slot, if any. Ignores a copy
+   * that was started for a previous region in the same slot.
    */
   #moveOf(slot: number): Move | undefined {
     const move = this.#moves.size > 0 ? this.#moves.get(slot) : undefined;
@@ -159,7 +159,8 @@ export class RegionMemory {
     to.set(from.subarray(copiedBytes, move.copiedBytes), copiedBytes);
     if (move.copiedBytes < length) return;
     waiting.shift()?.();
-    // The first callback does not resize if its client has disconnected. Either way, wake the other
+    // The first callback normally completes the resize, which removes the move. If its client has
+    // disconnected, the move is still there and must be cancelled. In both cases, wake the other
     // waiters.
     if (this.#moves.get(slot) === move) this.#cancelMove(slot);
     else this.#ready.push(...waiting);
@@ -182,7 +183,7 @@ export class RegionMemory {
     const move = this.#moveOf(slot);
     if (move && this.movedTo(slot) === newSize) {
       this.#moves.delete(slot);
-      // `assign` counts it again.
+      // Subtract the new buffer's size, which `move` added, because `assign` adds it again.
       this.#largeBytes -= newSize;
       this.assign(slot, move.to);
       this.#discard(none, move.from);

@@ -17,7 +17,10 @@ export interface RegionOwner {
   referenceCount: number;
 }
 
-/** A connection, in its role as the holder of connection leases. */
+/**
+ * A client connection. Regions with a connection lease are freed when their `RegionUser`
+ * disconnects.
+ */
 export interface RegionUser {
   owner: RegionOwner;
   readonly number: number;
@@ -51,9 +54,9 @@ export class RegionOwners {
   }
 
   /**
-   * Returns the owner and adds a reference for one region or connection.
-   * @param from For a backup, the primary node. The backup is charged to that node, whichever owner
-   *   it names.
+   * Returns the owner with this name, and adds a reference for one region or connection.
+   * @param from For a backup, the region's primary node. The backup counts against that node's
+   *   quota instead of the quota of `name`.
    */
   acquire(name: string | null, from: string | null = null): RegionOwner {
     const key = keyOf(name, from);

@@ -19,14 +19,14 @@ export interface RegionTable {
   grantsOf(slot: number): readonly (readonly [grantee: string, rights: number])[];
 }
 
-/** What persistence needs in addition. */
+/** The operations that persistence needs in addition to read access. */
 export interface PersistedRegionTable extends RegionTable {
   handleOf(slot: number): Handle;
   isLeased(slot: number): boolean;
   free(slot: number): void;
 }
 
-/** What replication needs in addition. */
+/** The operations that replication needs in addition to read access. */
 export interface ReplicatedRegionTable extends RegionTable {
   addBackup(
     handle: Handle,

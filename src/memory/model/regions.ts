@@ -25,11 +25,16 @@ import { slabUnitBytesMax, unitBytesFor } from './slabs.ts';
 
 /** The bookkeeping overhead charged for each region. */
 const recordBytes = 64;
-/** The overhead charged for a label, and below it for each grant. */
+/**
+ * The overhead charged for a region's label. `grantBytes` is the overhead for each access grant.
+ */
 const labelBytes = 128;
 const grantBytes = 512;
 const firstSlots = 64;
-/** Scanning this many slots takes a few tenths of a millisecond. */
+/**
+ * Above this many slots, listing regions counts as slow. Scanning them takes a few tenths of a
+ * millisecond.
+ */
 const manySlots = 4096;
 /** How many keys of freed regions are remembered, to report use after free. */
 const freedMax = 4096;
@@ -48,7 +53,9 @@ interface Replicated {
 
 interface InactiveRegion {
   readonly slot: number;
-  /** The error code for accesses. BUSY while the region is loading or is a backup. */
+  /**
+   * The error code that an access to the region returns. BUSY while it is loading or is a backup.
+   */
   code: number;
   readonly waiting: (() => void)[];
 }
@@ -78,14 +85,14 @@ export class Regions {
   lentBytes = 0;
   readonly memory: RegionMemory;
   readonly #index = new KeyIndex((slot) => this.#keys[slot] ?? 0);
-  /** 0 marks a free slot. */
+  /** The key of the region in each slot. 0 marks a free slot. */
   #keys = new Float64Array(firstSlots);
   #sizes = new Float64Array(firstSlots);
   #owners = new Uint32Array(firstSlots);
   #leases = new Uint8Array(firstSlots);
   /**
-   * The expiry of a timed lease, the user number for a connection lease, or the next entry of the
-   * free list.
+   * One value per slot: the expiry time for a timed lease, `RegionUser.number` for a connection
+   * lease, or the next entry of the free list for a free slot.
    */
   #expiries = new Uint32Array(firstSlots);
   readonly #labels = new Map<number, string>();
@@ -97,7 +104,6 @@ export class Regions {
   #slotCount = 0;
   #count = 0;
   #nextExpiry = Number.POSITIVE_INFINITY;
-  /** The persistent regions. */
   readonly persistent = new PersistentRegions(this);
   /** The inactive regions by key. They are not in the index. */
   readonly #inactive = new Map<number, InactiveRegion>();
@@ -105,7 +111,10 @@ export class Regions {
   readonly #replicated = new Map<number, Replicated>();
   /** Notified of changes to replicated regions. Null if replication is unsupported. */
   replicas: Replication | null = null;
-  /** The error code for unknown keys. It is CORRUPT if this node has lost regions. */
+  /**
+   * The error code for a request with an unknown region key. It is CORRUPT if this node has lost
+   * regions.
+   */
   unknown: number = memoryErrors.NOTFOUND;
 
   constructor(deps: RegionsDeps) {
@@ -241,7 +250,10 @@ export class Regions {
     return (this.rightsOf(slot, user) & requested) === requested ? slot : memoryErrors.DENIED;
   }
 
-  /** Returns whether the region may be on another node, or in this node's other memory process. */
+  /**
+   * Returns whether the region may be on another node, or in another process on this node. Host
+   * memory and GPU memory have separate processes.
+   */
   mayBeRemote(handle: Handle): boolean {
     if (this.#slotOf(handle.key) < 0 || !this.#matchesNode(handle)) return !this.wasFreed(handle);
     return this.replicas?.hasRemotePrimary(handle) ?? false;
@@ -371,9 +383,10 @@ export class Regions {
   }
 
   /**
-   * Creates the backup of a region. It starts zeroed and stays inactive until `activate` promotes it.
-   * Returns 0 or an error code.
-   * @param from The primary's owner name. The backup counts against that quota and no other.
+   * Creates the backup of a region. It starts zeroed and stays inactive until `activate` promotes
+   * it. Returns 0 or an error code.
+   * @param from The name with which the primary node authenticated. The backup counts against that
+   *   name's quota, not against the quota of the region's owner.
    */
   addBackup(
     { node, key }: Handle,
@@ -381,7 +394,8 @@ export class Regions {
     from: string,
     now: number,
   ): number {
-    // A local region has the same key, by chance or through a malicious primary.
+    // Reject a key that a local region already has, whether by chance or because the primary is
+    // malicious.
     if (key === 0 || this.#slotOf(key) >= 0) return memoryErrors.BUSY;
     const owner = this.owners.acquire(name, from);
     const problem = this.#capacityError(owner, size);
@@ -656,7 +670,10 @@ export class Regions {
     return this.#slotCount - 1;
   }
 
-  /** Doubling wastes no memory, because untouched pages are not resident. */
+  /**
+   * Enlarges the per-slot arrays. Doubling their length wastes no memory, because untouched pages
+   * are not resident.
+   */
   #grow(length: number): void {
     const wider = <Column extends Float64Array | Uint32Array | Uint8Array>(
       column: Column,

@@ -1,6 +1,7 @@
 /**
- * The controller's record of a replicated region, and the claims that change it. A claim is a
- * compare-and-swap on the epoch, so each epoch has exactly one primary.
+ * The controller's record of which nodes hold a replicated region. A node changes the record by
+ * sending a request called a claim. A claim is a compare-and-swap on the record's version number,
+ * the epoch, so each epoch has exactly one primary.
  */
 
 /**
@@ -44,7 +45,10 @@ export type ReplicaClaim =
     }
   /** From the primary: continue without the unreachable backup. */
   | { readonly kind: 'alone'; readonly epoch: number }
-  /** From the backup: take over from the silent primary. */
+  /**
+   * From the backup: become the primary, because the current primary has stopped sending
+   * heartbeats.
+   */
   | { readonly kind: 'take'; readonly epoch: number }
   /** From the primary: the region has been freed. */
   | { readonly kind: 'freed'; readonly epoch: number };

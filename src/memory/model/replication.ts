@@ -1,10 +1,13 @@
 /**
- * Synchronous primary-backup replication of regions.
+ * Synchronous primary-backup replication of regions. The controller records each region's primary
+ * and backup, and a node changes that record by sending a claim (see `replica-record.ts`).
  *
- * On the primary, a region is seeking a backup, copying to it, in sync, or claiming to continue
- * alone. On the backup, it is receiving updates or claiming to take over. Invariants:
- * - While the controller may list a backup, the primary responds to no request, including reads,
- *   until the backup has acknowledged it. A deposed primary therefore serves nothing.
+ * On the primary, a region is in one of four states: seeking a backup, copying to the backup, in
+ * sync, or waiting for permission to continue without a backup. On the backup, a region is either
+ * receiving updates or waiting for permission to take over. Invariants:
+ * - While the controller's record may list a backup, the primary responds to no request, including
+ *   reads, until the backup has acknowledged it. A primary that has been replaced therefore serves
+ *   nothing.
  * - A node that loses its peer sends a claim to the controller, which grants the first one for an
  *   epoch.
  * - Clocks affect only how long a failover takes, never its safety.
@@ -34,13 +37,20 @@ import {
 
 /** Interval of heartbeats and timeout checks. */
 const heartbeatMs = 1000;
-/** A backup claims the region after this long without a heartbeat. A premature claim is safe. */
+/**
+ * A backup requests to become the primary after this long without a heartbeat. Requesting too early
+ * is safe, because the controller grants only one claim per epoch.
+ */
 const takeoverAfterMs = 5000;
 /**
- * The same delay after the connection closed. It lets a primary that is still alive claim first.
+ * Replaces `takeoverAfterMs` once the primary's connection has closed. The delay lets a primary
+ * that is still alive send its own claim first.
  */
 const takeoverAfterCloseMs = 1500;
-/** After this long a request fails with TIMEOUT, although it may have taken effect. */
+/**
+ * A request that has waited this long for replication fails with TIMEOUT, although it may have
+ * taken effect.
+ */
 const timeoutMs = 30_000;
 /** Delay between attempts to find a backup. */
 const seekMs = 5000;
@@ -54,8 +64,8 @@ const epochBytes = 4;
 /** Maximum number of unacknowledged chunks during the initial copy. */
 const chunksInFlightMax = 16;
 /**
- * With more unacknowledged messages than this, client requests wait even for a backup that is not
- * in sync.
+ * Backpressure threshold. Client requests normally wait only for a backup that is in sync. With
+ * more unacknowledged messages than this, they also wait during the initial copy.
  */
 const unacknowledgedMax = 64;
 
@@ -107,7 +117,7 @@ export interface ReplicasDeps {
 }
 
 interface Waiting {
-  /** The number of messages that the backup must have acknowledged. */
+  /** The request can complete once the backup has acknowledged this many messages. */
   readonly count: number;
   readonly sinceMs: number;
   readonly done: (code: number) => void;
@@ -123,7 +133,8 @@ interface Backup {
   expectedAckCount: number;
   expectedSinceMs: number;
   /**
-   * The backup may be allowed to take over, so every response must wait for its acknowledgement.
+   * Whether every response must wait for the backup's acknowledgement. True as soon as the
+   * controller may have recorded this backup, which allows it to take over.
    */
   isAckRequired: boolean;
   isLost: boolean;
@@ -136,7 +147,10 @@ interface PrimaryRegion {
   epoch: number;
   backup: Backup | null;
   waiting: Waiting[];
-  /** Whether a message was sent that no request is waiting for yet. */
+  /**
+   * Whether a change was sent to the backup since the last request began to wait. If not, the next
+   * request sends a heartbeat, so that it has an acknowledgement to wait for.
+   */
   hasUnawaitedMessage: boolean;
   isFreed: boolean;
   cancelBackupSearch: () => void;
@@ -161,7 +175,7 @@ export class Replication {
   /** This map and the next are indexed by region key. */
   readonly #primaries = new Map<number, PrimaryRegion>();
   readonly #backups = new Map<number, BackupRegion>();
-  /** Keys of the regions for which this node was deposed as primary. */
+  /** Keys of the regions for which another node has replaced this node as the primary. */
   readonly #deposedKeys = new Set<number>();
   /** Ids of the nodes that have been removed from the cluster. */
   #removedNodes: readonly string[] = [];
@@ -291,8 +305,8 @@ export class Replication {
   }
 
   /**
-   * Retries until the controller deletes the record. Until then, a partitioned backup could still
-   * take over.
+   * Requests that the controller delete the record of a freed region, and retries until it does.
+   * While the record exists, a partitioned backup could still take over the region.
    */
   #claimFreed(primary: PrimaryRegion): void {
     const { handle, epoch } = primary;
@@ -368,8 +382,8 @@ export class Replication {
       backup.copiedBytes += length;
     }
     if (backup.copiedBytes < size || backup.confirmed < backup.sent) return;
-    // Wait for the backup from now on, because the claim may be granted even if its response is
-    // lost.
+    // Require the backup's acknowledgements before sending the `join` claim, because the controller
+    // may grant the claim even if its response is lost.
     backup.isAckRequired = true;
     this.#join(primary, backup);
   }
@@ -572,7 +586,7 @@ export class Replication {
     replica.isClaimPending = true;
     claim(handle, { kind: 'take', epoch }, (record) => {
       replica.isClaimPending = false;
-      // The primary may have restarted the copy in the meantime.
+      // Ignore the response if the primary has restarted the copy in the meantime.
       if (record === undefined || this.#backups.get(handle.key) !== replica) return;
       if (record?.primary !== nodeId) {
         this.#dropBackup(replica);

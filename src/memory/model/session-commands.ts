@@ -197,7 +197,8 @@ function allocate(session: SessionState, head: Header): void {
     else session.output.respondError(head, memoryErrors.INVALID, gpuRequirementsText);
     return;
   }
-  // A ticket-scoped session remembers every handle that it allocates, so bound their number.
+  // A session that authenticated with a task's ticket records every handle that it allocates in
+  // `scope`, so limit the number of allocations.
   if (isNew && (session.scope?.size ?? 0) > memoryLimits.memoryFilesPerTaskMax)
     return session.output.respondError(head, memoryErrors.QUOTA);
   const found = isNew ? 0 : session.findRegion(head, rights.own);
@@ -295,7 +296,9 @@ function authenticate(session: SessionState, head: Header): void {
   session.waitFor<string | number>(
     (done) => session.clusterClient.identify(key, done),
     (response) => {
-      // See `Memory.accessFor` of the controller.
+      // The identity has up to four lines: the name, the only region that the client may access,
+      // the epoch and the region's owner. The controller builds it in `Memory.accessFor` and
+      // `Memory.backupFor`.
       const fields = typeof response === 'string' ? response.split('\n') : [];
       const [name = '', only, since = 0, owner = ''] = fields;
       session.copyGrant = { since: Number(since), owner };
@@ -343,7 +346,7 @@ function forward(
   );
 }
 
-/** A number is an error code. */
+/** Responds with the text, or with an error if `response` is a number, which is an error code. */
 function respondWithText(session: SessionState, head: Header, response: string | number): void {
   if (typeof response === 'number') session.output.respondError(head, response);
   else session.output.respond(head, new TextEncoder().encode(response));

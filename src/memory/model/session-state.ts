@@ -21,8 +21,8 @@ import type { CopyGrant } from './replica-record.ts';
 /** The connection to the client. */
 export interface MemoryTransport {
   /**
-   * Writes the first `length` bytes and returns the number accepted. After a short write, the owner must call
-   * `MemorySession.drained` when the socket is writable.
+   * Writes the first `length` bytes and returns the number accepted. After a short write, the
+   * transport must call `MemorySession.drained` when the socket is writable.
    */
   write(bytes: Uint8Array, length: number): number;
   /** Stops reading until `resume`. */
@@ -32,7 +32,10 @@ export interface MemoryTransport {
   end(): void;
 }
 
-/** Requests to the cluster. Each calls back once, possibly synchronously. A number is an error code. */
+/**
+ * Requests to the cluster. Each method calls `done` once, possibly synchronously. A numeric result
+ * is an error code.
+ */
 export interface MemoryClusterClient {
   /** Resolves an API key or ticket to the identity of the client. */
   identify(key: string, done: (name: string | number) => void): void;
@@ -94,9 +97,15 @@ export class SessionState {
   streamedRead: Transfer | null = null;
   isWaiting = false;
   isEnded = false;
-  /** Rights by handle for a ticket-scoped session. Null allows all regions of the owner. */
+  /**
+   * If the client's ticket is limited to certain regions, its rights to each one, by handle. Null
+   * if the client may access all regions of its owner.
+   */
   scope: Map<string, number> | null = null;
-  /** Replicated regions that requests have used since the last wait for the backup. */
+  /**
+   * The replicated regions that requests have accessed since the session last waited for their
+   * backups.
+   */
   readonly replicated: Handle[] = [];
   /** The last entry of `replicated` has just been allocated. */
   isNewReplicated = false;
@@ -156,7 +165,10 @@ export class SessionState {
     isSynchronous = false;
   }
 
-  /** Returns a wait for a region that is being loaded from disk or resized. */
+  /**
+   * Returns a function for `waitFor` that calls back when the region has been loaded from disk or
+   * resized.
+   */
   untilLoaded(handle: Handle): (done: () => void) => void {
     return (done) => this.regions.whenLoaded(handle, done);
   }

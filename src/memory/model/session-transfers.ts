@@ -42,7 +42,8 @@ export function sendRange(
   const isSmall = length <= bufferedBytesMax || session.output.isInBatch;
   if (deviceBuffer !== null) {
     if (isSmall && !session.output.canRespond(head, length)) return;
-    // Detect a lost device before the response starts.
+    // For a streamed read, read one byte now, to detect a failed GPU while an error can still be
+    // sent.
     const first = new Uint8Array(isSmall ? length : 1);
     if (!deviceBuffer.read(offset, first))
       return session.output.respondError(head, memoryErrors.CORRUPT, gpuLostText);
@@ -70,7 +71,10 @@ export function sendRange(
   if (!session.output.hasBackpressure) continueRead(session, transfer);
 }
 
-/** Streams a large response until the socket is full. The region may move, so each chunk looks it up. */
+/**
+ * Streams a large response until the socket is full. The region is looked up again for each chunk,
+ * because it may have been resized or freed.
+ */
 export function continueRead(session: SessionState, transfer: Transfer): void {
   while (transfer.remainingBytes > 0 && !session.output.hasBackpressure) {
     const { handle } = transfer.head;
@@ -114,7 +118,7 @@ function sendWhenReplicated(session: SessionState, transfer: Transfer, bytes: Ui
   );
 }
 
-/** Returns null if the device that held the region is lost. */
+/** Returns a range of a region's bytes, or null if the GPU that held the region has failed. */
 function chunkOf(
   session: SessionState,
   slot: number,
@@ -168,7 +172,7 @@ export function storeRange(
   session.output.respond(head, empty);
 }
 
-/** Returns false if the device that held the region is lost. */
+/** Writes bytes to a region. Returns false if the GPU that held the region has failed. */
 function copyIntoRegion(
   session: SessionState,
   slot: number,
@@ -192,7 +196,8 @@ export function beginWrite(session: SessionState, head: Header): void {
   if (slot >= 0 && session.requireRange(head, slot, offset, length))
     session.streamedWrite = { head, offset, remainingBytes: length };
   else session.input.skipped = length;
-  // An error response may be held for the backup. An accepted write waits chunk by chunk.
+  // Clearing `replicated` skips the usual wait for the backup after this request, because an
+  // accepted write waits after each chunk instead. An error response still has to wait.
   if (session.streamedWrite !== null) session.replicated.length = 0;
 }
 

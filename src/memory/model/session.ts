@@ -62,7 +62,7 @@ import { beginWrite, continueRead, continueWrite } from './session-transfers.ts'
 
 export class MemorySession {
   readonly #state: SessionState;
-  /** The header whose payload is incomplete. */
+  /** The header of the request whose payload is still being received. */
   #head: Header | null = null;
   #postponed: { readonly head: Header; readonly payload: Uint8Array } | null = null;
   /** Number of stray bytes that Ether's client may send after a version 1 ALLOC or READ. */
@@ -106,7 +106,8 @@ export class MemorySession {
   /** Continues after the socket has become writable. */
   drained(now: number): void {
     const state = this.#state;
-    // With nothing to send, a pending wait resumes the session through its own callback.
+    // If the session is waiting and has no unsent bytes, do nothing: the wait's callback will
+    // resume it.
     if (!state.isBlocked || state.isEnded || (state.isWaiting && !state.output.hasBackpressure))
       return;
     state.output.drained();
@@ -145,7 +146,9 @@ export class MemorySession {
         else persistent.changes.whenStored(copied);
       },
       (code) => {
-        // An ALLOC response holds only the handle, which stays valid after a failover.
+        // If another node has become the primary, close the connection instead of responding. ALLOC
+        // is the exception, because its response holds only the handle, which stays valid after a
+        // failover.
         if (code === notPrimaryCode && !isNew) state.end();
         else if (code < 0 && code !== notPrimaryCode) {
           const problem = replicationErrorTexts[code] ?? text;
@@ -184,7 +187,10 @@ export class MemorySession {
     else state.wire.resume();
   }
 
-  /** Returns true if the next request is buffered and for the same region, so one wait covers both. */
+  /**
+   * Returns true if the next request is already buffered and accesses the same region, so that both
+   * responses can share one wait for the disk or the backup.
+   */
   #canShareWait(from: number): boolean {
     const state = this.#state;
     const incoming = state.input;
@@ -208,7 +214,9 @@ export class MemorySession {
     const state = this.#state;
     const { unreadBytes: left } = state.input;
     if (this.#strayBytes > 0 && left > 0) {
-      // Stray bytes start with a malloc chunk size, whose low four bits never match the magic.
+      // Distinguish the stray bytes of Ether's client from a new frame by the first byte. Stray
+      // bytes start with a malloc chunk size, whose low four bits never match those of the frame's
+      // magic number.
       if (state.input.first !== frameMagic >>> 24) state.input.skipped = this.#strayBytes;
       this.#strayBytes = 0;
     }
@@ -256,7 +264,8 @@ export class MemorySession {
     const isFrame = view.getUint32(at) === frameMagic;
     const problem = isFrame ? headerProblem(head) : 'invalid frame: the magic number is wrong';
     if (problem !== null) {
-      // The connection closes next, so the payload cannot confuse a version 1 client.
+      // Send the error text even to a version 1 client, which expects no payload. The extra bytes
+      // cannot desynchronise the client, because the connection closes next.
       const version = head.version === 1 ? 1 : 2;
       const echoed = isFrame ? head : { ...head, handle: noHandle, requestId: 0 };
       const payload = encodeErrorPayload({ code: memoryErrors.INVALID, text: problem });
@@ -283,7 +292,10 @@ export class MemorySession {
     return true;
   }
 
-  /** Returns a wait if the request sets a region's size and memory must be prepared first. */
+  /**
+   * If the request allocates or resizes a region and needs slow preparation, starts that work and
+   * returns a function for `waitFor`. Otherwise returns null.
+   */
   #untilCapacity(head: Header): ((done: () => void) => void) | null {
     const state = this.#state;
     const { version, command, handle } = head;

@@ -1,9 +1,9 @@
 /**
  * Stores persistent regions in an encrypted SQLite database. Runs in a worker thread.
  *
- * Each region's chunks are encrypted with its own data key, which is stored with the region's
- * metadata under the node's key. Freeing a region erases the data key, and its chunks are deleted
- * later.
+ * Each region's chunks are encrypted with its own data key. The data key and the region's metadata
+ * are encrypted with the node's key. Freeing a region erases the data key, and its chunks are
+ * deleted later.
  */
 import { randomBytes } from 'node:crypto';
 import type { DatabaseSync } from 'node:sqlite';
@@ -86,7 +86,8 @@ export function openRegions(file: RegionsFile): RegionsEngine {
   const { path } = file;
   const lost = transactionsAfterCorruption(path);
   if (lost > 0) {
-    // SQLite would silently roll back to the last transaction before the corruption.
+    // Refuse to open the database, because SQLite would silently roll back to the last transaction
+    // before the corruption.
     throw new MusterError('INTERNAL', 'the write-ahead log of persistent regions is corrupt', {
       details: `${path}-wal: at least ${lost} transactions were committed after the corrupt part`,
       suggestion: 'to recover the earlier state, run muster down --kill-tasks and delete that file',
@@ -151,7 +152,7 @@ class SqliteRegions implements RegionsEngine {
   readonly #database: DatabaseSync;
   readonly #reserve: Ballast;
   readonly #sql: ReturnType<typeof statementsOf>;
-  /** By region key, the 48-bit part of the handle. */
+  /** The row of each region, by the region's key, which is the last 48 bits of its handle. */
   readonly #rows = new Map<number, Row>();
 
   constructor({ nodeId, key }: RegionsFile, database: DatabaseSync, reserve: Ballast) {
@@ -248,7 +249,7 @@ class SqliteRegions implements RegionsEngine {
   sweep(): boolean {
     const id = this.#sql.left.get()?.['id'];
     if (id === undefined) {
-      // The write-ahead log also contains the erased data keys.
+      // Truncate the write-ahead log, because it still contains the data keys of freed regions.
       this.#checkpoint('truncate');
       this.#reserve.ensure();
       return false;

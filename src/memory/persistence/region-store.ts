@@ -13,7 +13,10 @@ import type { StoreBatch, StoredChange } from '../model/persistent-regions.ts';
 import type { Regions } from '../model/regions.ts';
 import type { PersistedChange, PersistedRegion, RegionsEngine, RegionsFile } from './engine.ts';
 
-/** Maximum number of chunks per transaction. Copying them blocks all clients. */
+/**
+ * Maximum number of chunks per transaction. It is limited because copying the chunks blocks all
+ * clients.
+ */
 const chunksMax = 128;
 const retryMs = 1000;
 const settlesSeconds = taskLimits.clockGracePeriodMs / 1000;
@@ -95,8 +98,8 @@ export class RegionStore {
     }
     const now = this.#now();
     for (const each of this.#found) {
-      // Extend the lease for now: if the wall clock is ahead after boot, it would expire and lose
-      // the region.
+      // Extend short leases until `#correctLeases` runs. The wall clock may be ahead just after
+      // boot, which would expire the lease too early and free the region.
       const seconds = Math.max(this.#secondsLeft(each), 2 * settlesSeconds);
       regions.restore({ ...each, seconds }, now);
       if (each.lease === leases.time) restored.set(each, now + seconds);

@@ -136,7 +136,8 @@ async function spawn(client: MusterClient, payload: Uint8Array): Promise<Forward
       ...(cpuCores > 0 && { cpus: cpuCores }),
       ...(gpuCount > 0 && { gpus: gpuCount }),
     },
-    // The client waits for this process to exit and does not expect a retry.
+    // Disable retries, because the client waits for this process to exit and does not expect a
+    // second run.
     max_retries: 0,
     ...(timeoutSeconds > 0 && { timeout_ms: timeoutSeconds * 1000 }),
   });
@@ -144,8 +145,8 @@ async function spawn(client: MusterClient, payload: Uint8Array): Promise<Forward
 }
 
 /**
- * Handles GPU_INFO and, without a payload, GPU_COUNT. Covers the whole cluster, because a process
- * may run on any node.
+ * Handles GPU_INFO, or GPU_COUNT if the payload is empty. Both report the GPUs of the whole
+ * cluster, because a spawned process may run on any node.
  */
 async function describeGpu(
   client: MusterClient,

@@ -58,13 +58,18 @@ export class MemoryServer {
   readonly #busy = new Map<Socket, number>();
   /** TLS connections that have not authenticated, with their start time, oldest first. */
   readonly #unauthenticated = new Map<Socket, number>();
-  /** The revalidation request of each authenticated connection, as JSON so that duplicates compare equal. */
+  /**
+   * For each authenticated connection, the request that checks whether its client is still
+   * authorised. Stored as JSON, so that identical requests can be deduplicated.
+   */
   readonly #callers = new Map<Socket, string>();
   #removedNodes: readonly string[] = [];
   #revalidatedAt = 0;
   #revalidations = 0;
   #listeners: readonly Bun.Listener[] = [];
-  /** Every handshake fails until credentials are set. */
+  /**
+   * The TLS context. It starts empty, so every handshake fails until `useCredentials` is called.
+   */
   #context = createSecureContext();
   #count = 0;
   #cancelTick: () => void = () => {};
@@ -103,7 +108,7 @@ export class MemoryServer {
     this.#tick();
   }
 
-  /** Applies to new connections only. */
+  /** Replaces the TLS credentials. Existing connections are not affected. */
   useCredentials(credentials: TlsCredentials): void {
     this.#removedNodes = credentials.removedNodes ?? [];
     this.#context = createSecureContext(tlsServerOptions(credentials));
@@ -165,7 +170,10 @@ export class MemoryServer {
     return this.#startSession(socket, this.#context);
   }
 
-  /** @param context null for a plain connection */
+  /**
+   * Starts the memory protocol on a socket.
+   * @param context The TLS context, or null for a plain connection.
+   */
   #startSession(socket: Socket, context: SecureContext | null = null): Connection {
     const { regions } = this.#deps;
     let turnBytes = 0;
@@ -245,7 +253,8 @@ export class MemoryServer {
           // The socket may have closed in the meantime.
           if (typeof result === 'string' && socket.data !== null) {
             const [name = ''] = result.split('\n');
-            // Sending the key also lets a restarted controller learn which clients are connected.
+            // Revalidate with the API key if there is one, rather than the name. The key also lets
+            // a restarted controller record again that this client has access to this node.
             const question: MemoryClusterRequest =
               apiKey === null ? { kind: 'still', name } : { kind: 'key', key: apiKey };
             this.#callers.set(socket, JSON.stringify(question));

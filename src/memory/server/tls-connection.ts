@@ -16,8 +16,9 @@ const empty: Uint8Array = new Uint8Array(0);
 /** The socket that carries the ciphertext. */
 export interface CipherTransport {
   /**
-   * Writes the first `length` bytes. Returns the number of bytes accepted, or a negative number if the socket
-   * is closed. After a short write, the owner must call `TlsConnection.flush` when the socket is writable.
+   * Writes the first `length` bytes. Returns the number of bytes accepted, or a negative number if
+   * the socket is closed. After a short write, the server must call `TlsConnection.flush` when the
+   * socket is writable.
    */
   write(bytes: Uint8Array, length: number): number;
   end(): void;
@@ -26,7 +27,7 @@ export interface CipherTransport {
 export interface TlsEvents {
   /** Receives plaintext. An exception closes this connection only. */
   received(bytes: Uint8Array): void;
-  /** The `TLSSocket` has processed the plaintext that it had queued. */
+  /** Called when the `TLSSocket` has processed the plaintext that it had queued. */
   drained(): void;
 }
 
@@ -44,7 +45,7 @@ export class TlsConnection {
     this.#transport = transport;
     this.#events = events;
     this.#ciphertext = new Duplex({
-      // The owner applies backpressure by pausing the underlying socket.
+      // Nothing to do here: the server applies backpressure by pausing the underlying socket.
       read: () => {},
       write: (bytes: Uint8Array, _encoding, done) => {
         this.#send(bytes);
@@ -96,7 +97,7 @@ export class TlsConnection {
     while (written < length && this.#hasCapacity) {
       if (!this.#socket.writable) return -1;
       const end = Math.min(written + writeBytesMax, length);
-      // The caller reuses its buffer, and the stream may queue the chunk.
+      // Copy the chunk, because the stream may queue it and the caller reuses its buffer.
       this.#socket.write(copyOf(bytes, written, end), () => this.#afterWrite());
       written = end;
     }
@@ -127,7 +128,8 @@ export class TlsConnection {
   #send(bytes: Uint8Array): void {
     if (this.#isClosed) return;
     const written = this.#unsent.length > 0 ? 0 : this.#transport.write(bytes, bytes.length);
-    // No backpressure on a closed socket: pausing it would hide the close event.
+    // If the socket is closed, drop the bytes instead of buffering them. Buffering would pause the
+    // socket, and a paused socket does not emit its close event.
     if (written < 0) this.#isClosed = true;
     else if (written < bytes.length)
       this.#unsent = Buffer.concat([this.#unsent, bytes.subarray(written)]);
