@@ -32,7 +32,10 @@ export class Cli {
   readonly err: Output;
   readonly paint: Paint;
   readonly cluster: string | undefined;
-  /** The remote caller, or null if the command runs in the user's own process. */
+  /**
+   * Set if the daemon runs this command on behalf of a remote client. Null if the command runs in
+   * the user's own process.
+   */
   readonly remoteCaller: RemoteCaller | null;
   readonly #daemonCode: DaemonCode | null;
   #remote: MusterClient | undefined;
@@ -60,7 +63,10 @@ export class Cli {
     return resolve(musterHome(this.env, process.getuid?.()));
   }
 
-  /** Throws PERMISSION_DENIED for a remote caller. */
+  /**
+   * The functions that start, restore or inspect a local node. Throws PERMISSION_DENIED if the
+   * command came from a remote client.
+   */
   get daemonCode(): DaemonCode {
     if (this.#daemonCode !== null) return this.#daemonCode;
     throw new MusterError('PERMISSION_DENIED', 'this command can only be run locally on the node');
@@ -175,7 +181,10 @@ export function showing<Row>(
     cli.showOne(view, await fetchRow(cli, argument));
 }
 
-/** The command as the user types it: `./muster` inside a source checkout, otherwise `muster`. */
+/**
+ * Returns the command as the user types it: `./muster` inside a source checkout, otherwise
+ * `muster`.
+ */
 export function commandName(): string {
   const checkoutLauncher = join(process.cwd(), 'tools', 'launch', 'muster.js');
   return process.argv[1] === checkoutLauncher ? './muster' : 'muster';

@@ -21,7 +21,7 @@ export async function runCommandLine(
   const run: Run =
     (load) =>
     async (...received) => {
-      // commander passes the command last.
+      // commander passes the `Command` object as the last argument of an action.
       const command = received.at(-1) as Command;
       cli = new Cli(context, globalOptions(command));
       const handler = await load();
@@ -30,8 +30,8 @@ export async function runCommandLine(
     };
   const isVersionRequest = /^(-V|--version)$/.test(argv[0] ?? '');
   const isGuest = context.remoteCaller !== null;
-  // Build the whole tree for remote callers, so that a command they may not use is reported as
-  // unknown.
+  // Normally only the named command is built. For a remote caller, build all commands and then
+  // remove the forbidden ones, so that those are reported as unknown.
   const program = await buildProgram(run, isVersionRequest ? ['version'] : isGuest ? [] : argv);
   if (isGuest) restrictToRemoteCommands(program);
   configureOutput(program, (text) => (help += text));
@@ -51,7 +51,10 @@ export async function runCommandLine(
   }
 }
 
-/** commander throws instead of exiting, even after printing requested help. Ignores that case. */
+/**
+ * Rethrows any error except the one that commander throws, instead of exiting, after it has printed
+ * the requested help.
+ */
 function rethrowUnlessHelp(error: unknown): void {
   if (!(error instanceof CommanderError) || error.exitCode !== 0) throw error;
 }

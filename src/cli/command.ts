@@ -31,8 +31,9 @@ const globalHeading = 'Global flags:';
  * flags.
  */
 export function addGlobalOptions(program: Command): void {
-  // Program flags precede the command and command flags follow it. Everything after the first
-  // argument of `run` belongs to the user's command.
+  // Make commander parse flags by position: the program's flags precede the command, and the
+  // command's flags follow it. This lets `run` pass everything after its first argument to the
+  // user's command.
   program.enablePositionalOptions();
   const commands: Command[] = [program];
   for (const command of commands) {
@@ -60,7 +61,7 @@ export function group(parent: MusterCommand, name: string, summary: string): Mus
   return parent.command(name).description(summary).enablePositionalOptions().helpCommand(false);
 }
 
-/** The subcommands that help, completion and the command reference list. */
+/** Returns the subcommands that appear in help, shell completion and the command reference. */
 export function listedCommands(command: Command): readonly Command[] {
   const visible = command.createHelp().visibleCommands(command);
   return command.commands.filter((child) => visible.includes(child));
@@ -140,9 +141,9 @@ export class MusterCommand extends Command {
   }
 
   /**
-   * Sets the action and makes the command available to remote callers, minus the flags in
-   * `without`. This is opt-in because commands that access files, prompt for input or manage the
-   * local machine must not be available remotely.
+   * Sets the action, and lets remote callers run the command inside the daemon, without the flags
+   * in `hiddenFlags`. This is opt-in because commands that access files, prompt for input or manage
+   * the local machine must not be available remotely.
    */
   remoteAction(action: Parameters<Command['action']>[0], ...hiddenFlags: readonly string[]): this {
     this.hiddenFromRemoteCallers = hiddenFlags;
@@ -314,7 +315,7 @@ function prune(command: Command): boolean {
   const remaining = command.commands.filter(prune);
   replace(command.commands, remaining);
   if (hiddenFlags !== null) {
-    // A remote caller is already connected to a cluster.
+    // Always hide `--cluster`, because a remote caller is already connected to a cluster.
     const others = ['--cluster', ...hiddenFlags];
     const visibleOptions = command.options.filter(({ long }) => !others.includes(long ?? ''));
     replace(command.options, visibleOptions);

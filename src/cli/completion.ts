@@ -175,8 +175,9 @@ function argumentValues(argument: Argument): Candidates {
 }
 
 /**
- * The scripts call `muster __complete`, which prints one candidate per line, followed by a tab and
- * its description. A first line of `:files` makes the shell complete file names as well.
+ * The completion script for bash. The scripts for all shells call `muster __complete`, which prints
+ * one candidate per line, followed by a tab and its description. A first line of `:files` makes the
+ * shell complete file names as well.
  */
 const bash = `# bash completion for muster: source <(muster completion bash)
 _muster() {

@@ -20,7 +20,10 @@ export interface OutputStream {
   write(data: string | Uint8Array, done: (error?: Error | null) => void): unknown;
 }
 
-/** A remote caller whose command runs in this process, without access to the local machine. */
+/**
+ * A remote client on whose behalf the daemon runs a command line. Such a command has no access to
+ * the local machine.
+ */
 export interface RemoteCaller {
   /** Opens an API connection that is authenticated as the caller. */
   connect(): Duplex;
@@ -38,7 +41,9 @@ export interface CliContext {
   readonly stderr: OutputStream;
   /** The remote caller, or null if the command runs in the user's own process. */
   readonly remoteCaller: RemoteCaller | null;
-  /** Null if commands may not start, restore or inspect a local node. */
+  /**
+   * The functions that start, restore or inspect a local node. Null if commands may not use them.
+   */
   readonly daemonCode: DaemonCode | null;
 }
 
@@ -59,9 +64,9 @@ const writeOnce = promisify(write);
 const pipeFullRetryMs = 10;
 
 /**
- * Writes with write(2) and calls `done` once the kernel has accepted every byte. The runtime's
- * stream calls back while data is still buffered for a slow reader, and that data would be lost on
- * exit.
+ * Creates an output stream that writes with write(2) and calls `done` once the kernel has accepted
+ * every byte. The runtime's own streams call back while data is still buffered for a slow reader,
+ * and that data would be lost on exit.
  */
 function directOutput(name: 'stdout' | 'stderr', descriptor: number): OutputStream {
   let last = Promise.resolve();

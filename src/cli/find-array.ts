@@ -11,7 +11,8 @@ export async function resolveArrayId(client: MusterClient, text: string): Promis
     const { group, name } = await client.request('GET /tasks/:id', { id: text });
     return text === '@last' || text === name ? group : null;
   } catch (error) {
-    // The caller falls back to looking up a task, which reports a better error.
+    // Report that no job array matches. The caller then looks up a task, which gives a better
+    // error.
     if (error instanceof MusterError && error.code !== 'UNAVAILABLE') return null;
     throw error;
   }

@@ -6,7 +6,8 @@ import type { OutputStream } from './environment.ts';
 /** Thrown when the output can no longer be written. It ends the command. */
 export class OutputClosed extends Error {
   /**
-   * Undefined if the reader closed the pipe (`muster … | head`); the command then exits silently.
+   * The write error to report. Undefined if the reader closed the pipe (`muster … | head`), in
+   * which case the command exits silently.
    */
   readonly failure: MusterError | undefined;
 

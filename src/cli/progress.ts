@@ -19,7 +19,7 @@ export interface ProgressState {
   readonly unit: (amount: number) => string;
 }
 
-/** `sending data.csv [######      ] 25 % 3 MiB of 12 MiB, 2s left` */
+/** Formats a line such as `sending data.csv [######      ] 25 % 3 MiB of 12 MiB, 2s left`. */
 export function progressLine(state: ProgressState, width: number): string {
   const { label, done, total, elapsedMs, unit } = state;
   const share = total === 0 ? 1 : Math.min(1, done / total);
@@ -59,7 +59,7 @@ export function showProgress(
       drawnAt = now;
       const state = { label, done, total, elapsedMs: now - startedAt, unit };
       const line = progressLine(state, (err.columns ?? 80) - 1);
-      // If the terminal has closed, the command's next write reports it.
+      // Ignore write errors. If the terminal has closed, the command's next write reports that.
       err.write(clearLine + line).catch(() => {});
     },
     end: () => err.write(clearLine),

@@ -34,7 +34,8 @@ export async function confirm(cli: Cli, question: string, unattended: boolean): 
 }
 
 /**
- * Confirms the action that was just described. Rejects with INVALID_ARGUMENT if not interactive.
+ * Prompts the user to confirm an action that the command has already described. Rejects with
+ * INVALID_ARGUMENT if the command is not interactive.
  */
 export async function requireConfirmation(cli: Cli, why: string): Promise<boolean> {
   if (!canPrompt(cli)) {
@@ -59,8 +60,8 @@ export async function readFileArgument(path: string, what = path): Promise<Buffe
 }
 
 /**
- * Reads all of stdin. Leaves descriptor 0 open, or the next file would reuse it and be closed
- * instead.
+ * Reads all of stdin. Leaves file descriptor 0 open: otherwise the next file to be opened would get
+ * that number, and could later be closed as if it were stdin.
  */
 export async function readStdin(): Promise<Buffer> {
   // A stream without an encoding yields buffers.
@@ -111,7 +112,7 @@ async function readAll(): Promise<string> {
     // A stream without an encoding yields buffers.
     chunks.push(chunk as Buffer);
     bytes += chunks.at(-1)?.length ?? 0;
-    // Stop reading; the node rejects the oversized value.
+    // Stop reading once the value is clearly too large. The API server will reject it.
     if (bytes > 2 * serviceLimits.secretBytesMax) break;
   }
   return Buffer.concat(chunks).toString();

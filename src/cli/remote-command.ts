@@ -56,7 +56,8 @@ export async function runRemoteCommand(line: RemoteCommand): Promise<number> {
   };
   const stop = () => disconnect(stopped);
   const interrupt = () => {
-    // A command without an interrupt handler fails at its next API call.
+    // If the command has no interrupt handler, disconnect now, so that it fails at its next API
+    // call.
     if (listeners.size === 0) return disconnect(interruption);
     timer = setTimeout(() => disconnect(interruption), cleanUpMs);
     for (const listener of listeners) listener();
@@ -92,7 +93,8 @@ function outputOf({ columns, print }: RemoteCommand, name: 'stdout' | 'stderr'):
       );
     },
   });
-  // Failures reach the writer through the callback of `write`.
+  // Ignore the `error` event, because the writer receives the same error through its `write`
+  // callback.
   stream.on('error', () => {});
   return columns === null ? stream : Object.assign(stream, { isTTY: true, columns });
 }

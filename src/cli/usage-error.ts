@@ -38,7 +38,10 @@ function missingCommand(program: Command, argv: readonly string[]): MusterError 
   });
 }
 
-/** When a noun has a default subcommand, commander reports an unknown subcommand as an excess argument. */
+/**
+ * Returns an "unknown command" error if the arguments name a subcommand that does not exist. In a
+ * group that has a default subcommand, commander would report that as an excess argument.
+ */
 function unknownCommand(program: Command, argv: readonly string[]): MusterError | undefined {
   const { command, nextWord: word } = resolveCommand(program, argv);
   const names = listedCommands(command).map((one) => one.name());
@@ -50,7 +53,10 @@ function unknownCommand(program: Command, argv: readonly string[]): MusterError 
   });
 }
 
-/** Users of other schedulers pass a command to `submit`, which in Muster takes a task file. */
+/**
+ * Returns an error that suggests `muster run` if the user passed a command to `submit`. That works
+ * in other schedulers, but in Muster `submit` takes a task file.
+ */
 function submittedCommand(argv: readonly string[]): MusterError | undefined {
   const at = argv.indexOf('submit');
   if (at < 0) return undefined;

@@ -112,8 +112,9 @@ export function defaultConnectOptions(
     if (env['MUSTER_HOME'] || existsSync(membershipPath(home))) return local;
     const logins = readLogins(env);
     const isSignedIn = logins.current !== '';
-    // Without access to root's node, prefer a saved login. If there is none, connect anyway so that
-    // the user sees the permission error.
+    // `groupSocketPath` is the socket of a node that runs as root. If this user cannot access it,
+    // prefer a saved login. Without a login, connect anyway, so that the user sees the permission
+    // error.
     if (existsSync(groupSocketPath) && (!isSignedIn || isWritable(groupSocketPath))) {
       return { socketPath: groupSocketPath };
     }

@@ -111,7 +111,7 @@ export function localFailure(error: unknown, socketPath: string): unknown {
 }
 
 const statusCodes: ReadonlyMap<number, ErrorCode> = new Map(
-  // Object.entries widens the keys of the table, which are the error codes.
+  // `Object.entries` widens the keys to strings, but the keys of `errorMeanings` are error codes.
   (Object.entries(errorMeanings) as [ErrorCode, { httpStatus: number }][])
     .toReversed()
     .map(([code, { httpStatus }]) => [httpStatus, code]),

@@ -73,7 +73,8 @@ export async function uploadFile(
     transform(chunk: Buffer, _, done) {
       sent += chunk.length;
       onBytes(chunk.length);
-      // A file that has grown would exceed the declared Content-Length.
+      // Fail if the file has grown since it was hashed, because it would exceed the declared
+      // Content-Length.
       done(sent > file.size_bytes ? changed(local) : null, chunk);
     },
     flush: (done) => done(sent < file.size_bytes ? changed(local) : null),
@@ -103,7 +104,10 @@ function changed(local: string | Buffer): MusterError {
 
 const zeros = Buffer.alloc(1 << 20);
 
-/** If `sha256` is omitted, the caller must verify the content in another way. */
+/**
+ * An output file to download. If `sha256` is omitted, the caller must verify the content in another
+ * way.
+ */
 type SavedFile = Omit<FileRef, 'sha256'> & { readonly sha256?: string };
 
 function notWritten(path: string, details: string): MusterError {
@@ -135,7 +139,10 @@ async function directoryFor(top: string, path: string): Promise<string> {
   return directory;
 }
 
-/** Backslashes are allowed only in byte escapes; see `lib/byte-names.ts`. */
+/**
+ * Returns whether `name` is a safe path segment. A backslash is allowed only in an escape for a raw
+ * byte; see `lib/byte-names.ts`.
+ */
 function isPlainName(name: string): boolean {
   return /^(?!\.{1,2}$)([^\0\\]|\\x(5C|[89A-F][0-9A-F]))+$/.test(name);
 }
@@ -170,8 +177,8 @@ export async function saveOutput(
     if (await isDirectory(target)) throw notWritten(file.path, `${target} is a directory`);
     content = await fetchContent();
     temporary = localPath(top, join(directory, `.muster-${randomBytes(8).toString('hex')}.tmp`));
-    // Open the file before streaming, so that an early failure cannot race its creation with the
-    // cleanup.
+    // Create the file before streaming starts. Otherwise, after an early failure, the cleanup could
+    // run before the file exists and leave it behind.
     const handle = await open(temporary, 'wx', 0o600);
     const write = (chunks: AsyncIterable<Buffer>) => writeWithHoles(handle, chunks);
     const steps = [content, verified(file, onBytes), write] as const;

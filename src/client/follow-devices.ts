@@ -16,8 +16,8 @@ export interface FollowedDevices {
   readonly nodes: readonly NodeView[];
   readonly gpus: readonly LiveGpuView[];
   /**
-   * Name of the node serving its local view because no controller is reachable; null if a
-   * controller responds.
+   * Null if the list comes from a controller. If no controller is reachable, the name of the node
+   * that responded with its own view of the cluster.
    */
   readonly knownBy: string | null;
 }

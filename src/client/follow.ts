@@ -115,7 +115,10 @@ export interface NodeLogQuery {
   readonly lines?: number;
 }
 
-/** Overlap requested on reconnect to allow for clock drift and network delay. */
+/**
+ * After a reconnect, the log is requested from this long before the last line received, to allow
+ * for clock drift and network delay.
+ */
 const marginMs = 10_000;
 const linesMax = 10_000;
 
@@ -155,7 +158,8 @@ export async function* followNodeLog(
       if (event !== 'line') continue;
       // The API schema defines the payload of a `line` event.
       const line = JSON.parse(data) as LogLineView;
-      // Skip the overlap. If the node's clock was set back, a few lines may be lost.
+      // Skip lines that were already delivered before the reconnect. If the node's clock was set
+      // back, this may also skip a few new lines.
       if (line.time <= knownTime) continue;
       yield line;
       lastTime = line.time;

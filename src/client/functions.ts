@@ -20,13 +20,16 @@ import { waitUntilOpen } from './websocket.ts';
 /** Target duration of one batch of calls. The batch size adapts to it. */
 const batchMs = 100;
 const batchCallsMax = 10_000;
-/** Out-of-order result batches to buffer before reading of further calls pauses. */
+/**
+ * Results must be yielded in order, so batches that finish early are buffered. At this many, no
+ * further calls are read.
+ */
 const heldBatchesMax = 1000;
 /** While a batch is pending, check at this interval that the worker's task is still running. */
 const pollIntervalMs = 5000;
 /** A call fails once its worker has crashed this many times while running only that call. */
 const crashesMax = 3;
-/** Consecutive workers that may fail before they become reachable. */
+/** The run fails after this many consecutive workers have failed before accepting a connection. */
 const startFailuresMax = 3;
 const unreachableMs = 600_000;
 /** How long to wait for a worker to exit after `end` before cancelling its task. */
@@ -199,7 +202,8 @@ class Worker {
 
   async #request(source: string, calls: readonly unknown[], signal: AbortSignal) {
     if (this.#socket === null) throw new MusterError('UNAVAILABLE', 'the connection was lost');
-    // Serialise first: if this threw later, the response promise would be left without a handler.
+    // Serialise the calls before creating the response promise. If serialising threw afterwards,
+    // that promise would be left without a rejection handler.
     const request = JSON.stringify({ number: this.#number + 1, calls });
     const pending = Promise.withResolvers<readonly CallResult[]>();
     this.#pendingResults = pending;

@@ -59,7 +59,8 @@ const connectMsDefault = 10_000;
 /** Size limit for a buffered response, far above the largest page of 100 items. */
 const textBytesMax = 64 << 20;
 /**
- * Only Bun's `fetch` supports Unix sockets. Node's would send the request to TCP port 80 instead.
+ * Whether `fetch` supports Unix sockets. Only Bun's does; Node's would send the request to TCP port
+ * 80 instead.
  */
 const fetchesOverSockets = 'Bun' in globalThis;
 
@@ -86,8 +87,8 @@ export class HttpConnections {
   }
 
   /**
-   * Fast path for the local socket. Most commands make one request, and loading node:http would
-   * dominate their run time.
+   * Sends a request over the local socket with `fetch`. This is faster than node:http, whose load
+   * time would dominate a command that makes only one request.
    */
   async #fetch(call: HttpCall, socketPath: string): Promise<HttpTextResponse> {
     const { method, path, headers, body, responseTimeoutMs, bodyIdleTimeoutMs, signal } = call;
@@ -169,7 +170,8 @@ export class HttpConnections {
       this.#running.delete(end);
       signal?.removeEventListener('abort', endWithCaller);
     });
-    // Stays attached after the response, because writing the rest of the body can still fail.
+    // Keep this listener after the response arrives, because writing the rest of the request body
+    // can still fail.
     exchange.on('error', reject);
     const connected = () => {
       isConnected = true;
@@ -188,7 +190,8 @@ export class HttpConnections {
       resolve(response);
     });
     exchange.on('timeout', () => {
-      // Unread data means that the reader is slow, not the server.
+      // If received data is still unread, the reader is slow rather than the server, so restart the
+      // timer.
       if (reply && reply.readableLength > 0) exchange.setTimeout(bodyIdleTimeoutMs);
       else end(timeoutOf(isConnected, reply));
     });

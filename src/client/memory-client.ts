@@ -42,7 +42,10 @@ export class MemoryClient {
   readonly #responseTimeoutMs: number;
   readonly #responseBytesMax: number;
   #requestId = 0;
-  /** Time of the last progress: a complete response, or enough of one to meet the minimum rate. */
+  /**
+   * When the server last made progress, by completing a response or by sending part of one at the
+   * minimum rate.
+   */
   #progressMs = 0;
   /** Bytes of the current frame that had arrived at `#progressMs`. */
   #progressBytes = 0;

@@ -49,7 +49,7 @@ const storeMs = 600_000;
 /** Backup response timeout. The server copies the whole store before it responds. */
 const backupMs = 600_000;
 
-/** Retries of a submission whose response was lost. */
+/** How many times a submission is retried if its response is lost. */
 const resubmissionsMax = 2;
 
 function unknownSubmission(error: unknown): unknown {
@@ -373,7 +373,8 @@ export async function sendStdin(
   const onDisconnect = (error: MusterError) => {
     if (content.readableDidRead) throw error;
   };
-  // Each connection attempt adds an error listener to the stream.
+  // Disable the warning about leaked listeners, because each connection attempt adds an error
+  // listener.
   content.setMaxListeners(0);
   return (await reconnecting(send, path, { ...options, onDisconnect }).next()).value;
 }

@@ -27,7 +27,8 @@ export const regionFiles = {
       if (size > (await headroomBytes())) throw diskFull(access, size);
       const chunks = async function* () {
         for await (const chunk of memory.readChunks(handle, 0, size)) {
-          // Check again because other processes also write to the disk.
+          // Check the free disk space for each chunk, because other processes also write to the
+          // disk.
           if ((await headroomBytes()) < 0) throw diskFull(access, size);
           yield chunk;
         }

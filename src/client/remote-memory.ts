@@ -46,8 +46,8 @@ export interface AllocateOptions {
   /** Make the region survive a reboot of its node. Requires `seconds` or `keep`. */
   readonly persist?: boolean;
   /**
-   * With 2, a second node holds a copy and takes over if the first fails. Requires `seconds` or
-   * `keep`.
+   * The number of nodes that hold the region. With 2, the second node takes over if the first
+   * fails, and `seconds` or `keep` is required.
    */
   readonly replicas?: number;
   readonly label?: string;
@@ -103,7 +103,7 @@ export class RemoteMemory {
       ...(gpu && { gpu }),
     });
     const lease = keep ? leases.untilFreed : leases.connection;
-    // The node rejects a zero duration with a descriptive error.
+    // Pass a zero duration on unchecked, because the node rejects it with a descriptive error.
     const requestedSeconds = Math.max(0, Math.ceil(seconds ?? 0));
     const request = encodeAllocation({
       size: sizeBytes,
@@ -247,7 +247,8 @@ export class RemoteMemory {
       // Do not retry after a timeout, which would double the caller's wait.
       const isDisconnected =
         !client.isOpen && error instanceof MusterError && error.code !== 'TIMEOUT';
-      // Evict missing handles so that repeated lookups cannot grow the cache.
+      // Remove unknown handles from the location cache, so that requests for them cannot make it
+      // grow.
       if (error instanceof MusterError && error.code === 'NOT_FOUND') this.#locations.delete(text);
       if (!isDisconnected || !idempotentCommands.includes(command)) throw error;
     }
@@ -256,7 +257,7 @@ export class RemoteMemory {
     } catch (error) {
       const isGone = error instanceof MusterError && error.code === 'NOT_FOUND';
       if (command !== commands.FREE || !isGone) throw error;
-      // The first FREE succeeded, although its response was lost.
+      // The region is gone on retry, so the first FREE succeeded although its response was lost.
       return { handle, payload: new Uint8Array(0) };
     }
   }
@@ -275,7 +276,8 @@ export class RemoteMemory {
     const client = await pooled;
     if (client?.isOpen !== false) return client;
     if (this.#connections.get(key) === pooled) this.#connections.delete(key);
-    // The server's regions may have moved to another node.
+    // Forget the cached locations on this server, because its regions may have moved to another
+    // node.
     for (const [handle, location] of this.#locations)
       if (location === key) this.#locations.delete(handle);
     return undefined;
@@ -344,7 +346,8 @@ function parsedHandle(text: string): Handle {
 }
 
 /**
- * Consecutive failures that open the circuit breaker: for one second at first, doubling each time.
+ * The circuit breaker opens after this many consecutive failures. It stays open for one second at
+ * first, and twice as long each further time.
  */
 const failuresMax = 3;
 const firstOpenMs = 1000;

@@ -16,7 +16,7 @@ export function parseCertificates(pem: string, source: string): readonly X509Cer
     const certificates = certificatesIn(pem);
     if (certificates.length > 0) return certificates;
   } catch {
-    // Reported below.
+    // A malformed certificate gets the same error as a missing one, below.
   }
   throw new MusterError('INVALID_CONFIG', 'no CA certificate found', {
     details: `${source} contains no valid PEM certificate`,

@@ -39,7 +39,10 @@ export interface Field<Row, Of> extends Partial<Omit<Column<Row>, 'key'>> {
   readonly none?: string;
 }
 
-/** A non-scalar field must define `value` or supply its own columns; `[]` hides a field. */
+/**
+ * How to display one field. A non-scalar field must define `value` or supply its own columns. `[]`
+ * hides a field.
+ */
 type FieldSpec<Row, Of> =
   | readonly Column<Row>[]
   | ([Of] extends [Value | undefined | readonly (string | number)[]]

@@ -108,7 +108,7 @@ export function createCommandChannel({ command, env }: CommandOptions): AlertCha
       deadline.addEventListener('abort', kill, { once: true });
       try {
         const stderr = firstBytes(child.stderr);
-        // The command is not required to read its input.
+        // Ignore write errors, because the command is not required to read its input.
         child.stdin.on('error', () => {});
         child.stdin.end(`${JSON.stringify(message)}\n`);
         const exitFailure = await waitForExit(child);
@@ -231,7 +231,7 @@ export function createNtfyChannel(url: string): AlertChannel {
   };
 }
 
-/** ntfy turns longer texts into attachments. */
+/** Longer texts are truncated, because ntfy would turn them into attachments. */
 const ntfyTextMax = 1300;
 const ntfyTitleMax = 200;
 

@@ -104,12 +104,13 @@ export class Events {
     if (this.#followers >= observabilityLimits.eventSubscribersMax) throw tooManyFollowers();
     this.#followers += 1;
     onAccepted();
-    // On abort, wake all subscribers so that this one exits its loop. Racing the signal for each
-    // event would leak memory for as long as the stream lasts.
+    // On abort, wake all subscribers so that this one exits its loop. The alternative, a
+    // `Promise.race` with the signal for each event, would leak memory for as long as the stream
+    // lasts.
     signal.addEventListener('abort', () => this.#changes.notify(), { once: true });
     try {
       for (let position = after; !signal.aborted; ) {
-        // Never rejects.
+        // This promise never rejects, so it is safe to leave it unawaited.
         const next = this.#changes.next();
         const { events, isGap } = this.#log.after(position, kinds, batchMax);
         if (isGap) await emit({ type: 'gap' });

@@ -1,4 +1,6 @@
-/** Reading and following this daemon's log, and log wrappers that add a tap and rate limiting. */
+/**
+ * Reading and following this daemon's log, and log wrappers that add subscribers and rate limiting.
+ */
 import { statSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import {
@@ -141,8 +143,8 @@ async function* backwards(path: string, size: number): AsyncGenerator<readonly L
 }
 
 /**
- * Parses lines. Unstructured output, such as a stack trace, becomes an error with the preceding
- * time.
+ * Parses JSON log lines. Any other line, such as part of a stack trace, becomes an error entry with
+ * the timestamp of the preceding line.
  */
 function linesIn(bytes: Buffer): readonly LogLineView[] {
   const texts = bytes.toString('utf8').split('\n').filter(Boolean);
@@ -191,7 +193,7 @@ export function createTappedLog(log: Log, clock: Clock, linesMax: number): Log &
   };
 }
 
-/** Each message regains one token of its rate limit per interval. */
+/** Each distinct message has a token bucket, which gains one token per interval. */
 const refillIntervalMs = 6000;
 
 interface Bucket {

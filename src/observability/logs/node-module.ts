@@ -25,7 +25,7 @@ export function nodeLogModule(
     try {
       await client.sendOutput(streamId, body, 0);
     } catch (error) {
-      // The reader has disconnected, or will retry.
+      // Log only at debug level, because the reader has either disconnected or will retry.
       log.debug('the log could not be sent', { problem: toMusterError(error).message });
     } finally {
       body.destroy();
@@ -43,7 +43,7 @@ async function* jsonLines(
   filter: LogLinesQuery,
   signal: AbortSignal,
 ): AsyncGenerator<Buffer> {
-  // An empty line shows the reader at once that the stream is open.
+  // Send an empty line first, so that the reader knows at once that the stream is open.
   yield Buffer.from('\n');
   for await (const line of nodeLog.read(filter, signal)) {
     yield Buffer.from(`${logLineJson(line)}\n`);

@@ -37,7 +37,8 @@ export function createPinoLog(
     sync: true,
     maxLength: observabilityLimits.logUnwrittenBytesMax,
   });
-  // If the disk is full or read-only, unwritten data is retried with the next line.
+  // Ignore write errors. If the disk is full or read-only, unwritten data is retried with the next
+  // line.
   target.on('error', () => {});
   const logger = pino(
     {
@@ -45,7 +46,8 @@ export function createPinoLog(
       base: null,
       timestamp: stdTimeFunctions.isoTime,
       formatters: { level: (label) => ({ level: label }) },
-      // Defence in depth: fields with these names are never logged deliberately.
+      // Defence in depth: no code should log fields with these names, but redact them in case it
+      // does.
       redact: { paths: ['key', 'secret', 'token', 'password', 'authorization', 'cookie'] },
     },
     {
@@ -114,7 +116,7 @@ function ignoreErrors(work: () => void): void {
   try {
     work();
   } catch {
-    // The next rotation may succeed.
+    // Ignore the error, because the next rotation may succeed.
   }
 }
 

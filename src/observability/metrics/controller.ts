@@ -85,7 +85,10 @@ function clusterSamples({ node, nodes, tasks, store, ...status }: StatusView): r
   ];
 }
 
-/** Omits the measurements of a node that is not online, because they are stale. */
+/**
+ * Returns the samples for one node. Omits its measurements if it is not online, because they are
+ * stale.
+ */
 function nodeSamples(status: NodeStatus): readonly Sample[] {
   const { name, state, draining, lending, attemptCount, capacity, reserved } = status;
   const node = { node: name };

@@ -5,7 +5,10 @@ import { contentResponses, routeMetadata } from '../../platform/http/route-schem
 import type { PrometheusOperations } from './controller.ts';
 import { exposition, expositionType, Histogram, type Sample } from './model/exposition.ts';
 
-/** Histogram bucket bounds in seconds. A submission takes milliseconds, an upload minutes. */
+/**
+ * Upper bounds of the request duration buckets, in seconds. Requests range from milliseconds for a
+ * task submission to minutes for an upload.
+ */
 const bounds = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10];
 
 interface RouteMetrics {
@@ -23,7 +26,8 @@ export class RequestMetrics {
 
   /** Records the requests of all routes that are added to the app afterwards. */
   constructor(app: App) {
-    // Hijacked responses skip this hook, so long-lived streams are counted but not timed.
+    // Streaming routes bypass this hook with Fastify's `reply.hijack()`, so they are counted but
+    // not timed.
     app.addHook('onSend', (request, reply, _payload, done) => {
       this.#of(request).duration.observe(reply.elapsedTime / 1000);
       done();
@@ -51,7 +55,10 @@ export class RequestMetrics {
     );
   }
 
-  /** Requests that match no route share one series, so that clients cannot create labels. */
+  /**
+   * Returns the metrics of the request's route. Requests that match no route share one series, so
+   * that clients cannot create label values.
+   */
   #of(request: FastifyRequest): RouteMetrics {
     const method = request.is404 ? 'any' : request.method;
     const route = request.routeOptions.url ?? 'none';

@@ -108,7 +108,8 @@ const alertView = viewOf<AlertView>('id', {
   resolution: {},
   acknowledged_by: { title: 'acknowledged by' },
   note: {},
-  // The state and description columns already convey these.
+  // Hide the following fields, because the state and description columns already show their
+  // content.
   is_silenced: [],
   acknowledged_at: [],
   fired_at: [],

@@ -54,7 +54,10 @@ const evaluationIntervalMs = 5000;
 
 /** Number of buckets in the sliding window of task failures. */
 const failureBuckets = 15;
-/** Number of recent failed tasks loaded at startup. Exceeds any sensible threshold. */
+/**
+ * At most this many recent failed tasks are loaded at startup. That exceeds any sensible alert
+ * threshold.
+ */
 const recentFailuresMax = 1000;
 
 const alertsCollection = 'alerts';
@@ -87,7 +90,7 @@ export class Alerts {
   readonly #senders: readonly ChannelSender<AlertRecord>[];
   #duplicate: { readonly at: string; readonly lastSeenMs: number } | null = null;
   #changes: AlertRuleChanges = {};
-  /** The numbers of alerts whose latest state has not been stored yet. */
+  /** The sequence numbers of the alerts whose latest state has not been stored yet. */
   readonly #unsavedNumbers = new Set<number>();
   #cancelEvaluation: () => void = () => {};
   #isStopped = true;
@@ -167,7 +170,7 @@ export class Alerts {
     return this.#tracker.firing;
   }
 
-  /** Oldest first. */
+  /** The resolved alerts, oldest first. */
   get resolved(): readonly AlertRecord[] {
     return this.#tracker.resolved;
   }
@@ -194,7 +197,10 @@ export class Alerts {
     return this.silences.matches(alert);
   }
 
-  /** @param change Null resets the rule to its defaults. */
+  /**
+   * Overrides the settings of a rule.
+   * @param change Null resets the rule to its defaults.
+   */
   async setRule(
     name: AlertRuleName,
     change: AlertRuleChange | null,
@@ -298,7 +304,8 @@ export class Alerts {
       await this.#deps.store.commit([...puts, ...others]);
       for (const number of numbers) this.#unsavedNumbers.delete(number);
     } catch (error) {
-      // Notifications are still sent, but may be repeated after a restart.
+      // Continue after the failure. Notifications are still sent, but may be repeated after a
+      // restart.
       const problem = toMusterError(error).message;
       this.#deps.log.warn('failed to store alerts', { problem });
     }
@@ -404,7 +411,7 @@ export function alertOperations({
       return alertView(alert, alerts.isSilenced(alert));
     },
     rules: () => alertRuleNames.map(ruleView),
-    /** Rejects with INVALID_ARGUMENT. */
+    /** Changes a rule. Rejects with INVALID_ARGUMENT if the threshold is not valid for the rule. */
     async setRule({ name, hold_ms: holdMs, ...others }, { commit }) {
       checkThreshold(name, others.threshold);
       await alerts.setRule(name, { ...others, ...(holdMs !== undefined && { holdMs }) }, commit);
@@ -504,7 +511,7 @@ class Silences {
     return isSilenced(alert, this.list(), this.#deps.clock.wallNow());
   }
 
-  /** Rejects with RESOURCE_EXHAUSTED. */
+  /** Creates a silence. Rejects with RESOURCE_EXHAUSTED if there are too many. */
   async add(
     { forMs, ...query }: Omit<Silence, 'id' | 'until' | 'createdAt'> & { readonly forMs: number },
     audit: AuditedCommit,

@@ -14,8 +14,8 @@ const firstRetryMs = 5000;
 const longestRetryMs = 15 * 60_000;
 const problemLengthMax = 300;
 /**
- * A burst of 20 messages, then one batched message per minute. Receivers block senders that flood
- * them.
+ * The rate limit allows a burst of 20 messages, and then one batched message per minute, because
+ * notification services block senders that flood them.
  */
 const burstSize = 20;
 const messagesPerSecond = 1 / 60;

@@ -16,7 +16,10 @@ import type { Acknowledgement, AlertRecord, PendingAlert } from './alert.ts';
 import type { Reading } from './readings.ts';
 import { type AlertRule, type AlertRuleName, alertRules } from './rules.ts';
 
-/** A firing alert resolves after this long without data. A restart takes less time. */
+/**
+ * A firing alert resolves after this long without data. This is longer than a restart, so that a
+ * restart does not resolve alerts.
+ */
 const noDataTimeoutMs = 10 * 60_000;
 
 /** The input of one evaluation. */
@@ -46,7 +49,7 @@ type Verdict = 'bad' | 'between' | 'good' | 'unknown';
 export class AlertTracker {
   readonly #pending = new Map<string, Pending>();
   readonly #firing = new Map<string, Firing>();
-  /** Oldest first. */
+  /** The resolved alerts, oldest first. */
   #resolved: AlertRecord[] = [];
   #lastNumber = 0;
 
@@ -73,7 +76,7 @@ export class AlertTracker {
     return [...this.#firing.values()].map(({ record }) => record);
   }
 
-  /** Oldest first. */
+  /** The resolved alerts, oldest first. */
   get resolved(): readonly AlertRecord[] {
     return this.#resolved;
   }
@@ -205,7 +208,8 @@ export class AlertTracker {
       if (nodeId !== null && !members.has(nodeId))
         return end(`${node} was removed from the cluster`);
       if (seen.has(key)) return [];
-      // A subject without a node, such as a service, has a reading for as long as it exists.
+      // A subject that is not tied to a node, such as a service, has a reading for as long as it
+      // exists. A missing reading therefore means that the subject was removed.
       if (nodeId === null) return end('the monitored resource was removed');
       return this.#handleNoData(moment, key, firing) ?? [];
     });

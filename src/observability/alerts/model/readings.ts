@@ -13,7 +13,8 @@ export interface Reading {
   readonly node: string | null;
   readonly nodeId: string | null;
   /**
-   * Compared with the threshold. 0 or 1 for rules without a threshold; null if there is no data.
+   * The value to compare with the rule's threshold. It is 0 or 1 for a rule without a threshold,
+   * and null if there is no data.
    */
   readonly value: number | null;
   /** A description of the value, shown to users. */

@@ -101,7 +101,7 @@ export class Histogram {
  */
 export interface MetricDefinition {
   readonly type: 'gauge' | 'counter' | 'histogram';
-  /** One sentence. */
+  /** The metric's HELP text, one sentence long. */
   readonly help: string;
   readonly labels: readonly string[];
 }
