@@ -49,7 +49,8 @@ interface CallOptions {
   readonly file?: Blob;
   readonly signal?: AbortSignal;
   /**
-   * The body holds a password, so UNAUTHENTICATED means a wrong password, not an expired session.
+   * Set this if the body holds a password. UNAUTHENTICATED then means a wrong password, not an
+   * expired session.
    */
   readonly hasPassword?: boolean;
   /** Submissions with the same key create only one task. */

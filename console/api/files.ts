@@ -9,7 +9,7 @@ export function download(name: string, type: string, text: string): void {
   link.href = url;
   link.download = name;
   link.click();
-  // The download has started by then.
+  // Release the object URL after ten seconds, when the download has started.
   window.setTimeout(() => URL.revokeObjectURL(url), 10_000);
 }
 

@@ -10,8 +10,8 @@ interface StreamFollower {
   /** Returns the stream's URL. Called each time the stream is opened. */
   url(abort: AbortSignal): string | Promise<string>;
   /**
-   * Path of a plain request that fails for the same reasons as the stream, but with a readable
-   * error.
+   * Path of an ordinary request that fails for the same reasons as the stream. It is fetched after
+   * a failure, because EventSource does not expose the error response.
    */
   readonly probe: string;
   listen(source: EventSource): void;
@@ -64,17 +64,17 @@ export function followStream(follower: StreamFollower): () => void {
 }
 
 interface LogFollower {
-  /** The log restarts from the beginning, so earlier output must be discarded. */
+  /** Called when the log restarts from the beginning. Earlier output must be discarded. */
   onReset(): void;
   onOutput(event: LogEventView, text: string): void;
   onState(event: StateEventView): void;
-  /** The task has ended and all of its output has been received. */
+  /** Called when the task has ended and all of its output has been received. */
   onEnd(): void;
-  /** The connection was lost and is being re-established. */
+  /** Called when the connection is lost and is being re-established. */
   onInterrupted(): void;
-  /** The connection was established or restored. */
+  /** Called when the connection is established or restored. */
   onConnected(): void;
-  /** The log cannot be read; there will be no retry. */
+  /** Called when the log cannot be read. There will be no retry. */
   onFailed(): void;
 }
 

@@ -112,7 +112,7 @@ export function closeMenus(): void {
 function closeWithEscape(event: KeyboardEvent): void {
   const menu = document.querySelector<HTMLDetailsElement>('.menu[open]');
   if (event.key !== 'Escape' || menu === null) return;
-  // Otherwise Escape would also close the panel behind the menu.
+  // Stop the event here, or Escape would also close the panel behind the menu.
   event.stopPropagation();
   menu.open = false;
   menu.querySelector('summary')?.focus();

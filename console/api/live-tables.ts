@@ -24,8 +24,8 @@ import { useLive } from './live.ts';
 interface LiveTables {
   readonly rows: Readonly<Record<string, readonly object[]>>;
   /**
-   * Name of the node if it is serving only its local view; null if the data comes from the
-   * controller.
+   * Null if the data comes from the controller. If the controller is unreachable, the name of the
+   * node that responded with its own view of the cluster.
    */
   readonly knownBy: string | null;
 }
@@ -79,7 +79,8 @@ class LiveStream implements FollowedTables {
   use(): () => void {
     this.#subscribers += 1;
     if (this.#subscribers === 1) {
-      // The last subscriber may have removed this stream from the map since the component rendered.
+      // Register the stream again: its last subscriber may have removed it from the map after this
+      // component rendered.
       streams.set(this.#path, this);
       document.addEventListener('visibilitychange', this.#reconnect);
       this.#redraw = window.setInterval(() => this.#draw(), redrawMs);
@@ -189,8 +190,8 @@ export interface LiveFleet {
   readonly nodes: readonly NodeView[];
   readonly gpus: readonly LiveGpuView[];
   /**
-   * Name of the node if it is serving only its local view; null if the data comes from the
-   * controller.
+   * Null if the data comes from the controller. If the controller is unreachable, the name of the
+   * node that responded with its own view of the cluster.
    */
   readonly knownBy: string | null;
 }
@@ -262,7 +263,10 @@ export function useTaskPage(
 /** The latest cluster status; null until the first response. */
 export const status = signal<StatusView | null>(null);
 
-/** Polls `status`. Only the shell calls this hook. */
+/**
+ * Polls the cluster status into `status`. Only the top bar calls this hook; other components read
+ * the signal.
+ */
 export function useStatus(): void {
   useLive('status', async (abort) => {
     status.value = await request('GET /status', {}, { signal: abort });

@@ -20,8 +20,8 @@ export interface Live<Data> {
 
 const defaultIntervalMs = 2000;
 /**
- * Wait at least this multiple of a poll's duration, so that polling takes at most a quarter of the
- * time.
+ * The pause between polls is at least this multiple of the last poll's duration, so that polling
+ * takes at most a quarter of the time.
  */
 const pauseFactor = 3;
 

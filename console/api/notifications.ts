@@ -41,13 +41,16 @@ export function subscribeToNotifications(): () => void {
         since = id;
         if (type === 'cluster.notice') show(cause ?? '', id);
       }),
-    // The shell already shows a banner when the connection is lost.
+    // Ignore connection errors here, because the console already shows a banner for them.
     onInterrupted: () => {},
     onFailed: () => {},
   });
 }
 
-/** @param id Event ID, used as the tag so that several open tabs show only one notification. */
+/**
+ * Shows a desktop notification.
+ * @param id Event ID, used as the tag so that several open tabs show only one notification.
+ */
 function show(text: string, id: string): void {
   const notification = new Notification('Muster', { body: text, icon: '/icon.png', tag: id });
   notification.addEventListener('click', () => {

@@ -17,8 +17,8 @@ export function applyTheme(): void {
 }
 
 /**
- * Toggles the theme. A choice that matches the OS is not saved, because the OS theme may change
- * with the time of day.
+ * Toggles the theme. A choice that matches the OS theme clears the preference, so that the console
+ * follows the OS again, whose theme may change with the time of day.
  */
 export function toggleTheme(): void {
   const isNowLight = !isLight.value;

@@ -6,7 +6,8 @@ import type { Style } from '../model/ansi.ts';
 import { countHits, type LogLine, markHits } from '../model/log-lines.ts';
 
 /**
- * Lines per block. Blocks are cached, and the browser skips layout for those that are off screen.
+ * The log is rendered in blocks of this many lines. Blocks are cached, and the browser skips layout
+ * for those that are off screen.
  */
 const blockLines = 100;
 /** Within this distance of the bottom, the view counts as scrolled to the end. */

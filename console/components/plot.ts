@@ -5,7 +5,10 @@
 import UPlot from 'uplot';
 import 'uplot/dist/uPlot.min.css';
 
-/** Nodes retain metrics at full resolution for 15 minutes. */
+/**
+ * The time span of a chart. It matches the 15 minutes for which nodes retain metrics at full
+ * resolution.
+ */
 const windowSeconds = 15 * 60;
 
 export interface ChartLine {

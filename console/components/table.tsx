@@ -8,7 +8,10 @@ import type { Level } from './state.tsx';
 import type { ViewState } from './view-state.ts';
 
 const rowHeight = 28;
-/** Row limit on phones, where cards vary in height and cannot be virtualised. */
+/**
+ * Row limit on phones. There, rows are cards of varying height, so virtual scrolling is not
+ * possible.
+ */
 const cardsMax = 200;
 
 interface TableProps<Row> {

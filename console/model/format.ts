@@ -95,7 +95,10 @@ export function until(time: string, nowMs: number): string {
     : `in ${duration(Math.ceil(leftMs / 1000) * 1000).replace('.0 s', 's')}`;
 }
 
-/** Formats a link speed like CoreLink: `100M`, `1G`, `2.5G`, or `?` if unknown. */
+/**
+ * Formats a network link speed as `100M`, `1G`, `2.5G`, or `?` if unknown. The CoreLink project
+ * uses the same format.
+ */
 export function linkSpeed(mbps: number | null | undefined): string {
   if (mbps === null || mbps === undefined || mbps === 0) return '?';
   return mbps < 1000 ? `${mbps}M` : `${rounded(mbps / 1000)}G`;

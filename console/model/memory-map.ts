@@ -18,7 +18,7 @@ export interface Allocation {
   readonly endsInSeconds: number | null;
 }
 
-/** More segments than this are unreadable in one bar. */
+/** Maximum number of labelled segments in a node's usage bar. More would be unreadable. */
 const allocationsMax = 12;
 
 /**

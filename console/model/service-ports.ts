@@ -2,9 +2,9 @@
 import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 
 /**
- * A port that appears in both fields is private.
- * @param port the name or number of the public port, or empty
- * @param expose names or numbers of private ports, separated by spaces or commas
+ * Builds the ports of a task spec. A port that appears in both arguments is private.
+ * @param port The name or number of the public port, or empty.
+ * @param expose Names or numbers of private ports, separated by spaces or commas.
  */
 export function portsOf(port: string, expose: string): NonNullable<TaskSpec['ports']> {
   const entryOf = (text: string, more: { private?: true }) =>

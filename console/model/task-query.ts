@@ -60,7 +60,8 @@ export function taskQuery(text: string): TaskQuery {
     return invalid(`no state matches; valid states are ${taskStates.join(', ')}`);
   return {
     ok: true,
-    // Hide the tasks of job arrays unless the filter names one, because each array has its own row.
+    // Hide the tasks of job arrays unless the filter names an array, because each array has its own
+    // row.
     query: { group: 'none', ...query, ...(states !== taskStates && { state: states.join(',') }) },
   };
 }

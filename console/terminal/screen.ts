@@ -25,7 +25,8 @@ export class Screen {
       scrollback: scrollbackLines,
       screenReaderMode: true,
       theme: terminalThemes[theme],
-      // Programs choose colours for dark backgrounds, and some are unreadable on light ones.
+      // Enforce a minimum contrast, because programs choose colours for dark backgrounds, and some
+      // are unreadable on light ones.
       minimumContrastRatio: 4.5,
       // Disable hyperlinks, because a program can print one whose text hides its real target.
       linkHandler: { activate: () => {} },

@@ -9,8 +9,8 @@ import type { ThemeName } from '../model/terminal-themes.ts';
 import { Screen } from './screen.ts';
 
 /**
- * Each shell holds a process on its node. Beyond this limit, the least recently viewed shell is
- * closed.
+ * Maximum number of open shells, because each one keeps a process running on its node. Beyond this
+ * limit, the least recently viewed shell is closed.
  */
 const shellsMax = 4;
 const cliKey = JSON.stringify(null);

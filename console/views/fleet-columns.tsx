@@ -21,8 +21,8 @@ import {
 } from './fleet-row.ts';
 
 /**
- * Each row is a GPU, or a node without GPUs. Memory, utilisation and temperature describe that
- * device.
+ * The columns of the Fleet table. Each row is a GPU, or a node without GPUs. Memory, utilisation
+ * and temperature refer to that GPU or node.
  */
 export const fleetColumns: readonly Column<FleetRow>[] = [
   {

@@ -68,7 +68,9 @@ export function freeCapacityOf(
   return { cpus: Math.max(0, node.cpus - node.cpus_reserved), bytes };
 }
 
-/** A GPU counts as used from this utilisation, which is above what rendering a desktop needs. */
+/**
+ * A GPU counts as used at or above this utilisation, which is more than rendering a desktop needs.
+ */
 const busyPercent = 50;
 
 /**
@@ -138,8 +140,8 @@ export function userText({ name, owner }: LiveGpuView['used_by'][number]): strin
 }
 
 /**
- * Rates a link speed like CoreLink: danger at 1 Gbit/s or less, warning below the adapter's
- * maximum.
+ * Rates a network link speed: danger at 1 Gbit/s or less, warning below the adapter's maximum. The
+ * CoreLink project uses the same thresholds.
  */
 export function linkLevel(
   mbps: number | null | undefined,

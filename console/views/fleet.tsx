@@ -67,7 +67,7 @@ export function Fleet({ nodeId }: { readonly nodeId: string | undefined }) {
           />
         )}
         {isSingleNode && view.filter === '' ? <AddNodePrompt /> : null}
-        {/* On a phone this goes first, because the node cards would push it off screen. */}
+        {/* On a phone, show running work first, or the node cards would push it off screen. */}
         {isNarrow.value ? <RunningNow rowsMax={3} /> : null}
         {shown.rows.length === 0 && view.filter !== '' ? (
           <Empty title="No nodes match the filter" />

@@ -139,7 +139,10 @@ const columns: readonly PlainColumn<UnknownPeerView>[] = [
   },
 ];
 
-/** Non-members discovered through beacons. Their self-reported details are not verified. */
+/**
+ * Lists machines outside the cluster that announce themselves on the LAN. Their self-reported
+ * details are not verified.
+ */
 function UnknownPeers() {
   const { data, error } = useEndpoint('GET /network', {}, pollMs);
   const network = data.value;
@@ -169,7 +172,10 @@ function UnknownPeers() {
   );
 }
 
-/** Summarises the beacon interfaces, such as `listening on eth0; skipping docker0 (a bridge)`. */
+/**
+ * Summarises the network interfaces used for LAN discovery, such as `listening on eth0; skipping
+ * docker0 (a bridge)`.
+ */
 function beaconsText({ interfaces }: NetworkView): string {
   const used = interfaces.filter((nic) => nic.used).map(({ name }) => sanitise(name));
   const others = interfaces

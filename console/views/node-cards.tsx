@@ -7,8 +7,8 @@ import { GpuUsers, memoryText, modelOf, NodeStateWithWarnings } from './fleet-co
 import { type FleetRow, freeCapacityText, memoryShare, temperatureLevel } from './fleet-row.ts';
 
 /**
- * Cards rendered per scroll step. Cards update every second, so rendering all of them would be
- * slow.
+ * Number of cards added each time the user scrolls to the end. Cards update every second, so
+ * rendering all of them would be slow.
  */
 const step = 40;
 
@@ -61,8 +61,9 @@ export function NodeCards({
 }
 
 /**
- * A sentinel after the last card that calls `onVisible` when it scrolls into view. The parent changes
- * its key after each step, so that it fires again if it is still visible.
+ * An element after the last card that calls `onVisible` when it scrolls into view. The parent
+ * changes this element's `key` after adding cards, so that it calls `onVisible` again if it is
+ * still visible.
  */
 function LoadMore({ onVisible }: { readonly onVisible: () => void }) {
   const sentinel = useRef<HTMLLIElement>(null);
@@ -80,7 +81,7 @@ function LoadMore({ onVisible }: { readonly onVisible: () => void }) {
   );
 }
 
-/** A GPU and its users. For a node without GPUs, the system memory. */
+/** Shows a GPU and its users. For a node without GPUs, shows the system memory instead. */
 function Device({ row }: { readonly row: FleetRow }) {
   const { node, gpu } = row;
   const share = gpu === null ? node.memory_usage : memoryShare(gpu);

@@ -306,7 +306,10 @@ const nodeColumns: readonly Column<NodeView>[] = [
   },
 ];
 
-/** The same columns for node and GPU rows, which is the shape that the filter operates on. */
+/**
+ * `nodeColumns` adapted to `FleetRow`, because the filter operates on rows that pair a node with a
+ * GPU.
+ */
 const filterColumns = nodeColumns.map(({ key, value }) => ({
   key,
   value: ({ node }: FleetRow) => value(node),

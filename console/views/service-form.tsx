@@ -47,7 +47,7 @@ function applyTemplate(template: ServiceTemplate): void {
 
 async function deploy(): Promise<void> {
   const { name, port, expose, health, replicas, secrets, volume, ...task } = draft.value;
-  // Do not wrap the command in a shell for images, because some have none.
+  // Do not wrap the command in `sh -c` for a container image, because some images have no shell.
   const parsed = specOf({ ...emptyForm, ...task, isShell: task.image === '' });
   const ports = portsOf(port, expose);
   const spec = {

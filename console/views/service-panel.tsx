@@ -155,7 +155,8 @@ function UpdateServiceForm({ service: { name, image } }: { readonly service: Ser
     const parsed = specOf({
       ...emptyForm,
       image: newImage,
-      // Do not wrap the command in a shell for images, because some have none.
+      // Do not wrap the command in `sh -c` for a container image, because some images have no
+      // shell.
       isShell: newImage === '',
       command: commandText || 'unchanged',
       memory: form.memory.value,

@@ -188,7 +188,8 @@ function ConnectionBanner() {
 /** The page for users who are not signed in. */
 function SignedOut() {
   useEffect(() => {
-    // Users often sign in from another tab. A successful request clears `isSignedOut`.
+    // Check the session whenever this tab becomes visible, because users often sign in from another
+    // tab. A successful request clears `isSignedOut`.
     const checkSession = () =>
       void (document.hidden || request('GET /session', {}).catch(() => undefined));
     document.addEventListener('visibilitychange', checkSession);
@@ -356,7 +357,10 @@ function Account() {
   );
 }
 
-/** A failed import usually means that an upgrade has changed the console's file names. */
+/**
+ * The error shown when a page's code fails to load, usually because an upgrade has changed the
+ * console's file names.
+ */
 const loadError = new ApiError({
   error_code: 'UNAVAILABLE',
   message: 'failed to load this page',

@@ -86,8 +86,8 @@ function TaskActions({
 }) {
   const isEnded = endStates.includes(task.state);
   const { error, isBusy, run } = useAction();
-  // Use one key while the panel is open, so that a lost response or a double click creates one
-  // task.
+  // Use one idempotency key while the panel is open, so that a lost response or a double click
+  // creates only one task.
   const idempotencyKey = useMemo(() => crypto.randomUUID(), []);
   const retry = async () => {
     const options = { body: {}, idempotencyKey };

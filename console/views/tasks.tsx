@@ -80,7 +80,7 @@ export function Tasks({ taskId }: { readonly taskId: string | undefined }) {
       <main>
         <div class="title">
           <h1>Tasks</h1>
-          {/* On a tab, the tab itself shows the count, which includes tasks in job arrays. */}
+          {/* Omit the count if a tab is selected: the tab shows its own, including job array tasks. */}
           {data === null || tab !== undefined ? null : (
             <span class="muted">{plural(data.pagination.total_items, 'task')}</span>
           )}

@@ -136,7 +136,8 @@ class RunningGateway {
       networks: this.#networks,
       isPortTaken,
       handOverPorts: (servers) =>
-        // The gateway retires regardless. Only the connections in its accept queues are reset.
+        // Only report the failure. The gateway retires regardless, which resets just the
+        // connections that it has not accepted yet.
         handOverPorts(createSystemClock(), servers).catch((error: unknown) =>
           this.#send({ kind: 'handover_failed', problem: String(error) }),
         ),
@@ -204,8 +205,8 @@ async function listenHttps(
   const otherPorts = { ownPorts, published };
   if (takesOver !== null) return await gateway.listen(host, takesOver, otherPorts);
   for (const candidate of port === null ? defaultPorts : [port]) {
-    // SO_REUSEPORT would hide a conflict. Only an old and a new gateway of one node may share a
-    // port.
+    // Test the port first, because listening with SO_REUSEPORT would succeed despite a conflict.
+    // Only an old and a new gateway of one node may share a port.
     const isTaken = candidate !== 0 && (await isPortTaken(host, candidate));
     try {
       if (!isTaken) return await gateway.listen(host, candidate, otherPorts);

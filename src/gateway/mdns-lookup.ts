@@ -6,7 +6,8 @@ import type { Clock } from '../lib/ports/clock.ts';
 
 const mdns = { address: '224.0.0.251', port: 5353 } as const;
 /**
- * Lookup timeout. Hosts respond immediately, and a sleep proxy responds for a host that is asleep.
+ * Lookup timeout. It can be short, because hosts respond immediately, and an mDNS sleep proxy
+ * responds for a host that is asleep.
  */
 const lookupTimeoutMs = 1000;
 const headerBytes = 12;

@@ -18,8 +18,8 @@ const probeMs = 750;
 /** How long the responder stays silent for a name after another host has claimed it. */
 const conflictBackoffMs = 3600_000;
 /**
- * Every gateway could respond. Each waits for a random delay and stays silent if this many others
- * responded first.
+ * Limits duplicate responses, since every gateway receives each query. A gateway waits for a random
+ * delay, and does not respond if this many others have responded first.
  */
 const responsesMax = 3;
 const waitMinMs = 20;
@@ -124,7 +124,8 @@ export class MdnsResponder {
   }
 
   #onPacket(iface: InterfaceSocket, bytes: Buffer, from: RemoteInfo): void {
-    // Every socket receives packets from all interfaces.
+    // Ignore packets from other subnets, because every socket receives the packets of all
+    // interfaces.
     if (!iface.network.check(from.address, 'ipv4')) return;
     const message = readMdns(bytes);
     if (message === undefined) return;

@@ -79,7 +79,7 @@ export class NodeGateway {
     return this.#enqueue(async () => {
       for (const gateway of await this.#deps.processes.find()) {
         const hello = await this.#attach(gateway);
-        // An unresponsive gateway must release the port once it recovers.
+        // Retire an unresponsive gateway, so that it releases the port if it recovers.
         if (hello === null) gateway.send({ kind: 'retire', isReplaced: false });
         gateway.send({ kind: 'credentials', credentials: this.#deps.credentials() });
         if (hello === null || hello.isRetired) continue;
@@ -218,8 +218,8 @@ export class NodeGateway {
   }
 
   /**
-   * Terminates a process that started after shutdown began, which `end` and the next daemon would
-   * miss.
+   * Terminates a process that started after shutdown began, and returns whether it did. Neither
+   * `end` nor the next daemon would find that process.
    */
   #endIfStopped(gateway: GatewayProcess): boolean {
     if (this.#isStopped) gateway.end({ kind: 'end' });
@@ -332,8 +332,8 @@ function isUsable({ membership, clock }: NodeContext, pem: string): boolean {
 }
 
 /**
- * Builds the chain as for the node's own certificate, so that clients of a previous CA also accept
- * it.
+ * Adds the same CA chain to a service's certificate as the node's own certificate has, so that
+ * clients which trust only a previous CA also accept it.
  */
 function withChain({ membership }: NodeContext, keyPem: string, pem: string): ServiceCertificate {
   const credentials = credentialsOf(

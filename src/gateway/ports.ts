@@ -59,8 +59,8 @@ export type ToGateway =
   /** Requests a `report` message. */
   | { readonly kind: 'report' }
   /**
-   * Stop accepting, and exit after the last connection. `isReplaced`: a new gateway now has the
-   * same ports.
+   * Makes the gateway stop accepting connections and exit after the last one closes. `isReplaced`
+   * is true if a new gateway now listens on the same ports.
    */
   | { readonly kind: 'retire'; readonly isReplaced: boolean }
   | { readonly kind: 'end' };
@@ -81,7 +81,7 @@ export type FromGateway =
       readonly published: readonly number[];
       /** The last routes received, so that they can be passed to a replacement. */
       readonly routes: ServiceRoutes | null;
-      /** The last custom certificates received, for the same purpose. */
+      /** The last custom certificates received, so that they can be passed to a replacement. */
       readonly own: CustomCertificates;
     }
   | { readonly kind: 'listening'; readonly port: number }

@@ -14,13 +14,14 @@ interface Share<Item> {
 
 /**
  * Accounts for a bounded resource that any client can use, such as connections or memory. Above the
- * limit, it evicts the oldest item of the heaviest owner in the heaviest network. One client
- * therefore cannot starve the others, even by using every address of a network.
+ * limit, it finds the network that uses the most, then the owner in that network who uses the most,
+ * and evicts that owner's oldest item. One client therefore cannot starve the others, even by using
+ * every address of a network.
  */
 export class FairShare<Item> {
   readonly #max: number;
   readonly #ownerMax: number;
-  /** Shares by owner, in order of arrival. */
+  /** Each owner's usage, in the order in which the owners first appeared. */
   readonly #shares = new Map<string, Share<Item>>();
   readonly #owners = new Map<Item, string>();
   readonly #networks = new Map<string, Network<Item>>();
@@ -72,8 +73,8 @@ export class FairShare<Item> {
   }
 
   /**
-   * Returns the largest share in the largest network. Ties go to the latest arrival, which spares
-   * established clients.
+   * Returns the usage of the heaviest owner in the network that uses the most. A tie selects the
+   * one that appeared last, so that established clients are not evicted.
    */
   #largest(): Share<Item> {
     let network: Network<Item> = { amount: 0, shares: new Set() };

@@ -1,6 +1,6 @@
-/** A binary heap with lazy removal of dead items. */
+/** A binary heap that lazily removes items which are no longer needed. */
 
-/** Dead items are not pruned below this size. */
+/** While the heap is smaller than this, items for which `isLive` is false are not removed. */
 const pruneSizeMin = 1024;
 /** From this size on, sorting once is cheaper than popping from the heap repeatedly. */
 const sortSizeMin = 1024;
@@ -15,8 +15,8 @@ const sortSizeMin = 1024;
 export class Heap<Item> {
   #items: Item[] = [];
   /**
-   * Items outside the heap, sorted with the next one last. Refilled from a large heap when it runs
-   * empty.
+   * Items that were moved out of the heap, sorted so that the next one to pop is last. When this
+   * array is empty and the heap is large, `pop` sorts the whole heap into it.
    */
   #sorted: Item[] = [];
   readonly #before: (a: Item, b: Item) => boolean;

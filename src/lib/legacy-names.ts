@@ -1,6 +1,6 @@
 /**
- * Maps the commands, paths and fields of Retire-Cluster to their Muster equivalents, so that errors
- * can suggest the replacement.
+ * Maps the commands, paths and fields of Retire-Cluster, a separate project whose clients Muster
+ * supports, to their Muster equivalents, so that errors can suggest the replacement.
  */
 const legacyCommands: Readonly<Record<string, string>> = {
   cluster: 'muster status',

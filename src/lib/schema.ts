@@ -29,7 +29,10 @@ export interface JsonSchema {
   readonly default?: unknown;
 }
 
-/** Key of the referenced schema in a `$ref` schema. Spreading copies it; `JSON.stringify` omits it. */
+/**
+ * The property in which a `$ref` schema stores the schema that it refers to. It is a symbol, so
+ * that spreading copies it but `JSON.stringify` omits it.
+ */
 export const target = Symbol('target of $ref');
 
 type Options = Readonly<Record<string, unknown>>;
@@ -50,13 +53,16 @@ const constructors = {
     const required = Object.keys(properties).filter((key) => isRequired(properties[key]));
     return { type: 'object', ...(required.length > 0 && { required }), properties, ...options };
   },
-  /** A copy that `Object` does not require. */
+  /** Returns a copy of the schema that `Object` leaves out of its `required` list. */
   Optional(schema: TSchema) {
     const copy = { ...schema };
     optionals.add(copy);
     return copy;
   },
-  /** Closed, because a key that does not match the pattern would otherwise allow any value. */
+  /**
+   * Sets `additionalProperties: false`, because a key that does not match the pattern would
+   * otherwise allow any value.
+   */
   Record: (keys: { readonly pattern?: string }, values: TSchema, options?: Options) => ({
     type: 'object',
     additionalProperties: false,
@@ -74,9 +80,10 @@ function isRequired(schema: TSchema | undefined): boolean {
 }
 
 /**
- * The TypeBox constructors that Muster uses, with TypeBox's types. They produce the same JSON Schema, except
- * that records are closed. Most CLI commands load the endpoint schemas, and importing TypeBox would add
- * about 110 ms to the 145 ms of CPU time that `muster --help` takes.
+ * A lightweight replacement for the TypeBox constructors that Muster uses, with TypeBox's types. It
+ * produces the same JSON Schema, except that records reject keys which do not match their pattern.
+ * Most CLI commands load the endpoint schemas, and importing TypeBox would add about 110 ms to the
+ * 145 ms of CPU time that `muster --help` takes.
  */
 // schema.test.ts checks that the results equal those of TypeBox.
 export const Type = constructors as unknown as Pick<typeof TypeBox, keyof typeof constructors>;
@@ -98,7 +105,10 @@ type Frozen<Data> = Data extends readonly (infer Item)[]
     ? { readonly [Name in keyof Data]: Frozen<Data[Name]> }
     : Data;
 
-/** Also allows null. A type list gives clearer errors and documentation than a union. */
+/**
+ * Returns a schema that also allows null. It uses a list of types, which gives clearer errors and
+ * documentation than a union.
+ */
 export function nullable<Schema extends TSchema & { readonly type: string }>(schema: Schema) {
   return Type.Unsafe<Static<Schema> | null>({ ...schema, type: [schema.type, 'null'] });
 }

@@ -70,9 +70,10 @@ export function subprocessArguments(subprocess: Subprocess, moduleUrl: string): 
 /**
  * Environment variables that reduce the footprint of long-running processes.
  *
- * By default, the heap on a machine with plenty of memory grows to four times its live size before a
- * collection. Twice the live size is as fast, and reduces a busy controller from 318 MB to 225 MB. The
- * allocator looks for memory to release every ten seconds instead of several times a second.
+ * By default, the heap on a machine with plenty of memory grows to four times its live size before
+ * a collection. The first variable limits it to twice the live size, which is as fast, and reduces
+ * a busy controller from 318 MB to 225 MB. The second makes the allocator look for memory to
+ * release every ten seconds instead of several times a second.
  */
 export const longRunningEnvironment: Readonly<Record<string, string>> = {
   BUN_JSC_heapGrowthMaxIncrease: '1',

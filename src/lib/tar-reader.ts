@@ -23,7 +23,10 @@ export interface TarEntry {
 
 /** Limit for the long-name and PAX headers of one entry, including the parser's read-ahead. */
 const metadataBytesMax = 2 << 20;
-/** tar-stream copies all global PAX records for each later PAX header, which takes quadratic time. */
+/**
+ * Size limit for global PAX headers. tar-stream copies all of their records for each later PAX
+ * header, which takes quadratic time.
+ */
 const globalHeaderBytesMax = 4096;
 /** Linux's PATH_MAX. */
 const pathBytesMax = 4096;
@@ -123,8 +126,9 @@ async function feed(
 }
 
 /**
- * Retains the input that follows the content of the latest entry. tar-stream does not report unknown type
- * flags, does not stop at the end-of-archive block, and decodes PAX names as UTF-8 even when they are not.
+ * Keeps the raw input after the content of the latest entry, so that the next headers can be
+ * inspected directly. This is needed because tar-stream does not report unknown type flags, does
+ * not stop at the end-of-archive block, and decodes PAX names as UTF-8 even when they are not.
  */
 class RawInput {
   hasFailed = false;
@@ -175,7 +179,7 @@ class RawInput {
       if (!'gxKLN'.includes(type)) return;
       const field = block.slice(sizeOffset, sizeOffset + sizeFieldBytes);
       const sizeBytes = /^ *[0-7]+[ \0]*$/.test(field) ? Number.parseInt(field, 8) : 0;
-      // After an empty extended header, tar-stream loses its position in the archive.
+      // Reject an empty extended header, because tar-stream would lose its position in the archive.
       if (sizeBytes === 0) throw damaged();
       if (type === 'g' && sizeBytes > globalHeaderBytesMax) throw nameTooLong();
       this.#checked += tarBlockBytes + paddedBytes(sizeBytes);
@@ -202,7 +206,8 @@ function toEntry(header: Header, offsetBytes: number, input: RawInput): TarEntry
       'the archive contains sparse files (files with holes), which are not supported',
     );
   const sizeBytes = type === '5' ? 0 : header.size;
-  // Tar implementations disagree on whether content follows a link or device that declares a size.
+  // Reject a link or device that declares a size, because tar implementations disagree on whether
+  // content follows it.
   const isAmbiguous = /^[1-4]$/.test(type) && sizeBytes !== 0;
   if (type === '' || isAmbiguous || !Number.isSafeInteger(sizeBytes)) throw damaged();
   const name = pax.get('path') ? paxBytes(raw, 'path', header.name) : header.name;

@@ -51,12 +51,17 @@ function header({ name, sizeBytes, mode }: TarFile, type: string): Uint8Array {
   return block;
 }
 
-/** The checksum field itself counts as spaces. */
+/**
+ * Returns the checksum of a header block. The bytes of the checksum field itself count as spaces.
+ */
 function checksum(block: Uint8Array): number {
   return block.reduce((sum, byte, at) => sum + (at >= 148 && at < 156 ? 32 : byte), 0);
 }
 
-/** Sizes of 8 GiB or more are binary, marked by the first bit of the field. */
+/**
+ * Writes a size of 8 GiB or more, which is stored in binary instead of octal. The field's first bit
+ * marks that.
+ */
 function writeLargeSize(field: Uint8Array, sizeBytes: number): void {
   new DataView(field.buffer, field.byteOffset).setBigUint64(4, BigInt(sizeBytes));
   field[0] = 0x80;

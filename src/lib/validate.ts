@@ -26,7 +26,8 @@ const ajv = new Ajv({
   // Errors include the subschema and the value, from which validation-message.ts builds the text.
   verbose: true,
   messages: false,
-  // All schemas are part of the source code. Strict mode still rejects unknown keywords in them.
+  // Skip meta-schema validation, because all schemas are part of the source code. Strict mode still
+  // rejects unknown keywords in them.
   meta: false,
   validateSchema: false,
   strictTypes: false,
@@ -62,7 +63,7 @@ export function findViolation(schema: TSchema, value: unknown): Violation | null
   if (validator(value)) return null;
   // For a union, the first error is that of its first alternative.
   const [error] = validator.errors ?? [];
-  // Otherwise the validator would retain the rejected value until its next call.
+  // Clear the errors, or the validator would retain the rejected value until its next call.
   validator.errors = null;
   if (error === undefined) throw new Error('Ajv rejected a value without reporting an error');
   const name: unknown = error.params['missingProperty'] ?? error.params['additionalProperty'];
@@ -70,7 +71,7 @@ export function findViolation(schema: TSchema, value: unknown): Violation | null
     // Ajv types this as a string; it is one of the keywords in the schema.
     keyword: error.keyword as keyof JsonSchema,
     path: error.instancePath,
-    // The `verbose` option provides it.
+    // Ajv sets `parentSchema` because the `verbose` option is enabled.
     schema: error.parentSchema as JsonSchema,
     value: error.data,
     ...(typeof name === 'string' && { name }),

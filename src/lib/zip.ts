@@ -154,7 +154,10 @@ interface Taken {
   readonly kind: 'file' | 'directory';
   /** The next numeric suffix to try for a colliding name. */
   next: number;
-  /** If a file has this name, the substitute name given to the directory that collided with it. */
+  /**
+   * If this name belongs to a file, and a directory later needed the same name, the name that the
+   * directory got instead.
+   */
   directory?: string;
 }
 

@@ -124,7 +124,8 @@ export function TrustPage() {
 }
 
 /**
- * `unknown`: the browser offers no way to detect trust. `unreachable`: the node did not respond.
+ * Whether the browser trusts the node's certificate. `unknown` means that the browser offers no way
+ * to detect this, and `unreachable` that the node did not respond.
  */
 export type Trust = 'trusted' | 'untrusted' | 'unknown' | 'unreachable';
 

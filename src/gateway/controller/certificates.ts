@@ -104,8 +104,8 @@ export class Certificates {
 }
 
 /**
- * The prefix ensures that an encrypted secret cannot be decrypted as a certificate key, or vice
- * versa.
+ * Returns the name under which a certificate's private key is encrypted. The prefix ensures that an
+ * encrypted secret cannot be decrypted as a certificate key, or vice versa.
  */
 function sealName(name: string): string {
   return `certificate/${name}`;
@@ -160,8 +160,8 @@ function readCertificate(pem: string, keyPem: string, wallNow: number) {
       'browsers require DNS names in the subjectAltName extension',
     );
   }
-  // All certificates are sent to nodes in one message, so one that violates the schema would block
-  // the rest.
+  // Check the limits of the control link schema now. All certificates are sent to nodes in one
+  // message, so one that exceeds them would block the rest.
   if (
     hosts.length > gatewayLimits.customCertificateHostsMax ||
     hosts.some((it) => it.length > hostLengthMax)

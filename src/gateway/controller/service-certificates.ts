@@ -8,7 +8,8 @@ import type { LanProbe } from '../../lib/ports/network.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 
 /**
- * How long the result of a name conflict check is cached for all nodes. A check takes one second.
+ * How long the controller caches whether another host on the LAN uses a service's host name. A
+ * check takes one second, and all nodes share its result.
  */
 const namesCacheMs = 10 * 60_000;
 
@@ -31,13 +32,15 @@ export class ServiceCertificates {
   }
 
   /**
-   * Signs a gateway's request. Rejects with NOT_FOUND for an unknown service, CONFLICT if a node
-   * has the same name, and INVALID_ARGUMENT for an invalid request.
+   * Signs a gateway's certificate signing request for a service. Rejects with NOT_FOUND for an
+   * unknown service, CONFLICT if a node has the same name, and INVALID_ARGUMENT for an invalid
+   * request.
    */
   async certify({ name, csr_pem: request }: DataOf<'certify_service'>) {
     const { authority, nodes, isService } = this.#deps;
     if (!isService(name)) throw new MusterError('NOT_FOUND', `service ${name} not found`);
-    // The service would share a host name, and therefore cookies, with that node's console.
+    // Reject a service that is named like a node, because it would share a host name, and therefore
+    // cookies, with that node's console.
     if (nodes().some((node) => node.name === name)) {
       throw new MusterError(
         'CONFLICT',

@@ -14,7 +14,7 @@ const handshakeRecord = 22;
 const clientHello = 1;
 const serverNameExtension = 0;
 const protocolsExtension = 16;
-/** A browser's ClientHello is about 2 KiB with post-quantum key shares. */
+/** Size limit for a ClientHello. A browser's is about 2 KiB with post-quantum key shares. */
 const helloBytesMax = 16 * 1024;
 
 const recordHeaderBytes = 5;

@@ -11,7 +11,7 @@ const filler = 'x'.charCodeAt(0);
  * not be parsed.
  */
 export class CookieRedactor {
-  /** How many bytes of the cookie prefix the end of the input has matched. */
+  /** How many leading bytes of `cookiePrefix` match the end of the input so far. */
   #matched = 0;
 
   /** Redacts the next chunk of the stream in place. */
@@ -36,7 +36,8 @@ export class CookieRedactor {
     for (let at = from; at < bytes.length; at++) {
       const byte = bytes[at];
       if (byte === cookiePrefix[this.#matched]) this.#matched += 1;
-      // The prefix starts with two underscores. After three, the last two may still start a match.
+      // The prefix starts with two underscores. If the input has three, the last two may still
+      // start a match.
       else if (byte === cookiePrefix[0])
         this.#matched = cookiePrefix[this.#matched - 1] === cookiePrefix[0] ? 2 : 1;
       else this.#matched = 0;

@@ -59,13 +59,14 @@ export class HeadError {
 export const tooLarge = new HeadError(431, 'the request headers are too large');
 
 /**
- * Validates all header lines: a name, a colon and no control characters. One pass takes a third of
- * the time of one match per line.
+ * Matches valid header lines, each with a name, a colon and no control characters. Matching all
+ * lines at once takes a third of the time of matching each line.
  */
 const fieldLines = /(?:\r\n[!#$%&'*+.^_`|~0-9A-Za-z-]+:[\t -~\u0080-\u00FF]*)*$/y;
 /**
  * Matches the headers that the gateway interprets or removes, with a capture group for each value.
- * Slicing out every line and name instead allocated more than the rest of the proxy combined.
+ * The alternative, splitting out every line and name, allocated more memory than the rest of the
+ * proxy combined.
  */
 const interpretedLines =
   /\r\n(?:host:([^\r]*)|content-length: ?([^\r]*)|transfer-encoding:([^\r]*)|connection:([^\r]*)|upgrade:([^\r]*)|(?:keep-alive|te|http2-settings|proxy-(?:connection|authenticate|authorization)):[^\r]*)/gi;
@@ -161,7 +162,10 @@ interface Fields {
   readonly isUnmodified: boolean;
 }
 
-/** @param start Offset of the end of the request line or status line. */
+/**
+ * Validates and parses the header lines of a message head.
+ * @param start Offset of the end of the request line or status line.
+ */
 function readFields(text: string, start: number): Fields | HeadError {
   fieldLines.lastIndex = start;
   // This also rejects obsolete line folding, which some parsers treat as a separate header.
@@ -210,8 +214,8 @@ function readFields(text: string, start: number): Fields | HeadError {
   const fields = { lines, host, hosts, length, encoding, connection, upgrade, isUnmodified };
   if (connection.every((word) => standardConnectionOptions.has(word))) return fields;
   const options = new Set(connection);
-  // The Connection header must not remove Content-Length, which determines where the next request
-  // starts.
+  // Remove the headers that the Connection header lists as hop-by-hop. Always keep Content-Length,
+  // because it determines where the next request starts.
   const isEndToEnd = ([name]: Field) => name === 'content-length' || !options.has(name);
   return { ...fields, lines: linesOf(fieldsOf(lines).filter(isEndToEnd)) };
 }

@@ -7,9 +7,9 @@ import { GatewayReport } from './access-log.ts';
 import { CustomCertificates } from './custom-certificates.ts';
 import { ServiceRoutes } from './routes.ts';
 
-/** The messages by type. */
+/** The control link messages for gateways, by message type. */
 export const gatewayMessages = defineMessages({
-  /** Requests a TLS certificate for a service, which the `ack` contains. */
+  /** Requests a TLS certificate for a service. The response contains the certificate. */
   certify_service: {
     data: {
       /** The name of an existing service. */
@@ -19,14 +19,15 @@ export const gatewayMessages = defineMessages({
     response: Type.Object({ certificate_pem: Type.String() }),
   },
 
-  /** The service routing table. Sent when a link opens and on every change. */
+  /** The service routing table. Sent when a control link opens and on every change. */
   service_routes: {
     data: ServiceRoutes.properties,
     isResentOnRegister: true,
   },
 
   /**
-   * Custom certificates and their keys, for the gateway. Sent when a link opens and on every change.
+   * Custom certificates and their keys, for the gateway. Sent when a control link opens and on
+   * every change.
    */
   custom_certificates: {
     data: CustomCertificates.properties,

@@ -9,15 +9,21 @@ import {
 } from 'dns-packet';
 
 const headerBytes = 12;
-/** RFC 6762 §17. */
+/** Maximum size of an mDNS message (RFC 6762 §17). */
 const messageBytesMax = 9000;
 /** At most this many questions, and this many records, of a message are decoded. */
 const entriesMax = 64;
-/** Real encoders point at labels, not at other pointers, so their chains have length 1. */
+/**
+ * Maximum length of a chain of DNS name compression pointers. Real encoders point at labels, not at
+ * other pointers, so their chains have length 1.
+ */
 const pointerChainMax = 16;
 /** Gateways add this TXT record to their responses, to distinguish them from a host that owns the name. */
 const gatewayMarker = 'muster';
-/** Short, so that clients soon stop using the address of a node that has failed. */
+/**
+ * The TTL of the records. It is short, so that clients soon stop using the address of a node that
+ * has failed.
+ */
 const ttlSeconds = 60;
 /** The TTL in responses to legacy unicast queries (RFC 6762 §6.7). */
 const legacyTtlSeconds = 10;
@@ -74,7 +80,8 @@ function decodeBounded(bytes: Uint8Array): DecodedPacket | undefined {
   if (bytes.length < headerBytes || bytes.length > messageBytesMax) return undefined;
   const message = Buffer.from(bytes);
   if (hasLongPointerChain(message)) return undefined;
-  // Lower the section counts in this copy. The records of a query are not needed.
+  // Limit how many entries dns-packet decodes, by lowering the counts in the header of this copy.
+  // The records of a query are not needed, so their counts become 0.
   const questions = message.readUInt16BE(4);
   const isResponse = message.readUInt8(2) >= 0x80;
   let recordsLeft = isResponse && questions <= entriesMax ? entriesMax : 0;
@@ -91,7 +98,11 @@ function decodeBounded(bytes: Uint8Array): DecodedPacket | undefined {
   }
 }
 
-/** Treats every offset as a possible compression pointer. Other data does not form long chains by chance. */
+/**
+ * Returns whether the message has a chain of compression pointers longer than `pointerChainMax`. It
+ * tests every offset instead of parsing the message, which is safe because other data does not form
+ * long chains by chance.
+ */
 function hasLongPointerChain(message: Buffer): boolean {
   const lengths = new Uint8Array(message.length);
   for (let at = 0; at + 1 < message.length; at++) {

@@ -29,15 +29,23 @@ export const ServiceRoute = Type.Object({
    */
   port: Type.Optional(Type.Integer({ minimum: 1, maximum: 65_535 })),
   replicas: Type.Array(ServiceReplica, { maxItems: serviceLimits.serviceReplicasMax }),
-  /** A user stopped the service, so the gateway does not suggest that clients retry soon. */
+  /**
+   * True if a user stopped the service. The gateway then does not suggest that clients retry soon.
+   */
   is_stopped: Type.Optional(Type.Boolean()),
 });
 export type ServiceRoute = Static<typeof ServiceRoute>;
 
-/** A route that only links use. Clients of the gateway can never select it. */
+/**
+ * A route for workloads that connect to a service with `--link`. External clients of the gateway
+ * can never select it.
+ */
 const LinkRoute = Type.Object({
   name: ServiceRoute.properties.name,
-  /** The port number in the link. If absent, the route applies to every other number. */
+  /**
+   * The port number that `--link` specifies. If absent, the route applies to all ports without
+   * their own route.
+   */
   port: ServiceRoute.properties.port,
   replicas: ServiceRoute.properties.replicas,
 });
@@ -48,8 +56,9 @@ export const ServiceRoutes = Type.Object({
     maxItems: gatewayLimits.servicesMax + gatewayLimits.publishedPortsMax,
   }),
   /**
-   * A link that matches none of these uses the service's public route. This is a separate list so
-   * that an older gateway ignores private ports instead of serving them.
+   * The routes for `--link` connections. A connection that matches none of them uses the service's
+   * public route. They are a separate list so that an older gateway ignores private ports instead
+   * of serving them.
    */
   links: Type.Optional(
     Type.Array(LinkRoute, { maxItems: gatewayLimits.servicesMax * taskLimits.portsPerTaskMax }),

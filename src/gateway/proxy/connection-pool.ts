@@ -7,9 +7,15 @@ import type { ServiceReplica } from '../model/routes.ts';
 
 /** Connect timeout. It is short so that the request can be retried on another replica. */
 const connectTimeoutMs = 2000;
-/** Idle timeout for pooled connections. Most servers close idle connections after five seconds. */
+/**
+ * Idle timeout for pooled connections. It is below the five seconds after which most servers close
+ * an idle connection.
+ */
 const idleMsMax = 4000;
-/** Idle timeout for tunnels through another gateway, which cost a TLS handshake to reopen. */
+/**
+ * Idle timeout for tunnels through another gateway. It is longer, because reopening one takes a TLS
+ * handshake.
+ */
 const idleTunnelMsMax = 60_000;
 /** Maximum number of idle connections per replica. */
 const idleConnectionsMax = 128;
@@ -136,7 +142,8 @@ export class ReplicaConnections {
     const connection = new ReplicaConnection(replica.id, null);
     const { clock, loopback } = this.#deps;
     const { promise: timedOut, reject } = Promise.withResolvers<never>();
-    // A server with a full accept queue neither accepts nor refuses connections.
+    // Apply a timeout, because a server with a full accept queue neither accepts nor refuses
+    // connections.
     const cancel = clock.after(connectTimeoutMs, () => reject(new Error('connection timed out')));
     try {
       const connecting = connection.open(replica.port, loopback);

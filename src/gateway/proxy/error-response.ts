@@ -16,7 +16,8 @@ export interface ProxyError {
 /** Converts a parse error in a request head to an error for the client. */
 export function proxyErrorOf({ status, problem }: HeadError): ProxyError {
   const message = problem.replace(/^./, (first) => first.toUpperCase());
-  // Ordinary users hit status 431 when their browser has accumulated too many cookies.
+  // Add a suggestion only for status 431, which ordinary users get when their browser has
+  // accumulated too many cookies.
   if (status !== 431) return { status, message };
   return { status, message, suggestion: 'Delete the cookies of this site, and try again.' };
 }

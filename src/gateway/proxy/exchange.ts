@@ -38,7 +38,10 @@ export interface Downstream {
    * and body (`whole`), the body with its framing (`framed`), or only the payload (`plain`).
    */
   onResponseHead(head: ResponseHead): 'whole' | 'framed' | 'plain';
-  /** Writes response data. Returns false for backpressure, until the client side calls `resume`. */
+  /**
+   * Writes response data. Returning false pauses the response until the client side calls
+   * `Exchange.resume`.
+   */
   onResponseData(bytes: Uint8Array): boolean;
   /** Called when the response is complete. */
   onResponseEnd(): void;
@@ -168,8 +171,8 @@ export class Exchange implements StreamHandlers {
   }
 
   /**
-   * Writes request body data, framed as the head specifies. Returns false for backpressure, until
-   * `drained`.
+   * Writes request body data, framed as the head specifies. If it returns false, the caller must
+   * wait for `Downstream.drained` before writing more.
    */
   write(chunk: Uint8Array): boolean {
     if (this.#connection === null) {
@@ -271,7 +274,10 @@ export class Exchange implements StreamHandlers {
     this.#readBody(unread, rest, form === 'whole' ? 0 : rest);
   }
 
-  /** @param start Offset of the first byte to forward in pass-through mode. */
+  /**
+   * Forwards response body data to the client.
+   * @param start Offset of the first byte to forward if the response is passed through unchanged.
+   */
   #readBody(bytes: Buffer, from: number, start = from): void {
     const body = this.#body;
     if (body === null || this.#isFinished) return;

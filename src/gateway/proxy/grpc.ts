@@ -62,7 +62,8 @@ export class Grpc {
     if (cached !== undefined) return cached;
     const opening = this.#gateway.replicas.connections.openSocket(replica).then((socket) => {
       socket.pause();
-      // ALPN negotiated the tunnel protocol, but the replica behind the tunnel uses HTTP/2.
+      // Override the ALPN result for `node:http2`. The socket negotiated the tunnel protocol, but
+      // the replica behind the tunnel uses HTTP/2.
       if (socket instanceof TLSSocket) socket.alpnProtocol = 'h2';
       const session = connect('http://replica', { createConnection: () => socket });
       session.on('error', () => {});

@@ -31,8 +31,8 @@ import { splice } from './splice.ts';
 const coalesceBytesMax = 16_384;
 const lastChunk = Buffer.from('0\r\n\r\n');
 /**
- * Lingering close: input is discarded for this long, because an immediate close could lose the
- * response.
+ * Before closing a connection, the gateway reads and discards input for this long (a lingering
+ * close). Closing with unread input could make the client lose the response.
  */
 const lingerMs = 1000;
 
@@ -193,7 +193,8 @@ export class Http1Connection implements Downstream {
     const supportsChunked = this.#request?.supportsChunked === true;
     const isChunked = framing.kind === 'chunked' || framing.kind === 'open';
     if (isChunked && !supportsChunked) this.#closesAfterResponse = true;
-    // The request body has not been fully read, so the start of the next request is unknown.
+    // Close after the response if the request body has not been fully read, because the start of
+    // the next request is then unknown.
     if (this.#body !== null) this.#closesAfterResponse = true;
     if (this.#accessRecord !== null) this.#accessRecord.status = status;
     if (
@@ -286,7 +287,7 @@ export class Http1Connection implements Downstream {
     this.#socket.write(headText(status, reason, linesOf(Object.entries(fields)) + end));
     if (this.#request?.method !== 'HEAD') this.#socket.write(body);
     this.#body = null;
-    // Deferred, because the parser may still be processing this request.
+    // Finish the request in a microtask, because the parser may still be processing it.
     queueMicrotask(() => this.#finishRequest());
   }
 

@@ -26,8 +26,8 @@ import { type Downstream, Exchange } from './exchange.ts';
 import { Grpc } from './grpc.ts';
 
 /**
- * Serves connections that negotiated HTTP/2. Import this module lazily, because `node:http2` uses
- * memory.
+ * Serves connections that negotiated HTTP/2. Import this module lazily, because loading
+ * `node:http2` increases the gateway's memory usage.
  */
 export class Http2Connections {
   readonly #gateway: ConnectionContext;
@@ -125,7 +125,8 @@ class Http2Exchange implements Downstream {
     const body = new BodyReader(framing);
     this.#stream.on('data', (chunk: Buffer) => {
       if (chunk.length === 0) return;
-      // The upstream would parse bytes beyond Content-Length as another request.
+      // Abort if the body exceeds Content-Length, because the upstream would parse the excess as
+      // another request.
       if (!isChunked && body.read(chunk, 0) !== chunk.length) return this.abortResponse();
       const size = `${chunk.length.toString(16)}\r\n`;
       const framed = isChunked ? Buffer.concat([Buffer.from(size), chunk, lineEnd]) : chunk;

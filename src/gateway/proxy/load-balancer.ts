@@ -13,12 +13,16 @@ import type { ProxyError } from './error-response.ts';
 /** How long an unreachable replica is used only as a last resort. */
 const avoidMs = 5000;
 /**
- * A node that loses power closes no connections, so it is probed when a response takes this long.
+ * If a response from a remote replica takes this long, the gateway probes the replica, because a
+ * node that loses power does not close its connections.
  */
 const probeAfterMs = 1000;
 /** Minimum interval between probes of one replica. */
 const probeIntervalMs = 5000;
-/** Timeout for the response head. Language models and long polling can take minutes. */
+/**
+ * Timeout for the response head. It is long because language models and long polling can take
+ * minutes.
+ */
 const responseTimeoutMs = 10 * 60_000;
 
 /** The routing key of a published port. It cannot collide with a host name. */
@@ -31,7 +35,7 @@ interface MutableReplicaLoad extends ReplicaLoad {
 
 /** A request in progress, which the load balancer aborts on a timeout or when its node fails. */
 interface ActiveExchange {
-  /** Its index in the list of active exchanges. */
+  /** The index of this exchange in the load balancer's array of active exchanges. */
   activeIndex: number;
   readonly replica: ServiceReplica | null;
   readonly sentAtMs: number;
@@ -45,7 +49,10 @@ export class LoadBalancer {
   readonly #clock: Clock;
   readonly #ownNodeId: string;
   #services = new Map<string, readonly ServiceReplica[]>();
-  /** Routes for links, by `NAME` or `NAME:PORT`. Kept apart so that no host name can select one. */
+  /**
+   * Routes for `--link` connections, by `NAME` or `NAME:PORT`. They are separate from `#services`,
+   * so that no host name can select one.
+   */
   #links = new Map<string, readonly ServiceReplica[]>();
   /** Service names by published port. */
   #published = new Map<number, string>();
@@ -54,8 +61,8 @@ export class LoadBalancer {
   #ids = new Set<string>();
   readonly #replicaLoads = new Map<string, MutableReplicaLoad>();
   /**
-   * Requests in progress. Each stores its array index in `place` for O(1) removal. A Set would
-   * rehash every few requests.
+   * Requests in progress. Each stores its array index in `activeIndex` for O(1) removal. A Set
+   * would rehash every few requests.
    */
   readonly #exchanges: ActiveExchange[] = [];
   /** When each replica was last probed, in monotonic ms. */
@@ -129,7 +136,10 @@ export class LoadBalancer {
     return this.#chooseAmong(this.#services.get(service), tried);
   }
 
-  /** Like `choose`, for a connection through a link. The result can be a private port. */
+  /**
+   * Like `choose`, for a workload that connects to the service with `--link`. The result can be a
+   * private port.
+   */
   chooseLinked(
     service: string,
     port: number,

@@ -1,6 +1,6 @@
 /**
- * TCP proxies to replicas: ports that services publish on every node, and ports that are opened
- * inside the network namespaces of linked attempts.
+ * TCP proxies to replicas. They listen on the ports that services publish on every node, and inside
+ * the network namespaces of attempts that connect to services with `--link`.
  */
 import { once } from 'node:events';
 import { createServer, type Server, type Socket } from 'node:net';
@@ -16,13 +16,14 @@ import { splice } from './splice.ts';
 /** Delay before another attempt to listen on a port. */
 const retryMs = 10_000;
 /**
- * How long a port stays reserved for the program that last used it, which may only be restarting.
+ * After another program was seen listening on a port, the gateway does not use that port for this
+ * long, because the program may only be restarting.
  */
 const restartMs = 5 * 60_000;
 
 /** Poll interval for closing the listeners of attempts that have ended. */
 const pollMs = 10_000;
-/** Delay before another attempt to listen for a link. */
+/** Delay before retrying to listen in the network namespace of an attempt that uses `--link`. */
 const linkRetryMs = 250;
 
 export interface PublishedPortsDeps {
@@ -131,7 +132,8 @@ export class PublishedPorts {
         this.#fail(port, message);
       });
     // SO_REUSEPORT is needed to take over from the previous gateway. It would also steal
-    // connections from any other program that uses it, so first check that the port is free.
+    // connections from any other program that listens on this port with SO_REUSEPORT, so first
+    // check that the port is free.
     const listen = () => void server.listen({ host, port, reusePort: true });
     if (this.#shared.includes(port)) return listen();
     void this.#deps.isPortTaken(host, port).then((isTaken) => {
@@ -269,7 +271,8 @@ export class LinkedPorts {
       this.#servers.delete(key);
     }
     this.#cancelPoll();
-    // A listening socket keeps the network namespace of a finished attempt alive.
+    // Keep polling for attempts that have ended, because a listening socket keeps their network
+    // namespace alive.
     if (recorded.size > 0) this.#reconcileAfter(pollMs);
     const missing = [...recorded].filter(([key]) => !this.#servers.has(key));
     await Promise.all(missing.map(([key, { id, link }]) => this.#open(key, id, link)));

@@ -17,7 +17,7 @@ import { splice } from './splice.ts';
  */
 export const tunnelProtocol = 'muster-tunnel/1';
 const connectedLine = '+\n';
-/** Longer than any replica id. */
+/** Size limit for the first line of a tunnel. It is longer than any replica id. */
 const lineBytesMax = 80;
 
 /** The tunnels of one gateway. A tunnel is closed when the peer node leaves the cluster. */
@@ -97,7 +97,8 @@ async function openTunnel(
     socket.destroy();
     throw new Error('the remote gateway cannot reach the replica');
   }
-  // An HTTP/2 server sends first, so its data may follow the line.
+  // Put back any bytes after the confirmation line. An HTTP/2 server sends data first, so some may
+  // already have arrived.
   if (reply.rest.length > 0) socket.unshift(reply.rest);
   return socket;
 }

@@ -97,8 +97,8 @@ export class CgroupsV1 implements Cgroups {
   }
 
   /**
-   * Only sets up accounting. In v1, joining a group needs nothing but write access to its
-   * `cgroup.procs`.
+   * Sets up CPU accounting for a runner's uid. No permissions need to change, because in v1 joining
+   * a group needs nothing but write access to its `cgroup.procs`.
    */
   admitRunner(pid: number, uid: number): void {
     const { cpuacct } = this.#directories;
@@ -144,7 +144,8 @@ class V1Group implements AttemptGroup {
     const peak = read('memory', 'memory.max_usage_in_bytes');
     const oom = read('memory', 'memory.oom_control');
     const pids = read('pids', 'pids.events');
-    // Available only if cpu and cpuacct are mounted together, as they are under systemd.
+    // `cpuacct.usage` is in the cpu directory only if the two controllers are mounted together, as
+    // they are under systemd.
     const cpuMs = nanosecondsAsMs(read('cpu', 'cpuacct.usage'));
     return {
       ...(cpuMs === undefined ? {} : { cpuMs }),

@@ -99,7 +99,10 @@ export function countOf(text: string, name: string): number {
   return line === undefined ? 0 : Number(line.slice(name.length + 1));
 }
 
-/** An exiting process keeps its group busy briefly, and for longer if it has a lot of memory. */
+/**
+ * How many times removing a group is tried. An exiting process keeps its group busy briefly, and
+ * for longer if it has a lot of memory.
+ */
 const removeTries = 50;
 const removeRetryMs = 20;
 const killRounds = 100;

@@ -30,7 +30,10 @@ export interface FilePart {
   readonly stats: fs.Stats;
 }
 
-/** `chownTree` holds one descriptor per level. A task's input and output paths are never deeper. */
+/**
+ * Depth limit for `chownTree`, which holds one descriptor per level. A task's input and output
+ * paths are never deeper.
+ */
 const treeDepthMax = 512;
 
 /**
@@ -187,7 +190,8 @@ export class Directory implements Disposable {
   async empty(path: RelativePath): Promise<void> {
     using directory = unlessFailed(() => this.openDirectory(path));
     if (directory === undefined) return;
-    // Some programs make their directories read-only (Go's module cache).
+    // Make the tree writable first, because some programs create read-only directories (Go's module
+    // cache).
     const makeWritable = process.getuid?.() === 0 ? '' : 'chmod -R u+rwX /proc/self/fd/3/; ';
     const script = `${makeWritable}cd -P /proc/self/fd/3 && exec find . -mindepth 1 -delete`;
     await new Promise((resolve) => {
@@ -211,11 +215,12 @@ export class Directory implements Disposable {
   }
 
   /**
-   * Sets the user and group of a tree to `uid`, down to `treeDepthMax` levels. The kernel clears the
-   * setuid and setgid bits of executables. A directory changes after its content, so the tree is
-   * complete once its root has changed.
+   * Sets the user and group of a tree to `uid`, down to `treeDepthMax` levels. The kernel clears
+   * the setuid and setgid bits of executables. Each directory is changed after its content, so a
+   * root with the new owner shows that the whole tree is done.
    *
-   * @param fromUid Skips the entries of all other users, such as hard links to their files.
+   * @param fromUid If set, only entries that this user owns are changed. This skips hard links to
+   *   other users' files.
    */
   async chownTree(path: RelativePath, uid: number, fromUid?: number): Promise<void> {
     const change = async (held: HeldEntry, depth: number): Promise<void> => {
@@ -257,7 +262,10 @@ export class Directory implements Disposable {
   }
 }
 
-/** An inode that is held with O_PATH. `path` leads to it, whatever happens to its name. */
+/**
+ * An inode that is held open with O_PATH. `path` refers to that inode even if it is renamed or
+ * replaced.
+ */
 interface HeldEntry extends Disposable {
   readonly fd: number;
   readonly path: string;

@@ -3,7 +3,10 @@ import { closeSync, openSync, readSync } from 'node:fs';
 import { open, readdir, realpath, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 
-/** Read limit per file. `/proc/cpuinfo` is 400 kB with 256 threads; other files are a few kB. */
+/**
+ * Read limit per file. `/proc/cpuinfo` is 400 kB on a machine with 256 CPU threads; other files are
+ * a few kB.
+ */
 const fileBytesMax = 1 << 20;
 const polledFileBytesMax = 64 << 10;
 /** Limit on entries per directory. Large servers have hundreds of devices on a bus. */

@@ -13,14 +13,18 @@ const directoryFlags = pathOnly | constants.O_DIRECTORY | constants.O_NOFOLLOW;
  */
 export type Resolver = (fd: number, names: readonly Buffer[]) => number;
 
-/** A path to one entry of an open directory. The kernel resolves it wherever the directory is now. */
+/**
+ * Returns a /proc path to one entry of an open directory. The path stays valid if the directory is
+ * moved.
+ */
 export function entryPath(fd: number, name: Buffer | string): Buffer {
   return Buffer.concat([Buffer.from(`/proc/self/fd/${fd}/`), Buffer.from(name)]);
 }
 
 /** Opens one component at a time, each relative to the previous one. Works on every kernel. */
 export const resolveByComponent: Resolver = (fd, [first = Buffer.from('.'), ...rest]) => {
-  // O_PATH on the link in /proc needs no search permission for the directory itself.
+  // For `.`, reopen the descriptor through /proc with O_PATH. Unlike looking up `.`, that needs no
+  // search permission for the directory.
   let current = String(first) === '.' ? reopen(fd) : openSync(entryPath(fd, first), directoryFlags);
   for (const name of rest) {
     const parent = current;
@@ -37,7 +41,10 @@ function reopen(fd: number): number {
   return openSync(`/proc/self/fd/${fd}`, pathOnly);
 }
 
-/** The number of openat2(2) on every architecture. It needs Linux 5.6. */
+/**
+ * The system call number of openat2(2), which is the same on every architecture. It needs Linux
+ * 5.6.
+ */
 const openat2Number = 437;
 /** RESOLVE_NO_SYMLINKS and RESOLVE_BENEATH. */
 const resolveFlags = 0x04 | 0x08;
@@ -51,7 +58,8 @@ let openat2: Openat2 | null | undefined;
 
 function loadOpenat2(): Openat2 | null {
   try {
-    // A seccomp filter may kill the process for an unknown system call, as on Android.
+    // Avoid openat2 under seccomp, because a filter may kill the process for an unknown system
+    // call, as on Android.
     if (/^Seccomp:\s*[12]/m.test(readFileSync('/proc/self/status', 'latin1'))) return null;
     const { syscall } = openCLibrary({
       syscall: { args: ['u64', 'u64', 'ptr', 'ptr', 'u64'], returns: 'int' },
@@ -74,8 +82,9 @@ export function tryOpenat2(fd: number, names: readonly Buffer[]): number | undef
 }
 
 /**
- * Uses openat2(2) for several names. After a failure, `resolveByComponent` either succeeds, because
- * the system call is not available, or throws the precise error, which FFI cannot read from errno.
+ * Uses openat2(2) for a path with several names, and falls back to `resolveByComponent` if that
+ * fails. The fallback succeeds if the system call was unavailable. Otherwise it throws the precise
+ * error, which FFI cannot read from errno.
  */
 export const resolveBeneath: Resolver = (fd, names) =>
   (names.length > 1 ? tryOpenat2(fd, names) : undefined) ?? resolveByComponent(fd, names);

@@ -66,7 +66,10 @@ function distinctAddresses(servers: readonly Server[]): Iterable<AddressInfo> {
   return addresses.values();
 }
 
-/** False also if the descriptor is closed or is not a socket. */
+/**
+ * Returns whether the descriptor is a listening socket. Returns false if it is closed or is not a
+ * socket.
+ */
 function isListening(libc: Libc, fd: number): boolean {
   const value = Int32Array.of(0);
   const length = Uint32Array.of(value.byteLength);

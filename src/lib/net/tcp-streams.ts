@@ -13,8 +13,8 @@ export class TcpStreams implements Streams {
   /** Inbound streams. */
   readonly #accepted = new FairShare<Socket>(limits.gossipStreamsMax);
   /**
-   * Bytes buffered on inbound streams. A sender is authenticated only once a whole message is
-   * decrypted.
+   * Bytes buffered on inbound streams. They must be limited, because a sender is authenticated only
+   * once a whole message has been decrypted.
    */
   readonly #unread = new FairShare<Socket>(limits.gossipUnreadBytesMax);
   #server: Server | undefined;

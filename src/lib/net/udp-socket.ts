@@ -4,7 +4,10 @@ import { isIP } from 'node:net';
 import { toMusterError } from '../errors.ts';
 import type { Datagrams, Endpoint } from '../ports/network.ts';
 
-/** Large enough for bursts in a large cluster. The kernel may grant less. */
+/**
+ * The requested receive buffer size, enough for bursts in a large cluster. The kernel may grant
+ * less.
+ */
 const receiveBufferBytes = 2 << 20;
 
 /** A UDP socket on one address and port. */
@@ -45,14 +48,14 @@ export class UdpSocket implements Datagrams {
     try {
       socket.setRecvBufferSize(receiveBufferBytes);
     } catch {
-      // The default is enough for small clusters.
+      // Keep the default buffer size, which is enough for small clusters.
     }
     this.#socket = socket;
   }
 
   send(to: Endpoint, bytes: Uint8Array): void {
-    // Destinations come from peers: a datagram can have source port 0, and a member can advertise
-    // port 0 or a host name.
+    // Validate the destination, because it comes from a peer: a datagram can have source port 0,
+    // and a member can advertise port 0 or a host name.
     if (to.port < 1 || to.port > 65_535 || isIP(to.host) === 0) {
       this.#unsent += 1;
       return;

@@ -107,8 +107,8 @@ export interface LocalPorts {
     others?: ReadonlySet<number>,
   ): Promise<Readonly<Record<string, number>>>;
   /**
-   * Reports a port that is held by a process outside the attempt in `directory`. Returns null if
-   * there is none.
+   * Returns an error message if a process that does not belong to the attempt in `directory` holds
+   * one of the ports. Otherwise returns null.
    */
   findPortConflict(ports: readonly number[], directory: string): Promise<string | null>;
   /** Connects to a port, allowing half-close. Rejects with UNAVAILABLE if nothing is listening. */
@@ -132,7 +132,10 @@ export interface StreamHandlers {
   closed(isClean: boolean): void;
 }
 
-/** A minimal connection for proxied requests. A Node.js socket takes twice as long per request. */
+/**
+ * A minimal connection for proxied requests. It replaces a Node.js socket, which takes twice as
+ * long per request.
+ */
 export interface PlainStream {
   /** Returns false if the caller should wait for `drained` before writing more. */
   write(bytes: Uint8Array): boolean;
@@ -142,7 +145,7 @@ export interface PlainStream {
   readonly isOpen: boolean;
 }
 
-/** The network namespace of an attempt that reaches services by name. */
+/** The network namespace of an attempt that reaches services by name, with `--link`. */
 export interface LinkedNetwork {
   /** Unique and never reused. */
   readonly id: string;

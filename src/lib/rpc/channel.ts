@@ -20,7 +20,7 @@ import {
 import { encodeFrameHead, FrameDecoder } from './frames.ts';
 import type { Dispatch, InputOf, Operations, OutputOf } from './operations.ts';
 
-/** `stream` identifies a body among the streams that its sender offers. */
+/** A message on the channel. `stream` is the id that the sender assigned to a `body` stream. */
 type Message =
   | { type: 'call'; id: number; name: string; value: unknown; stream?: number }
   | { type: 'read'; id: number; stream: number }
@@ -68,7 +68,8 @@ export class RpcChannel<Remote extends Operations> {
     options.input.on('data', (chunk: Buffer) => {
       try {
         for (const { message, bytes } of decoder.push(chunk)) {
-          // A message of another shape throws below, which closes the channel.
+          // The cast is unchecked. A malformed message makes `#receive` throw, which closes the
+          // channel.
           if (!this.#isClosed) this.#receive(message as Message, bytes);
         }
       } catch {
@@ -196,7 +197,8 @@ export class RpcChannel<Remote extends Operations> {
     if (typeof value !== 'object' || value === null || !('body' in value)) return { value };
     const { body: source, ...fields } = value;
     if (!(source instanceof Readable)) return { value };
-    // The iterator reports an error when the peer next reads.
+    // Ignore the `error` event, because the iterator reports the same error when the peer next
+    // reads.
     source.on('error', () => {});
     const stream = ++this.#lastId;
     if (this.#isClosed) source.destroy();

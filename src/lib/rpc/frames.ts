@@ -5,7 +5,7 @@
 import { GrowingBuffer } from '../growing-buffer.ts';
 
 const headerBytes = 8;
-/** Large enough for the longest list of output files. */
+/** Size limit for a frame. It is large enough for the longest list of a task's output files. */
 export const frameBytesMax = 64 << 20;
 
 export interface Frame {

@@ -77,7 +77,8 @@ export function dispatchTo<Protocol extends Operations>(
           : 'missing or unexpected body',
       });
     }
-    // The schema and the handler are declared under the same name, so the input has its type.
+    // The input was validated against the schema with the same name, so it has the type that this
+    // handler expects.
     const handler = handlers[name] as (input: unknown, signal: AbortSignal) => unknown;
     return handler(body === undefined ? input : Object.assign({}, input, { body }), signal);
   };

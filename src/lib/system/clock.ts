@@ -36,14 +36,15 @@ export function createSystemClock(): Clock {
 
 const text = Buffer.alloc(64);
 /**
- * Kept open because an idle node reads it every second, and opening costs five times as much as
- * reading.
+ * The descriptor of /proc/uptime. It stays open because an idle node reads it every second, and
+ * opening costs five times as much as reading.
  */
 let file: number | undefined;
 
 /**
- * Returns the time since boot in ms, or undefined without /proc. It includes suspend and is the
- * same for all processes, including shell scripts, although a container may have its own.
+ * Returns the time since boot in ms, or undefined without /proc. It includes time spent in suspend.
+ * All processes see the same value, including shell scripts, although a container may have its own
+ * uptime.
  */
 export function readUptimeMs(): number | undefined {
   try {

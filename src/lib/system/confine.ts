@@ -1,4 +1,7 @@
-/** The subprocess's side of confined-process.ts: gives up the file system and all privileges. */
+/**
+ * Runs in a subprocess that confined-process.ts has started. Restricts the subprocess to one
+ * directory and drops all of its privileges.
+ */
 import { closeSync } from 'node:fs';
 import { RpcChannel } from '../rpc/channel.ts';
 import type { Dispatch, Operations } from '../rpc/operations.ts';
@@ -7,11 +10,12 @@ import { openCLibrary } from './libc.ts';
 const directoryFd = 3;
 
 /**
- * Confines this process and serves its parent's calls. No module can be loaded afterwards, so import
- * everything statically.
+ * Confines this process and serves its parent's calls. No module can be loaded afterwards, so
+ * import everything statically.
  *
- * @param dispatchFor Receives the path of the directory. It is `/`, except on a node that has
- *   neither root nor user namespaces and therefore cannot call chroot(2).
+ * @param dispatchFor Receives the path of the directory that the process is confined to. That path
+ *   is `/`, except on a node that has neither root nor user namespaces and therefore cannot call
+ *   chroot(2).
  */
 export function serveConfined<Remote extends Operations>(
   dispatchFor: (root: string) => Dispatch,

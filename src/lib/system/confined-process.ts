@@ -51,7 +51,8 @@ export async function startConfined<Remote extends Operations>(
   const child = spawn(program, args, {
     cwd: '/',
     env: environment,
-    // Keep it out of this process group, so that it does not receive the group's signals.
+    // Start the subprocess in its own process group, so that it does not receive this group's
+    // signals.
     detached: true,
     stdio: ['pipe', 'pipe', 'ignore', directoryFd],
   });

@@ -34,7 +34,10 @@ let libc: ReturnType<typeof openLibc> | undefined;
 
 export interface DescriptorMessage {
   readonly byte: number;
-  /** The receiver must close it. Absent also if the receiver has reached its limit of open files. */
+  /**
+   * The passed descriptor, which the receiver must close. Absent if none was sent, or if the
+   * receiver has reached its limit of open files.
+   */
   readonly fd?: number;
 }
 

@@ -17,8 +17,8 @@ import { logUncaughtErrors } from './current-process.ts';
 import { sendSignal } from './process-table.ts';
 
 /**
- * How often a detached process checks that its socket still exists. Without it, the process is
- * unreachable.
+ * How often a detached process checks that its socket file still exists. If the file is gone, no
+ * daemon can reach the process, so it exits.
  */
 const socketCheckMs = 30_000;
 /**
@@ -30,8 +30,8 @@ const wakeMs = 2000;
 const daemonsMax = 4;
 
 /**
- * Keyed by socket name prefix. Prefixes are short so that the names are no longer than
- * `muster.sock`.
+ * The kinds of detached process, by the prefix of their socket names. Prefixes are short so that
+ * the names are no longer than `muster.sock`.
  */
 const kinds = {
   gw: { part: '__gateway', name: 'gateway' },
@@ -129,7 +129,8 @@ export async function serveDaemonConnections(
   process.umask(0o177);
   await once(server.listen(path), 'listening');
   await chmod(path, 0o600);
-  // Not earlier: a process that fails to start must exit, because the daemon waits for that.
+  // Start catching uncaught errors only now. A process that fails to start must exit, because the
+  // daemon waits for it either to listen or to exit.
   logUncaughtErrors({
     error(_message, fields) {
       const report: UncaughtErrorReport = {
@@ -157,8 +158,9 @@ async function attach<To, From>(path: string): Promise<DetachedProcess<To, From>
     if (!found.isSocket() || found.uid !== process.getuid?.()) return null;
     const socket = await tryConnect(path);
     if (socket === null) return null;
-    // A killed process leaves its socket file behind, even if it dies just as we connect. Probe to
-    // remove it.
+    // A killed process leaves its socket file behind, even if it dies just after this connection
+    // opens. When the connection closes, call `tryConnect`, which removes the file if nothing
+    // listens on it.
     socket.once('close', () => void tryConnect(path).then((other) => other?.destroy()));
     const wake = () => sendSignal(Number(/\d+$/.exec(path)?.[0]), 'SIGCONT');
     const waking = setInterval(wake, wakeMs).unref();
@@ -196,8 +198,8 @@ async function tryConnect(path: string): Promise<Socket | null> {
     socket.on('error', () => {});
     return socket;
   } catch (error) {
-    // Any other error is local to this process, and removing the socket would make the other one
-    // exit.
+    // Remove the socket file only after ECONNREFUSED. Any other error is local to this process, and
+    // removing the file would make a running detached process exit.
     const isGone = error instanceof Error && 'code' in error && error.code === 'ECONNREFUSED';
     if (isGone) await rm(path, { force: true }).catch(() => undefined);
     return null;

@@ -8,8 +8,8 @@ import { isAlive, type ProcessIdentity, readBootId, readProcessStat } from './pr
 
 export const lockFileName = 'muster.pid';
 /**
- * Daemons that start simultaneously may need a few retries. More than this indicates a real
- * conflict.
+ * How many times to try taking the lock. Daemons that start simultaneously may need a few tries,
+ * but more than this indicates a real conflict.
  */
 const triesMax = 10;
 

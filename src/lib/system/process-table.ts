@@ -206,13 +206,13 @@ const concurrentReads = 32;
  */
 const firstReadBytes = 32 << 10;
 /**
- * Retries while a process is in `exec`, which takes a millisecond, or much longer under CPU
- * contention.
+ * How many times to read the environment of a process that is in `exec`. That takes a millisecond,
+ * or much longer under CPU contention.
  */
 const triesMax = 1000;
 /**
- * Consecutive empty reads to require, because a starting process briefly appears to have no
- * environment.
+ * An environment counts as empty only after this many consecutive empty reads, because a starting
+ * process briefly appears to have none.
  */
 const emptyReadsMax = 3;
 
@@ -234,8 +234,8 @@ export async function readEnvironment(pid: number): Promise<string | undefined> 
 }
 
 /**
- * Reads with a single syscall. If the process called `exec` between two reads, the rest would be
- * missing.
+ * Reads a file with a single system call. If the process that the file describes called `exec`
+ * between two reads, the rest of its environment would be missing.
  */
 async function readAtOnce(path: string): Promise<string> {
   await using file = await open(path);

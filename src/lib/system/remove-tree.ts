@@ -14,8 +14,8 @@ export async function removeTree(path: string): Promise<void> {
 
 /** Deletes as much of a directory's content as possible. Never rejects. */
 export function emptyDirectory(path: string): Promise<void> {
-  // Some programs make their directories read-only (Go's module cache), which blocks a non-root
-  // deletion.
+  // Make the tree writable first. Some programs create read-only directories (Go's module cache),
+  // which only root could otherwise delete.
   const makeWritable = process.getuid?.() === 0 ? '' : 'chmod -R u+rwX "$0"; ';
   const script = `${makeWritable}exec find "$0" -mindepth 1 -delete`;
   const child = spawn('sh', ['-c', script, path], { stdio: 'ignore' });
