@@ -46,7 +46,8 @@ export function accountsModule(
     new HostSignins({
       ...hostAccounts,
       clock,
-      // Accounts keep the node's original name, because their tasks and keys are owned under it.
+      // Host accounts are named `user@node`. Use the node's original name even after a rename,
+      // because tasks and keys record their owner under that name.
       node: () => enrolment.node(node().id)?.formerNames?.at(-1) ?? node().name,
       isClusterUser: (name) => users.find(name) !== undefined,
       dependents: () =>
@@ -58,8 +59,8 @@ export function accountsModule(
   const signin = new SigninOperations({ sessions, users, hostSignins, audit });
 
   /**
-   * Returns the account that an owner belongs to: a user's API key belongs to the user. The result
-   * includes a creation time or id, which distinguishes it from earlier holders of the same name.
+   * Maps an owner such as `key:ci` to the id of its account. An API key that a user created maps to
+   * that user. The id includes a creation time or node id, so that a reused name is a new account.
    */
   function accountOf(owner: string): string {
     const [, kind, name = ''] = /^(user|key|node):(.*)$/s.exec(owner) ?? [];

@@ -40,6 +40,7 @@ export interface IdentitySource {
 export interface Passwords {
   hashPassword(password: string): Promise<StoredPassword>;
   /**
+   * Returns whether the password matches the stored hash.
    * @param stored Undefined for an unknown account. The check then takes just as long and returns
    *   false.
    */

@@ -6,13 +6,17 @@ import type { StoredPassword } from './model/roles.ts';
 import type { Passwords } from './ports.ts';
 
 /**
- * Costs 32 MiB and about 250 ms on a small machine. Of the equivalent settings in OWASP's Password
- * Storage Cheat Sheet, this is the one with the least memory that still slows down GPU attacks.
+ * The scrypt cost parameters. One hash takes 32 MiB and about 250 ms on a small machine. Of the
+ * equivalent settings in OWASP's Password Storage Cheat Sheet, this is the one with the least
+ * memory that still slows down GPU attacks.
  */
 const defaultCost = { n: 2 ** 15, r: 8, p: 3 } as const;
 const saltBytes = 16;
 const hashBytes = 32;
-/** Concurrent checks. They run in libuv's thread pool, which file I/O and DNS lookups also need. */
+/**
+ * Maximum number of concurrent password checks. It is low because the checks run in libuv's thread
+ * pool, which file I/O and DNS lookups also need.
+ */
 const concurrentChecksMax = 2;
 
 /** Dummy hash for unknown accounts. No password matches it. */
@@ -47,7 +51,8 @@ export class ScryptPasswords implements Passwords {
     { n, r, p, salt }: { n: number; r: number; p: number; salt: Buffer },
   ): Promise<Buffer> {
     return await this.#limiter.take(async () => {
-      // The same characters can be entered as different code points (RFC 8265, 4.2.2).
+      // Normalise, because the same characters can be entered as different code points (RFC 8265,
+      // 4.2.2).
       const normalized = password.normalize('NFKC');
       const options = { N: n, r, p, maxmem: 256 * r * (n + p + 2) };
       return await new Promise<Buffer>((resolve, reject) => {

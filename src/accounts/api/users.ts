@@ -27,8 +27,8 @@ export type UserView = Wire<typeof User>;
 
 const name = Type.String({ maxLength: 64 });
 /**
- * `maxLength` only bounds the work per request. The exact length is checked with the password
- * rules.
+ * A password. `maxLength` only bounds the work per request; the controller enforces the real length
+ * limits when a password is set.
  */
 const Password = Type.String({
   maxLength: 4 * platformLimits.passwordLengthMax,

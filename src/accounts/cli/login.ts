@@ -9,7 +9,10 @@ import { parseApiKey } from '../model/api-key.ts';
 
 type Arguments = readonly string[];
 
-/** The API key contains the cluster's CA fingerprint, which prevents a man-in-the-middle attack. */
+/**
+ * Verifies an API key against a server and saves both for later commands. The key contains the
+ * cluster's CA fingerprint, so the client can detect a man-in-the-middle attack.
+ */
 export async function login(cli: Cli, [server = '']: Arguments): Promise<void> {
   const origin = serverOrigin(server);
   const apiKey = (await readSecret(cli, 'API key', `muster login ${server}`)).trim();

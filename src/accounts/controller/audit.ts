@@ -47,8 +47,8 @@ export class Audit {
   }
 
   /**
-   * Checks the caller's role, then runs `work`. The work stores its change through `commit`, which
-   * adds the audit entry and checks the caller's authorisation again. If the work commits nothing,
+   * Checks the caller's role, then runs `work`. `work` stores its change through `commit`, which
+   * adds the audit entry and checks the caller's authorisation again. If `work` commits nothing,
    * the entry is written afterwards on a best-effort basis. Denials and failures get their own
    * entries.
    * @param needed The required role, or null to allow any authenticated caller.
@@ -92,7 +92,8 @@ export class Audit {
   }
 
   /**
-   * Returns an audited commit for a change that requires no role.
+   * Returns an `AuditedCommit`, which stores a change together with its audit entry. Does not check
+   * the caller's role.
    * @param actor The actor to record if the caller was not authenticated before the change.
    */
   auditedCommit(caller: Caller, change: AuditLine, actor?: string): AuditedCommit {
@@ -132,7 +133,7 @@ export class Audit {
     );
   }
 
-  /** Ignores write errors, so that they do not mask the error that is being recorded. */
+  /** Writes one entry. Ignores write errors, so that they do not mask the error being recorded. */
   async #append(caller: Caller, change: AuditLine, result: AuditRecord['result']): Promise<void> {
     await this.#store.commit([this.#line(caller, change, result)]).catch(() => undefined);
   }
@@ -185,7 +186,10 @@ export class AuditRateLimiter {
     await this.#write(caller, change);
   }
 
-  /** Writes at most one entry per minute and address. For programs and browser tabs that retry. */
+  /**
+   * Like `add`, but writes at most one entry per minute for each action and source address. Use it
+   * for clients that retry automatically, such as programs and browser tabs.
+   */
   async addThrottled(caller: Caller, change: AuditLine): Promise<void> {
     await this.#startWindow(caller, change);
     const known = `${change.action} ${caller.source}`;
@@ -193,7 +197,7 @@ export class AuditRateLimiter {
       this.#minute.suppressed += 1;
       return;
     }
-    // The entry limit also bounds the size of the set.
+    // Stop adding to the set once this minute's entry limit is reached, to bound its size.
     if (this.#minute.lines < accountLimits.repeatedAuditEntriesMax) this.#minute.known.add(known);
     await this.add(caller, change);
   }

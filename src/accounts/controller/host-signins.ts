@@ -23,7 +23,7 @@ export interface HostSigninDeps {
    * Whether a cluster user has this name. A cluster user shadows the host account of the same name.
    */
   isClusterUser(name: string): boolean;
-  /** The names of all accounts that have sessions or keys, including cluster users. */
+  /** Returns the names of all accounts that have sessions or API keys, including cluster users. */
   dependents(): Iterable<string>;
 }
 

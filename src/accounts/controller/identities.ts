@@ -1,5 +1,6 @@
 /**
- * Resolves credentials and task owners to identities and roles, and revokes derived credentials.
+ * Resolves credentials and task owners to identities and roles. Also revokes the credentials that
+ * were created by a removed key, user or node.
  */
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import type { Step } from '../../platform/store/controller/collection.ts';
@@ -63,7 +64,7 @@ export class Identities implements IdentitySource {
   roleOfOwner(owner: string): ApiRole | undefined {
     const [kind, name = ''] = owner.split(/:(.*)/s);
     if (kind === 'local') return 'admin';
-    // Local users who can access a root daemon through membership of its Unix group.
+    // The owner `group` stands for local users who reach a root daemon through its Unix group.
     if (kind === 'group') return 'submitter';
     if (kind === 'user') return this.roleOf({ user: name, role: 'admin' });
     const key = kind === 'key' ? this.#keys.findByName(name) : undefined;
@@ -87,7 +88,10 @@ export class Identities implements IdentitySource {
     return key?.user ?? null;
   }
 
-  /** Whether `maker` is the given key, or a key created with it directly or indirectly. */
+  /**
+   * Whether `maker` is the key `keyId`, or a key that was created directly or indirectly with
+   * `keyId`.
+   */
   isDerivedFromKey(maker: Creator | null, keyId: string): boolean {
     if (maker?.kind !== 'key') return false;
     return (
@@ -96,8 +100,8 @@ export class Identities implements IdentitySource {
   }
 
   /**
-   * Returns the steps that revoke all keys, sessions and sign-in links that `maker` created,
-   * recursively.
+   * Returns the commit steps that revoke all keys, sessions and sign-in links that `maker` created,
+   * and recursively everything that those keys created.
    */
   revokeCreatedBy(maker: Creator, exceptSession?: string): readonly Step[] {
     const keys = this.#keys.list().filter((key) => isCreatedBy(key, maker));

@@ -29,8 +29,8 @@ export function keyOperations({
       return { ...keyView(record), key };
     },
     /**
-     * Also revokes all credentials created with the key. Rejects with CONFLICT if they include the
-     * caller's.
+     * Revokes a key and all credentials that were created with it. Rejects with CONFLICT if the
+     * caller's own credential is among those created with the key.
      */
     async remove({ id }, { caller, commit }) {
       const key = keys.get(id);

@@ -24,7 +24,10 @@ import {
 } from '../model/api-key.ts';
 import type { ApiRole, Creator, Scope } from '../model/roles.ts';
 
-/** Size limit of the verified-key cache. One key has many valid spellings (case, white space). */
+/**
+ * Maximum number of entries in the cache of verified key strings. The cache needs its own limit,
+ * because one key has many valid spellings (case, white space).
+ */
 const verifiedKeysMax = 4096;
 
 export interface KeysDeps {
@@ -44,7 +47,9 @@ export interface NewKey {
   readonly expiresInMs: number | null;
   /** The account that creates the key. Null or absent if there is none. */
   readonly user?: string | null;
-  /** Null or absent if the key is created locally on a controller. */
+  /**
+   * The key, user or node that creates the key. Null or absent for a local user of a controller.
+   */
   readonly maker?: Creator | null;
 }
 
@@ -123,15 +128,15 @@ export class Keys {
       createdAt,
       expiresAt: request.expiresInMs === null ? null : createdAt + request.expiresInMs,
     };
-    // The in-memory update reserves the name immediately. The secret is returned only once it is
-    // durable.
+    // The in-memory record reserves the name immediately. Wait for the commit, so that the secret
+    // is returned only once the key is on disk.
     await audit.commit(store, [], [this.#records.put(keyId, record)]);
     const fingerprint = fromHex(authority.fingerprint)?.subarray(0, caFingerprintBytes);
     if (fingerprint === undefined) throw new Error('the CA fingerprint is not valid hex');
     return { record, key: formatApiKey({ caFingerprint: fingerprint, keyId, secret }) };
   }
 
-  /** Also returns expired keys. */
+  /** Looks up a key by id, even if the key has expired. */
   byId(id: string): ApiKeyRecord | undefined {
     return this.#records.get(id);
   }

@@ -27,11 +27,14 @@ interface Holder {
   readonly name: string;
   /** The account that the session belongs to, or null if there is none. */
   readonly user: string | null;
-  /** Upper bound of the role. The account's own role may be lower. */
+  /**
+   * The highest role that the session can have. If the account's role is lower, that role applies.
+   */
   readonly role: ApiRole;
   /**
-   * The creator. Removing it revokes the session and any credentials created in the session. Null
-   * or absent if the session was created locally on a controller.
+   * The key, user or node that created the session. Removing this creator revokes the session and
+   * any credentials created in it. Null or absent if the session was created locally on a
+   * controller.
    */
   readonly maker?: Creator | null;
 }
@@ -61,7 +64,7 @@ interface SessionsDeps {
 }
 
 export interface Secret {
-  /** Shown once. URL-safe. */
+  /** The URL-safe secret. It is returned only once, because only its hash is stored. */
   readonly secret: string;
   readonly record: SessionRecord;
 }
@@ -184,7 +187,9 @@ export class Sessions {
   }
 }
 
-/** A prefix of the hash identifies the session without revealing its secret. */
+/**
+ * Returns a session's public id: a prefix of the secret's hash, which does not reveal the secret.
+ */
 function shortId(id: string): string {
   return id.slice(0, 16);
 }

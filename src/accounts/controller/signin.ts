@@ -62,7 +62,8 @@ export class SigninOperations {
     const { remember } = credentials;
     const signin = await this.#verify(caller, credentials);
     if (signin.kind === 'refused') {
-      // Record only existing names: an unknown name may be a password typed into the wrong field.
+      // Write the name to the audit log only if the account exists: an unknown name may be a
+      // password typed into the wrong field.
       const subject = signin.user ?? 'an unknown user';
       await audit.denied(caller, { ...begin, subject });
       throw refused(signin.reason);
@@ -77,7 +78,7 @@ export class SigninOperations {
     return await sessions.create(holder, lifetimeMs, originOf(caller, agent), commit);
   }
 
-  /** A cluster user takes precedence over a host account of the same name. */
+  /** Checks a password. A cluster user takes precedence over a host account of the same name. */
   async #verify(caller: Caller, { name, password }: Credentials): Promise<HostSignin> {
     const { users, hostSignins } = this.#deps;
     const isUser = users.find(name) !== undefined;
@@ -102,7 +103,11 @@ export class SigninOperations {
 
 const begin = { action: 'session.begin' } as const;
 
-/** @param reason Revealed only to a client that supplied the correct password. */
+/**
+ * Builds the error for a rejected sign-in.
+ * @param reason Why the account cannot be used, or null for the generic error. Only a client that
+ *   supplied the correct password may see a reason.
+ */
 function refused(reason: string | null): MusterError {
   if (reason === null) return new MusterError('UNAUTHENTICATED', 'incorrect user name or password');
   return new MusterError('UNAUTHENTICATED', 'this account cannot sign in', { details: reason });

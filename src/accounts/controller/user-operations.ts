@@ -31,7 +31,7 @@ export function userOperations({
   return {
     list: () => users.list().map(viewOf),
     create: async (fields, { commit }) => viewOf(await users.create(fields, commit)),
-    /** Applies to the user's sessions and keys from their next request. */
+    /** The new role applies to the user's sessions and API keys from their next request. */
     setRole: async ({ name, role }, { commit }) =>
       viewOf(await users.change(name, { role }, commit)),
     /**
@@ -76,8 +76,8 @@ export function userOperations({
       return viewOf(user);
     },
     /**
-     * Also revokes the user's sessions, sign-in links and keys, and all credentials created with
-     * them.
+     * Removes a user, and revokes the user's sessions, sign-in links and API keys, and all
+     * credentials created with them.
      */
     async remove({ name }, { commit }) {
       const revocations = () => identities.revokeCreatedBy({ kind: 'user', id: name });

@@ -128,8 +128,8 @@ export class Users {
   }
 
   /**
-   * Updates memory immediately, so that concurrent changes see each other. Rolls back if the commit
-   * fails.
+   * Saves a user. The in-memory record changes immediately, so that concurrent changes see each
+   * other, and is rolled back if the commit fails.
    */
   async #put(record: UserRecord, audit: AuditedCommit): Promise<void> {
     await audit.commit(this.#deps.store, [], [this.#records.put(record.name, record)]);
@@ -153,8 +153,8 @@ export class Users {
 }
 
 /**
- * Checks length only, with no composition rules (NIST SP 800-63B, 3.1.1), and similarity to the
- * name.
+ * Throws INVALID_ARGUMENT if a password has the wrong length or is too similar to the user name.
+ * There are no composition rules, as NIST SP 800-63B, 3.1.1 recommends.
  */
 function checkPassword(name: string, password: string): void {
   const min = accountLimits.passwordLengthMin;

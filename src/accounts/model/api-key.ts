@@ -27,7 +27,9 @@ export interface ApiKeyRecord {
   readonly scopes?: readonly Scope[];
   /** The account that created the key, if any. Removing the account revokes the key. */
   readonly user?: string;
-  /** Absent if the key was created locally on a controller. */
+  /**
+   * The key, user or node that created the key. Absent if it was created locally on a controller.
+   */
   readonly maker?: Creator;
   /** SHA-256 of the secret, lower-case hex. */
   readonly hash: string;

@@ -118,7 +118,7 @@ function errorText({ pam }: Libraries, handle: Pointer | null, code: number): st
 function signIn({ pam }: Libraries, handle: Pointer, name: string): Pick<Checked, 'step' | 'code'> {
   const code = pam.pam_authenticate(handle, 0);
   if (code !== pamCodes.success) return { step: 'authenticate', code };
-  // A module may map the name to a different account. Treat that as an unknown user.
+  // A PAM module may map the name to a different account. Treat that as an unknown user.
   const slot = new BigUint64Array(1);
   pam.pam_get_item(handle, itemUser, slot);
   const user = pointerIn(slot);

@@ -22,12 +22,13 @@ import { type PamRequest, type PamResponse, pamCodes } from './protocol.ts';
 
 const run = promisify(execFile);
 /**
- * Long enough for a second factor or a slow directory service, short enough for a user at a form.
+ * Timeout of a PAM request. It allows for a second factor or a slow directory service, without
+ * keeping the user waiting too long at the sign-in form.
  */
 const deadlineMs = 15_000;
 const lookupTimeoutMs = 2000;
 const dayMs = 86_400_000;
-/** Each helper process uses about 50 MB. */
+/** Maximum number of concurrent helper processes. Each uses about 50 MB. */
 const concurrentHelpersMax = 2;
 
 interface PamOptions {
@@ -76,15 +77,15 @@ export class PamAccounts implements HostAccounts {
     const { stdout } = await run('getent', ['shadow', name], options).catch(() => ({ stdout: '' }));
     // See shadow(5): the password hash and the account's expiry date in days since the epoch.
     const [, password = '', , , , , , expiresDay = ''] = stdout.trimEnd().split(':');
-    // `usermod --lock` prefixes the hash with `!`. Without a hash, the account never had a
-    // password.
+    // `usermod --lock` prefixes the hash with `!`. A `!` with no hash after it only means that the
+    // account never had a password, so it does not count as locked.
     const isLocked = /^![^!*]/.test(password);
     const today = Math.floor(this.#clock.wallNow() / dayMs);
     return isLocked || (expiresDay !== '' && Number(expiresDay) <= today);
   }
 
   async verify(name: string, password: string, remoteHost: string): Promise<HostAuthResult> {
-    // A C string ends at NUL, so PAM would ignore the rest of the password.
+    // Reject a password that contains NUL. PAM reads it as a C string and would ignore the rest.
     if (password.includes('\0')) return { kind: 'wrong' };
     try {
       const response = await this.#limiter.take(() =>
@@ -186,7 +187,7 @@ async function runHelper(request: PamRequest, clock: Clock): Promise<PamResponse
     env: hostEnvironment,
     // The response has its own pipe, because PAM modules may write to stdout and stderr.
     stdio: ['pipe', 'ignore', 'ignore', 'pipe'],
-    // A separate process group does not receive signals sent to the daemon's group.
+    // Use a separate process group, so that signals to the daemon's group do not reach the helper.
     detached: true,
   });
   const { promise: line, resolve, reject } = Promise.withResolvers<string>();
@@ -196,7 +197,7 @@ async function runHelper(request: PamRequest, clock: Clock): Promise<PamResponse
     if (code !== 0) reject(helperCrashError(signal ?? `exit code ${code}`));
   });
   child.stdin?.on('error', () => {
-    // The helper exited before reading. The exit handler reports a more useful error.
+    // The helper exited before it read the request. The exit handler reports a more useful error.
   });
   child.stdin?.end(JSON.stringify(request));
   const responsePipe = child.stdio[3] as Readable; // Configured as a pipe in `stdio` above.
@@ -213,8 +214,8 @@ async function runHelper(request: PamRequest, clock: Clock): Promise<PamResponse
 }
 
 /**
- * Walks the process tree, since modules may start new sessions. Does nothing if the helper has
- * exited.
+ * Kills the helper and its descendants, unless the helper has exited. Walks the process tree,
+ * because a process started by a PAM module may have left the helper's process group and session.
  */
 async function killTree({ pid, exitCode, signalCode }: ChildProcess): Promise<void> {
   if (pid === undefined || exitCode !== null || signalCode !== null) return;

@@ -39,7 +39,9 @@ interface SessionOperations {
   readonly endpoints: ControllerEndpoints;
 }
 
-/** Adds the hand-written routes of accounts. */
+/**
+ * Adds the sign-in and sign-out routes, which set cookies and so cannot be declared as endpoints.
+ */
 export function addAccountRoutes(
   context: RouteContext,
   { signin }: ReturnType<typeof accountsModule>,
@@ -105,7 +107,10 @@ function sessionRoutes(app: App, operations: SessionOperations, guard: SigninGua
 const hide = true;
 const open = true;
 const formBytesMax = 16 << 10;
-/** Under `no-referrer`, browsers send `Origin: null`, so the form post would look cross-origin. */
+/**
+ * Headers of the sign-in form. The referrer policy is `same-origin`, because under `no-referrer`
+ * browsers send `Origin: null` and the form post would look cross-origin.
+ */
 const formHeaders = { ...pageHeaders, 'referrer-policy': 'same-origin' } as const;
 
 const SigninQuery = Type.Object({
@@ -131,8 +136,7 @@ function signinPages(app: App, deps: SigninPageDeps): void {
   acceptForms(app);
   app.get(
     '/signin',
-    // A sign-in link is single-use, and link previewers send HEAD requests that must not consume
-    // it.
+    // Disable HEAD: link previewers send HEAD requests, which must not consume a single-use link.
     { config: { open }, exposeHeadRoute: false, schema: { hide, querystring: SigninQuery } },
     async (request, reply) => {
       const { token, next } = request.query;
@@ -188,7 +192,7 @@ function sessionCookieOf({
   return sessionCookie(secret, record.expiresAt - record.createdAt);
 }
 
-/** The secret is URL-safe and needs no quoting. */
+/** Returns the Set-Cookie value for a session. The secret is URL-safe and needs no quoting. */
 function sessionCookie(secret: string, lifetimeMs: number): string {
   return `${sessionCookieName}=${secret}; Max-Age=${Math.floor(lifetimeMs / 1000)}; Path=/; HttpOnly; Secure; SameSite=Strict`;
 }

@@ -32,7 +32,7 @@ const LogQuery = Type.Object(
   closed,
 );
 
-/** Disables pagination. The lists that are requested this way are bounded. */
+/** Query that requests a whole list in one page. Used only for lists whose size is bounded. */
 const unpaged = { page_size: Number.MAX_SAFE_INTEGER };
 
 /** Sends an error as plain text, for shell clients. */
@@ -124,7 +124,7 @@ function sendRows<Row>(
   return reply.type(textFormats[format]).send(renderRows(format, columns, rows));
 }
 
-/** `[timestamp] LEVEL: message` */
+/** Formats an event as `[timestamp] LEVEL: message`. */
 function logLine(event: EventView): string {
   const { at, type, node, task_id, cause } = event;
   const words = [type, task_id, node === null ? null : `on ${node}`].filter((it) => it !== null);
@@ -182,7 +182,7 @@ function statusFigures(status: StatusView, nodes: readonly NodeView[]): StatusFi
   };
 }
 
-/** The six lines that scripts for Retire-Cluster expect. */
+/** Formats the cluster summary as the six lines that Retire-Cluster scripts expect. */
 function statusLines(figures: StatusFigures): string {
   const { status, online, total, cpus, memoryBytes, tasksActive, tasksCompleted } = figures;
   const gib = Math.round((10 * memoryBytes) / 2 ** 30) / 10;
@@ -236,7 +236,10 @@ function rounded(value: number | null | undefined): number | null {
   return value === null || value === undefined ? null : Math.round(value * 10) / 10;
 }
 
-/** `id|status|cpu|memory|tasks`, with usage in percent, as Retire-Cluster scripts expect. */
+/**
+ * The columns of the node list that Retire-Cluster scripts expect: `id|status|cpu|memory|tasks`,
+ * with usage in percent.
+ */
 const deviceColumns: readonly Column<NodeView>[] = [
   { key: 'id', value: ({ name }) => name },
   { key: 'status', value: ({ state }) => state },

@@ -28,7 +28,8 @@ export function addMcpRoutes(server: RouteContext, operations: ToolContext['oper
   const { app, endpoints, version, log, stopping } = server;
   app.post(
     path,
-    // Each tool requires the scope of the equivalent REST route.
+    // API key scopes are checked per tool: each tool requires the scope of its equivalent REST
+    // route.
     { config: { checksScopes: true }, schema: { hide, needs: 'viewer', querystring: Query } },
     async (request, reply) => {
       const { query, body, raw } = request;

@@ -250,7 +250,7 @@ const taskOutput = readOnlyTool({
   ],
 });
 
-/** MCP clients time out a call after one minute. */
+/** Longest wait that a tool call may request. MCP clients time out a call after one minute. */
 const waitSecondsMax = 50;
 const waitSecondsDefault = 20;
 
@@ -274,7 +274,9 @@ const {
   max_retries,
 } = TaskSpec.properties;
 
-/** The part of a task spec that an assistant can set. Files need the REST API or the CLI. */
+/**
+ * The part of a task spec that an assistant can set. To attach files, use the REST API or the CLI.
+ */
 const RunInput = Type.Object(
   {
     command,
@@ -399,7 +401,8 @@ async function outputText(
   const chunks: Buffer[] = [];
   let fromBytes: number | undefined;
   let missingBytes = tailBytes;
-  // Enforce the limit here: the task may still be writing, and the node is not trusted.
+  // Enforce the byte limit while reading: the task may still be writing, and the node that sends
+  // the output is not trusted.
   const limitReached = new AbortController();
   const reading = operations.logs.read(
     caller,
@@ -452,7 +455,9 @@ export interface Tool {
   readonly description: string;
   /** The required role. The tool is hidden from callers without it. */
   readonly role: 'viewer' | 'submitter';
-  /** The tag of the equivalent REST routes, which is the scope that an API key needs. */
+  /**
+   * The OpenAPI tag of the equivalent REST routes. It determines the scope that an API key needs.
+   */
   readonly tag: string;
   readonly effect: 'reads' | 'adds' | 'destroys';
   readonly input: TSchema;

@@ -43,7 +43,8 @@ export class CommandOperations {
   }
 
   /**
-   * Resolves with the exit code. A command's own errors are printed.
+   * Runs a command and resolves with its exit code. If the command itself fails, its error is
+   * printed instead of thrown.
    * @throws RESOURCE_EXHAUSTED if the concurrency or output limit is exceeded.
    */
   async run(

@@ -1,4 +1,4 @@
-/** The list of the routes of the web console and the API reference. */
+/** Registers all routes of the web console and the API reference. */
 
 import type { ConsoleFiles } from '../../lib/ports/process.ts';
 import type { ApiDocument } from '../../platform/http/model/api-document.ts';

@@ -75,7 +75,8 @@ export function commandRoutes(app: App, commands: CommandOperations, stopping: A
           await sse.send('exit', { exit_code: exitCode });
         } catch (error) {
           if (!sse.isStarted) throw error;
-          // The missing `exit` event shows the client that the command did not finish.
+          // The stream has started, so end it without an `exit` event. The client then knows that
+          // the command did not finish.
         }
         sse.end();
         return reply;

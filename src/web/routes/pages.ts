@@ -144,7 +144,10 @@ function contents(content: ApiContent): Html {
   return html`${blocks}`;
 }
 
-/** Reduces an envelope schema to the fields that differ between endpoints. */
+/**
+ * Reduces the schema of a JSON response envelope to `data` and `pagination`, the only fields that
+ * differ between endpoints.
+ */
 function dataOf(schema: ApiSchema): ApiSchema {
   const { data, pagination, status } = schema.properties ?? {};
   if (data === undefined || status === undefined) return schema;
@@ -163,7 +166,8 @@ function prose(text: string): Html {
 }
 
 /**
- * Renders a schema as a type, such as `{ name: string | null, tasks: Task[] }`. Named schemas link.
+ * Renders a schema as a type, such as `{ name: string | null, tasks: Task[] }`. A reference to a
+ * named schema becomes a link.
  */
 export function shapeOf(schema: ApiSchema, indent = ''): Html {
   if (schema.$ref !== undefined) return linkTo(schema.$ref);

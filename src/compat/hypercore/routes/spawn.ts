@@ -1,6 +1,6 @@
 /**
- * Hypercore's cluster API (Spawn, Stop, List and Logs) over gRPC and HTTP, implemented with
- * services.
+ * Compatibility API for clients of the Hypercore cluster manager. Serves its Spawn, Stop, List and
+ * Logs calls over gRPC and HTTP, and implements them with Muster services.
  */
 
 import { randomBytes } from 'node:crypto';
@@ -66,8 +66,8 @@ interface WorkloadDeps {
 }
 
 /**
- * Implements the four calls for one caller. A Hypercore workload is a Muster service: its ID is the
- * service name, and the caller owns it.
+ * Implements Spawn, Stop, List and Logs for one caller. A Hypercore workload is a Muster service:
+ * its ID is the service name, and the caller owns it.
  */
 class Workloads {
   readonly #deps: WorkloadDeps;
@@ -184,12 +184,13 @@ class Workloads {
   }
 }
 
-/** Disables pagination. The lists that are requested this way are bounded. */
+/** Query that requests a whole list in one page. Used only for lists whose size is bounded. */
 const unpaged = { page_size: Number.MAX_SAFE_INTEGER };
 const noNode = { id: '', ip: '' };
 
 /**
- * Generates a name that is a valid host name: `ghcr.io/me/Web_2:1` → `web-2-` and six hex digits.
+ * Derives a service name that is a valid host name from an image reference. For example,
+ * `ghcr.io/me/Web_2:1` gives `web-2-` followed by six hex digits.
  */
 function newName(image: string): string {
   const [, last = ''] = /([^/:@]+)(?:[:@][^/]*)?$/.exec(image) ?? [];
@@ -253,7 +254,10 @@ interface Rpc<Request extends TSchema = TSchema> {
   readonly name: string;
   readonly role: RoleRequirement;
   readonly input: Request;
-  /** Returns the `response` field of the HTTP route. The gRPC route encodes it as a message. */
+  /**
+   * Runs the call. The HTTP route returns the result in its `response` field, and the gRPC route
+   * encodes it as a protobuf message.
+   */
   handler(workloads: Workloads, request: Static<Request>): Promise<object | string>;
 }
 
