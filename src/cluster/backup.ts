@@ -30,7 +30,7 @@ import type { MachineIds } from './identity/model/machine-ids.ts';
 
 const manifestName = 'manifest.json';
 const authorityDirectory = 'ca';
-/** Holds the key that encrypts the secrets in the store. */
+/** The directory of the key that encrypts the secrets in the store. */
 export const secretsDirectory = 'secrets';
 /** Controller state outside the store: keys, and the input files and stdin of queued tasks. */
 const copiedDirectories = ['identity', authorityDirectory, secretsDirectory, 'blobs', 'stdin'];
@@ -60,11 +60,11 @@ export async function createBackup(
   await rm(partial, { recursive: true, force: true });
   try {
     await mkdir(dirname(partial), { recursive: true });
-    // Fail if it exists: under a shared parent, another user could create it first and read the
-    // keys.
+    // This fails if the directory exists, on purpose. In a shared parent directory, another user
+    // could have created it in order to read the keys.
     await mkdir(partial, { mode: 0o700 });
-    // The CA may be rotated during the backup, so copy its keys both before and after the store.
-    // The store records which one is current.
+    // The CA may be rotated during the backup, so copy the CA keys both before and after copying
+    // the store. The store records which CA is current.
     await copyIfExists(join(home, authorityDirectory), join(partial, authorityDirectory));
     await store.backup(join(partial, storeFileName));
     verifyBackup(join(partial, storeFileName));
@@ -206,7 +206,8 @@ async function restoreFiles({ directory, files, home, store }: Restore): Promise
     await syncPath(home);
   } catch (error) {
     await cleanInterruptedRestore(home);
-    // This fails if the parent directory is missing. Report the original error instead.
+    // Ignore a cleanup failure (the parent directory may be missing), and report the original
+    // error.
     if (!isInHome) await rm(newStore, { force: true }).catch(() => {});
     throw error;
   }
@@ -279,7 +280,8 @@ export async function stateProblem(
     await assertNoInterruptedRestore(home);
     const hasAuthority = (await readAuthorityFiles(home)).length > 0;
     if (roles === null) {
-      // An interrupted first start leaves an identity behind, and the next start resumes from it.
+      // A CA without a node identity means that state was lost. An interrupted first start is
+      // different: it leaves an identity behind, and the next start resumes from it.
       const isLost = hasAuthority && !existsSync(identityDirectory(home));
       return isLost
         ? lostStateError('its identity', `${identityDirectory(home)} is missing`)
@@ -292,10 +294,11 @@ export async function stateProblem(
     return hasCluster ? null : lostStateError('its cluster record', `${store} contains no cluster`);
   } catch (error) {
     const problem = toMusterError(error);
-    // A store from a newer version or an interrupted restore: the error has its own suggestion.
+    // The store is from a newer version, or a restore was interrupted. These errors already include
+    // a suggestion, so return them unchanged.
     if (problem.code === 'INVALID_CONFIG') return problem;
-    // Other errors do not indicate damage. For example, an unresponsive daemon may hold the store's
-    // lock.
+    // Only these two codes mean that the store is lost or damaged. Other errors can have other
+    // causes, such as an unresponsive daemon that holds the store's lock.
     const isLost = problem.code === 'NOT_FOUND' || problem.code === 'INVALID_ARGUMENT';
     return isLost ? lostStateError('its store', problem.details ?? problem.message) : null;
   }

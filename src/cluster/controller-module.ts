@@ -30,7 +30,10 @@ export function clusterModule(
   const { alerts, events, queue } = deps;
   const operations = clusterOperations({ ...deps, clock, cluster, node, blobs });
   const startedMs = clock.now();
-  /** Used to decide which of two controllers with the same identity keeps running. */
+  /**
+   * The state of this controller process. If a cloned machine runs a second controller with the
+   * same identity, this state decides which of the two keeps running.
+   */
   const instance: LocalControllerHandle = {
     running: () => ({ boot, uptime_ms: Math.round(clock.now() - startedMs) }),
     get isIdle() {

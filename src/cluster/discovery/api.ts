@@ -38,7 +38,7 @@ const DiscoveredNode = Type.Object({
   age_ms: AgeMs,
   /** The peer's clock minus the responding node's clock, less the network delay. */
   clock_ahead_ms: Type.Integer(),
-  /** The node descriptor, or null until it has been received. */
+  /** The node descriptor (its hardware profile), or null until it has been received. */
   descriptor: nullable(Type.Record(Type.String(), Type.Unknown())),
 });
 export type DiscoveredNodeView = Wire<typeof DiscoveredNode>;

@@ -10,7 +10,8 @@ import type { Endpoint, Lan, LanHandlers, LanInterface } from '../../lib/ports/n
 import { whyNotLanInterface } from './interface-files.ts';
 
 /**
- * Multicast groups. IPv4 is CoreLink's. IPv6 is Muster's own: link-local, transient, "Must" in
+ * Multicast groups. The IPv4 group is that of CoreLink, the project whose heartbeat format beacons
+ * extend. The IPv6 group is Muster's own: it is link-local and transient, and spells "Must" in
  * ASCII.
  */
 const groups = { 4: '239.77.77.77', 6: 'ff12::4d75:7374' } as const;
@@ -74,7 +75,8 @@ export class LanSockets implements Lan {
 
   announce(bytes: Uint8Array): void {
     const { port } = this.#options;
-    // IPv4 first, because peers use the source of the first copy as this node's address.
+    // Send over IPv4 first. A peer receives one copy per address, and uses the source of the first
+    // copy as this node's address.
     const bindings = [...this.#bindings.values()].toSorted(
       (a, b) => a.address.family - b.address.family,
     );
@@ -131,8 +133,8 @@ export class LanSockets implements Lan {
 
   async #poll(): Promise<void> {
     const snapshot = JSON.stringify(networkInterfaces());
-    // Classifying an interface reads several files, and container hosts have hundreds of
-    // interfaces.
+    // Skip the rest if nothing changed and nothing needs a retry. Classifying an interface reads
+    // several files, and container hosts have hundreds of interfaces.
     if (snapshot === this.#lastSnapshot && this.#errors.size === 0) return;
     this.#lastSnapshot = snapshot;
     const before = [...this.#bindings.keys()];
@@ -167,8 +169,8 @@ export class LanSockets implements Lan {
   }
 
   /**
-   * Falls back to an ephemeral port if another local node holds the port. Responses go to the
-   * source port.
+   * Opens the unicast socket. Falls back to an ephemeral port if another local node holds the usual
+   * one, which works because peers respond to the source port.
    */
   async #openUnicast({ family, host }: LanAddress): Promise<Socket> {
     const onDatagram = (from: Endpoint, bytes: Uint8Array): void =>
@@ -232,7 +234,7 @@ function keyOf({ interfaceName, host }: LanAddress): string {
   return `${interfaceName} ${host}`;
 }
 
-/** Large enough for the beacons that arrive while the event loop is busy. */
+/** Socket receive buffer size: enough for the beacons that arrive while the event loop is busy. */
 const receiveBufferBytes = 1 << 20;
 
 interface SocketOptions {
@@ -265,13 +267,13 @@ async function openSocket(
     throw toMusterError(error);
   }
   socket.off('error', reject);
-  // Send errors are reported to the callback of each send.
+  // Ignore `error` events, because each send reports its error to its own callback.
   socket.on('error', () => {});
   socket.on('message', (bytes, from) => received({ host: from.address, port: from.port }, bytes));
   try {
     socket.setRecvBufferSize(receiveBufferBytes);
   } catch {
-    // The default buffer still holds a few hundred beacons.
+    // Keep the default buffer size, which still holds a few hundred beacons.
   }
   return socket;
 }
@@ -299,8 +301,8 @@ interface InterfaceOptions {
 interface FoundInterfaces {
   readonly interfaces: readonly Omit<LanInterface, 'problem'>[];
   /**
-   * One IPv4 and one link-local IPv6 address per selected interface. More would only send
-   * duplicates.
+   * One IPv4 and one link-local IPv6 address per selected interface. Sending from further addresses
+   * would only produce duplicate beacons.
    */
   readonly addresses: readonly LanAddress[];
 }
@@ -353,7 +355,10 @@ function sourceAddresses(
   });
 }
 
-/** Any address in 127.0.0.0/8 can be bound, although the loopback interface lists only one. */
+/**
+ * Selects the loopback interface with `bind` as its address. Any address in 127.0.0.0/8 can be
+ * bound, although the interface lists only one.
+ */
 function loopback(
   interfaces: readonly Omit<LanInterface, 'problem'>[],
   bind: string,

@@ -32,7 +32,10 @@ export function discoveryModule(
     onOwnIdentitySeen: (server) => void later().cloneGuard.checkForClone(server),
   });
 
-  /** Prefers gossip, which probes its members. Beacons still arrive when gossip has lost a node. */
+  /**
+   * Finds a controller's current address. Prefers gossip, which actively probes its members, and
+   * falls back to beacons, which can still arrive after gossip has lost the node.
+   */
   function locate(nodeId: string): ControllerAddress | undefined {
     return gossip.findControllerAddress(nodeId) ?? beacon.findControllerAddress(nodeId);
   }

@@ -21,7 +21,7 @@ const findingView: View<Finding> = {
   }),
 };
 
-/** Runs the checks and prints the report. Returns 1 if there is a blocker. */
+/** Runs the checks and prints the report. Returns 1 if a problem prevents the node from working. */
 export async function runDoctorCommand(cli: Cli): Promise<number> {
   const { runDiagnostics: run } = await cli.daemonCode.commands();
   const report = await run(await queryNode(cli));
@@ -37,10 +37,10 @@ export async function runDoctorCommand(cli: Cli): Promise<number> {
 
 /** Queries the local node. Returns null if it does not respond. */
 async function queryNode(cli: Cli): Promise<RunningNodeView | null> {
-  // The local node may be root's, reached through group permission on its socket.
+  // The local daemon may run as root, and be accessible to this user through its socket's group.
   const client = await ((await cli.isLocal()) ? cli.client() : cli.localClient());
   const timeout = after(responseTimeoutMs, null, { ref: false });
-  // Never rejects.
+  // This promise never rejects, so it is safe to leave unawaited.
   const authError = client.request('GET /status').then(
     () => null,
     (error: unknown) => {

@@ -203,7 +203,10 @@ async function readText(path: string): Promise<string | undefined> {
 }
 
 const probeTimeoutMs = 2000;
-/** The `Date` header is truncated to whole seconds, so on average it is this much behind. */
+/**
+ * Correction for the `Date` header, which is truncated to whole seconds and so is on average this
+ * far behind the server's clock.
+ */
 const halfSecondMs = 500;
 /** Time to wait for a controller to close the connection if it rejects this node. */
 const rejectionWaitMs = 250;
@@ -266,7 +269,8 @@ async function probeLink(
   );
   dialled
     .then(() => {
-      // A client certificate is rejected only after the connection has opened.
+      // Wait before reporting success: a controller rejects a client certificate only after the
+      // connection has opened.
       cancelWait = clock.after(rejectionWaitMs, () => resolve(null));
     })
     .catch((error: unknown) => resolve(toMusterError(error).message));
@@ -292,8 +296,8 @@ async function probeHttps(
     port: to.port,
     path: '/health',
     ca: caPem,
-    // Certificate errors are reported as a result. The host name is not checked, because not every
-    // node certificate lists the node's address.
+    // Connect despite certificate errors, so that the probe can report them. The host name is not
+    // checked, because not every node certificate lists the node's address.
     rejectUnauthorized: false,
     checkServerIdentity: () => undefined,
     agent: false,

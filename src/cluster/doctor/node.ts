@@ -38,10 +38,7 @@ const unknown: ProbeResult = {
   outboundBeacons: null,
 };
 
-/**
- * This node's identity and cluster membership. Null if it is not in a cluster or they are
- * unreadable.
- */
+/** This node's identity and cluster membership, as read from the data directory. */
 interface LocalMember {
   readonly identity: NodeIdentity;
   readonly membership: JoinAnswer;
@@ -129,7 +126,8 @@ async function gatherMachine(
   const isController = localMember?.membership.node.roles.includes('controller') ?? true;
   const servers = ['https', 'gossip', ...(isController ? (['link'] as const) : [])] as const;
   const takenPorts: string[] = [];
-  // If the daemon is running, or may be running as another user, it may hold the ports itself.
+  // Skip the check for ports in use if the daemon is running, or may be running as another user,
+  // because the daemon itself would hold the ports.
   const isHidden = known.isDaemonRunning || known.identityProblem?.isForbidden === true;
   for (const portName of isHidden ? [] : servers) {
     const port = Number(textOf(config, `ports.${portName}`));
@@ -172,7 +170,7 @@ async function gatherNetwork(
   live: RunningNodeView | null,
   localMember: LocalMember | null,
 ): Promise<NetworkFacts> {
-  // The snapshot may be readable only by the daemon's user.
+  // The gossip snapshot (the saved member list) may be readable only by the daemon's user.
   const snapshotText = await machine.snapshot.read().catch(() => '');
   const snapshot = new Snapshot(snapshotText, true);
   const localNode = live?.members.find(({ node_id: id }) => id === localMember?.identity.nodeId);

@@ -150,7 +150,8 @@ interface ApprovalOptions {
   readonly clock: Clock;
   readonly random: RandomSource;
   /**
-   * Called once with the verification digits, which the operator compares with the controller's.
+   * Called once with the verification digits. The operator compares them with those on the
+   * controller.
    */
   onDigits(digits: string, clusterName: string, clockAheadMs: number): void;
 }

@@ -40,8 +40,8 @@ export function createKeyRing(keys: readonly string[]): KeyRing | null {
 const tagBytes = 16;
 
 /**
- * AES-GCM through OpenSSL. The KeyObject is created once, because passing raw bytes on every call
- * is three times slower.
+ * Creates an AES-GCM key backed by OpenSSL. The KeyObject is created once, because passing raw
+ * bytes on every call is three times slower.
  */
 export const makeAesGcmKey: MakeCipherKey = (bytes): CipherKey => {
   const key = createSecretKey(bytes);
@@ -99,7 +99,8 @@ export function createNonceSource(): () => Uint8Array {
 }
 
 /**
- * Primitives for beacons. Public keys are cached, because parsing one costs half a verification.
+ * Creates the cryptographic functions for beacons. Parsed public keys are cached, because parsing a
+ * key costs half as much as verifying a signature.
  */
 export function createBeaconCrypto(): BeaconCrypto {
   const keys = new Map<string, KeyObject>();

@@ -47,7 +47,9 @@ export interface NodeEvents {
   query(query: Query): void;
   /** The keyring changed. Persist `node.keys()` in your secret store. */
   keys(): void;
-  /** This node lost a name conflict and has stopped participating. */
+  /**
+   * Another node has the same name and won the conflict, so this node has stopped participating.
+   */
   nameLost(): void;
   /** An agent RPC client made this node leave, and the node has stopped. */
   left(): void;

@@ -12,8 +12,8 @@ import { AgentOperations } from './node/agent.ts';
 import { defaultGossipPort, Gossip } from './node/gossip.ts';
 
 /**
- * Minimum interval between two evaluations of the member list. It may have thousands of entries,
- * and a malicious member can generate events without limit.
+ * Minimum interval between two `onMembers` calls. The member list may have thousands of entries,
+ * and a malicious member can generate changes without limit.
  */
 const membersIntervalMs = 250;
 

@@ -8,7 +8,10 @@ const directoryName = 'ca';
 const keyExtension = '.key';
 const certificateExtension = '.pem';
 
-/** Each CA has its own name, because two exist during a rotation. */
+/**
+ * A CA's files with their base name. Each CA needs its own name, because two exist during a
+ * rotation.
+ */
 interface NamedAuthorityFiles extends AuthorityFiles {
   readonly name: string;
 }

@@ -20,7 +20,8 @@ import { nodeIdOfKey } from './model/node-id.ts';
 import type { NodeIdentity } from './ports.ts';
 
 /**
- * `moved` means that the directory came from another machine, which may still be using its keys.
+ * The result of `openIdentity`. `moved` means that the directory came from another machine, which
+ * may still be using the same keys.
  */
 interface OpenedIdentity {
   readonly kind: 'ready' | 'created' | 'moved';
@@ -61,7 +62,8 @@ export async function replaceIdentity(
 ): Promise<NodeIdentity> {
   const time = new Date(wallNow).toISOString().replace(/[:.]/g, '-');
   await rename(identityDirectory(home), join(home, `${directoryName}.old-${time}`));
-  // Delete the regions lent under the old node id, because no handle refers to the new one.
+  // Delete the remote memory regions. Their handles contain the old node id, so no client can reach
+  // them any more.
   await rm(join(home, 'memory'), { recursive: true, force: true });
   const { identity } = await openIdentity(home, machineIds);
   return identity;
@@ -136,7 +138,7 @@ export function loadIdentity(identityKeyPem: string, tlsKeyPem: string): NodeIde
 
 const MachineFile = Type.Object({
   salt: Type.String(),
-  /** Salted SHA-256 of each value. */
+  /** The machine identifiers by name, each value stored as a salted SHA-256. */
   marks: Type.Record(Type.String(), Type.Array(Type.String())),
 });
 
@@ -161,7 +163,10 @@ async function belongsToThisMachine(
     : null;
 }
 
-/** A corrupt file is ignored, because it guards against accidents and not against attackers. */
+/**
+ * Parses the file of machine identifiers. A corrupt file is ignored, because the file guards only
+ * against accidental copies, not against attackers.
+ */
 function parse(text: string): unknown {
   try {
     return JSON.parse(text);
@@ -179,9 +184,9 @@ function hashed(marks: MachineIds, salt: string): MachineIds {
 }
 
 /**
- * Returns this start's time in Unix ms. It is later than all previous starts even if the clock went
- * back, because peers prefer beacons from the latest start. Falls back to `wallNow` if the file
- * cannot be updated.
+ * Returns the start time of this daemon run in Unix ms, and records it. The result is later than
+ * all previous start times even if the clock went back, because peers prefer beacons from the
+ * latest start. Falls back to `wallNow` if the file cannot be updated.
  */
 export async function nextStartTime(home: string, wallNow: number): Promise<number> {
   const path = join(identityDirectory(home), 'last-start');

@@ -30,8 +30,9 @@ export interface IdentityOptions {
 }
 
 /**
- * Returns the identity for this data directory. A copy from another machine gets a new identity.
- * @throws INVALID_CONFIG if the copy is a controller's and `isMoved` is not set.
+ * Returns the identity for this data directory. If the directory was copied from another machine,
+ * the node gets a new identity unless `isMoved` is set.
+ * @throws INVALID_CONFIG if the directory was copied from a controller and `isMoved` is not set.
  */
 export async function resolveLocalIdentity(
   {
@@ -124,8 +125,8 @@ async function machineId(): Promise<string[]> {
 }
 
 /**
- * Returns nothing if the file is unreadable. Some of these files need root or exist only on some
- * boards.
+ * Returns a file's first line as a list, which is empty if the file is unreadable. Some identifier
+ * files need root, or exist only on some boards.
  */
 async function firstLine(path: string): Promise<string[]> {
   const text = await readFile(path, 'utf8').catch(() => '');
@@ -134,8 +135,8 @@ async function firstLine(path: string): Promise<string[]> {
 }
 
 /**
- * Android hides device ids from apps, so use the inode and creation time of Termux's `bin`
- * directory.
+ * Returns a machine identifier for Android: the inode and creation time of Termux's `bin`
+ * directory. Android hides the real device ids from apps.
  */
 async function termuxPrefix(prefix: string | undefined): Promise<string[]> {
   if (!prefix?.includes('com.termux')) return [];
@@ -144,7 +145,8 @@ async function termuxPrefix(prefix: string | undefined): Promise<string[]> {
 }
 
 /**
- * Manufacturer-assigned MAC addresses. Locally administered ones (bit 1) may change on every boot.
+ * Returns the manufacturer-assigned MAC addresses. Locally administered ones (bit 1 set) are
+ * skipped, because they may change on every boot.
  */
 function hardwareAddresses(): string[] {
   const all = Object.values(networkInterfaces()).flatMap((addresses) => addresses ?? []);

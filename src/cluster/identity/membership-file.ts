@@ -63,7 +63,7 @@ export async function readMembership(
 export async function readMembershipStatus(home: string, machineIds: MachineIds) {
   const none = { localMember: null, problem: null };
   try {
-    // `openIdentity` would create a missing identity.
+    // Check first, because `openIdentity` would create a missing identity.
     if (!(await exists(identityDirectory(home)))) return none;
     const { identity } = await openIdentity(home, machineIds);
     const membership = await readMembership(home, identity);
@@ -75,7 +75,7 @@ export async function readMembershipStatus(home: string, machineIds: MachineIds)
   }
 }
 
-/** Rejects on errors other than ENOENT, such as a permission error. */
+/** Whether a path exists. Rejects on errors other than ENOENT, such as a permission error. */
 async function exists(path: string): Promise<boolean> {
   try {
     await stat(path);
@@ -87,8 +87,8 @@ async function exists(path: string): Promise<boolean> {
 }
 
 /**
- * Deletes the node's keys, certificate, gossip key and snapshot, along with its cache and lent
- * regions.
+ * Deletes the node's keys, certificate, gossip key and gossip snapshot, along with its cache and
+ * the remote memory regions that it hosts.
  */
 export async function forgetMembership(home: string): Promise<void> {
   const dataPaths = ['cache', 'memory'].map((name) => join(home, name));
@@ -121,8 +121,8 @@ function parse(text: string): unknown {
 }
 
 /**
- * Returns why a membership is invalid, or null. Ignores expiry, so that a wrong clock cannot
- * invalidate it.
+ * Returns why a membership is invalid, or null. Ignores certificate expiry, so that a wrong clock
+ * cannot invalidate the membership.
  */
 function validate(membership: JoinAnswer, identity: NodeIdentity): string | null {
   try {

@@ -30,7 +30,10 @@ export function identityModule(context: NodeContext, deps: IdentityDeps) {
     stop: deps.stopDaemon,
   });
 
-  /** The controller also sends this on registration, so a node that was offline catches up. */
+  /**
+   * Applies a `cluster_info` message. The controller sends one on every change and whenever a node
+   * registers, so a node that was offline catches up.
+   */
   async function applyClusterInfo({
     node_name: name,
     ...info
@@ -38,7 +41,8 @@ export function identityModule(context: NodeContext, deps: IdentityDeps) {
     if (name !== undefined) await applyName(name);
     await applyRemovedNodes(info.removed_nodes);
     if (controller()) return;
-    // The CAs are applied separately, because the node first needs a certificate that they accept.
+    // Leave the CAs to `certificate.follow` below, because the node must have a certificate from
+    // one of the new CAs before it switches to them.
     const { ca_pem, former_cas, ...others } = { other_gossip_keys: [], ...info };
     await changeMembership((current) => ({ ...current, ...others }));
     gossip.useKeys(gossipKeys(config, membership()));
@@ -48,7 +52,10 @@ export function identityModule(context: NodeContext, deps: IdentityDeps) {
     });
   }
 
-  /** This node's servers reject these nodes from now on, and close their open connections. */
+  /**
+   * Stores the list of removed nodes. This node's servers then reject those nodes and close their
+   * open connections.
+   */
   async function applyRemovedNodes(ids: readonly string[] | undefined): Promise<void> {
     if (ids === undefined || isDeepStrictEqual(ids, membership().removed_nodes ?? [])) return;
     await changeMembership((current) => ({ ...current, removed_nodes: [...ids] }));

@@ -33,8 +33,8 @@ export interface TlsCredentials {
   /** The leaf certificate, optionally followed by a chain to a CA that peers trust. */
   readonly certificatePem: string;
   /**
-   * An alternative certificate, served for these SNI names only because some clients would reject
-   * it.
+   * An alternative certificate that is served only when the client requests one of `names` by SNI.
+   * It is not the default, because some clients would reject it.
    */
   readonly named?: { readonly names: readonly string[]; readonly certificatePem: string };
   /** The only trusted CAs: the cluster CA and, during a rotation, the previous one. */
@@ -117,7 +117,7 @@ export interface SecretBox {
 export interface LocalControllerHandle {
   /** The controller's boot id and uptime. */
   running(): { readonly boot: string; readonly uptime_ms: number };
-  /** True if the controller has no task that it could start a second time. */
+  /** True if the controller has no active tasks, so that it cannot duplicate a clone's work. */
   readonly isIdle: boolean;
   /** Reports that a newer clone is running at this address and must stop. */
   onCloneDetected(at: string): void;

@@ -31,7 +31,10 @@ export interface DeviceOperationsDeps {
   readonly boot: string;
 }
 
-/** Cached device list. It is valid until the fleet version changes or `untilMs` passes. */
+/**
+ * Cached device list. It is valid until the scheduler's node state changes (`version`) or `untilMs`
+ * passes.
+ */
 interface CachedDevices {
   readonly devices: readonly DeviceView[];
   readonly version: number;
@@ -46,7 +49,7 @@ export class DeviceOperations {
   readonly #subscriberQuota = new CallerQuota(taskLimits.liveFollowersMax);
   readonly counts: LiveCounts = { readers: 0, gaps: 0 };
   #cache: CachedDevices = { devices: [], version: -1, untilMs: 0 };
-  /** The devices as of the feed's last read. */
+  /** The device list that the live feed last read. */
   #live: readonly DeviceView[] = [];
 
   constructor(deps: DeviceOperationsDeps) {

@@ -10,7 +10,9 @@ import type { MeasuredMachine } from '../discovery/model/descriptor.ts';
 import { ClockDrift } from './node/clock-drift.ts';
 import { MetricsSampler } from './node/metrics-sampler.ts';
 
-/** Runs the hardware probes, which the other worker modules read from their start on. */
+/**
+ * Runs the hardware probes. It must start before the worker modules that read the probes' results.
+ */
 export function probesModule({ probe, gpus }: NodeWorkerDeps): NodeModule {
   return {
     async start() {
@@ -28,7 +30,10 @@ interface InventoryDeps {
   later(): { readonly worker: Worker };
 }
 
-/** Measures load and clock drift. Must start after the tasks module has created its directory. */
+/**
+ * Measures load and clock drift. Must start after the tasks module has created the directory for
+ * tasks.
+ */
 export function inventoryModule(
   { config, clock, log }: NodeContext,
   adapters: NodeWorkerDeps,
@@ -73,7 +78,7 @@ export function inventoryModule(
       drift.stop();
     },
     linkHandlers: { metrics_request: (request) => measuring.onMetricsRequest(request) },
-    // Users see the node's metrics without waiting for the first heartbeat.
+    // Send metrics at once, so that users see them without waiting for the first heartbeat.
     onConnected: () => void link.send({ message_type: 'metrics', data: measuring.latest }),
   };
   return { ...module, measuring, measured, diskBytes: () => diskBytes };

@@ -48,7 +48,8 @@ export interface SharedDirectories {
   /**
    * Returns the real path of a directory that is shared or inside a shared one. Otherwise rejects
    * with INVALID_ARGUMENT.
-   * @param isWhole Requires the directory to be a single file system (see `Driver`).
+   * @param isWhole Set when a container engine will mount the directory. The directory must then have
+   *   no mounts below it, and other users must not be able to replace any part of its path.
    */
   find(path: string, shared: readonly string[], isWhole: boolean): Promise<string>;
 }

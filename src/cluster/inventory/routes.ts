@@ -27,7 +27,8 @@ import type { inventoryModule } from './controller-module.ts';
 const DevicesQuery = Type.Object({ ...nodeFilter, ...pageFields }, closed);
 
 /**
- * Cache of serialised devices. Clients poll often, and a view keeps its identity until it changes.
+ * Cached JSON of each device, because clients poll often. The view object can serve as the key,
+ * because it is replaced only when the device changes.
  */
 const jsonCache = new WeakMap<DeviceView, string>();
 

@@ -64,7 +64,7 @@ export function lendingModule(
       lending_request: ({ change, actor, source }) =>
         lending.change(change, { isOwner: false, actor: `${actor} at ${source}` }),
     },
-    // Retries until the state has been sent.
+    // If the last change could not be sent, retry on each heartbeat.
     onHeartbeat: sendState,
   };
   return { ...module, lending, stateForRegistration };
@@ -72,8 +72,8 @@ export function lendingModule(
 
 /**
  * The rules that apply until the machine's owner sets any.
- * @param isController Cluster admins may change the rules of a controller, because their role was
- *   granted on that machine.
+ * @param isController On a controller, cluster admins may change the rules by default, because
+ *   their admin role was granted on that machine.
  */
 function defaultRules(config: Config, isController: boolean): LendingRules {
   const { text: cpus } = config['worker.cpus'];

@@ -67,8 +67,8 @@ export class Lending {
   }
 
   /**
-   * Loads the rules. If they are unreadable, nothing is lent, because they may have forbidden
-   * lending.
+   * Loads the rules. If they are unreadable, the node accepts no tasks, because the rules may have
+   * forbidden lending.
    */
   async start(): Promise<void> {
     const { file, log, defaults } = this.#deps;
@@ -93,7 +93,10 @@ export class Lending {
     return this.#state;
   }
 
-  /** Returns the new state. Rejects with INVALID_ARGUMENT, PERMISSION_DENIED or STORAGE_FULL. */
+  /**
+   * Changes the rules and returns the new state. Rejects with INVALID_ARGUMENT, PERMISSION_DENIED
+   * or STORAGE_FULL.
+   */
   change(change: LendingChange, { isOwner, actor }: Requester): Promise<LendingState> {
     return this.#serialise(async () => {
       const { clock, machine, defaults, file, log } = this.#deps;
@@ -112,8 +115,8 @@ export class Lending {
   }
 
   /**
-   * Validates only newly added directories, because an already shared one may be unavailable right
-   * now.
+   * Resolves the list of directories to share. Validates only the newly added ones, because a
+   * directory that is already shared may be temporarily unavailable.
    */
   async #shareable(paths: readonly string[]): Promise<string[]> {
     const { directories = [] } = this.#rules;
@@ -123,7 +126,10 @@ export class Lending {
     return [...new Set(await Promise.all(found))].toSorted();
   }
 
-  /** Withholds this much memory from tasks. Never rejects. */
+  /**
+   * Sets the amount of memory that remote memory regions use, which tasks then cannot use. Never
+   * rejects.
+   */
   async hold(bytes: number): Promise<void> {
     if (bytes === this.#heldBytes) return;
     this.#heldBytes = bytes;
@@ -194,7 +200,8 @@ function checkAdminMayChange({ admins }: LendingRules, change: LendingChange): v
 }
 
 /**
- * Returns the rules that differ from the defaults, so that the others follow later default changes.
+ * Returns the rules that differ from the defaults. Only these are saved, so that the other rules
+ * follow later changes to the defaults.
  */
 function differences(rules: LendingRules, defaults: LendingRules): Partial<LendingRules> {
   const defaultValues = new Map<string, unknown>(Object.entries(defaults));

@@ -21,8 +21,8 @@ export class HostDirectories implements SharedDirectories {
   readonly #timeoutMs: number;
 
   /**
-   * @param hidden Directories that can never be shared, such as those with cluster keys or other
-   *   tasks.
+   * @param hidden Directories that can never be shared, such as those that hold cluster keys or the
+   *   files of other tasks.
    * @param timeoutMs Timeout for resolving a path.
    */
   constructor(hidden: readonly string[], timeoutMs = 10_000) {
@@ -40,14 +40,14 @@ export class HostDirectories implements SharedDirectories {
       throw notShared(real, 'system directories cannot be shared');
     }
     await this.#assertNotHidden(real);
-    // When the daemon runs as root, each task runs as a separate user.
+    // When the daemon runs as root, each task runs as its own user, so all users need read access.
     if (process.getuid?.() === 0) await assertWorldReadable(real);
     return real;
   }
 
   async find(path: string, shared: readonly string[], isWhole: boolean): Promise<string> {
     const real = await realDirectory(path, this.#timeoutMs);
-    // The data directory may have moved into a directory that was shared earlier.
+    // Check again on each use: the data directory may since have moved into a shared directory.
     await this.#assertNotHidden(real);
     // A symlink in a shared directory must also point into a shared directory.
     if (
@@ -153,7 +153,10 @@ async function assertNotReplaceable(directory: string): Promise<void> {
   }
 }
 
-/** A container engine's read-only flag applies only to the top mount, not to mounts below it. */
+/**
+ * Whether another file system is mounted below the directory. A container engine's read-only flag
+ * applies only to the top mount, so such mounts would stay writable.
+ */
 async function hasMountsBelow(directory: string): Promise<boolean> {
   const lines = (await readFile('/proc/self/mountinfo', 'utf8')).split('\n');
   const mountPoints = lines.map((line) => line.split(' ')[4] ?? '');

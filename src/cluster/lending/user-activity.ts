@@ -47,14 +47,15 @@ export class InputPresence implements Presence {
     this.#counts = counts;
     const isNew = ([name, count]: [string, number]) => before?.get(name) !== count;
     const isUsed = before !== null && [...counts].some(isNew);
-    // Assume that an unobservable device is in use, so that the idle time starts when it
-    // disconnects.
+    // Assume that an input device whose activity cannot be observed is in use, so that the idle
+    // time starts only when it disconnects.
     if (isUsed || isRemote || hasUnobservable) this.#usedAtMs = clock.now();
     if (hasUnobservable) return undefined;
     // A container sees only its own pseudo-terminals, so it cannot detect users of the host.
     if (counts.size === 0 && !isRemote && !terminals.some(({ name }) => name.startsWith('tty')))
       return undefined;
-    // Store the time, because a terminal disappears when it is closed.
+    // Remember the time of the last use, because a terminal's timestamp disappears when it is
+    // closed.
     const ages = terminals.map(({ usedAtMs }) => Math.max(0, clock.wallNow() - usedAtMs));
     this.#usedAtMs = Math.max(this.#usedAtMs, clock.now() - Math.min(...ages));
     return clock.now() - this.#usedAtMs;
@@ -112,8 +113,8 @@ export class InputPresence implements Presence {
     const found = await Promise.all(
       interfaces.map(async (name) => {
         const read = async (file: string) => (await files.read(`${directory}/${file}`))?.trim();
-        // Class 3 is HID. Protocol 1 is a keyboard and 2 is a mouse; other HID devices may be a
-        // UPS.
+        // Accept only HID devices (class 3) with protocol 1 (keyboard) or 2 (mouse). Other HID
+        // devices, such as a UPS, do not indicate a user.
         if ((await read(`${name}/bInterfaceClass`)) !== '03') return [];
         const protocol = await read(`${name}/bInterfaceProtocol`);
         if (protocol !== '01' && protocol !== '02') return [];
@@ -148,7 +149,7 @@ const bluetoothBus = '0005';
 
 /** Where the activity of input devices can be observed. */
 interface InputDevices {
-  /** The USB devices that they are attached to. For Bluetooth, this is the adapter. */
+  /** The USB devices that the input devices are attached to. For Bluetooth, this is the adapter. */
   readonly usb: ReadonlySet<string>;
   /** True if a device uses an unidentified Bluetooth adapter or has no sysfs path. */
   readonly hasUnidentified: boolean;

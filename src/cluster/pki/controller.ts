@@ -45,9 +45,9 @@ import {
 } from './model/ca-rotation.ts';
 import { caPermitsName } from './model/certificates.ts';
 
-/** Interval for checking whether all nodes have migrated during a handover. */
+/** Interval for checking whether all nodes have switched to the new CA after a key compromise. */
 const handoverCheckMs = 500;
-/** Interval for checking whether an overlap has ended. */
+/** Interval for checking whether the overlap period of a planned rotation has ended. */
 const overlapCheckMs = 60_000;
 const retryMs = 5000;
 
@@ -89,7 +89,7 @@ export class ClusterCa implements Authority {
   #cluster: ClusterRecord;
   #signing: SigningAuthority;
   #cancelTimer: () => void = () => {};
-  /** See `caEndMs`. */
+  /** Deadline of the current rotation phase on the monotonic clock. See `caEndMs`. */
   #endMs: number | undefined;
   readonly #steps = new Mutex(clusterLimits.enrolmentQueueMax, caQueueFull);
   #isStopped = false;
@@ -212,8 +212,8 @@ export class ClusterCa implements Authority {
   }
 
   /**
-   * Updates the other nodes first, because they must trust the certificate that this node will
-   * present.
+   * Distributes the CA state. Updates the other nodes before this one, because they must trust the
+   * certificate that this node will then present.
    */
   async #propagate(): Promise<void> {
     this.#deps.notifyNodes();

@@ -18,8 +18,8 @@ import { trustedCas } from './model/ca-rotation.ts';
 import { caPermitsName, isValidAt, lanNames, renewalDue } from './model/certificates.ts';
 
 /**
- * Interval for checking validity. The clock may be corrected at any time after a certificate is
- * issued.
+ * Interval for checking the certificate's validity. The check is periodic, because the system clock
+ * may be corrected at any time after the certificate is issued.
  */
 const checkMs = 10 * 60_000;
 /** Retry interval while the certificate is invalid or not from the current CA. */
@@ -95,7 +95,8 @@ export class NodeCertificate {
     this.#cancelAddressCheck = this.#context.clock.after(addressCheckMs, () =>
       this.#checkAddresses(),
     );
-    // A node that just changed networks has no link yet. A held certificate must not be replaced.
+    // Skip the check if no controller is reachable, as just after a network change. Also skip it
+    // while a CA rotation requires keeping the current certificate (see `follow`).
     const canRenew =
       this.#callbacks.controller() !== null || this.#callbacks.link()?.isConnected === true;
     if (!canRenew || this.#isHeld) {
@@ -111,8 +112,9 @@ export class NodeCertificate {
     const isBackoffOver = (this.#checkCount & (this.#checkCount - 1)) === 0;
     if (!isBackoffOver || this.#coversAllNames()) return;
     void this.#serialise(async () => {
-      // An earlier renewal may have been sufficient. A second certificate could be lost when the
-      // first one restarts the link, and the controller would then wait for this node to use it.
+      // Check again, because a renewal earlier in the queue may have been sufficient. A needless
+      // second certificate could be lost when the first one restarts the control link, and the
+      // controller would then keep waiting for this node to use the lost one.
       if (this.#coversAllNames()) return;
       try {
         await this.#renew();
@@ -206,7 +208,7 @@ export class NodeCertificate {
     const controller = this.#callbacks.controller();
     const addresses = localAddresses.certifiable();
     if (controller) return await controller.certify(request, addresses, namesOf(this.#context));
-    // A control link requires a valid certificate.
+    // A control link requires a valid certificate, so renew over HTTPS if this one is not valid.
     if (!isValidAt(validityOf(membership().certificate_pem), clock.wallNow())) {
       return await this.#certifyAtServer(request);
     }

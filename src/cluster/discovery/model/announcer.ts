@@ -53,7 +53,8 @@ export class Announcer {
     this.#self = self;
     this.#boot = boot;
     this.#intervalMs = timing.heartbeatMs;
-    // Keeps `seq` increasing across restarts, for receivers that ignore the boot id.
+    // Start at the boot time in seconds, so that `seq` keeps increasing across restarts. Receivers
+    // that ignore the boot id depend on that.
     this.#seq = Math.floor(bootTimeMs(boot) / 1000);
   }
 
@@ -75,8 +76,8 @@ export class Announcer {
   }
 
   /**
-   * Sends this node's record, followed by its descriptor if `card` is the descriptor's current
-   * digest.
+   * Responds to a digest request with this node's record. Also sends the node descriptor if `card`,
+   * the digest that the peer requested, matches the current descriptor.
    */
   sendDigestResponse(
     to: Address,
@@ -115,8 +116,8 @@ export class Announcer {
   }
 
   /**
-   * Queues a message. If it is too large, drops GPUs (the descriptor lists them all), then
-   * addresses.
+   * Queues a message. If it does not fit in a datagram, drops entries from its GPU list (the
+   * descriptor still lists every GPU), and then from its address list.
    */
   #enqueue(to: Address | null, message: BeaconMessage): void {
     const seal = this.#self.signer();

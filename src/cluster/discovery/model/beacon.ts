@@ -1,5 +1,7 @@
 /**
- * The beacon protocol for one node: multicast heartbeats, unicast digest requests and rate limits.
+ * The beacon (LAN discovery) protocol for one node. A node multicasts its *record*, a summary of
+ * its state, in heartbeats. In a periodic *digest round*, it also requests the records of some
+ * peers by unicast. Incoming datagrams are rate limited.
  *
  * A sender is either a neighbour (a verified cluster member) or an unknown peer. A neighbour is
  * `online`, `stale` or `removed`, depending on the age of its last record.
@@ -7,7 +9,7 @@
  * Invariants:
  * - Only signed messages with a valid membership proof update the neighbour table.
  * - A digest response is accepted only if its nonce matches a pending request.
- * - A silent node sends nothing.
+ * - A node with `isSilent` set only listens, and sends nothing.
  */
 import { toHex } from '../../../lib/bytes.ts';
 import type { Address } from '../../../lib/ip-address.ts';
@@ -39,7 +41,7 @@ const newcomerMs = 500;
 
 export interface BeaconOptions {
   readonly self: BeaconSelf;
-  /** See `makeBoot`. */
+  /** The boot id, which identifies this run of the daemon. See `makeBoot`. */
   readonly boot: string;
   readonly timing: BeaconTiming;
   readonly random: { bytes(count: number): Uint8Array; uint32(): number };
@@ -114,8 +116,8 @@ export class Beacon {
   }
 
   /**
-   * Brings the next heartbeat and digest round forward after the network or the node's record
-   * changed.
+   * Schedules the next heartbeat and digest round early. Call it when the network or this node's
+   * record has changed.
    */
   announceSoon(now: number): void {
     if (this.#options.isSilent) return;
@@ -125,8 +127,8 @@ export class Beacon {
 
   drain(): readonly Outgoing[] {
     const outgoing = this.#announcer.drain();
-    // Multicast loops back. Remember the digest so that the echo is dropped without a signature
-    // check.
+    // This node receives its own multicast. Remember each datagram's hash, so that the echo is
+    // dropped without a signature check.
     for (const { to, bytes } of outgoing)
       if (to === null) this.#limiter.remember(this.#digestOf(bytes));
     return outgoing;
@@ -273,11 +275,13 @@ export class Beacon {
     const { from } = beacon;
     const { host } = source;
     if (from.boot === this.#options.boot) return;
-    // An earlier boot id may be a replay. A later one can only come from another machine.
+    // The beacon has this node's key but another boot id. An earlier boot id may be a replay from a
+    // previous run. A later one proves that another machine uses the key.
     if (from.boot > this.#options.boot) this.#duplicate = { host, atMs: now };
     if (beacon.type === 'digest_req' || beacon.record === null) return;
     this.#duplicateServer = { host, port: beacon.record.ports.https, atMs: now };
-    // Respond immediately, so that a clone that has just started detects this node before it acts.
+    // Respond immediately, so that a newly started clone of this machine detects this node before
+    // the clone does any work.
     if (beacon.type === 'heartbeat' && !this.#options.isSilent) {
       const nonce = toHex(this.#options.random.bytes(nonceBytes));
       this.#announcer.sendDigestResponse(source, wallNow, { nonce, card: '' });
@@ -336,11 +340,14 @@ const unknownPeerBurstS = 2;
 /** Rate-limits and deduplicates incoming datagrams, to bound the work that a sender can cause. */
 class IngressLimiter {
   readonly #sources = ratesOf(clusterLimits.beaconSourcesMax);
-  /** Members have separate limits, so that a flood from many addresses cannot starve them. */
+  /**
+   * Rate limits for members. They are separate, so that a flood from many addresses cannot starve
+   * members.
+   */
   readonly #members = ratesOf(clusterLimits.nodesMax);
   readonly #unknownPeers: TokenBucket;
   readonly #checks: TokenBucket;
-  /** Digests of the most recent signed beacons. */
+  /** Hashes of the most recent signed beacons, for detecting duplicates. */
   readonly #recent = new Set<string>();
 
   constructor(now: number) {
@@ -415,8 +422,8 @@ class PendingRequests {
   }
 
   /**
-   * Whether a response matches a pending request. The request stays pending: responses have several
-   * parts.
+   * Whether a response matches a pending request. The request stays pending, because a response can
+   * consist of several datagrams.
    */
   matchesResponse(now: number, nonce: string, nodeId: string): boolean {
     this.#expire(now);

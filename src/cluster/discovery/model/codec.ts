@@ -48,8 +48,8 @@ export interface BeaconSigner {
   /** Signs with the node's Ed25519 identity key. */
   readonly sign: (data: Uint8Array) => Uint8Array;
   /**
-   * Keys from `proofKey`. The first is used for sending and all are accepted. Empty outside a
-   * cluster.
+   * HMAC keys for membership proofs (see `proofKey`). The first is used for sending, and all are
+   * accepted on receipt. Empty if the node is not in a cluster.
    */
   readonly proofKeys: readonly Uint8Array[];
 }
@@ -108,8 +108,8 @@ function wireForm(beacon: BeaconMessage): JsonObject {
 }
 
 /**
- * TypeScript interfaces have no index signature, so they are spread to make them assignable to
- * `Json`.
+ * Converts a record to JSON. Nested objects are copied with spread syntax, because an interface
+ * type has no index signature and so is not assignable to `Json`.
  */
 function recordForm(record: BeaconRecord): JsonObject {
   const { gpus, ports, ...rest } = record;
@@ -283,8 +283,8 @@ interface OpenOptions {
   readonly cluster: string;
   readonly proofKeys: readonly Uint8Array[];
   /**
-   * Rate limiter for verifying non-members' signatures, which costs about 100 times as much as a
-   * proof.
+   * Returns whether the rate limit allows verifying a non-member's signature now. A signature check
+   * costs about 100 times as much as checking a membership proof (an HMAC).
    */
   readonly mayVerifyUnknownPeer: () => boolean;
 }
@@ -292,9 +292,9 @@ interface OpenOptions {
 const decoder = new TextDecoder('utf-8', { fatal: true });
 
 /**
- * Decodes and authenticates one datagram. Never throws. The cheap proof is checked before the
- * signature, so that only members can trigger signature checks outside the rate limit for
- * non-members.
+ * Decodes and authenticates one datagram. Never throws. The cheap membership proof (an HMAC) is
+ * checked before the expensive signature, so that signature checks for non-members can be rate
+ * limited.
  */
 export function openBeacon(bytes: Uint8Array, options: OpenOptions): OpenedBeacon {
   if (bytes.length > clusterLimits.beaconReceivedBytesMax) return dropped('oversized');

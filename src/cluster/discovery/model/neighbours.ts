@@ -188,15 +188,16 @@ export function presenceOf(node: Neighbour, now: number): Presence {
 }
 
 /**
- * `multicast` if multicast arrived recently. Unicast responses arrive either way, so they do not
- * count.
+ * Returns `multicast` if a multicast beacon from the node arrived recently, and `unicast`
+ * otherwise. Unicast responses are ignored here, because they arrive whether or not multicast
+ * works.
  */
 export function channelOf(node: Neighbour, now: number): Channel {
   const byMulticast = presenceAfter(now - node.multicastAtMs, node.record.every_ms);
   return byMulticast === 'online' ? 'multicast' : 'unicast';
 }
 
-/** Negative if `b` is newer. The boot id takes precedence over `seq`. */
+/** Compares two records by boot id, then by `seq`. Returns a negative number if `b` is newer. */
 function compare(a: Watermark, b: Watermark): number {
   if (a.boot !== b.boot) return a.boot < b.boot ? -1 : 1;
   return a.seq - b.seq;
@@ -213,7 +214,10 @@ function addressOf({ record, source }: ReceivedRecord): Address {
   return { host: first, port: source.port };
 }
 
-/** Checks the timestamp against the node's known clock offset, which tolerates a constant skew. */
+/**
+ * Whether a record's timestamp is within the replay window. The check allows for the sender's known
+ * clock offset, so a constant clock skew is tolerated.
+ */
 function isFresh(
   { wallNow }: ClockReading,
   record: BeaconRecord,

@@ -6,7 +6,7 @@ export interface BeaconTiming {
   readonly heartbeatMs: number;
   /** Maximum deviation from the average interval. Jitter keeps the nodes from synchronising. */
   readonly heartbeatJitterMs: number;
-  /** Average interval between digest rounds. */
+  /** Average interval between digest rounds, in which a node requests peers' records by unicast. */
   readonly digestMs: number;
   readonly digestJitterMs: number;
 }
@@ -41,7 +41,8 @@ const staleAfter = 4;
 const removedAfter = 12;
 
 /**
- * Computes a node's presence on demand, so that it does not depend on a timer.
+ * Returns whether a node is online, stale or removed. The result is computed from the elapsed time,
+ * so no timer is needed.
  * @param silentMs Time since the node's last heartbeat.
  * @param heartbeatMs The interval that the node announced.
  */

@@ -8,12 +8,16 @@ import type { SenderStatus } from './codec.ts';
 import type { BeaconPorts, BeaconRecord, BeaconSender } from './messages.ts';
 import { presenceAfter } from './timing.ts';
 
-/** CoreLink's heartbeat interval, which its messages do not include. */
+/**
+ * The heartbeat interval assumed for unsigned (CoreLink format) peers, whose messages do not state
+ * one.
+ */
 const unsignedEveryMs = 5000;
 
 /**
- * `unconfirmed`: a member with a skewed clock that has not responded to a request. `unsigned`: a
- * sender that uses CoreLink's unauthenticated format.
+ * Why a peer is not a verified member. In addition to the values of `SenderStatus`:
+ * - `unconfirmed`: a member with a skewed clock that has not responded to a request.
+ * - `unsigned`: a sender that uses CoreLink's unauthenticated format.
  */
 export type UnknownPeerKind = Exclude<SenderStatus, 'member'> | 'unconfirmed' | 'unsigned';
 
@@ -88,7 +92,7 @@ export class UnknownPeers {
   }
 
   #store(now: number, peer: UnknownPeer): boolean {
-    // Unsigned peers can claim any name, so their keys include the address.
+    // Unsigned peers can claim any name, so their map keys also include the source address.
     const isUnsigned = peer.kind === 'unsigned';
     const key = isUnsigned ? `unsigned ${peer.host} ${peer.id}` : peer.id;
     if (!this.#peers.has(key) && !this.#reserveSlot(now, key, peer.host)) return false;
@@ -119,8 +123,8 @@ function isExpired(peer: UnknownPeer, now: number): boolean {
 }
 
 /**
- * Chooses an address that also works for TCP. Avoids link-local IPv6, which most programs cannot
- * use.
+ * Chooses the address at which to reach a node over TCP. Avoids link-local IPv6, which most
+ * programs cannot use.
  * @param source Source address of the node's beacon.
  * @param advertised Addresses that the node advertises.
  */
@@ -135,7 +139,8 @@ function isLinkLocal(address: string): boolean {
 }
 
 /**
- * A cluster discovered before joining. It is unauthenticated until the pairing code is confirmed.
+ * A cluster discovered before joining. The data is unauthenticated; the cluster is verified only
+ * when the six verification digits are compared during the join.
  */
 export interface DiscoveredClusterView {
   readonly id: string;

@@ -24,7 +24,10 @@ interface BeaconServiceOptions {
   received?(): void;
   /** Called when the set of online members changes. */
   onNeighboursChanged?(nodeIds: ReadonlySet<string>): void;
-  /** Called with the HTTPS address announced by another daemon run that has this node's key. */
+  /**
+   * Called when a beacon has this node's key but comes from another daemon process, such as a
+   * clone. Receives the HTTPS address in that beacon.
+   */
   onOwnIdentitySeen?(server: Address): void;
   /** Addresses of possible members, probed by unicast if their multicast does not arrive. */
   peers(): readonly Address[];
@@ -110,7 +113,10 @@ export class BeaconService {
     this.#cancel = clock.after(Math.max(0, wakeAt - clock.now()), () => this.#tick());
   }
 
-  /** Runs on every tick, and therefore at least once per local heartbeat. */
+  /**
+   * Reports changes to the set of online members. Runs on every tick, which is at least once per
+   * heartbeat of this node.
+   */
   #reportOnline(): void {
     const now = this.#options.clock.now();
     const online = this.beacon
@@ -157,8 +163,8 @@ export const disabledNetworkView: NetworkView = {
 };
 
 /**
- * The addresses to advertise: IPv4, then routable IPv6, then link-local, as the list may be
- * truncated.
+ * Returns the addresses to advertise, most useful first because the list may be truncated: IPv4,
+ * routable IPv6, then link-local.
  */
 export function advertisedAddresses(interfaces: readonly LanInterface[]): readonly string[] {
   const rank = (address: string): number =>

@@ -21,13 +21,13 @@ import {
 import { createBeaconSigner } from './local-beacon.ts';
 
 /**
- * Discovery timeout. Covers a full heartbeat interval, in case a controller misses the
- * announcement.
+ * Discovery timeout. A controller normally responds to this machine's announcement at once. If it
+ * misses the announcement, this is long enough to receive its next regular heartbeat.
  */
 const discoveryMs = 6500;
 /** How long to wait for further clusters after finding the first. */
 const furtherClustersMs = 1500;
-/** Longer than the maximum interval between two heartbeats. */
+/** Duration of a listen-only scan. It exceeds the maximum interval between two heartbeats. */
 const passiveScanMs = 7000;
 
 /** Placeholder record for a machine that is not yet a node. */

@@ -34,7 +34,10 @@ interface LocalBeaconDeps {
   measured(): MeasuredMachine | null;
   /** Called when the set of online members changes. */
   onNeighboursChanged(nodeIds: ReadonlySet<string>): void;
-  /** Called with the HTTPS address announced by another daemon run that has this node's key. */
+  /**
+   * Called when a beacon has this node's key but comes from another daemon process, such as a
+   * clone. Receives the HTTPS address in that beacon.
+   */
   onOwnIdentitySeen(server: Address): void;
 }
 
@@ -91,8 +94,8 @@ export class LocalBeacon {
   }
 
   /**
-   * A controller's current addresses from its beacons. Undefined if it is not seen or has no link
-   * port.
+   * Returns a controller's current addresses from its beacons. Undefined if no beacon has arrived,
+   * or if the beacon lists no control link port.
    */
   findControllerAddress(nodeId: string): ControllerAddress | undefined {
     const now = this.#context.clock.now();
@@ -143,7 +146,8 @@ export class LocalBeacon {
   }
 
   /**
-   * Proof keys are derived from the gossip keys. If gossip is unencrypted, anyone can make a proof.
+   * Returns the signer for beacons. Its membership proof keys are derived from the gossip keys, so
+   * anyone can forge a proof if gossip is unencrypted.
    */
   #currentSigner(): BeaconSigner {
     const { config, identity, membership, beaconCrypto } = this.#context;
@@ -156,8 +160,8 @@ export class LocalBeacon {
   }
 
   /**
-   * Returns the same object while the content is unchanged, so that the announcer does not repack
-   * it.
+   * Returns the node descriptor. The object stays the same while the content is unchanged, so that
+   * the announcer does not split and hash it again.
    */
   #currentDescriptor(): JsonObject | null {
     const measured = this.#deps.measured();
@@ -186,8 +190,8 @@ export class LocalBeacon {
   }
 
   /**
-   * Unicast peers from the settings, the membership file and gossip (which persists them across
-   * restarts).
+   * Returns the peers to probe by unicast. They come from the settings, the membership file and
+   * gossip, whose member list survives restarts.
    */
   #peers(): readonly Address[] {
     const { identity, membership } = this.#context;
@@ -200,7 +204,8 @@ export class LocalBeacon {
   }
 
   /**
-   * Runs in the background because DNS may be slow. Never rejects: a failed lookup logs a warning.
+   * Resolves the host names in `beacon.peers`. Runs in the background because DNS may be slow.
+   * Never rejects: a failed lookup logs a warning.
    */
   async #resolvePeers(): Promise<void> {
     const { config, log } = this.#context;

@@ -32,7 +32,8 @@ export function diagnose({ machine, clock, network }: Facts): DoctorReport {
 const daemonUserChecks = new Set(['daemon', 'disk', 'clusters', 'multicast']);
 
 /**
- * Certificates are backdated by one hour, but a much smaller clock offset already causes problems.
+ * The clock offset that counts as a blocker. Certificates are backdated by one hour to tolerate
+ * skew, but a much smaller offset already causes other problems.
  */
 const driftBlockerMs = 10 * 60_000;
 const driftWarningMs = 1000;
@@ -114,7 +115,10 @@ function certificateFinding({
 const setClock = 'set the clock (date -u; NTP), then restart the node';
 const renew = 'start the node: it renews the certificate when it reaches a controller';
 
-/** Free disk space below these thresholds is a blocker and a warning, respectively. */
+/**
+ * Free disk space is reported as a blocker below the first threshold, and a warning below the
+ * second.
+ */
 const diskBlockerBytes = 64 << 20;
 const diskWarningBytes = 1 << 30;
 

@@ -8,7 +8,7 @@ export interface Facts {
   readonly network: NetworkFacts;
 }
 
-/** Executables that drivers use. Only the first is required. */
+/** Executables that the drivers use to run tasks. Only `sh` is required. */
 export const programNames = [
   'sh',
   'bwrap',
@@ -37,7 +37,9 @@ export interface MachineFacts {
   readonly engineProblem: string | null;
   /** The error from a test run of the sandbox, or null if it succeeded. */
   readonly sandboxProblem: string | null;
-  /** Sysctls that block sandboxes, as `name=value` with a value that allows them. */
+  /**
+   * Sysctls that currently block sandboxes. Each is given as `name=value`, with the value to set.
+   */
   readonly sandboxSettings: readonly string[];
   readonly hasCgroups: boolean;
   readonly gpuDriver: string | null;

@@ -42,7 +42,9 @@ export interface JoinRequestInfo {
   /** Source address of the request. */
   readonly source: string;
   readonly state: JoinRequestState;
-  /** Null until the node has revealed its nonce. */
+  /**
+   * The six verification digits for the operator to compare. Null until the node reveals its nonce.
+   */
   readonly digits: string | null;
   readonly requestedAt: number;
   readonly expiresAt: number;
@@ -58,14 +60,18 @@ export interface EnrolmentDeps {
   /** Returns the current controller addresses and gossip keys for a new member. */
   facts(): ClusterFacts;
   /**
-   * Verifies the addresses that members claim. If absent, they keep the addresses they joined with.
+   * Verifies the addresses that members claim. Without a probe, members keep the addresses that
+   * they joined with.
    */
   readonly lanProbe?: LanProbe;
   /** Whether the API key or account that created a join code may still invite. Defaults to true. */
   mayInvite?(maker: Creator): boolean;
   /** Whether a service has this name, in which case no node may use it. Defaults to false. */
   isService?(name: string): boolean;
-  /** Called when a joining node has revealed its nonce, so that its digits can be compared. */
+  /**
+   * Called when a joining node has revealed its nonce, after which an operator can compare the
+   * verification digits.
+   */
   onRequest?(request: JoinRequestInfo): void;
   /** Called once a change to a node record, or its removal, is durable. */
   onChanged?(node: NodeRecord): void;
@@ -90,7 +96,7 @@ export interface CheckedApplication {
   readonly publicKey: Uint8Array;
   /** SHA-256 of the certificate request (DER). */
   readonly requestDigest: Uint8Array;
-  /** Sanitised, but not yet unique. */
+  /** The requested node name, sanitised. Another node may already have it. */
   readonly name: string;
   readonly addresses: readonly string[];
   readonly certificateRequest: string;
@@ -273,10 +279,10 @@ export interface CertificateAltNames {
 }
 
 /**
- * Returns the verified part of a claim. Without verification, a node could impersonate a router or
- * printer to browsers that trust the cluster CA. An address is accepted if the node responds there
- * or already had it. DNS names derive from the unique node name, and must not resolve to another
- * machine.
+ * Returns the claimed addresses and DNS names that a member's certificate may list. Without this
+ * check, a node could impersonate a router or printer to browsers that trust the cluster CA. An
+ * address is accepted if the node responds at that address or was already registered with it. DNS
+ * names derive from the unique node name, and must not resolve to another machine.
  */
 export async function verifyClaim(
   node: NodeRecord,
@@ -302,7 +308,7 @@ export async function freeNames(
 ): Promise<readonly string[]> {
   const names = lanNames(name, lan.domain());
   const owners = await Promise.all(names.map((each) => lan.resolveName(each)));
-  // DNS may still return the node's previous addresses.
+  // Also accept the node's previous addresses, because DNS may still return them.
   const accepted = new Set([...addresses, ...before]);
   return names.filter((_name, at) => owners[at]?.every((owner) => accepted.has(owner)));
 }

@@ -30,7 +30,7 @@ export interface CreateClusterDeps {
 
 export interface NewCluster {
   readonly name: string;
-  /** Defaults to `muster.internal`. Cannot be changed later. */
+  /** The cluster's DNS domain. Defaults to `muster.internal`, and cannot be changed later. */
   readonly domain?: string;
   /** DNS domain of the local network, if any. */
   readonly networkDomain?: string | null;
@@ -38,7 +38,7 @@ export interface NewCluster {
   readonly nodeName: string;
   /** IP addresses of this machine. */
   readonly addresses: readonly string[];
-  /** The `host:port` addresses at which other nodes reach this one. */
+  /** The `host:port` addresses of this node's control link and HTTPS listeners. */
   readonly link: string;
   readonly https: string;
   /**
@@ -49,7 +49,8 @@ export interface NewCluster {
 
 const clusterNameMax = 64;
 /**
- * Lower-case DNS labels, short enough to prefix with a node name and a dot within 253 characters.
+ * Matches a lower-case DNS domain that is short enough for `<node name>.<domain>` to fit in 253
+ * characters.
  */
 const domainPattern =
   /^(?=.{1,189}$)[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?(\.[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)*$/;

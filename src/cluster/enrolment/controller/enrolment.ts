@@ -46,9 +46,9 @@ import { JoinRequests } from './join-requests.ts';
 import { NodeRegistry } from './node-registry.ts';
 
 /**
- * Manages cluster membership on the controller. Every change is durable before the response is
- * sent, and is committed together with its audit log entry. The `audit` parameter supplies that
- * entry for user requests; a join with a code writes its own.
+ * Manages cluster membership on the controller. Every change is committed together with its audit
+ * log entry before the response is sent. For user requests, the `audit` parameter supplies that
+ * entry. A join with a join code creates its own entry.
  */
 export class Enrolment {
   readonly #deps: EnrolmentDeps;
@@ -127,13 +127,19 @@ export class Enrolment {
     return this.#exclusive.run(() => this.#codes.end(id, audit));
   }
 
-  /** Rejects with UNAUTHENTICATED, INVALID_ARGUMENT, or PERMISSION_DENIED for a removed node. */
+  /**
+   * Admits a node that presents a join code. Rejects with UNAUTHENTICATED, INVALID_ARGUMENT, or
+   * PERMISSION_DENIED for a removed node.
+   */
   async redeemJoinCode(message: JoinByCode, source: string): Promise<JoinAnswer> {
     await this.#codes.screen(message);
     return await this.#exclusive.run(() => this.#codes.redeem(message, source));
   }
 
-  /** Step 1 of joining by approval. Rejects like `redeemJoinCode`, or with RESOURCE_EXHAUSTED. */
+  /**
+   * Step 1 of joining by approval: opens a join request. Rejects like `redeemJoinCode`, or with
+   * RESOURCE_EXHAUSTED.
+   */
   async openRequest(message: JoinByApproval, source: string): Promise<JoinOffer> {
     const application = await this.#unauthenticated.run(() =>
       this.#admission.check(message, source),
@@ -151,13 +157,17 @@ export class Enrolment {
     };
   }
 
-  /** Step 2. Throws NOT_FOUND, PERMISSION_DENIED (wrong nonce) or CONFLICT (already decided). */
+  /**
+   * Step 2 of joining by approval: the node reveals its nonce. Throws NOT_FOUND, PERMISSION_DENIED
+   * (wrong nonce) or CONFLICT (already decided).
+   */
   reveal(message: JoinReveal): void {
     this.#requests.reveal(message);
   }
 
   /**
-   * Step 3, a repeated long poll. The result can be fetched again until the request is discarded.
+   * Step 3 of joining by approval: the node long-polls for the decision. It can fetch the result
+   * again until the request is discarded.
    */
   poll(message: JoinPoll): Promise<JoinProgress> {
     return this.#requests.poll(message);
@@ -169,7 +179,8 @@ export class Enrolment {
   }
 
   /**
-   * Rejects with NOT_FOUND, or CONFLICT if the digits are not known yet or the request is decided.
+   * Approves a join request. Rejects with NOT_FOUND, or with CONFLICT if the request is already
+   * decided or the node has not yet revealed its nonce.
    */
   approve(
     requestId: string,
@@ -255,7 +266,8 @@ export class Enrolment {
    * valid.
    */
   async renewWithoutLink({ node_id: nodeId, ...request }: MemberRenewal): Promise<MemberRenewed> {
-    // This endpoint is unauthenticated. Check the signature before joining the main queue.
+    // This endpoint is unauthenticated, so check the signature first. Otherwise any client could
+    // fill the queue that all other enrolment operations wait in.
     await this.#unauthenticated.run(() => this.#admission.checkRenewal(nodeId, request));
     const { certificate_pem } = await this.renewClaimed(nodeId, request, null);
     return { certificate_pem };
@@ -263,7 +275,8 @@ export class Enrolment {
 
   /**
    * Returns whether a peer with a verified certificate may open a control link. Also records the
-   * first use of a node's newest certificate, because the previous one is needed until then.
+   * first use of a node's newest certificate, because the previous certificate must stay valid
+   * until then.
    */
   authoriseLink({ nodeId, serial }: PeerIdentity): boolean {
     const node = this.#registry.get(nodeId);
@@ -283,8 +296,8 @@ export class Enrolment {
 
   /**
    * Runs `replace` to rotate the CA while joins and renewals are blocked. Join codes and requests
-   * for the previous CA become invalid; `replace` must commit the given writes in the same
-   * transaction.
+   * for the previous CA become invalid. `replace` receives the writes that delete the join codes,
+   * and must commit them in the same transaction as the new CA.
    */
   replaceAuthority(replace: (alongside: readonly Write[]) => Promise<void>): Promise<void> {
     return this.#exclusive.run(async () => {
@@ -349,8 +362,8 @@ export class Enrolment {
   removeNode(nodeId: string, audit: AuditedCommit): Promise<void> {
     return this.#exclusive.run(async () => {
       const node = this.#member(nodeId);
-      // Check the actual controllers. A join code may have granted a role that the node does not
-      // run.
+      // Check the list of controllers instead of the node's roles. A join code may have granted the
+      // controller role to a node that does not run a controller.
       if (this.#deps.facts().controllers.some(({ node_id: id }) => id === nodeId)) {
         throw new MusterError('CONFLICT', 'the controller cannot be removed', {
           details: 'this node is the only controller and holds the cluster state',

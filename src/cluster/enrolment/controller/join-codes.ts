@@ -27,7 +27,7 @@ import type { NodeRegistry } from './node-registry.ts';
 export interface JoinCodeOptions extends Partial<Grant> {
   /** One to four controller HTTPS addresses, as `host:port`. */
   readonly addresses: readonly string[];
-  /** Defaults to 10 minutes. At most one day. */
+  /** Lifetime of the code. Defaults to 10 minutes, and is at most one day. */
   readonly ttlMs?: number;
   /** The creator. Null or absent if the code is created locally on a controller. */
   readonly maker?: Creator | null;

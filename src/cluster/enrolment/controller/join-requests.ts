@@ -48,8 +48,8 @@ interface JoinRequest {
 
 /**
  * Pending join requests. They are held only in memory, because a node can simply request again.
- * Each request gives an attacker one guess at the six digits, so requests are rate limited. An
- * evicted request counts towards the limit until its deadline.
+ * Each request gives a man in the middle one chance to match the six verification digits, so
+ * requests are rate limited. An evicted request counts towards the limit until its deadline.
  */
 export class JoinRequests {
   readonly #deps: EnrolmentDeps;
@@ -109,7 +109,7 @@ export class JoinRequests {
     if (guesses.length >= clusterLimits.joinRequestsTotalMax) throw tooMany('from many networks');
   }
 
-  /** Accepts the node's nonce, after which both sides can compute the digits. */
+  /** Accepts the node's nonce, after which both sides can compute the verification digits. */
   reveal(message: JoinReveal): void {
     const { request, nodeNonce } = this.#authenticate(message);
     if (request.state === 'revealed') return;
@@ -158,7 +158,8 @@ export class JoinRequests {
 
   approve(id: string, answer: JoinAnswer): void {
     const request = this.#find(id);
-    // The node is already a member, even if the request expired during the commit.
+    // The commit has made the node a member, so mark the request approved even if it expired
+    // meanwhile.
     request.state = 'approved';
     this.#slots.release(request);
     request.response = answer;
@@ -172,7 +173,10 @@ export class JoinRequests {
     request.wake?.();
   }
 
-  /** Expires all undecided requests after a CA rotation, because their digits depend on the CA. */
+  /**
+   * Expires all undecided requests after a CA rotation, because their verification digits are
+   * derived from the old CA's fingerprint.
+   */
   expire(): void {
     for (const request of this.#requests.values()) {
       if (!isUndecided(request)) continue;

@@ -48,9 +48,7 @@ export class NodeRegistry {
     return this.all().filter((node) => node.state === 'active');
   }
 
-  /**
-   * Returns true if this is the current or a previous name of an active node other than `except`.
-   */
+  /** Whether `name` is the current or a previous name of an active node other than `except`. */
   isKnown(name: string, except: string): boolean {
     return this.active().some(
       (node) => node.id !== except && [node.name, ...(node.formerNames ?? [])].includes(name),

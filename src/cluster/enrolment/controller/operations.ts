@@ -76,7 +76,10 @@ export function joiningOperations({
     endInvitation: async ({ id }, { commit }) =>
       openJoinCodeView(await enrolment.endJoinCode(id, commit)),
     requests: () => enrolment.listRequests().map(requestView),
-    /** If `digits` is given, it must match the request's digits. */
+    /**
+     * Approves a join request. If `digits` is given, it must match the request's verification
+     * digits.
+     */
     async approve({ id, digits, local_role: localRole = defaultLocalRole }, { commit }) {
       const request = requestOf(id);
       if (digits !== undefined && digits !== request.digits) throw digitsMismatchError(request);

@@ -50,7 +50,8 @@ export function approvalDigits(sha256: Sha256, facts: ApprovalFacts): string {
 
 /**
  * Returns the message that a joining node signs with its identity key to bind its certificate
- * request, name and addresses. The digits cover the key, and therefore this message too.
+ * request, name and addresses to that key. The verification digits are derived from the key, so
+ * matching digits also authenticate this message.
  * @param requestDigest SHA-256 of the certificate request (DER).
  */
 export function joinStatement(

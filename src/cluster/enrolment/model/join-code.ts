@@ -116,7 +116,7 @@ function decodeBody(body: Uint8Array): Parsed<JoinCode> {
   };
 }
 
-/** Detects typing mistakes. It provides no security. */
+/** Returns a CRC-32 checksum, which detects typing mistakes but provides no security. */
 function checksumOf(bytes: Uint8Array): Uint8Array {
   return uint32Bytes(zlib.crc32(bytes));
 }
@@ -146,8 +146,8 @@ export interface JoinCodeRecord {
 }
 
 /**
- * `parseFailure` means that the secret does not match. `void` means that there were too many wrong
- * secrets.
+ * The result of checking a join code. `wrong` means that the secret does not match. `void` means
+ * that the code is disabled after too many wrong secrets.
  */
 export type JoinCodeVerdict = 'good' | 'wrong' | 'unknown' | 'expired' | 'used' | 'void';
 

@@ -63,7 +63,7 @@ export type JoinByApproval = Static<typeof JoinByApproval>;
 
 const ClusterName = Type.Object({ id: text(64), name: text(64), domain: text(253) });
 
-/** The controller's response after the node has committed to its nonce. */
+/** The controller's response to `JoinByApproval`. */
 export const JoinOffer = Type.Object({
   request_id: hex(16, 'id of the join request'),
   nonce: hex(32, 'random nonce of the controller'),
@@ -74,7 +74,10 @@ export const JoinOffer = Type.Object({
 });
 export type JoinOffer = Static<typeof JoinOffer>;
 
-/** Reveals the committed nonce. From then on, the nonce also authenticates the node's polls. */
+/**
+ * Reveals the nonce whose hash the node sent in `JoinByApproval`. From then on, the nonce also
+ * authenticates the node's polls.
+ */
 export const JoinReveal = Type.Object({
   request_id: hex(16, 'from the offer'),
   nonce: hex(32, 'random nonce of the node'),
@@ -157,8 +160,8 @@ export const ClusterFacts = Type.Object({
 export type ClusterFacts = Static<typeof ClusterFacts>;
 
 /**
- * A node's complete membership. It contains the gossip key, so send it only on verified
- * connections.
+ * The response to a successful join, which the node stores as its membership. It contains the
+ * gossip key, so send it only on verified connections.
  */
 export const JoinAnswer = Type.Object({
   ...ClusterFacts.properties,

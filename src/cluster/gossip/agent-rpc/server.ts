@@ -110,7 +110,8 @@ export class AgentRpcServer {
   }
 
   /**
-   * Serf's client drops the last response if the server closes the connection immediately after it.
+   * Waits for the client to close the connection. Serf's client drops the last response if the
+   * server closes the connection immediately after sending it.
    */
   async #waitForClientClose(socket: Socket): Promise<void> {
     if (socket.readableEnded || socket.destroyed) return;

@@ -117,7 +117,10 @@ export class Session {
     this.#send(seq, error, emptyBody);
   }
 
-  /** Authenticated clients expect a response body even after an error. */
+  /**
+   * Returns the body to send with an error. Authenticated clients expect the command's usual
+   * response body even then.
+   */
   #errorBody(command: RpcCommand): Uint8Array {
     return this.#isAuthenticated ? (emptyResponses[command] ?? emptyBody) : emptyBody;
   }
@@ -251,7 +254,8 @@ export class Session {
         responded: (from, responsePayload) => emit('response', from, responsePayload),
       },
     );
-    // An invalid query rejects immediately, before the confirmation is sent.
+    // Wait one tick before confirming, so that an invalid query, which rejects immediately, gets an
+    // error response instead.
     await Promise.race([ended, nextTick()]);
     this.#send(seq, '', emptyBody);
     isConfirmed = true;

@@ -42,8 +42,9 @@ export interface GossipKeyRotationDeps {
 }
 
 /**
- * Distributes new keys only over control links, because the removed member could read a gossip
- * query such as `serf keys` sends. A disconnected node receives the keys when it reconnects.
+ * Rotates the gossip key. New keys are sent only over control links, and not in a gossip query as
+ * `serf keys` does, because the removed member could decrypt that query. A disconnected node
+ * receives the keys when it reconnects.
  */
 export class GossipKeyRotation {
   readonly #deps: GossipKeyRotationDeps;

@@ -112,7 +112,10 @@ export class AgentOperations {
     this.#deps.serf().sendEvent(name, payload, canCoalesce);
   }
 
-  /** Resolves when the query times out. Rejects internal queries, except for `_serf_ping`. */
+  /**
+   * Sends a query, and resolves when it times out. Rejects Serf's internal queries, except
+   * `_serf_ping`.
+   */
   async query(
     request: QueryRequest,
     callbacks: { acked(from: string): void; responded(from: string, payload: Uint8Array): void },

@@ -22,7 +22,7 @@ import { makePacket, openPacket } from '../model/wire/packet.ts';
 import type { WireSettings } from '../model/wire/settings.ts';
 import { decode, encodeMessage } from '../model/wire/struct.ts';
 
-/** Times at which pending checks are sent, to tolerate packet loss. */
+/** Delays after which unanswered checks are sent. They are repeated to tolerate packet loss. */
 const sendDelaysMs = [0, 400, 1000];
 const timeoutMsDefault = 2500;
 const nanosecondsPerMs = 1e6;
@@ -30,13 +30,16 @@ const nanosecondsPerMs = 1e6;
 const largeBytes = 1400;
 /** Approximate overhead of encryption and the query fields around the padding. */
 const overheadBytes = 300;
-/** Relay factor, so that a response can still arrive if the direct path fails. */
+/**
+ * Number of other members that also relay each response, so that it can arrive even if the direct
+ * path fails.
+ */
 const relays = 2;
 
 export interface ProbeTarget {
   readonly name: string;
   readonly address: Address;
-  /** True for the local node, which skips the reverse reachability check. */
+  /** True if the target is the local node, for which the reverse reachability check is skipped. */
   readonly isOwn?: boolean;
 }
 
@@ -159,8 +162,8 @@ export class GossipProbe {
   }
 
   /**
-   * Requests an indirect ping of the local node, to which the member responds with an ack or a
-   * nack.
+   * Checks whether a member can reach the local node, by asking it to ping that node. The member
+   * responds with an ack on success and a nack on failure.
    */
   #requestIndirectPing(target: ProbeTarget): void {
     const { self } = this.#deps;

@@ -111,7 +111,9 @@ export class Gossip {
     }));
   }
 
-  /** Rounded to microseconds, because finer digits are noise. */
+  /**
+   * Returns the estimated round-trip time, rounded to microseconds because finer digits are noise.
+   */
   #roundTripMs(from: string, to: string): number | null {
     const ms = this.serf?.roundTripMs(from, to);
     return ms === undefined ? null : Math.round(ms * 1000) / 1000;
@@ -160,12 +162,14 @@ export class Gossip {
     if (this.#keyRing === null || keys.length === 0) return;
     const [previous = ''] = keyTexts(this.#keyRing);
     replaceKeys(this.#keyRing, keys);
-    // This node missed a key rotation, so its member list may still contain removed nodes.
+    // If the new keyring lacks the previous primary key, this node missed a key rotation. Restart,
+    // because its member list may still contain removed nodes.
     if (!keys.includes(previous)) this.#supervisor.restart();
   }
 
   /**
-   * Responds to another node's doctor query with the channel by which that node's beacons arrive.
+   * Responds to a `muster doctor` query from another node. The response states how that node's
+   * beacons arrive here: by multicast, by unicast or not at all.
    */
   #respondToDoctor(query: IncomingQuery, hears: GossipDeps['beaconChannelOf']): void {
     const requester = query.name === doctorQuery ? parseDoctorQuery(query.payload) : undefined;
@@ -284,13 +288,16 @@ export class GossipSupervisor {
     if (this.#isStopped) return;
     this.#isStopped = true;
     this.#cancelTimer();
-    // The first close aborts a pending join. The second closes a node that a task opened meanwhile.
+    // The first close aborts a pending join. The second closes any Serf node that a queued task
+    // opened in the meantime.
     await this.#close(true);
     await this.#tasks;
     await this.#close(true);
   }
 
-  /** Runs the periodic check immediately, because seeds have probably become reachable. */
+  /**
+   * Runs the periodic check immediately. Call it when seed nodes have probably become reachable.
+   */
   checkNow(): void {
     if (this.#isStopped) return;
     if (this.#taskCount > 0) this.#nextWatchMs = 0;
@@ -375,8 +382,8 @@ export class GossipSupervisor {
   }
 
   /**
-   * Waits before rejoining. If this machine changed address, its old entry must be declared dead
-   * first.
+   * Rejoins after a delay when this node has lost a name conflict. If this machine changed address,
+   * the conflict is with its own old entry, which the other members must first declare dead.
    */
   #nameLost(serf: SerfNode): void {
     if (this.#serf !== serf || this.#isStopped) return;

@@ -243,7 +243,8 @@ export class SerfNode {
   }
 
   /**
-   * Runs a command and waits for its callback. Rejects if the node stops or loses its name first.
+   * Runs a command and waits for its callback. Rejects if the node first stops or loses a name
+   * conflict.
    */
   #await<Result>(command: (done: (result: Result) => void) => void): Promise<Result> {
     return new Promise<Result>((resolve, reject) => {
@@ -363,7 +364,10 @@ export class SerfNode {
     else stream?.write(bytes, true);
   }
 
-  /** Serialises writes. A failure is only logged, because the snapshot is an optimisation. */
+  /**
+   * Writes to the snapshot file, one write at a time. A failure is only logged, because the
+   * snapshot is an optimisation.
+   */
   #writeSnapshot({ text, replaces }: { text: string; replaces: boolean }): void {
     const { snapshotFile, log } = this.#deps;
     if (snapshotFile === null) return;

@@ -13,8 +13,9 @@ export type MachineIds = Readonly<Record<string, readonly string[]>>;
 const weakId = 'mac';
 
 /**
- * Whether two sets of identifiers describe the same machine. All shared strong identifiers must
- * match, because a cloned disk keeps its machine id but not its board serial number.
+ * Whether two sets of identifiers describe the same machine. Every identifier that both sets
+ * contain must match (but see `weakId`), because a cloned disk keeps its machine id but not its
+ * board serial number.
  * @returns Null if either set is empty.
  */
 export function isSameMachine(known: MachineIds, current: MachineIds): boolean | null {

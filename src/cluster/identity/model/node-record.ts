@@ -14,12 +14,13 @@ export interface NodeRecord {
   /** A DNS label that is unique among active nodes. */
   readonly name: string;
   /**
-   * Previous names, newest first. Tasks can still use one until an admin gives it to another node.
+   * Previous names, newest first. Tasks can still select this node by a previous name, until an
+   * admin gives that name to another node.
    */
   readonly formerNames?: readonly string[];
   /**
-   * When the node last took a name it had never had, or absent if that was at `joinedAt`. Earlier
-   * references to the name do not mean this node.
+   * When the node was last renamed to a name that it had never had. Absent if that was at
+   * `joinedAt`. A reference to the name from before this time does not mean this node.
    */
   readonly namedAt?: number;
   readonly roles: readonly NodeRole[];

@@ -10,7 +10,7 @@ import type { LocalControllerHandle } from '../ports.ts';
 import { saveControllerAddress } from './membership.ts';
 
 /**
- * How long startup waits for a clone to show itself. A running clone responds to a beacon
+ * How long startup waits for a response from a clone. A running clone responds to a beacon
  * immediately.
  */
 const cloneWaitMs = 1000;
@@ -29,9 +29,9 @@ interface CloneGuardDeps {
 }
 
 /**
- * If a stopped controller's data is copied and both copies are started, they would run the same
- * tasks. They detect each other through beacons. The one with the longer uptime continues, because
- * its data is newer.
+ * Stops the newer of two controllers that were started from copies of the same data directory,
+ * because both would run the same tasks. They detect each other through beacons. The one with the
+ * longer uptime continues, because its data is newer.
  */
 export class ClonedControllerGuard {
   readonly #context: NodeContext;

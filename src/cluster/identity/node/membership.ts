@@ -67,8 +67,8 @@ export function credentialsOf(
   const { removed_nodes: removedNodes = [] } = membership;
   const { own, links } = certificatesOf(membership.certificate_pem);
   const [first = '', last = first] = own;
-  // Send the chain to a previous CA only while that CA is trusted, so that it stops working for all
-  // clients at the same time.
+  // If no previous CA is trusted, stop sending the cross-certificates that chain to one. The
+  // previous CA then stops working for all clients at the same time.
   if (cas.length === 1) {
     return { keyPem, certificatePem: last, caPem: cas.join('\n'), removedNodes };
   }
@@ -119,7 +119,7 @@ export function validityOf(certificatePem: string): Validity {
 
 /**
  * Lists the controller addresses to try: for each controller, its current address from gossip, then
- * its last recorded one. Gossip is trusted for where a controller is but never for which nodes are
+ * its last recorded one. Gossip supplies only addresses. It never decides which nodes are
  * controllers, because any member can set arbitrary tags.
  */
 export function controllerCandidates(

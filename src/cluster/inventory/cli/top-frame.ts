@@ -38,7 +38,7 @@ interface Section {
   readonly count: number;
   /** Renders the header and `count` rows, starting at row `from`. */
   lines(from: number, count: number): readonly string[];
-  /** Renders the line that reports `count` more rows. */
+  /** Renders the line which reports that `count` more rows did not fit. */
   more(count: number): string;
 }
 

@@ -84,9 +84,9 @@ export function parseDrmGpu(id: number, bus: string, files: DrmFiles): Gpu | und
 const unifiedBytesMin = 16 * 2 ** 30;
 
 /**
- * Selects the memory pool to report. An APU such as Strix Halo has a small VRAM carve-out and can
- * map system memory through the GTT; the driver uses the larger pool for compute. Discrete GPUs
- * also have a GTT, so they must be excluded.
+ * Selects the memory pool to report. An integrated GPU (APU) such as Strix Halo has little VRAM but
+ * can map system memory through the GTT, and its driver uses the larger of the two pools for
+ * compute. A discrete GPU also has a GTT, but always reports its VRAM here.
  */
 function memoryOf(files: DrmFiles) {
   const vram = amountOf(

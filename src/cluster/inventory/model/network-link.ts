@@ -9,8 +9,8 @@ export function parseLinkSpeed(text: string | undefined): number | undefined {
 }
 
 /**
- * Returns the fastest supported link mode in the output of `ethtool X`, in Mbit/s. Only the first
- * of its three lists describes the local hardware's capabilities.
+ * Returns the fastest supported link mode in the output of `ethtool X`, in Mbit/s. The output has
+ * three lists of link modes, and only the first describes the local hardware's capabilities.
  */
 export function parseEthtoolMaxSpeed(output: string): number | undefined {
   const start = output.indexOf('Supported link modes:');

@@ -44,7 +44,10 @@ export function parsePcieLink(speed: string | undefined, width: string | undefin
   return { generation: parseGeneration(speed), width: lanes <= 32 ? lanes : 0 };
 }
 
-/** Formats a link as `3.0 x 4`, or `0.0 x 0` if unknown. This is CoreLink's format. */
+/**
+ * Formats a link as generation and lane count, such as `3.0 x 4`, or `0.0 x 0` if unknown. The
+ * format comes from the CoreLink project.
+ */
 export function pcieText({ generation, width }: PcieLink): string {
   return `${generation}.0 x ${width}`;
 }

@@ -78,7 +78,7 @@ export function boardOf({ deviceTree, vendor, product }: BoardFacts): string | u
   return nameOf(parts.join(' '));
 }
 
-/** Detects Termux on Android from the environment variables that they set. */
+/** Detects Termux on Android from the environment variables that Termux and Android set. */
 export function isTermux(env: Readonly<Record<string, string | undefined>>): boolean {
   return (
     env['ANDROID_ROOT'] !== undefined ||

@@ -78,7 +78,9 @@ export const Gpu = Type.Object({
   driver: Type.Optional(text(64)),
   memory_total_bytes: Type.Optional(Count),
   memory_used_bytes: Type.Optional(Count),
-  /** Measured value. It is less than total minus used, because the driver reserves some memory. */
+  /**
+   * Free memory as measured. It is less than total minus used, because the driver reserves some.
+   */
   memory_free_bytes: Type.Optional(Count),
   /** True if the GPU shares system memory. */
   is_memory_unified: Type.Optional(Type.Boolean()),
@@ -116,7 +118,7 @@ export const OwnFootprint = Type.Object({
   /** Percent of one core. */
   cpu_percent: Amount,
   memory_bytes: Count,
-  /** Estimated as all I/O except disk I/O. */
+  /** Network traffic, estimated as all of the process's I/O except disk I/O. */
   network_bytes_per_s: Type.Optional(Amount),
   disk_read_bytes_per_s: Type.Optional(Amount),
   disk_write_bytes_per_s: Type.Optional(Amount),

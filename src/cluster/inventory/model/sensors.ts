@@ -56,8 +56,8 @@ export interface PowerState {
 
 /**
  * Returns the battery charge and mains state. Multiple batteries are weighted by capacity. The
- * result is empty for a machine without a battery, which must be on mains whatever its ports
- * report.
+ * result is empty for a machine without a battery, because such a machine is on mains power
+ * regardless of what its power supplies report.
  */
 export function powerOf(supplies: readonly PowerSupply[]): PowerState {
   const systemSupplies = supplies.filter((supply) => nameOf(supply.scope) !== 'Device');

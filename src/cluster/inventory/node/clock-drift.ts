@@ -2,7 +2,8 @@
 import type { Clock } from '../../../lib/ports/clock.ts';
 
 /**
- * The first NTP query waits for startup to finish. Later ones are rare, as public servers require.
+ * The first NTP query is delayed until startup has finished. Later queries are infrequent, as
+ * public NTP servers require.
  */
 const firstQueryDelayMs = 5000;
 const queryIntervalMs = 15 * 60_000;
@@ -62,8 +63,8 @@ export class ClockDrift {
         const { offsetMs } = await this.#deps.queryServer(server, signal);
         return -Math.round(offsetMs) / 1000;
       } catch {
-        // Try the next server. Machines without internet access are common, and `muster doctor`
-        // reports it.
+        // Try the next server without logging. Many machines have no internet access, and `muster
+        // doctor` reports unreachable servers.
       }
     }
     return undefined;

@@ -50,7 +50,7 @@ export class MetricsSampler {
     return this.#latest;
   }
 
-  /** Takes a sample, or joins the one in progress. Never rejects. */
+  /** Takes a sample, or waits for the one that is in progress. Never rejects. */
   measure(): Promise<void> {
     this.#sampling ??= this.#sample()
       .catch((error: unknown) => {
@@ -111,7 +111,7 @@ export class MetricsSampler {
     ]);
     const owned = await Promise.all(measuredGpus.map((gpu) => this.#withOwners(gpu)));
     const drift = this.#deps.clockDrift();
-    // Report a full disk so that the scheduler places no tasks here.
+    // If task directories cannot be created, report a full disk, so that no tasks are placed here.
     const disk = this.#deps.canWrite() ? {} : { disk_free_bytes: 0 };
     this.#latest = {
       system_metrics: {

@@ -142,7 +142,8 @@ function bestFirst(all: ReturnType<typeof externalAddresses>): readonly string[]
 
 /**
  * Returns the local network's domain, which usually comes from DHCP through resolv.conf. Returns
- * null if there is none, or if it is a public domain that the network does not own exclusively.
+ * null unless there is a private-use domain such as `lan`, because a public one may not belong to
+ * this network.
  */
 export function networkDomain(resolverFile = '/etc/resolv.conf', host = hostname()): string | null {
   let settings = '';

@@ -35,7 +35,7 @@ export async function readInterfaces(files: KernelFiles): Promise<NetworkInterfa
 
 /**
  * Returns the physical interfaces that are not stacked on another one. Bridges, VLANs, VPNs, bonds
- * and on-board switch ports would count the same traffic twice.
+ * and on-board switch ports are excluded, because their traffic would be counted twice.
  */
 export async function physicalInterfaces(files: KernelFiles): Promise<ReadonlySet<string>> {
   const directory = 'sys/class/net';

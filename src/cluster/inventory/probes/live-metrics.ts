@@ -154,8 +154,8 @@ export class LiveMetrics {
 }
 
 /**
- * Returns CPU usage in percent. The kernel's counters can decrease after CPU hotplug or with
- * iowait.
+ * Returns CPU usage in percent. Undefined if the kernel's counters decreased, which can happen
+ * after CPU hotplug or with iowait.
  */
 function cpuShare(before: CpuTimes | undefined, now: CpuTimes | undefined): number | undefined {
   if (!before || !now || now.total <= before.total || now.busy < before.busy) return undefined;
@@ -208,8 +208,8 @@ class DaemonUsage {
 }
 
 /**
- * Minimum number of free inodes. Most file systems have a fixed number, and an attempt needs about
- * 12.
+ * A file system with fewer free inodes than this counts as full. Most file systems have a fixed
+ * number of inodes, and one task attempt needs about 12.
  */
 const freeFilesMin = 100;
 

@@ -54,7 +54,7 @@ export class MachineGpus implements GpuProbe {
   #pciDevices: readonly PciGpu[] = [];
   #needsSmi = false;
   #hasLoadedUnifiedMemory = false;
-  /** On a Jetson, `nvidia-smi` is missing or reports almost nothing. */
+  /** True on an NVIDIA Jetson, where `nvidia-smi` is missing or reports almost nothing. */
   #isJetson = false;
   #cancelScan: (() => void) | null = null;
   #isStopped = true;
@@ -183,7 +183,7 @@ export class MachineGpus implements GpuProbe {
     return { ...this.#withLink(gpu), processes };
   }
 
-  /** Rescans the PCI bus. Never rejects, because `KernelFiles` does not. */
+  /** Rescans the PCI bus. Never rejects, because `KernelFiles` reads never reject. */
   async #scanBus(): Promise<void> {
     const before = this.#pciDevices.map(({ bus }) => bus).join();
     this.#pciDevices = await this.#pci.find();
@@ -206,9 +206,9 @@ export class MachineGpus implements GpuProbe {
   }
 
   /**
-   * Loads the `nvidia-uvm` module, which CUDA requires. The first CUDA program normally loads it,
-   * but cannot from a sandbox, so no task would find a GPU after a reboot. Any user may load it
-   * with `nvidia-modprobe`.
+   * Loads the `nvidia-uvm` kernel module, which CUDA requires. The first CUDA program normally
+   * loads it, but a sandboxed program cannot, so no task would find a GPU after a reboot. Any user
+   * may load it with `nvidia-modprobe`.
    */
   async #loadUnifiedMemory(): Promise<void> {
     const { files, nvidiaModprobe: program = 'nvidia-modprobe' } = this.#deps;
@@ -218,7 +218,10 @@ export class MachineGpus implements GpuProbe {
     await run(program, ['-u', '-c=0'], { timeout: firstSeenMsMax }).catch(() => undefined);
   }
 
-  /** In containers and WSL, the driver can be present although the PCI bus shows no GPU. */
+  /**
+   * Whether the host has an NVIDIA GPU to query with `nvidia-smi`. In containers and WSL, the driver
+   * can be present although the PCI bus shows no GPU.
+   */
   async #hasNvidia(): Promise<boolean> {
     if (this.#isJetson) return false;
     if (this.#pciDevices.some(({ vendor }) => vendor === 'nvidia')) return true;
@@ -243,8 +246,9 @@ export class MachineGpus implements GpuProbe {
 const directory = 'sys/class/kfd/kfd';
 
 /**
- * Lists compute processes and their memory on AMD GPUs. KFD's sysfs has a directory per process,
- * with a `vram_ID` file per GPU. Graphics-only processes are not listed.
+ * Lists compute processes and their memory on AMD GPUs. The sysfs tree of AMD's compute driver
+ * (KFD) has a directory per process, with a `vram_ID` file per GPU. Graphics-only processes are not
+ * listed.
  */
 class KfdProcesses {
   readonly #files: KernelFiles;
@@ -350,9 +354,7 @@ interface DeviceFiles {
   readonly renderNode?: string;
 }
 
-/**
- * Device files that every NVIDIA process needs besides the GPU's own. WSL has only the last one.
- */
+/** Device files that every NVIDIA process needs besides the GPU's own. WSL has only `/dev/dxg`. */
 const nvidiaShared = ['/dev/nvidiactl', '/dev/nvidia-uvm', '/dev/nvidia-uvm-tools', '/dev/dxg'];
 
 /** Device files that CUDA opens on a Jetson. Each release has a subset. */
@@ -418,9 +420,9 @@ function cudaName({ uuid = '' }: Gpu): string {
 }
 
 /**
- * Returns the GPUs' indices in PCI bus order. CUDA also accepts UUIDs, but many programs built on
- * it parse indices. Returns undefined if any GPU is faulty: CUDA may or may not count that one, and
- * a wrong index would select another task's GPU.
+ * Returns the indices of the reserved GPUs in PCI bus order. CUDA also accepts UUIDs, but many CUDA
+ * programs parse only indices. Returns undefined if any GPU is faulty: CUDA may or may not count a
+ * faulty GPU, and a wrong index would select another task's GPU.
  */
 function cudaIndices(all: readonly Gpu[], reserved: readonly Gpu[]): string | undefined {
   const cards = all.filter(({ vendor }) => vendor === 'nvidia');
@@ -450,8 +452,8 @@ function rocmList(all: readonly Gpu[], reserved: readonly Gpu[]): string {
 function devicesOf(gpu: Gpu, files: DeviceFiles | undefined): readonly string[] {
   const { vendor, id, uuid } = gpu;
   if (uuid?.startsWith('TEGRA-') === true) return tegraDevices;
-  // In a container, /proc may not show the minor number. It equals the index on almost all
-  // machines.
+  // In a container, /proc may not show the minor number. Fall back to the GPU index, which is the
+  // same on almost all machines.
   const { nvidiaMinor = id, renderNode } = files ?? {};
   const rendering = renderNode === undefined ? [] : [`/dev/dri/${renderNode}`];
   if (vendor === 'amd') return ['/dev/kfd', ...rendering];

@@ -192,6 +192,7 @@ async function isVeth(files: KernelFiles, name: string): Promise<boolean> {
   const [index, otherEnd, uevent = ''] = await Promise.all(
     ['ifindex', 'iflink', 'uevent'].map(read),
   );
-  // A macvlan also links to another interface, but it has an address on the real network.
+  // A veth links to another interface. So does a macvlan, but that has an address on the real
+  // network, so exclude it by its DEVTYPE.
   return index !== otherEnd && !uevent.includes('DEVTYPE=');
 }

@@ -21,7 +21,8 @@ const lineBytesMax = 16 << 10;
 const restartMsMin = 1000;
 const restartMsMax = 60_000;
 /**
- * A GPU or process is stale after this many intervals without output, and at least `missedMsMin`.
+ * A GPU or process is stale after this many intervals without output, but never before
+ * `missedMsMin`.
  */
 const missedIntervals = 3;
 const missedMsMin = 3000;
@@ -219,7 +220,7 @@ export class NvidiaSmi {
   #otherLine(card: string, line: string, errorLines: string[]): void {
     const unknown = invalidField(line);
     if (unknown === undefined) {
-      // The first lines describe the error. Some errors add a second line or an empty one.
+      // Keep the first non-empty lines, which describe the error. Some errors span two lines.
       if (line.trim() === '' || errorLines.length >= errorLinesMax) return;
       errorLines.push(line.trim());
       this.#errors.set(card, printable(errorLines.join('; ')).slice(0, 256));

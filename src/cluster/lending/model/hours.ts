@@ -6,7 +6,7 @@ import { clusterLimits } from '../../limits.ts';
 const dayMinutes = 24 * 60;
 const weekMinutes = 7 * dayMinutes;
 const minuteMs = 60_000;
-/** Time zone transitions fall on quarter-hour boundaries. */
+/** A quarter of an hour. Time zone transitions always fall on quarter-hour boundaries. */
 const quarterMs = 15 * minuteMs;
 const dayNames = ['mon', 'tue', 'wed', 'thu', 'fri', 'sat', 'sun'] as const;
 

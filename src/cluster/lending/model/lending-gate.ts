@@ -7,7 +7,10 @@ import type { Resources } from '../../../tasks/model/placement/resources.ts';
 import { Hours, momentText, type ZoneOffset } from './hours.ts';
 import type { LendingRules, LendingState } from './rules.ts';
 
-/** How long the measured rules must hold before lending resumes. */
+/**
+ * After a battery or temperature rule was violated, how long it must hold again before lending
+ * resumes.
+ */
 export const resumeDelayMs = 60_000;
 
 /** The current monotonic and wall-clock time, and the machine's time zone. */
@@ -18,13 +21,14 @@ interface LocalMoment {
 }
 
 /**
- * Decides whether the machine is lent. The gate is open or closed. It closes as soon as a rule is
- * violated. After a battery or temperature violation it reopens only after `resumeDelayMs`, to prevent
- * flapping. Schedule changes and owner commands take effect immediately.
+ * Decides whether the machine accepts tasks under its owner's lending rules. The gate is open
+ * (tasks are accepted) or closed. It closes as soon as a rule is violated. After a battery or
+ * temperature violation it reopens only after `resumeDelayMs`, to prevent flapping. Schedule
+ * changes and owner commands take effect immediately.
  */
 export class LendingGate {
   readonly #machine: Resources;
-  /** When each measured rule was last violated. */
+  /** When each sensor-based rule in `measuredRules` was last violated. */
   readonly #violatedAtMs = measuredRules.map(() => Number.NEGATIVE_INFINITY);
   #wasViolated = measuredRules.map(() => false);
 
@@ -54,7 +58,8 @@ export class LendingGate {
       reasons,
       next_change_at: nextChangeAt,
       cpus: rules.cpus ?? this.#machine.milliCpus / 1000,
-      // CPUs can be overcommitted, but overcommitted memory gets tasks killed.
+      // Cap memory at what the machine really has left. Unlike CPUs, it cannot be overcommitted
+      // without getting tasks killed.
       memory_bytes: Math.max(
         0,
         Math.min(rules.memory_bytes ?? Infinity, this.#machine.memoryBytes - heldBytes),
@@ -117,7 +122,7 @@ export interface LendingConditions {
   /** Battery charge in percent. */
   readonly battery?: number | undefined;
   readonly mains?: boolean | undefined;
-  /** A phone has a battery even if it reports no battery state. */
+  /** True for a phone, which is assumed to have a battery even if it reports no battery state. */
   readonly isPhone: boolean;
   /** °C */
   readonly temperature?: number | undefined;
@@ -129,7 +134,10 @@ export interface LendingConditions {
 interface MeasuredRule {
   /** Returns the reason if the rule is violated, or null if it holds or is not configured. */
   violation(rules: LendingRules, now: LendingConditions, wasViolated: boolean): string | null;
-  /** Describes the past violation during the quiet period. Null if the rule has no quiet period. */
+  /**
+   * The reason to report for `resumeDelayMs` after a violation has ended. Null if lending may
+   * resume at once.
+   */
   readonly pastViolation: string | null;
 }
 
@@ -139,7 +147,7 @@ const hysteresis = 5;
 /** Listed in the order in which their reasons are shown. */
 const measuredRules: readonly MeasuredRule[] = [
   {
-    // The idle time is already a quiet period.
+    // No resume delay is needed, because this rule already waits for an idle period.
     pastViolation: null,
     violation({ idle_ms: requiredMs }, { idleMs }) {
       if (requiredMs === null) return null;

@@ -86,7 +86,7 @@ export const LendingRules = Type.Object({
   ...fields,
   /** Absent until the owner first shares a directory. */
   directories: Type.Optional(fields.directories),
-  /** When `is_on: false` expires, or null if it does not. */
+  /** When lending resumes after a timed pause (`is_on: false`). Null if no end time is set. */
   off_until: orNull(WallMs),
 });
 export type LendingRules = Static<typeof LendingRules>;

@@ -119,7 +119,8 @@ export async function approveRequest(
     const question =
       `${machine} should show the verification digits ${digitsText(request.digits)}. ` +
       `Its local users will be able to ${localRoleText[localRole]} (--local-role). Approve?`;
-    // Without a prompt, require an explicit name: being the only request is not consent.
+    // If the user cannot be prompted, require the request to be named. The only pending request is
+    // not necessarily the one that the user expects.
     if (selected === undefined && !canPrompt(cli)) throw requestNotNamed(request);
     if (!(await confirm(cli, question, true))) return 1;
   }

@@ -113,7 +113,7 @@ const nodeFields: Fields<NodeView> = {
   },
   last_seen_at: { as: timeAndAge },
   joined_at: { as: timeAndAge },
-  // `machineView` shows these in more detail, from the node's own report.
+  // Hide these fields, because `machineView` shows them in more detail from the node's own report.
   gateway_port: [],
   os: [],
   gpu_count: [],
@@ -290,7 +290,7 @@ export const machineView = viewOf<NodeDetailView>('name', {
   machine: profileColumns,
   metrics: columnsWithin(({ metrics }) => metrics, liveColumns),
   gpus: { value: ({ gpus }) => gpus.map(gpuText).join(', ') },
-  // Shown by `muster nodes metrics`.
+  // Hidden here, because `muster nodes metrics` shows the load of each attempt.
   loads: [],
 });
 
@@ -312,7 +312,7 @@ function gpuText(gpu: GpuView): string {
   return `${gpu.id}: ${gpu.model} ${memoryText(gpu)} ${gpuStateText(gpu)}`;
 }
 
-/** Maximum tolerated clock drift in seconds, as in CoreLink. */
+/** Maximum tolerated clock drift in seconds. The value comes from the CoreLink project. */
 const driftMaxS = 5;
 
 /** Whether the drift is within tolerance, or null if it is unknown. */

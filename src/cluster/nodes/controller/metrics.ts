@@ -1,4 +1,7 @@
-/** Keeps the metrics history of all nodes in memory, and requests faster samples from watched nodes. */
+/**
+ * Keeps the metrics history of all nodes in memory. While a client is viewing a node's metrics, the
+ * node is *watched*, and is asked to report more often.
+ */
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import { NodeHistory } from '../../inventory/model/node-history.ts';
@@ -53,7 +56,7 @@ export class NodeMetrics {
     this.#send(nodeId, { interval_ms: intervalMs, for_ms: watchedForMs });
   }
 
-  /** Watches all of these nodes, every second or less often for a large fleet. */
+  /** Watches all of these nodes. They report every second, or less often in a large cluster. */
   watchAll(nodeIds: readonly string[]): void {
     const intervalMs = (1000 * nodeIds.length) / fleetMeasurementsPerSecond;
     if (intervalMs >= fleetIntervalMsMax) return;

@@ -33,7 +33,7 @@ import {
 } from '../api.ts';
 import type { NodeMetrics } from './metrics.ts';
 
-/** Number of points in a trend, one per 30 seconds. */
+/** Number of points in a node's 15-minute trend graph, one per 30 seconds. */
 const trendPoints = 30;
 /** How long computed trends are cached. */
 const trendsCacheMs = 5000;
@@ -93,7 +93,8 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
       return { ...nodeView(node), machine, metrics: node.metrics, gpus: gpuViews(node), loads };
     },
     /**
-     * Also makes the node report metrics every second for a short time, as the client is watching.
+     * Returns a node's metrics. Also makes the node report every second for a short time, because
+     * the client is likely to poll again.
      */
     metrics({ id }) {
       const node = find(id);
@@ -130,7 +131,10 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
       const node = await enrolment.updateNode(find(id).id, () => ({ localRole }), commit);
       return { node: node.name, local_role: node.localRole };
     },
-    /** Forwards a lending change to the node, which accepts it only if its owner allows admins. */
+    /**
+     * Forwards a change of lending rules to the node, which accepts it only if the machine's owner
+     * lets cluster admins change them.
+     */
     async lend({ id, ...change }, { caller }) {
       const { actor } = caller.principal;
       const requested = { change, actor, source: caller.source };
@@ -197,7 +201,10 @@ function withCredentialRevocation(
   return commit.with(() => identities.revokeCreatedBy({ kind: 'node', id }));
 }
 
-/** The last 15 minutes of every node, in one response that is small enough to poll. */
+/**
+ * Computes the last 15 minutes of metrics for all nodes, as one response that is small enough to
+ * poll.
+ */
 class Trends {
   readonly #deps: NodeOperationsDeps;
   #trends: readonly TrendView[] = [];

@@ -8,8 +8,8 @@
 import { formatDuration } from '../../../lib/duration.ts';
 
 /**
- * A node's status according to gossip. `failed` requires that the observer can reach other members.
- * An observer that reaches none may itself be partitioned, and reports `unsure`.
+ * A node's status according to gossip. The observing node reports `failed` only if it can reach
+ * other members. If it reaches none, it may itself be partitioned, and reports `unsure` instead.
  */
 export type GossipVerdict = 'unknown' | 'alive' | 'failed' | 'unsure' | 'left';
 
@@ -103,12 +103,13 @@ export function nextChangeMs(facts: LivenessFacts, nowMs: number): number {
 }
 
 /**
- * Returns when gossip marks the node lost ahead of its lease expiry, or Infinity if it does not.
+ * Returns the time from which gossip justifies declaring the node lost without waiting for its
+ * lease to expire. Returns Infinity if gossip does not justify that.
  */
 export function gossipLossMs(facts: LivenessFacts): number {
   const { gossip, session, lastContactMs, silentMs } = facts;
-  // A closed link is firm evidence. A silent link may be the observer's fault, so it needs
-  // `failed`.
+  // A closed control link is firm evidence, so `unsure` is enough. A link that is open but silent
+  // may be the controller's own fault, so gossip must report `failed`.
   if (session === null) {
     const isFailed = gossip === 'failed' || gossip === 'unsure';
     return isFailed ? Number.NEGATIVE_INFINITY : Number.POSITIVE_INFINITY;

@@ -109,7 +109,7 @@ export class KnownFleet {
   }
 }
 
-/** Defaults for a node that is known only to exist. */
+/** Default field values for a node about which no details are known. */
 const unknown: DeviceView = {
   id: '',
   name: '',

@@ -61,7 +61,7 @@ export function registration(
     },
     lending,
     machine,
-    // Put configured tags first, because the link schema limits the total number.
+    // Put configured tags first, so that they survive when the list is cut to the schema's limit.
     capabilities: [...new Set([...listOf(config, 'worker.tags'), ...tags])].slice(0, tagsMax),
     drivers: [runs.driver],
     features: features.filter((name) => name !== 'links' || runs.hasOwnNetworks),
@@ -76,8 +76,8 @@ export function registration(
 
 /**
  * Returns the isolation levels that tasks may use on this node. If the node cannot assign separate
- * uids, an unsandboxed task runs as the daemon's user, and can read its keys and control it. The
- * owner must therefore opt in to levels below the sandbox.
+ * uids, an unsandboxed task runs as the daemon's user, and can read the daemon's keys and control
+ * the daemon. The owner must therefore opt in to levels below the sandbox.
  * @param configuredMin The configured minimum (`none`, `limits` or `sandbox`), or null if unset.
  */
 export function allowedLevels(
@@ -130,7 +130,10 @@ export interface TagFacts {
 
 const gibibyte = 2 ** 30;
 
-/** Each tag with its condition. Includes the tags of Retire-Cluster and commonly requested ones. */
+/**
+ * Each automatic tag with its condition. Includes the tags that the Retire-Cluster project defines,
+ * and other commonly requested ones.
+ */
 const rules: readonly (readonly [string, (facts: TagFacts) => boolean])[] = [
   ['arm', ({ architecture }) => architecture.startsWith('arm')],
   ['x86', ({ architecture }) => architecture === 'x64' || architecture === 'ia32'],
@@ -161,7 +164,8 @@ const rules: readonly (readonly [string, (facts: TagFacts) => boolean])[] = [
 ];
 
 /**
- * As tags, these names mean that the tool is installed. A node inside one gets `container` instead.
+ * The tags `docker` and `podman` mean that the tool is installed. A node that itself runs inside
+ * such a container is therefore tagged `container` instead.
  */
 const containerEngines = ['docker', 'podman'];
 

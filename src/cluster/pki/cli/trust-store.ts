@@ -50,7 +50,10 @@ async function runTool(program: string, args: readonly string[]): Promise<string
   }
 }
 
-/** The tools are in sbin directories, which are not on every user's PATH. */
+/**
+ * Returns the environment for trust store tools. Adds the sbin directories, where the tools are,
+ * because those are not on every user's PATH.
+ */
 function toolEnvironment(): Record<string, string> {
   const { PATH = '', HOME = '' } = process.env;
   return { PATH: `${PATH}:/usr/sbin:/sbin`, HOME, LC_ALL: 'C' };
@@ -132,8 +135,8 @@ function systemStore({ directory, extension, add, remove }: Layout): TrustStore 
 }
 
 /**
- * Paths relative to the user's home. Chromium 146+ and Firefox 147+ use the XDG directories
- * instead, unless these older ones exist.
+ * Chromium's NSS database directories, relative to the user's home. Chromium 146+ and Firefox 147+
+ * use the XDG directories instead, unless the older directories exist.
  */
 const chromiumDirectories = [
   '.pki/nssdb',

@@ -37,16 +37,22 @@ export const caTransitions: Readonly<Record<CaPhase, Readonly<Partial<Record<CaP
  */
 export const caOverlapMsDefault = 30 * 24 * 3600 * 1000;
 /**
- * Connected nodes migrate within minutes, but a shorter overlap would lock out busy or sleeping
- * ones.
+ * Shortest allowed overlap period. Connected nodes migrate within minutes, but a shorter overlap
+ * would lock out busy or sleeping ones.
  */
 export const caOverlapMsMin = 3600 * 1000;
-/** Equals the lifetime of node certificates, after which no node could migrate anyway. */
+/**
+ * Longest allowed overlap period. It equals the lifetime of node certificates, after which no node
+ * could migrate anyway.
+ */
 export const caOverlapMsMax = 90 * 24 * 3600 * 1000;
 /** Time for connected nodes to migrate after a key compromise. */
 export const caHandoverMs = 2 * 60 * 1000;
 
-/** Minimum time to migrate after a controller restart, even if the overlap has already expired. */
+/**
+ * Minimum time that nodes get to migrate after a controller restart, even if the overlap period has
+ * already expired.
+ */
 const caReturnMs = 3600 * 1000;
 
 /** A previous CA. */
@@ -113,7 +119,8 @@ export function replaceCa(state: CaState, next: CaReplacement, wallNow: number):
   const { certificatePem, linkPem } = next;
   const isStolen = linkPem === null;
   const replaced = { fingerprint: state.caFingerprint, certificatePem, linkPem, isTrusted: true };
-  // An attacker could extend any chain through the compromised key to a CA of their own.
+  // After a compromise, drop the cross-certificates of all earlier CAs too. They chain to the
+  // compromised key, with which an attacker could extend the chain to a CA of their own.
   const others = isStolen
     ? state.formerCas.map((former) => ({ ...former, linkPem: null }))
     : state.formerCas;
@@ -151,7 +158,7 @@ export function caEndMs(
 }
 
 /**
- * Returns true when `settleCa` is due.
+ * Whether the rotation can end, so that the caller should call `settleCa`.
  * @param hasEveryoneMoved Whether every connected node uses a certificate from the new CA.
  * @param endMs The result of `caEndMs`.
  */
@@ -176,7 +183,8 @@ export function resumeCa(state: CaState, wallNow: number): CaState {
 }
 
 /**
- * Trusts only the signing CA from now on. Previous CAs stay recorded for their cross-certificates.
+ * Ends a rotation, so that only the signing CA is trusted. Previous CAs stay in the state, because
+ * their cross-certificates are still needed.
  */
 export function settleCa(state: CaState): CaState {
   return {

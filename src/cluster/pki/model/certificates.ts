@@ -8,8 +8,8 @@ import { clusterLimits } from '../../limits.ts';
 
 /**
  * A certificate as returned by `TLSSocket.getPeerCertificate()` or
- * `X509Certificate.toLegacyObject()`. They return an empty object or nothing if the peer has no
- * certificate.
+ * `X509Certificate.toLegacyObject()`. If the peer has no certificate, the result is an empty object
+ * or nothing.
  */
 export interface PeerCertificate {
   readonly subject?: { readonly CN?: unknown };
@@ -161,7 +161,8 @@ export function expiresSoon({ notBefore, notAfter }: Validity, wallNow: number):
 export const homeDomains: readonly string[] = ['local', 'home.arpa', 'lan'];
 
 /**
- * Adds `internal`, which companies and clouds use. A CA may sign only for its own subdomain of it.
+ * The home domains plus `internal`. Companies and clouds also use `internal`, so a cluster CA may
+ * sign only for its own subdomain of it.
  */
 const privateDomains = [...homeDomains, 'internal'];
 
@@ -178,9 +179,9 @@ export function isWithin(name: string, domain: string): boolean {
 }
 
 /**
- * Returns true if the name constraints of a Muster CA (PEM) permit the name. A single excluded name
- * invalidates a whole certificate. This searches the DER for each parent domain as tag, length and
- * value.
+ * Whether the name constraints of a Muster CA (PEM) permit a DNS name. Check every name before use,
+ * because one excluded name invalidates a whole certificate. Instead of parsing the CA certificate,
+ * this function searches its DER bytes for the encoding of the name or of a parent domain.
  */
 export function caPermitsName(caPem: string, name: string): boolean {
   const body = caPem.replace(/-----[^-]+-----|\s/g, '');

@@ -70,7 +70,7 @@ export class AuthorityStore {
   }
 }
 
-/** Returns an empty string for an invalid certificate. */
+/** Returns a certificate's fingerprint, or an empty string if the certificate is invalid. */
 function fingerprintOf(certificatePem: string): string {
   try {
     return createHash('sha256').update(new X509Certificate(certificatePem).raw).digest('hex');

@@ -55,9 +55,9 @@ function damaged(details: string, cause?: unknown): MusterError {
 }
 
 /**
- * Creates a name-constrained ECDSA P-256 CA that is valid for ten years. Its path length is 1, so
- * that it can cross-sign its successor: some clients count that link even though both have the same
- * name.
+ * Creates a name-constrained ECDSA P-256 CA that is valid for ten years. Its path length constraint
+ * is 1, so that it can cross-sign its successor. Some clients count the cross-certificate towards
+ * the path length, even though both CAs have the same name.
  */
 export function createAuthority(options: NewAuthority): Promise<AuthorityFiles> {
   return inHelper('makeAuthority', options);

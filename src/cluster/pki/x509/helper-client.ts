@@ -6,11 +6,13 @@ import { subprocessArguments } from '../../../lib/subprocess.ts';
 import type { Work, WorkRequest } from './helper.ts';
 
 /**
- * The helper exits after this idle time. It lingers because many machines may join in succession.
+ * The helper exits after this idle time. It does not exit at once, because many machines may join
+ * in succession.
  */
 const idleMs = 5000;
 /**
- * Timeout per request. Small boards need half a minute, and a hung helper would block all joins.
+ * Timeout per request. It is long because slow single-board computers need half a minute. Without
+ * it, a hung helper would block all joins.
  */
 const requestTimeoutMs = 120_000;
 
@@ -29,8 +31,8 @@ let lastId = 0;
 
 /**
  * Runs a certificate operation in a short-lived subprocess. The X.509 library costs 20 MB of memory
- * and 0.1 s of CPU time, and a node needs it about once in three months. A worker thread would
- * leave a third of that memory allocated.
+ * and 0.1 s of CPU time, and a node needs it only about once in three months. A subprocess releases
+ * all of that memory, whereas a worker thread would leave a third of it allocated.
  */
 export async function inHelper<Name extends keyof Work>(
   name: Name,

@@ -36,8 +36,8 @@ const copiedExtensions = ['2.5.29.15', '2.5.29.30', '2.5.29.14'];
 
 /**
  * Returns a cross-certificate (PEM) with the new CA's name, key and constraints, signed by the old
- * CA. Both CAs have the same name, as in RFC 4210's CA key update, so the link is self-issued and
- * does not count against a path length constraint.
+ * CA. Both CAs have the same name, as in RFC 4210's CA key update, so the cross-certificate is
+ * self-issued and does not count against a path length constraint.
  */
 async function linkAuthorities(signer: AuthorityFiles, certificatePem: string): Promise<string> {
   const x509 = await x509Library();

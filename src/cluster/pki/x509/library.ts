@@ -34,8 +34,8 @@ export async function importKeyPair(keyPem: string) {
 }
 
 /**
- * Returns a random 16-byte serial number. It is positive without leading zeros, so its form is
- * unique.
+ * Returns a random 16-byte serial number. It is positive and has no leading zeros, so that it has
+ * only one representation.
  */
 export function newSerial(): string {
   const bytes = randomBytes(16);

@@ -42,7 +42,8 @@ export function isPermittedAddress(address: string): boolean {
 }
 
 /**
- * Encodes the critical name constraints extension (RFC 5280, 4.2.1.10), which the library lacks.
+ * Encodes the critical name constraints extension (RFC 5280, 4.2.1.10) by hand, because the X.509
+ * library does not support it.
  */
 export function nameConstraints(
   x509: Awaited<ReturnType<typeof x509Library>>,

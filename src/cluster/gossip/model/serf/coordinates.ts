@@ -12,10 +12,10 @@ import { coordinateRecord } from './messages.ts';
  */
 export interface Coordinate {
   readonly vec: readonly number[];
-  /** Error estimate. Lower values mean more confidence in the coordinate. */
+  /** The estimated error of this coordinate. Lower values mean more confidence. */
   readonly error: number;
   readonly adjustment: number;
-  /** The latency that applies to every peer, such as that of the access link. */
+  /** Latency that this node has to every peer, such as that of its access link. */
   readonly height: number;
 }
 
@@ -181,7 +181,10 @@ export class CoordinateCache {
     this.#others.delete(node);
   }
 
-  /** Returns undefined if the node has not been pinged yet. `null` means this node. */
+  /**
+   * Returns a node's coordinate, or undefined if it has not been pinged yet. Pass null for this
+   * node.
+   */
   coordinateOf(node: string | null): Coordinate | undefined {
     return node === null ? this.own : this.#others.get(node);
   }

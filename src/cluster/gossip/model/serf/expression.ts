@@ -8,7 +8,11 @@ import { serfLimits } from '../wire/limits.ts';
 
 /** RE2 rejects repetition counts above this value, including the product of nested counts. */
 const repeatMax = 1000;
-/** Bounds the cost of compiling an expression that then exceeds `expressionSizeMax`. */
+/**
+ * Expressions that expand to more than this length are rejected without compiling them.
+ * `expressionSizeMax` can be checked only after compilation, so this limit bounds the cost of
+ * compiling.
+ */
 const expandedLengthMax = 50 * serfLimits.expressionSizeMax;
 
 let re2: typeof Re2 | undefined;
@@ -35,8 +39,9 @@ function expandedLength(expression: string): number {
 }
 
 /**
- * Loads re2js on first use, because it takes 8 MB and most nodes never receive a tag filter. Bun's bundler
- * needs the literal `require` call. Node, which can run the memberlist library, has no `require` in modules.
+ * Loads re2js on first use, because it takes 8 MB and most nodes never receive a tag filter. There
+ * are two ways to load it: Bun's bundler needs a literal `require` call, but Node.js, which can
+ * also run this library, has no `require` in ES modules.
  */
 function loadRe2(): typeof Re2 {
   const loaded: unknown =

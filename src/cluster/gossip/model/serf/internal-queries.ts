@@ -152,7 +152,10 @@ export function encodeConflictResponse(entry: MemberEntry | undefined): Uint8Arr
   });
 }
 
-/** Counts the responses to a conflict query that map this node's name to its address. */
+/**
+ * Tallies the vote on a name conflict. A response counts for this node if it maps the disputed name
+ * to this node's address.
+ */
 export class ConflictVotes {
   readonly #localAddress: Address;
   #votes = 0;
@@ -171,7 +174,10 @@ export class ConflictVotes {
       this.#matching += 1;
   }
 
-  /** A node needs a majority to keep its name. It also keeps the name if no responses arrive. */
+  /**
+   * Whether this node must give up its name: responses arrived, but no majority of them supports
+   * it.
+   */
   get isLost(): boolean {
     return this.#votes > 0 && this.#matching < Math.floor(this.#votes / 2) + 1;
   }

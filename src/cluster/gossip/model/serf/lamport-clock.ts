@@ -8,7 +8,9 @@ export class LamportClock {
   readonly #now: () => number;
   readonly #jumpBudget = new TokenBucket(serfLimits.clockLeapPerSecond, serfLimits.clockLeapMax, 0);
 
-  /** @param now Returns `Timers.now`, in ms. */
+  /**
+   * @param now Returns the current time in ms (`Timers.now`), which is used to rate-limit jumps.
+   */
   constructor(now: () => number) {
     this.#now = now;
   }
@@ -51,7 +53,8 @@ export class RecentBuffer<Item> {
   }
 
   /**
-   * Records an item. Returns false if it is a duplicate, is too old to check, or its slot is full.
+   * Records an item. Returns false if it is a duplicate, is too old to check for duplicates, or if
+   * too many items have the same Lamport time.
    */
   add(lTime: number, item: Item, currentTime: number): boolean {
     const { recentTimes, recentPerTime } = serfLimits;

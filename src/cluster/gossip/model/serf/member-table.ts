@@ -1,5 +1,6 @@
 /**
- * Serf's member list, which combines SWIM's failure detection with join and leave intents.
+ * Serf's member list, which combines SWIM's failure detection with intents. An intent is a
+ * broadcast which announces that a node is deliberately joining or leaving.
  *
  * Statuses and transitions:
  * - `alive` becomes `leaving` on a leave intent, and `failed` when SWIM declares the node dead.
@@ -31,13 +32,14 @@ interface Deps {
   readonly random: SwimRandom;
   readonly clock: LamportClock;
   readonly changed: (change: MemberChange, entry: MemberEntry) => void;
-  /** Called on a leave intent for this node while it is not leaving. */
+  /** Called when a message claims that this node is leaving although it is not. */
   readonly refuteLeave: () => void;
   readonly isLeaving: () => boolean;
 }
 
 /**
- * Members by name. A node that disappears after a leave intent has left. Otherwise it has failed.
+ * Members by name. A node that disappears is marked `left` if it announced its leave, and `failed`
+ * otherwise.
  */
 export class MemberTable {
   readonly #deps: Deps;
@@ -167,8 +169,8 @@ export class MemberTable {
   }
 
   /**
-   * Picks a failed member to reconnect to, so that the cluster as a whole tries each about once per
-   * interval.
+   * Picks a failed member to reconnect to, or none. The choice is random, so that the cluster as a
+   * whole tries each failed member about once per reconnect interval.
    */
   pickForReconnect(): MemberEntry | undefined {
     const { random } = this.#deps;

@@ -45,7 +45,7 @@ export type JoinIntent = Infer<typeof joinIntent>;
 export const leaveIntent = struct({ lTime: uint53, node: text, prune: boolean });
 export type LeaveIntent = Infer<typeof leaveIntent>;
 
-/** Serf's state in a push/pull exchange. */
+/** Serf's part of the state that two nodes swap in a push/pull (a full state sync over TCP). */
 export const serfState = struct({
   lTime: uint53,
   statusLTimes: dictionary(uint53),

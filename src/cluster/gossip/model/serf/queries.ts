@@ -40,7 +40,9 @@ export interface QueryRequest {
   readonly requestAck?: boolean;
   /** Number of other nodes that also relay each response, to tolerate packet loss. */
   readonly relayFactor?: number;
-  /** Default: 16 gossip intervals times ⌈log10(nodes + 1)⌉. */
+  /**
+   * How long the query accepts responses. Default: 16 gossip intervals times ⌈log10(nodes + 1)⌉.
+   */
   readonly timeoutMs?: number;
 }
 
@@ -54,7 +56,7 @@ interface Deps {
   readonly queue: BroadcastQueue;
   readonly members: MemberTable;
   readonly swim: Swim;
-  /** Called for each query that matches this node, including its own. */
+  /** Called for each query that matches this node, including queries that this node sent. */
   readonly received: (query: IncomingQuery) => void;
 }
 

@@ -87,7 +87,10 @@ export interface SerfOptions {
 export type Tags = ReadonlyMap<string, string>;
 
 const tagsStruct = dictionary(text);
-/** Marks node metadata as tags. Before Serf had tags, the metadata was the node's role. */
+/**
+ * First byte of node metadata that contains tags. Without it, the metadata is in Serf's older
+ * format, which holds only the node's role.
+ */
 const magicByte = 255;
 
 /** Encodes tags as memberlist node metadata. */
@@ -124,7 +127,7 @@ export interface MemberEntry {
   member: Member;
   /** The IP address bytes as received. */
   ip: Uint8Array;
-  /** Lamport time of the last intent. */
+  /** Lamport time of the member's last join or leave announcement (intent). */
   statusLTime: number;
   /** The `Timers.now` time at which the member failed or left. */
   departedAtMs: number;

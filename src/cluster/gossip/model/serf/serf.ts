@@ -65,9 +65,9 @@ const defaultVersions = { pMin: 1, pMax: 5, pCur: 2, dMin: 2, dMax: 5, dCur: 4 }
 type SerfState = 'alive' | 'leaving' | 'left' | 'nameLost';
 
 /**
- * Performs no I/O: pass inputs to `handle`, execute the outputs of `drain`, and call `handle` again
- * by `wakeAt`. Commands use the time of the last `handle` call, so callers send a `wake` input
- * before a command.
+ * The Serf state machine. It performs no I/O: the caller passes inputs to `handle`, executes the
+ * outputs of `drain`, and calls `handle` again by `wakeAt`. Commands such as `join` use the time of
+ * the last `handle` call, so the caller must send a `wake` input before each command.
  */
 export class Serf {
   readonly #options: SerfOptions;
@@ -254,7 +254,7 @@ export class Serf {
     if (ignoreOld) this.#joinsIgnoringOld += 1;
     this.#swim.join(addresses, (result) => {
       if (ignoreOld) this.#joinsIgnoringOld -= 1;
-      // A join intent would cancel a leave that started in the meantime.
+      // Announce the join only while `alive`: it would cancel a leave that started in the meantime.
       if (result.contacted > 0 && this.#state === 'alive') this.#broadcastJoin();
       done(result);
     });
@@ -377,8 +377,8 @@ export class Serf {
       {
         responded: (from, payload) => {
           responses.add(from, payload);
-          // Defer, because a response may arrive before `query` has returned and `close` is
-          // defined.
+          // Close on the next timer run, because a response may arrive before `query` has returned,
+          // when `close` is not yet defined.
           if (responses.isComplete) this.#swim.timers.after(0, () => close());
         },
         ended: () => done(responses.result()),
@@ -447,7 +447,10 @@ export class Serf {
     if (entry !== undefined) this.#swim.join([entry.member.address], () => {});
   }
 
-  /** Records the clocks and schedules a snapshot write. An idle node sets no timer for this. */
+  /**
+   * Records the Lamport clocks in the snapshot, and schedules a write if anything changed. An idle
+   * node therefore needs no timer.
+   */
   #scheduleSnapshot(): void {
     const { snapshot } = this.#options;
     snapshot?.updateClocks({
@@ -486,7 +489,8 @@ export class Serf {
   }
 
   /**
-   * Resolves a name conflict: queries which address has this name, and stops without a majority.
+   * Resolves a name conflict by asking all members which address owns this node's name. This node
+   * stops unless a majority returns its address.
    */
   #resolveConflict(): void {
     if (this.#isResolvingConflict || this.#state !== 'alive') return;
@@ -555,11 +559,13 @@ function mergeState(deps: Deps, state: Uint8Array, ignoreOldEvents: boolean): bo
   deps.events.clock.witness(eventLTime - 1);
   deps.queries.clock.witness(queryLTime - 1);
   const left = new Set(leftMembers);
-  // Add one, because the leave happened after the last known intent.
+  // Treat each left member as a leave intent one tick after its last known intent, so that the
+  // leave counts as newer.
   for (const node of left) {
     const intent = { lTime: (statusLTimes.get(node) ?? 0) + 1, node, prune: false };
     const isNew = deps.members.leaveIntent(intent);
-    // The node may have rejoined since. Rebroadcast the intent so that it can refute it.
+    // The member may have rejoined since it left. Rebroadcast the leave intent, so that the member
+    // receives it and can refute it.
     if (isNew && deps.members.get(node)?.member.status === 'leaving') {
       deps.queues.intents.add(encodeMessage(serfTypes.leave, leaveIntent, intent));
     }

@@ -104,7 +104,7 @@ export class Snapshot {
   }
 
   #append(line: string): void {
-    // Node names are untrusted and must not inject lines.
+    // Skip a line that contains a newline: node names are untrusted and must not inject lines.
     if (!this.#isLeaving && !line.includes('\n')) this.#lines.push(`${line}\n`);
   }
 

@@ -61,7 +61,7 @@ export class UserEvents {
     this.#recent.ignoreBefore(lTime);
   }
 
-  /** The recent events, for push/pull. */
+  /** Returns the recent events, which are sent to peers in a full state sync (push/pull). */
   recent(): readonly { readonly lTime: number; readonly events: readonly SeenEvent[] }[] {
     return this.#recent.all().map(({ lTime, items }) => ({ lTime, events: items }));
   }

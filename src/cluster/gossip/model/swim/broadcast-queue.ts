@@ -20,8 +20,8 @@ type Rank = Pick<Broadcast, 'lengthBytes' | 'order' | 'transmits'>;
 const noop = (): void => {};
 
 /**
- * Transmits each message a limited number of times. Priority: fewest transmits, then largest, then
- * newest.
+ * Transmits each message a limited number of times. The message that was transmitted least goes
+ * first; ties go to the largest message, then the newest.
  */
 export class BroadcastQueue {
   readonly #transmitLimit: () => number;

@@ -17,8 +17,8 @@ export function memberStateOf(state: number): MemberState | undefined {
 }
 
 /**
- * Minimum, maximum and current versions of the memberlist protocol (`p`) and the delegate protocol
- * (`d`).
+ * Minimum, maximum and current versions of the memberlist protocol (`p`) and of the delegate
+ * protocol (`d`). The delegate is the layer above memberlist, here Serf.
  */
 export interface Versions {
   readonly pMin: number;
@@ -49,7 +49,10 @@ export interface SwimMember {
   meta: Uint8Array;
   versions: Versions;
   incarnation: number;
-  /** Limits how fast incoming messages may raise this member's incarnation. */
+  /**
+   * Limits how fast incoming messages may raise this member's incarnation (its state version
+   * number).
+   */
   readonly incarnationLimiter: TokenBucket;
   state: MemberState;
   /** The `Timers.now` time of the last state change. */
@@ -98,7 +101,10 @@ export class MemberList {
     return this.#order;
   }
 
-  /** Inserts a member at a random position, so that nodes probe it at different times. */
+  /**
+   * Inserts a member at a random position in the probe order, so that different nodes probe it at
+   * different times.
+   */
   add(member: SwimMember): void {
     this.#byName.set(member.name, member);
     const index = randomBelow(this.#random, this.#order.length + 1);

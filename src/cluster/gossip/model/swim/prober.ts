@@ -105,7 +105,8 @@ export class Prober {
   }
 
   /**
-   * A ping to a suspect includes the suspect message, so that the node can refute it immediately.
+   * Pings a member. If the member is suspected, the packet includes the suspect message, so that
+   * the member can refute it immediately.
    */
   #sendPing(member: SwimMember, seqNo: number): void {
     const { name, send, sendTo } = this.#context;
@@ -148,8 +149,8 @@ export class Prober {
   }
 
   /**
-   * Ends a probe that got no UDP ack. Missing nacks suggest a local problem and raise the health
-   * score.
+   * Ends a probe that got no UDP ack. If the nodes asked to ping indirectly sent no nacks either,
+   * the problem is probably local, so this node's health score worsens (see `Awareness`).
    */
   #handleProbeTimeout(member: SwimMember, failure: FailedPing | undefined): void {
     const { awareness, counters } = this.#context;

@@ -14,8 +14,8 @@ export interface Profile {
   /** The minimum suspicion timeout is this × max(1, log10(nodes)) probe intervals. */
   readonly suspicionMultiplier: number;
   /**
-   * The suspicion timeout starts at this multiple of the minimum, and shrinks with each
-   * confirmation.
+   * The suspicion timeout starts at this multiple of the minimum, and shrinks each time another
+   * node confirms the suspicion.
    */
   readonly suspicionMaxMultiplier: number;
   readonly pushPullIntervalMs: number;
@@ -25,11 +25,13 @@ export interface Profile {
   readonly awarenessMax: number;
   readonly gossipNodes: number;
   readonly gossipIntervalMs: number;
-  /** How long dead nodes still receive gossip, so that they can refute. */
+  /**
+   * How long nodes that were declared dead still receive gossip, so that they can refute the claim.
+   */
   readonly gossipToTheDeadMs: number;
   /**
-   * Time after which another address may claim a dead node's name. 0: only after the node is
-   * reaped.
+   * Time after which another address may claim a dead node's name. With 0, the name is free only
+   * once the dead node has been removed from the member list.
    */
   readonly deadNodeReclaimMs: number;
 }
@@ -51,7 +53,8 @@ const lan: Profile = {
 };
 
 /**
- * `lan`, `wan` and `local` come from Serf. `calm` comes from Hypercore and suits metered networks.
+ * The timing profiles. `lan`, `wan` and `local` come from Serf. `calm` comes from the Hypercore
+ * cluster manager, and suits metered networks.
  */
 export const profiles = {
   lan,

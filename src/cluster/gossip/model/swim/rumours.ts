@@ -1,5 +1,7 @@
 /**
- * SWIM's member state machine, driven by alive, suspect and dead messages.
+ * SWIM's member state machine, driven by alive, suspect and dead messages. Each message carries the
+ * member's incarnation, a version number that orders claims about that member. A node refutes a
+ * false claim by broadcasting an alive message with a higher incarnation.
  *
  * States and transitions:
  * - `alive` becomes `suspect` on a suspect message.
@@ -40,8 +42,8 @@ import type { Timer, Timers } from './timers.ts';
 
 const { incarnationLeapMax, incarnationLeapPerSecond } = swimLimits;
 /**
- * Suspect messages sent directly to a suspect. With 20% loss each way, all six fail once in 460
- * cases.
+ * How many times a suspect message is sent directly to the suspected node. With 20% packet loss in
+ * each direction, all six attempts fail in one of 460 cases.
  */
 const directSuspectCount = 6;
 
@@ -167,8 +169,8 @@ export class Rumours {
   }
 
   /**
-   * Refutes an alive message about this node that differs from its state, such as one from before a
-   * restart.
+   * Refutes an alive message about this node if it differs from the node's real state. Such a
+   * message may date from before a restart.
    */
   #refuteAlive(self: SwimMember, claim: Alive): void {
     const isSame =
@@ -178,7 +180,7 @@ export class Rumours {
     if (!isSame) this.#refute(self, claim.incarnation);
   }
 
-  /** Broadcasts an alive message with an incarnation higher than the accused one. */
+  /** Refutes a claim about this node by broadcasting an alive message with a higher incarnation. */
   #refute(self: SwimMember, accusedIncarnation: number): void {
     const { awareness, counters } = this.#context;
     this.#incarnation = Math.max(this.#incarnation, accusedIncarnation) + 1;
@@ -201,9 +203,11 @@ export class Rumours {
   }
 
   /**
-   * Whether an accusation is outdated. If it targets this node, the accuser missed the refutation
-   * and would declare this node dead. The refutation is then resent directly, because other nodes
-   * already have it and would not rebroadcast it.
+   * Whether a suspect or dead message is outdated, because the member has already refuted it.
+   *
+   * If an outdated message is about this node, its sender missed the refutation and would declare
+   * this node dead. This method then resends the refutation directly to the sender. Gossip would
+   * not deliver it, because the other nodes have seen it and do not rebroadcast it.
    */
   #isRefuted(member: SwimMember, { incarnation, from }: Accusation): boolean {
     if (incarnation >= member.incarnation) return false;
@@ -239,7 +243,8 @@ export class Rumours {
     const { members, profile, timers, name } = this.#context;
     const expected = profile.suspicionMultiplier - 2;
     const minMs = suspicionMinMs(profile, members.size);
-    // Excluding this node and the suspect, there may be too few members to confirm.
+    // Require no confirmations if too few members, besides this node and the suspect, could send
+    // one.
     const confirmationsWanted = members.size - 2 < expected ? 0 : expected;
     const maxMs = profile.suspicionMaxMultiplier * minMs;
     const times = { confirmationsWanted, minMs, maxMs };
@@ -254,10 +259,11 @@ export class Rumours {
   }
 
   /**
-   * Sends a suspect message directly to the suspect. Gossip clears a suspicion quickly, so a node
-   * that still holds one has probably missed the refutation. Relayed suspicions carry the original
-   * accuser's name, so this node must use its own name for the suspect to know where to resend the
-   * refutation.
+   * Sends a suspect message directly to the suspected member, up to `left` times.
+   *
+   * A live member normally refutes a suspicion quickly, so if this node still holds one, it has
+   * probably missed the refutation. The message names this node as the accuser, instead of the
+   * original accuser, so that the member resends its refutation here.
    */
   #notifySuspect(member: SwimMember, suspicion: Suspicion, intervalMs: number, left: number): void {
     if (this.#suspicions.get(member.name) !== suspicion) return;
@@ -304,8 +310,8 @@ export class Rumours {
   }
 
   /**
-   * Merges push/pull state. Nodes that the peer considers dead become suspects, so that they can
-   * refute.
+   * Merges a peer's member list from a push/pull. Nodes that the peer considers dead are only
+   * marked suspect, which gives them a chance to refute.
    */
   merge(nodes: readonly NodeState[]): void {
     const { name } = this.#context;
@@ -336,8 +342,9 @@ function isValidAlive({ node, meta, vsn }: Alive): boolean {
 }
 
 /**
- * The suspicion timer of one member. It starts at the maximum timeout and shrinks logarithmically
- * with each independent confirmation (Lifeguard).
+ * The timer after which a suspected member is declared dead. It starts at the maximum timeout, and
+ * shrinks logarithmically as other nodes confirm the suspicion (from the Lifeguard extensions to
+ * SWIM).
  */
 export class Suspicion {
   readonly #timers: Timers;

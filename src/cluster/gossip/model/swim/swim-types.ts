@@ -114,8 +114,9 @@ export interface SwimContext {
 export type StreamResponseHandler = (answer: StreamMessage | string) => void;
 
 /**
- * Lifeguard's local health score, where 0 is healthy. Failed probes with missing nacks and
- * refutations raise the score. Successful probes lower it.
+ * This node's estimate of its own health, from the Lifeguard extensions to SWIM. 0 is healthy. The
+ * score rises when a probe fails without the expected nacks, and when this node has to refute a
+ * claim about itself. Successful probes lower it.
  */
 export class Awareness {
   readonly #max: number;

@@ -1,5 +1,6 @@
 /**
- * The SWIM protocol as implemented by HashiCorp's memberlist: probes, gossip and push/pull.
+ * The SWIM protocol as implemented by HashiCorp's memberlist: probes, gossip and push/pull (a
+ * periodic full state sync with one peer over TCP).
  *
  * An instance is idle until `start`, and then runs its probe and push/pull timers. The gossip timer
  * runs only while broadcasts are queued. rumours.ts describes the member states and their
@@ -63,7 +64,9 @@ import { Timers } from './timers.ts';
 const checksumVersionMin = 5;
 /** After an idle period, a new broadcast is gossiped after a random delay of up to this long. */
 const firstGossipMsMax = 20;
-/** Gossip intervals (±50%) between a join and the extra push/pull that follows it. */
+/**
+ * Delay between a join and the extra push/pull that follows it, in gossip intervals (±50% jitter).
+ */
 const catchUpRounds = 5;
 
 interface SwimOptions {
@@ -77,8 +80,8 @@ interface SwimOptions {
   readonly random: SwimRandom;
   readonly delegate: SwimDelegate;
   /**
-   * Maximum size of a delegate message. Packets exceed the default size limit if necessary to hold
-   * one.
+   * Maximum size of a message from the layer above (Serf). Packets may exceed the default size
+   * limit in order to hold one such message.
    */
   readonly userBytesMax: number;
 }
@@ -223,9 +226,9 @@ export class Swim {
   }
 
   /**
-   * Schedules an extra push/pull. When many nodes join at once, some alive messages finish
-   * spreading before all nodes are present. memberlist repairs that only at its next push/pull, up
-   * to a minute later.
+   * Schedules an extra push/pull shortly after a join. When many nodes join at once, a late node
+   * can miss the alive messages of earlier ones. Without this step it would learn about them only
+   * at the next regular push/pull, up to a minute later, as in memberlist.
    */
   #scheduleCatchUp(): void {
     const { profile, random } = this.#options;

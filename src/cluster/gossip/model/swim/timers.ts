@@ -1,7 +1,10 @@
 /** Timers for the gossip state machines, on a clock that pauses while the process is stalled. */
 import { Heap } from '../../../../lib/heap.ts';
 
-/** A wake-up that is later than this counts as a stall rather than normal scheduling delay. */
+/**
+ * A wake-up that is late by more than this counts as a process stall, not as normal scheduling
+ * delay.
+ */
 const stallMsMin = 150;
 /** After a stall, due timers are delayed by this long, so that queued packets are handled first. */
 const stallGraceMs = 100;

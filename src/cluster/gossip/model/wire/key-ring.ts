@@ -132,8 +132,8 @@ const blockBytes = 16;
 const versionHeaders = [new Uint8Array([0]), new Uint8Array([1])] as const;
 
 /**
- * Version 0 uses PKCS#7 padding and belongs to protocol version 1. Version 1 has no padding. Both
- * are read.
+ * memberlist's encryption format. Version 0 uses PKCS#7 padding and belongs to protocol version 1.
+ * Version 1 has no padding. Incoming messages may use either.
  */
 export type EncryptionVersion = 0 | 1;
 

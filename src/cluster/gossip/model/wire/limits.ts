@@ -53,8 +53,8 @@ export const swimLimits = {
    */
   packetBytesMax: 1400,
   /**
-   * Messages per queue in one packet. A packet holds at most 255: one of its own plus those of four
-   * queues.
+   * Messages that one packet takes from each broadcast queue. A packet holds at most 255 messages,
+   * which must cover its main message and the broadcasts of four queues.
    */
   takenMax: 60,
 } as const;

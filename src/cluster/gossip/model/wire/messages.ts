@@ -42,7 +42,8 @@ export const ack = struct({ seqNo: uint32, payload: bytes });
 export type Ack = Infer<typeof ack>;
 
 /**
- * Reports that an indirect ping timed out. It shows the requester that its own connectivity works.
+ * Sent to the requester of an indirect ping when the target did not respond. Receiving it shows the
+ * requester that its own connectivity works.
  */
 export const nack = struct({ seqNo: uint32 });
 

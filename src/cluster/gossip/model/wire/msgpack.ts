@@ -142,8 +142,8 @@ export class MsgpackReader {
   }
 
   /**
-   * Requires valid UTF-8, so that a forwarded string re-encodes to the same bytes. Nil reads as
-   * empty.
+   * Reads a string. It must be valid UTF-8, so that a forwarded string re-encodes to the same
+   * bytes. Nil reads as empty.
    */
   readText(): string {
     const length = this.#rawLength();
@@ -289,7 +289,8 @@ export class MsgpackWriter {
     else this.#writeNegative(value);
   }
 
-  // `#tagged` may replace `#view`, so it must be called in a separate statement first.
+  // Call `#tagged` in its own statement before using `#view`, because `#tagged` may replace
+  // `#view`.
   #writeNegative(value: number): void {
     if (value >= -0x80) {
       const at = this.#tagged(0xd0, 1);

@@ -64,8 +64,8 @@ function unwrap(message: Uint8Array, into: Uint8Array[], depth: number): boolean
 
 /**
  * Frames a message as a packet.
- * @param checksum Adds a CRC (protocol version 5). Ignored with encryption, where the GCM tag
- *   covers it.
+ * @param checksum Adds a CRC (protocol version 5). Ignored with encryption, because the GCM tag
+ *   already detects corruption.
  */
 export function makePacket(
   message: Uint8Array,

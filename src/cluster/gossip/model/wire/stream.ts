@@ -91,8 +91,8 @@ export type StreamMessage =
 const encryptedHeaderBytes = 5;
 
 /**
- * Decodes a stream's message from chunks of any size. Only a partially received struct is parsed
- * again, and memory use is bounded by `wireLimits.streamBytesMax`.
+ * Decodes a stream's message from chunks of any size. When a chunk arrives, parsing resumes at the
+ * incomplete struct instead of the start. Memory use is bounded by `wireLimits.streamBytesMax`.
  */
 export class StreamDecoder {
   readonly #settings: WireSettings;
