@@ -38,15 +38,17 @@ declare module 'fastify' {
   }
 
   interface FastifyContextConfig {
-    /** The route needs no authentication, and credentials are ignored. */
+    /** If set, the route needs no authentication, and credentials are ignored. */
     readonly open?: boolean;
-    /** The handler reads the body from `request.raw`. Set by `streamingRoutes`. */
+    /** If set, the handler reads the body from `request.raw`. `streamingRoutes` sets this. */
     readonly streams?: boolean;
-    /** The handler checks the scopes of an API key itself. */
+    /** If set, the handler checks the scopes of an API key itself. */
     readonly checksScopes?: boolean;
-    /** The handler checks the role itself, so that it can record a denial in the audit log. */
+    /**
+     * If set, the handler checks the role itself, so that it can record a denial in the audit log.
+     */
     readonly checksRole?: boolean;
-    /** A missing body is treated as `{}`. */
+    /** If set, a missing body is treated as `{}`. */
     readonly isBodyOptional?: boolean;
   }
 

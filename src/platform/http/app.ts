@@ -43,9 +43,10 @@ export function createApp({ authenticator, bodies, clock, log }: AppDeps): App {
     genReqId: requestIds(),
     bodyLimit: taskLimits.requestBytesMax,
     routerOptions: { maxParamLength },
-    // The plugins only add routes, so a timeout could only be caused by an overloaded machine.
+    // Disable the plugin timeout. Our plugins only add routes, so it could only expire on an
+    // overloaded machine.
     pluginTimeout: 0,
-    // No hook runs for a URL that the router rejects.
+    // No hook runs for a URL that the router rejects, so add the security headers here.
     frameworkErrors: (error, request, reply) =>
       handleError(error, request, reply.headers(securityHeaders)),
     schemaController: { compilersFactory },
@@ -73,7 +74,8 @@ export function createApp({ authenticator, bodies, clock, log }: AppDeps): App {
     if (request.is404) rejectUnknownRoute(request, reply);
     else done();
   });
-  // Closes streams that no client will receive. For HEAD, Fastify would read a whole file to discard it.
+  // Closes response streams that no client will receive. For a HEAD request, Fastify would
+  // otherwise read a whole file only to discard it.
   app.addHook('onSend', (request, reply, payload, done) => {
     const isUnwanted = request.method === 'HEAD' || reply.raw.destroyed;
     if (isUnwanted && payload instanceof Readable) payload.destroy();
@@ -103,7 +105,10 @@ function requestIds(): () => string {
   return () => `${start}-${(++count).toString(36)}`;
 }
 
-/** HTTP/1.1 requires the header. The HTTP server's own check would not respond with an error envelope. */
+/**
+ * Rejects an HTTP/1.1 request without a Host header. The HTTP server can check this too, but would
+ * not respond with the JSON error envelope.
+ */
 function requireHost(raw: IncomingMessage): void {
   if (raw.headers.host !== undefined || raw.httpVersion === '1.0') return;
   throw new MusterError('INVALID_ARGUMENT', 'the request has no Host header');

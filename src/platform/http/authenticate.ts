@@ -100,7 +100,10 @@ export class Authenticator {
     return this.#deps.peers.of(request.socket, this.#deps.clock.wallNow());
   }
 
-  /** Public routes accept an invalid certificate, but then ignore the forwarded address. */
+  /**
+   * Returns the source address for a public route. An invalid client certificate is not an error
+   * here, but the forwarded address is then ignored.
+   */
   #openSource(request: IncomingMessage): string {
     try {
       return this.#source(request, this.#forwarder(request));
@@ -117,7 +120,8 @@ export class Authenticator {
 
   #source(request: IncomingMessage, forwarder: NodeRecord | null): string {
     if (forwarder === null) return addressOf(request);
-    // The node may lie about the address. Validate it, so that it cannot name another forwarder.
+    // The forwarding node may lie about the client's address. Validate the value, so that the node
+    // cannot append " via OTHER" and blame another node.
     const claimed = String(request.headers[forwardedForHeader]);
     const original =
       ['local', 'group'].includes(claimed) || isIP(claimed) !== 0 ? claimed : 'unknown';
@@ -132,7 +136,8 @@ function forwardedPrincipal(forwarder: NodeRecord, headers: IncomingHttpHeaders)
   const isGroup = headers[forwardedForHeader] === 'group';
   return {
     kind: 'forwarded',
-    // A separate actor, so that group members do not own the tasks submitted by root on that node.
+    // Users of the node's group socket get a separate actor, so that they do not own the tasks that
+    // root submitted on that node.
     actor: `node:${forwarder.name}${isGroup ? '/group' : ''}`,
     role: lesserRole(role, forwarder.localRole),
     nodeId: forwarder.id,
@@ -166,7 +171,8 @@ function addressOf(request: IncomingMessage): string {
 const callers = new WeakMap<object, Caller>();
 
 /**
- * Marks a connection as coming from the Unix group socket. All group members share one identity.
+ * Marks a connection as coming from the group socket, on which members of the `socket_group` Unix
+ * group submit tasks. All members share one identity.
  */
 export function registerGroupSocket(socket: Socket, nodeId: string): void {
   const principal = { kind: 'forwarded', actor: 'group', role: 'submitter', nodeId } as const;
@@ -187,7 +193,8 @@ export function inProcessConnector(app: App): (caller: Caller) => Duplex {
   return (caller) => {
     const [clientEnd, serverEnd] = duplexPair();
     callers.set(serverEnd, caller);
-    // Writes to a closed peer are never consumed and would keep this end open forever.
+    // Close the server end together with the client end. Its writes would otherwise never be
+    // consumed, and it would stay open forever.
     clientEnd.once('close', () => serverEnd.destroy());
     // An in-process connection needs no socket timeout.
     server.emit('connection', Object.assign(serverEnd, { setTimeout: () => serverEnd }));

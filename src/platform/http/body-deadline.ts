@@ -34,7 +34,10 @@ export class BodyDeadline {
     for (const excess of this.#bytes.take(sender, request, bytes)) excess.destroy();
   }
 
-  /** Releases the reservation. Returns how long the body took to arrive, in ms. */
+  /**
+   * Ends the deadline and frees the request's reserved bytes. Returns how long the body took, in
+   * ms.
+   */
   done(request: IncomingMessage): number {
     const nowMs = this.#clock.now();
     const sinceMs = this.#waiting.get(request) ?? nowMs;

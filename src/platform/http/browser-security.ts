@@ -30,7 +30,10 @@ export function requireSameOrigin(request: IncomingMessage): void {
   if (request.method !== 'GET' && request.method !== 'HEAD') requireSameOriginForAnyMethod(request);
 }
 
-/** The same check for any method. WebSockets need it, because any page can open one with GET. */
+/**
+ * Like `requireSameOrigin`, but also checks GET and HEAD. WebSockets need this, because any page
+ * can open one with GET.
+ */
 export function requireSameOriginForAnyMethod({ headers }: IncomingMessage): void {
   const site = headers['sec-fetch-site'];
   const isSame =

@@ -32,7 +32,8 @@ interface ForwarderDeps {
 /** Connection timeout, after which the next controller is tried. */
 const connectTimeoutMs = 3000;
 /**
- * Connection timeout for the last controller. It has no fallback, and a busy node can take seconds.
+ * Connection timeout for the last controller in the list. It is longer because there is no other
+ * controller to try, and a busy one can take seconds to accept.
  */
 const lastConnectTimeoutMs = 15_000;
 /** Timeout from the end of the request to the response headers. It must exceed a long poll. */
@@ -42,7 +43,8 @@ const headersTimeoutMs = 90_000;
 const strippedHeaders =
   /^(connection|keep-alive|proxy-.*|te|trailer|transfer-encoding|upgrade|expect|x-muster-.*)$/i;
 /**
- * Also removed from requests. The forwarder sets the framing itself to prevent request smuggling.
+ * Headers that are stripped from requests in addition to `strippedHeaders`. The forwarder sets the
+ * body framing itself, to prevent request smuggling.
  */
 const strippedRequestHeaders = /^content-length$/i;
 
@@ -180,7 +182,8 @@ export class Forwarder {
 }
 
 /**
- * One request to one controller. The headers are flushed at once, as the body may idle for hours.
+ * One request to one controller. The headers are sent immediately, because the body may be idle for
+ * hours.
  */
 class Exchange {
   readonly #origin: string;
@@ -277,9 +280,10 @@ class LazyBody {
   }
 
   /**
-   * The headers that frame the body, which are sent regardless of the client's Connection header.
-   * Node.js omits them for GET, DELETE and some other methods. The controller would then parse the
-   * body as a second request and attribute it to this node.
+   * The Content-Length or Transfer-Encoding header, which must be sent regardless of the client's
+   * Connection header. Node.js does not add one for GET, DELETE and some other methods. Without it,
+   * the controller would parse the body as a second request and attribute that request to this
+   * node.
    */
   get framing(): readonly string[] {
     const { 'content-length': length, 'transfer-encoding': encoding } = this.#request.headers;
@@ -357,7 +361,10 @@ export interface ForwardTarget {
 
 /** The address of the original caller, or `local`. Its presence marks a request as forwarded. */
 export const forwardedForHeader = 'x-muster-forwarded-for';
-/** The role of the user on the node's local socket. The controller caps it. */
+/**
+ * The role of the user on the node's local socket. The controller limits it to the node's
+ * `localRole`.
+ */
 export const localRoleHeader = 'x-muster-local';
 /** A random per-process token on every forwarded request. It is sent only to controllers. */
 const tokenHeader = 'x-muster-seal';
@@ -367,13 +374,14 @@ const tokens = new WeakMap<object, unknown>();
 
 /**
  * Defends against request smuggling. Once a connection has carried a forwarder token, a request
- * without that token must have been embedded in the body of another. It must not get the node's
- * permissions, and its response would reach the wrong client.
+ * without that token must have been embedded in the body of another request. The smuggled request
+ * is rejected, because it would get the node's permissions and its response would reach the wrong
+ * client.
  * @throws UNAUTHENTICATED, after closing the connection.
  */
 export function requireForwarderToken({ socket, headers }: IncomingMessage): void {
-  // An external reverse proxy also shares a connection between clients, but has no node
-  // certificate.
+  // Check only connections from nodes. An external reverse proxy also shares a connection between
+  // clients, but it has no node certificate whose permissions could be abused.
   if (!(socket instanceof TLSSocket && socket.authorized)) return;
   const token = headers[tokenHeader];
   const known = tokens.get(socket) ?? token;

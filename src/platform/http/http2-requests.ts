@@ -6,9 +6,15 @@ import { platformLimits } from '../limits.ts';
 
 /** The flow-control window of one stream: how much a client can send before the server reads it. */
 export const streamWindowBytes = 256 << 10;
-/** Large enough that a few stalled uploads do not block other requests on the same connection. */
+/**
+ * The flow-control window of a connection. It is large enough that a few stalled uploads do not
+ * block other requests on the same connection.
+ */
 const sessionWindowBytes = 16 * streamWindowBytes;
-/** Interval for measuring buffered bytes. No event fires when data arrives on an unread stream. */
+/**
+ * Interval for polling the buffered bytes, because no event fires when data arrives on an unread
+ * stream.
+ */
 const checkIntervalMs = 250;
 
 /**

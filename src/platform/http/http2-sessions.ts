@@ -44,8 +44,8 @@ export class Http2Sessions {
   constructor({ clock, headBytesMax, idleMs }: Http2Options, listener: RequestListener) {
     this.#requests = new Http2Requests(clock);
     const dispatch = (request: Http2Request, response: unknown) => {
-      // The client has already cancelled the request, so its connection can no longer be
-      // identified.
+      // Drop a request without a socket: the client has already cancelled it, so its connection can
+      // no longer be identified.
       if (!(request.socket instanceof TLSSocket)) return;
       request.setTimeout(idleMs, () => request.stream.close(constants.NGHTTP2_CANCEL));
       // The HTTP/2 compatibility API provides every HTTP/1.1 member that the app uses.
@@ -61,7 +61,8 @@ export class Http2Sessions {
       },
     });
     this.#server.on('request', dispatch).on('checkExpectation', dispatch);
-    // Requests in progress can finish. The client opens a new connection for its next request.
+    // Close idle connections gracefully, so that requests in progress can finish. The client opens
+    // a new connection for its next request.
     this.#server.setTimeout(idleMs, (session?: ServerHttp2Session) => session?.close());
   }
 
@@ -110,11 +111,12 @@ class Http2Request extends Http2ServerRequest {
       headers['transfer-encoding'] = 'chunked';
     }
     super(stream, headers, options, withHost(rawHeaders, headers.host));
-    // Handlers receive the error from the request object.
+    // Ignore errors on the stream, because handlers receive them from the request object.
     stream.on('error', () => undefined);
     // May be undefined, as described on `socket`. `Http2Sessions` drops such requests.
     this.socket = connections.get(stream.session ?? stream) as TLSSocket;
-    // Without an error, Node.js would make a truncated body look complete.
+    // Fail an aborted request with an error. Node.js would otherwise make a truncated body look
+    // complete.
     this.once('aborted', () =>
       this.destroy(new MusterError('UNAVAILABLE', 'the client aborted the request')),
     );

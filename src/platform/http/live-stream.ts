@@ -15,7 +15,10 @@ import { disableIdleTimeout, requestAbortSignal, sseHeaders } from './streams.ts
 
 /** Heartbeat interval of an idle stream. */
 const heartbeatMs = 15_000;
-/** A client that reads nothing for this long is disconnected. Until then it buffers one frame. */
+/**
+ * A client that reads nothing for this long is disconnected. Until then, one frame is buffered for
+ * it.
+ */
 const stallTimeoutMs = 60_000;
 
 const heartbeat: Frame = { event: 'heartbeat', id: '', data: '{}' };
@@ -118,7 +121,10 @@ class Reader {
     this.#isIdle = true;
   }
 
-  /** A gzip stream ends without its trailer. It is meant to be endless, and clients reconnect. */
+  /**
+   * Ends the response. The gzip trailer is omitted, because the stream is meant to be endless and
+   * clients simply reconnect.
+   */
   end(): void {
     if (this.isOpen) this.#reply.raw.end();
   }
@@ -189,8 +195,8 @@ export const liveFields = {
 export const LiveQuery = Type.Object(liveFields, closed);
 
 /**
- * The Last-Event-ID header takes precedence, because a reconnecting browser reuses the original
- * URL.
+ * Returns the event ID after which to resume. The Last-Event-ID header takes precedence over
+ * `since`, because a reconnecting browser reuses the original URL.
  */
 export function lastIdOf(request: {
   readonly headers: IncomingHttpHeaders;

@@ -67,8 +67,8 @@ export function caCertificateRoutes(app: App, authorities: () => ClusterAuthorit
       .header('content-disposition', 'attachment; filename="muster-ca.crt"')
       .send(new X509Certificate(authorities().ca_pem).raw),
   );
-  // Each previous CA with its cross-signed certificate for the next one. A client that trusts only
-  // an older CA can build a chain to the current one.
+  // Serves each previous CA, followed by the certificate with which it cross-signed its successor.
+  // A client that trusts only an older CA can then build a chain to the current one.
   app.get('/ca-history.pem', options, async (_request, reply) => {
     const links = (authorities().former_cas ?? []).flatMap(
       ({ ca_pem: caPem, link_pem: linkPem }) =>

@@ -1,6 +1,6 @@
 /**
- * The API server's listeners: HTTPS (HTTP/1.1 and HTTP/2), the local Unix socket and the group
- * socket.
+ * The API server's listeners: HTTPS (HTTP/1.1 and HTTP/2), the local Unix socket, and an optional
+ * second Unix socket for the members of a Unix group.
  */
 
 import type { X509Certificate } from 'node:crypto';
@@ -74,7 +74,10 @@ export class ApiServer {
   #tls: TlsServer | null = null;
   /** The SNI names for which a separate certificate has been installed. */
   readonly #sniNames = new Set<string>();
-  /** Also listens directly on the Unix socket. */
+  /**
+   * The HTTP/1.1 server. It receives connections from `#tls`, and listens on the Unix socket
+   * itself.
+   */
   #http1: HttpServer | null = null;
   /** Listens on the group socket. */
   #group: Server | null = null;
@@ -108,8 +111,8 @@ export class ApiServer {
       ...tcpOptions,
       ...tlsServerOptions(credentials),
       requestCert: true,
-      // Client certificates are optional, because browsers have none. `Peers` checks those
-      // presented.
+      // Client certificates are optional, because browsers have none. If a client presents one,
+      // `Peers` verifies it.
       rejectUnauthorized: false,
       handshakeTimeout: timing.headMs,
       ALPNProtocols: ['h2', 'http/1.1'],
@@ -165,7 +168,10 @@ export class ApiServer {
     return this.#app;
   }
 
-  /** If the app cannot be created, which is an internal error, the client gets no response. */
+  /**
+   * Calls `use` once the app is ready. If the app cannot be created, which is an internal error,
+   * the client is disconnected without a response.
+   */
   #withApp(client: ServerResponse | Duplex, use: (app: RequestRouter) => void): void {
     void this.#ready()
       .then(use)
@@ -204,7 +210,7 @@ export class ApiServer {
   async #stop(): Promise<void> {
     this.#deps.stopping.abort(shutdownError());
     const servers = [this.#tls, this.#http1, this.#group].filter((server) => server !== null);
-    // `closeIdleConnections` skips connections that have never sent a byte.
+    // Close connections that have never sent a byte, because `closeIdleConnections` skips them.
     for (const socket of this.#established) if (socket.bytesRead === 0) socket.destroy();
     const stopClosing = this.#closeIdle();
     const stopTimer = this.#deps.clock.after(this.#deps.timing.stopMs, () => {
@@ -283,9 +289,10 @@ function http1OptionsOf({ headMs, checkMs }: ServerTiming) {
     requestTimeout: 0,
     connectionsCheckingInterval: checkMs,
     maxHeaderSize: headBytesMax,
-    // The app checks the header, so that the error has the usual envelope.
+    // The app checks the Host header itself, so that the error has the usual JSON envelope.
     requireHostHeader: false,
-    // Upgrades to other protocols are optional for the client, so serve those as ordinary requests.
+    // Upgrade only to WebSocket. A request to upgrade to another protocol may be ignored, so it is
+    // served as an ordinary request.
     shouldUpgradeCallback: isWebSocket,
   } as const;
 }
@@ -335,7 +342,8 @@ const errorResponses: Readonly<Record<string, ErrorResponse>> = {
 const lingerMs = 1000;
 
 /**
- * Handles parse errors and timeouts: responds, then closes the connection, whose framing is lost.
+ * Returns a handler for HTTP parse errors and timeouts. It responds and then closes the connection,
+ * because the start of the next request can no longer be found.
  */
 function createBadRequestHandler(clock: Clock) {
   return (error: Error & { readonly code?: string }, socket: Duplex): void => {

@@ -91,14 +91,20 @@ export class SigninGuard {
   }
 }
 
-/** A forwarding node can forge source addresses, so all of its requests count as one source. */
+/**
+ * Returns the source under which an address is counted. A forwarding node can forge addresses, so
+ * all of its requests count as one source.
+ */
 function sourceOf(address: string): string {
   return / via .*$/.exec(address)?.[0] ?? addressGroup(address);
 }
 
 /** Failures from one address before it is locked out for `lockMs`. */
 const failuresMax = 5;
-/** The same limit across all requests that one node forwards, because it can forge addresses. */
+/**
+ * Failures across all requests that one node forwards before they are locked out. A per-address
+ * limit is not enough, because the node can forge addresses.
+ */
 const forwardedFailuresMax = 25;
 const lockMs = 30_000;
 /** The failure count resets after this long without a failure. */
@@ -215,7 +221,10 @@ export class FailedSignins {
   }
 }
 
-/** @param address May include the forwarding node, as in `192.0.2.1 via nas`. */
+/**
+ * Returns the failure counters that apply to an address.
+ * @param address May include the forwarding node, as in `192.0.2.1 via nas`.
+ */
 function groupsOf(address: string): readonly Group[] {
   const [original = '', node] = address.split(' via ');
   if (node === undefined) return [{ name: addressGroup(original), failuresMax }];

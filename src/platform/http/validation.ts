@@ -130,7 +130,10 @@ function preview(value: unknown): string {
   return text.length > valueLengthMax ? `${text.slice(0, valueLengthMax)}…` : text;
 }
 
-/** `JSON.stringify` can overflow the stack on a value that `JSON.parse` accepted. */
+/**
+ * Serialises a value for display. `JSON.stringify` can overflow the stack on a value that
+ * `JSON.parse` accepted, so errors are caught.
+ */
 function asJson(value: unknown): string {
   try {
     return JSON.stringify(value);

@@ -14,7 +14,7 @@ import {
 /** Timeout for a response from the peer. */
 const responseTimeoutMs = 10_000;
 
-/** Describes the invalid entries that were dropped from a listing. */
+/** Describes the invalid entries that were dropped from a node's response. See `isListing`. */
 export interface DroppedEntries {
   /** Id of the node that sent the listing. */
   readonly node: string;
@@ -144,7 +144,8 @@ export class PendingLinkRequests {
 
   #validEntries(node: string, request: LinkRequestType, response: unknown): unknown {
     const { value, dropped } = dropInvalidEntries(messageDefinitions[request].response, response);
-    // The pointer can contain a key of any length that the peer chose.
+    // Truncate the JSON Pointer, because the peer chooses its keys and can make them arbitrarily
+    // long.
     const first = dropped[0]?.slice(0, 256);
     if (first !== undefined) this.#onDropped({ node, request, count: dropped.length, first });
     return value;

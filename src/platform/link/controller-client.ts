@@ -113,7 +113,10 @@ export class HttpsControllerFiles implements ControllerClient {
     await this.#drain('POST', path, body, headers);
   }
 
-  /** Opens the WebSocket that a `terminal_request` or `connection_request` requested. */
+  /**
+   * Opens a WebSocket to the controller, in response to a `terminal_request` or
+   * `connection_request`.
+   */
   async openChannel(kind: 'terminals' | 'connections', id: string): Promise<Channel> {
     const target = this.#options.target();
     if (!target) throw new MusterError('UNAVAILABLE', 'this node is not connected to a controller');
@@ -166,7 +169,7 @@ export class HttpsControllerFiles implements ControllerClient {
       // start.
       call.flushHeaders();
       if (body === undefined) call.end();
-      // A failed upload surfaces as an error response or as a request error.
+      // Ignore pipeline errors: a failed upload also causes an error response or a request error.
       else pipeline(body, call).catch(() => undefined);
       const response = await responded;
       const { statusCode = 0 } = response;
@@ -180,8 +183,8 @@ export class HttpsControllerFiles implements ControllerClient {
   }
 
   /**
-   * Creates a new agent when the controller or certificate changes. Old connections close when
-   * idle.
+   * Returns the connection pool, which is replaced when the controller or this node's certificate
+   * changes. The old pool's connections close when they become idle.
    */
   #agent(target: ControllerTarget): Agent {
     const { keyPem, certificatePem, caPem } = this.#options.credentials();
@@ -226,8 +229,9 @@ function bracketed(host: string): string {
 }
 
 /**
- * Allows for a 60 s long poll, plus time for a slow controller to issue the certificate, which is
- * sent once.
+ * Timeout for a join request. It covers a 60 s long poll plus time for a slow controller to issue
+ * the node's certificate. The controller sends that certificate only once, so the response must not
+ * be missed.
  */
 const responseTimeoutMs = 75_000;
 const bodyLengthMax = 256 << 10;
@@ -320,7 +324,10 @@ async function textOf(response: IncomingMessage): Promise<string> {
   return text;
 }
 
-/** A node certificate is valid at any address. Without a CA, the server is not verified at all. */
+/**
+ * Returns the TLS options for verifying the controller. Any node certificate from the CA is
+ * accepted, whatever the address. If `caPem` is null, the server is not verified at all.
+ */
 function trustOf(caPem: string | null) {
   if (caPem === null) return { rejectUnauthorized: false };
   return {

@@ -16,7 +16,10 @@ interface LinkModuleDeps {
   controllers(): readonly ControllerAddress[];
   /** All modules of the node. Available once they have been constructed. */
   modules(): readonly NodeModule[];
-  /** `message` receives the messages that no module handles. */
+  /**
+   * Returns the link handlers of modules that are constructed after this one. Its `message` handler
+   * receives the messages that no module handles.
+   */
   later(): Pick<LinkClientHandlers, 'register' | 'heartbeat' | 'message' | 'lease'>;
 }
 
@@ -30,7 +33,10 @@ export function linkModule(
   let handlers = mergeLinkHandlers<void>([]);
   let connectedTo: string | null = null;
 
-  /** A controller on this machine is reached at the local address, not the advertised one. */
+  /**
+   * Returns the address to dial. A controller on this machine is reached at the local address, not
+   * the advertised one.
+   */
   function targetOf(
     controller: ControllerAddress,
     kind: 'link' | 'https',
@@ -87,7 +93,8 @@ export function linkModule(
     onCredentialsChanged(isNewCertificate) {
       if (isNewCertificate) link.renew();
     },
-    // Runs before the tasks are killed, so that the controller does not place them here again.
+    // Announce the shutdown before the tasks are killed, so that the controller does not place them
+    // on this node again.
     endWorkloads: () => link.announceShutdown(),
   };
   return { ...module, link, apiTarget, isConnected: () => connectedTo !== null };

@@ -2,7 +2,7 @@
  * The node's end of the control link.
  *
  * States: stopped, waiting to reconnect, dialling, connected but not registered, and registered.
- * During a renewal, the client dials while the current connection stays in use.
+ * After a certificate renewal, the client dials again while the current connection stays in use.
  *
  * Invariants: messages are sent only on the newest connection, and a started client that has no
  * connection is always dialling or has a retry scheduled.
@@ -31,8 +31,8 @@ const backOffMinMs = 500;
 const backOffMaxMs = 30_000;
 
 /**
- * The link is dropped when this many heartbeats are unacknowledged and the oldest is at least this
- * old.
+ * The link is dropped when `unackedMax` heartbeats are unacknowledged and the oldest of them was
+ * sent at least `unackedTimeoutMs` ago.
  */
 const unackedMax = 3;
 const unackedTimeoutMs = 15_000;
@@ -51,8 +51,9 @@ export interface LinkClientHandlers {
   heartbeat(): DataOf<'heartbeat'>;
   message(message: LinkMessage): void;
   /**
-   * Called when the controller acknowledges a registration or heartbeat sent at this monotonic
-   * time.
+   * Called when the controller acknowledges a registration or heartbeat, which renews the leases of
+   * the running attempts.
+   * @param sentMs The monotonic time at which that message was sent.
    */
   lease(sentMs: number): void;
   connected(controllerId: string): void;
@@ -79,8 +80,8 @@ export class LinkClient {
   #isResentWithoutMetrics = false;
   #connection: LineConnection | null = null;
   /**
-   * Replaced connections. They stay open until the controller has registered the new one, to avoid
-   * a gap.
+   * Old connections that a new one has replaced. They stay open until the controller has registered
+   * the new one, so that the node never appears disconnected.
    */
   readonly #replaced: LineConnection[] = [];
   #cancelTimer: () => void = () => {};
@@ -128,7 +129,7 @@ export class LinkClient {
 
   /**
    * Reports a deliberate shutdown, so that the controller assigns no new work and waits for the
-   * node.
+   * node to return.
    */
   announceShutdown(): void {
     const data = { ...this.#deps.handlers.heartbeat(), status: 'stopping' as const };
@@ -167,8 +168,8 @@ export class LinkClient {
   }
 
   /**
-   * Returns false if there is no link or its backlog is full. The caller must resend after
-   * reconnecting.
+   * Sends a message. Returns false if there is no link or its backlog is full, in which case the
+   * caller must resend the message after reconnecting.
    */
   send(outgoing: OutgoingMessage): boolean {
     const connection = this.#connection;
@@ -195,7 +196,8 @@ export class LinkClient {
   }
 
   /**
-   * Never rejects. Every failure schedules a retry, because the node would otherwise stay offline.
+   * Connects to the next controller. Never rejects: every failure schedules a retry, because the
+   * node would otherwise stay offline.
    */
   async #dial(): Promise<void> {
     const { dial, targets, log } = this.#deps;
@@ -269,8 +271,8 @@ export class LinkClient {
   }
 
   /**
-   * A controller that loses power or its address does not close the socket, and TCP takes minutes
-   * to notice.
+   * Whether the controller has stopped acknowledging heartbeats. A controller that loses power or
+   * its address does not close the socket, and TCP takes minutes to notice.
    */
   #hasTimedOut(): boolean {
     const [oldestMs = Number.POSITIVE_INFINITY] = this.#unacked.values();
@@ -287,7 +289,10 @@ export class LinkClient {
     connection?.close();
   }
 
-  /** A version 1 controller accepts every node, so the node has to close the link. */
+  /**
+   * Closes the link because of a protocol version mismatch. The node has to do this itself, because
+   * a version 1 controller accepts every node.
+   */
   #rejectVersion(controllerVersion: number): void {
     const connection = this.#connection;
     this.#rejection = versionMismatch(linkVersion, controllerVersion);
@@ -317,8 +322,8 @@ export class LinkClient {
   }
 
   #retry(): void {
-    // The client may have been stopped while dialling, or a renewal failed and the old link is
-    // still open.
+    // No retry is needed if the client was stopped while dialling, or if the dial was for a
+    // certificate renewal and the old link is still open.
     if (this.#isStopped || this.#connection) return;
     const { clock, random } = this.#deps;
     const ceilingMs = Math.min(backOffMaxMs, backOffMinMs * 2 ** Math.min(this.#failures, 10));

@@ -71,7 +71,8 @@ export class WebSocketChannel implements Channel {
       isAlive = true;
     });
     const ping = () => {
-      // A paused socket cannot read the pong, so its absence proves nothing.
+      // A paused socket cannot read the pong, so a missing pong counts only if the socket is not
+      // paused.
       if (!isAlive && !this.#socket.isPaused) return this.#socket.terminate();
       isAlive = false;
       this.#socket.ping();

@@ -74,8 +74,8 @@ export interface NodeDeps {
     credentials: TlsCredentials,
   ): Promise<{ readonly boot: string; readonly uptimeMs: number } | null>;
   /**
-   * The wall-clock time of this start in milliseconds, guaranteed to be later than all previous
-   * starts.
+   * Returns the daemon's start time in wall-clock milliseconds, guaranteed to be later than that of
+   * all previous starts.
    */
   startTime(): Promise<number>;
 }
@@ -97,10 +97,16 @@ export interface NodeWorkerDeps {
   readonly serviceKeys: ServiceKeys;
   readonly memories: MemoryProcesses;
   readonly gpuMemories: MemoryProcesses;
-  /** Loaded when the first task uses a region as a file. */
+  /**
+   * Loads the adapter that exposes remote memory regions as files. Called when a task first needs
+   * it.
+   */
   regionFiles(): Promise<RegionFiles>;
   readonly dial: DialLine;
-  /** @param target Returns the connected controller, or null while the control link is down. */
+  /**
+   * Creates the HTTPS client for the controller.
+   * @param target Returns the connected controller, or null while the control link is down.
+   */
   controllerServer(target: () => ControllerTarget | null): ControllerClient;
   /** Prepares a command, or a shell if it is empty, to run as the daemon's user. */
   loginCommand(command: readonly string[]): TerminalCommand;
@@ -121,7 +127,7 @@ export interface NodeContext extends NodeDeps {
   readonly log: Log & LogTap;
   /** Reads the daemon's log. */
   readonly nodeLog: NodeLog;
-  /** Changes when the certificate is renewed. */
+  /** Returns this node's cluster membership data, which changes when its certificate is renewed. */
   membership(): JoinAnswer;
   credentials(): TlsCredentials;
   /** Resolves when the change is durable. A failure to save it is logged, not thrown. */

@@ -13,8 +13,9 @@ export interface NodeModule extends Lifecycle {
   /** Called when the node's certificate, its trusted CAs or the list of removed nodes has changed. */
   onCredentialsChanged?(isNewCertificate: boolean): void;
   /**
-   * Ends the workloads that would outlive `stop`, because the node will not return. Unlike the other
-   * hooks, this is called in reverse list order, and without waiting between modules.
+   * Called when the node stops for good, to end the workloads that would otherwise keep running
+   * after `stop`. Unlike the other hooks, this is called in reverse list order, and without waiting
+   * between modules.
    */
   endWorkloads?(): Promise<void> | void;
 }

@@ -52,14 +52,17 @@ const startBytesMin = 1 << 20;
 /** The free inodes that a node needs, on file systems with a fixed number of them. */
 const startFilesMin = 100;
 
-/** The ballast file that lets a node without a store start on a full disk. A store has its own. */
+/**
+ * Returns the ballast file, which reserves disk space so that a node without a store can start on a
+ * full disk. A store has its own ballast file.
+ */
 export function startupBallast(home: string): Ballast {
   return new Ballast(join(home, 'start'), 2 * startBytesMin);
 }
 
 /**
  * On a full disk, deletes expendable data one item at a time until there is enough space to start.
- * A node that cannot start could not free any space.
+ * The node's regular cleanup cannot help, because it runs only once the node has started.
  */
 export async function freeSpaceForStartup(
   home: string,
@@ -79,7 +82,10 @@ export async function freeSpaceForStartup(
   }
 }
 
-/** Also false if the directory does not exist or the file system does not report its usage. */
+/**
+ * Whether the disk has too few free bytes or inodes to start. False if the directory does not exist
+ * or the file system does not report its usage.
+ */
 async function isFull(directory: string): Promise<boolean> {
   const disk = await statfs(directory).catch(() => undefined);
   if (disk === undefined || disk.blocks === 0) return false;
@@ -95,7 +101,7 @@ export async function removeState(home: string): Promise<void> {
   for (const path of [externalAttemptsDirectory(home), ...inHome]) {
     await removeTree(path);
   }
-  // This fails if the directory is a mount point, which then stays.
+  // Ignore errors: the directory cannot be removed if it is a mount point.
   await rmdir(home).catch(() => {});
 }
 

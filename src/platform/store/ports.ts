@@ -65,7 +65,8 @@ export interface TaskPage extends Page {
 /** Selects a range of a job array's elements. */
 export interface ElementsQuery {
   /**
-   * `rank` is the order of completion. `index` returns only the latest task for each array index.
+   * The sort order. `rank` is the order in which the elements finished. `index` is the array index,
+   * and returns only the latest task for each index.
    */
   readonly by: 'rank' | 'index';
   /** Returns only elements after this rank or index. */
@@ -88,13 +89,13 @@ export interface Retention {
   /** The number of audit entries to retain. */
   readonly auditMax: number;
   /**
-   * How many of each owner's newest tasks and audit entries other owners cannot displace. Default:
-   * 0.
+   * The number of each owner's newest tasks and audit entries that are protected from pruning,
+   * however many other owners create. Default: 0.
    */
   readonly perOwnerMin?: number;
   /**
-   * Size limit for finished tasks. Above it, the largest owner's oldest are deleted. Absent: no
-   * limit.
+   * Size limit for finished tasks. Above it, the oldest tasks of the owner who uses the most space
+   * are deleted. Absent means no limit.
    */
   readonly bytesMax?: number;
 }

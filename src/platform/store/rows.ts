@@ -283,7 +283,7 @@ export function decodeDocument([id, body]: Row): StoredDocument {
   return { id: String(id), body: JSON.parse(String(body)) };
 }
 
-/** Not every database can store NUL or lone surrogates. */
+/** Whether the text has no NUL or lone surrogate, which not every database can store. */
 function isStorable(value: string): boolean {
   return value.isWellFormed() && !value.includes('\0');
 }

@@ -48,7 +48,9 @@ export function loadConfig({ flags, env, file }: ConfigSources): Config {
   return Object.fromEntries(entries) as Config;
 }
 
-/** Returns a value that has a default or is known to be set. Throws otherwise. */
+/**
+ * Returns the value of a setting that has a default or is known to be set. Throws if it is unset.
+ */
 export function textOf(config: Config, key: SettingKey): string {
   const { text } = config[key];
   if (text === null) throw new Error(`${key} has neither value nor default`);
@@ -69,7 +71,10 @@ function isSecret({ kind }: Setting): boolean {
   return kind === 'gossip-key' || kind === 'secret-url';
 }
 
-/** Includes SMTP URLs, which may contain a password by mistake. */
+/**
+ * Whether errors must omit the value. An SMTP URL counts, because it may contain a password by
+ * mistake.
+ */
 function mayHoldSecret(setting: Setting): boolean {
   return isSecret(setting) || setting.kind === 'mail-server';
 }
@@ -128,7 +133,10 @@ function* flatten(table: Record<string, unknown>, prefix: string): Generator<[st
   }
 }
 
-/** Encodes commands as JSON, because their arguments may contain commas. */
+/**
+ * Converts a TOML array to text: comma-separated, or JSON for a command, whose arguments may have
+ * commas.
+ */
 function listText(key: string, items: readonly unknown[]): string {
   const isCommand = settings.some((setting) => setting.key === key && setting.kind === 'command');
   return isCommand ? JSON.stringify(items) : items.map(String).join(',');
@@ -295,14 +303,17 @@ export function timingOf(config: Config): NodeTiming {
   const named = gossip === 'wan' || gossip === 'local' || gossip === 'calm' ? gossip : 'lan';
   return {
     heartbeatMs: isMetered ? meteredHeartbeatMs : defaultTiming.heartbeatMs,
-    // Only the same node can reclaim a dead node's name, at its new address, so allow that
-    // immediately.
+    // Only the node itself can reclaim its name after being declared dead, so let it rejoin from a
+    // new address without a waiting period.
     gossip: { ...profiles[named], deadNodeReclaimMs: 1 },
     beacons: beaconTimings[beacons === 'metered' ? 'metered' : 'lan'],
   };
 }
 
-/** Port 0 disables beacons: every node would pick a different port and receive nothing. */
+/**
+ * Whether LAN beacons are enabled. Port 0 disables them, because every node would pick a different
+ * port and receive nothing.
+ */
 export function beaconsAreOn(config: Config): boolean {
   return textOf(config, 'beacon.enabled') === 'on' && textOf(config, 'ports.beacon') !== '0';
 }

@@ -32,7 +32,10 @@ export type Principal =
       /** The signed-in account, or null for a sign-in link that has no account. */
       readonly user: string | null;
       readonly sessionId: string;
-      /** The credential that created the sign-in link or, after a password sign-in, the account. */
+      /**
+       * The credential that created this session's sign-in link, or the account after a password
+       * sign-in.
+       */
       readonly maker: Creator | null;
     }
   /**
@@ -57,7 +60,10 @@ export interface Caller {
   readonly principal: Principal | null;
   /** The source address, or `local`. Recorded in the audit log. */
   readonly source: string;
-  /** Whether the caller still has its initial permissions. Absent if they cannot be revoked. */
+  /**
+   * Whether the caller still has the permissions that it began the request with. Absent if they
+   * cannot be revoked.
+   */
   isStillAuthorised?(): boolean;
 }
 
@@ -72,8 +78,8 @@ export function userOf({ principal }: Caller): string | null {
 }
 
 /**
- * Whether the principal signed in with a password. A key or link may have been given to someone
- * else.
+ * Whether the principal signed in with a password. Only a password identifies the account's owner,
+ * because an API key or sign-in link may have been given to someone else.
  */
 export function isPasswordSession(principal: Principal): boolean {
   return principal.kind === 'session' && principal.actor === `user:${principal.user}`;
@@ -110,8 +116,8 @@ export function requireStillAuthorised(caller: Caller): void {
 }
 
 /**
- * Returns the credential that owns the keys, links and join codes that this caller creates.
- * Revoking it revokes them. Null for the local socket of a controller.
+ * Returns the credential that owns the API keys, sign-in links and join codes that this caller
+ * creates. Revoking that credential also revokes them. Null for the local socket of a controller.
  */
 export function creatorOfCaller({ principal }: AuthenticatedCaller): Creator | null {
   switch (principal.kind) {
@@ -151,7 +157,9 @@ export function requireScope(caller: Caller, tag: string | undefined): void {
   });
 }
 
-/** Whether the caller's scopes allow this tag. The role is checked separately. */
+/**
+ * Whether the caller's scopes allow routes with this OpenAPI tag. The role is checked separately.
+ */
 export function hasScopeFor({ principal }: Caller, tag: string | undefined): boolean {
   if (principal?.kind !== 'key' || principal.scopes === undefined) return true;
   return scopesAllow(principal.scopes, tag);

@@ -44,8 +44,8 @@ export interface EndpointDeclaration<
 }
 
 /**
- * An endpoint with its tag. The route, documentation, authorisation checks, audit entry and client
- * types are all derived from it.
+ * An endpoint declaration with its OpenAPI tag. The route, documentation, authorisation checks,
+ * audit entry and client types are all derived from this object.
  */
 export interface ApiEndpoint<
   Path extends string = string,

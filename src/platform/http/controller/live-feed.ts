@@ -1,4 +1,7 @@
-/** Publishes live lists to many followers, as a snapshot followed by incremental updates. */
+/**
+ * Publishes lists that change, such as the node list, to many streaming clients (followers). Each
+ * follower receives a snapshot and then incremental updates.
+ */
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
@@ -56,9 +59,11 @@ export function feedTable<Row extends object>(
 
 /**
  * Refreshes its tables once a second while it has followers, and serialises each frame once for all
- * of them. It retains past updates up to the size of a snapshot. A follower that is further behind,
- * because it disconnected or reads slowly, gets a `gap` and a new snapshot, so no frames are queued
- * per follower.
+ * of them.
+ *
+ * No frames are queued per follower. Instead, the feed retains past updates up to the size of a
+ * snapshot. A follower that needs older updates, because it disconnected or reads slowly, gets a
+ * `gap` event and a new snapshot.
  */
 export class LiveFeed {
   readonly #deps: LiveFeedDeps;
@@ -169,7 +174,7 @@ export class LiveFeed {
     }
   }
 
-  /** Returns the frames after a position. A null position gets a snapshot. */
+  /** Returns the frames after the sequence number `position`, or a snapshot if it is null. */
   #after(position: number | null): { readonly frames: readonly Frame[]; readonly next: number } {
     const next = this.#sequence;
     if (position === null) return { frames: [this.#snapshotFrame()], next };

@@ -32,7 +32,8 @@ export interface LiveListEvent<
 > {
   readonly at: string;
   /**
-   * The name of the node, if it serves its own local view. Absent if a controller sent the event.
+   * The name of the node that sent the event, if the data is only that node's local view of the
+   * cluster. Absent if a controller sent the event.
    */
   readonly known_by?: string;
   /** Keyed by table name. */

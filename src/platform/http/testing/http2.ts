@@ -71,7 +71,10 @@ export class RawHttp2 {
   }
 }
 
-/** Encodes HPACK literal fields without indexing (RFC 7541, 6.2.2). Strings may have 126 bytes. */
+/**
+ * Encodes HPACK literal fields without indexing (RFC 7541, 6.2.2). Each name and value must be at
+ * most 126 bytes long.
+ */
 export function encodeHpackHeaders(headers: Readonly<Record<string, string>>): Buffer {
   const text = (value: string) => Buffer.concat([Buffer.from([value.length]), Buffer.from(value)]);
   const fields = Object.entries(headers).flatMap(([name, value]) => [text(name), text(value)]);

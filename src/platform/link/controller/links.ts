@@ -1,6 +1,6 @@
 /**
- * The controller's registry of open control links, and the HTTPS callbacks that it requests from
- * nodes.
+ * The controller's registry of open control links, and of the HTTPS connections (callbacks) that it
+ * has requested nodes to open back to it.
  */
 import { randomUUID } from 'node:crypto';
 import { MusterError } from '../../../lib/errors.ts';
@@ -17,10 +17,12 @@ import {
   type OutgoingMessage,
 } from '../model/messages.ts';
 
-/** How long a node may take to call back after a request. */
+/** How long a node may take to connect back to the controller after being requested to. */
 const callbackTimeoutMs = 10_000;
 
-/** How long a replaced link is still read, because messages sent on it may still be in flight. */
+/**
+ * How long a node's old link stays open after a new one replaces it, for messages still in flight.
+ */
 const replacedLinkGraceMs = 2000;
 
 /** An open control link to a node. */

@@ -160,7 +160,8 @@ export class LinkServer {
     let openCount = 0;
     const reply = (outgoing: OutgoingMessage) => {
       openCount -= 1;
-      // The node may have reconnected since it sent the request.
+      // Reply on the node's current link, because it may have reconnected since it sent the
+      // request.
       (this.#deps.queue.links.get(peerNodeId) ?? session).send(outgoing);
     };
     return (message) => {
@@ -209,8 +210,8 @@ export class LinkServer {
   }
 
   /**
-   * Disconnects a peer that does not read. The messages that it missed are resent when it registers
-   * again.
+   * Sends a message, or disconnects the peer if its backlog shows that it has stopped reading. The
+   * messages that it missed are resent when it registers again.
    */
   #send(connection: LineConnection, outgoing: OutgoingMessage): void {
     if (connection.backlogBytes > platformLimits.linkBacklogBytesMax) {

@@ -32,8 +32,8 @@ export const coreMessages = defineMessages({
       /** The sender's `linkVersion`. Absent means 1. */
       link_version: Type.Optional(SafeCount),
       /**
-       * Identifies this run of the daemon, which also exposes a second daemon on a copied data
-       * directory.
+       * Identifies this run of the daemon. The controller also uses it to detect a second daemon
+       * that runs on a copy of the data directory.
        */
       boot: Type.Optional(text(64)),
       /** The configured node name. If absent, the cluster chooses the name. */
@@ -64,7 +64,10 @@ export const coreMessages = defineMessages({
       ),
       /** The node's heartbeat interval. Lease and liveness timeouts scale with it. */
       heartbeat_ms: Type.Integer({ minimum: 100, maximum: 600_000 }),
-      /** The lending state. If absent, the whole node is always available. */
+      /**
+       * How much of the node its owner offers to the cluster, and when. If absent, the whole node
+       * is always available.
+       */
       lending: Type.Optional(LendingState),
       /** Addresses and port of the node's API server. */
       addresses: Type.Array(text(64), { maxItems: 64 }),

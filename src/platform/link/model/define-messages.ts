@@ -7,11 +7,15 @@ export interface MessageDefinition {
   readonly data: Readonly<Record<string, TSchema>>;
   /** Makes the message a request. This is the schema of the `result` in its `ack`. */
   readonly response?: TSchema;
-  /** The response is a listing for display, so invalid entries are dropped and the rest is used. */
+  /**
+   * Set if the response is a list that is only displayed. Invalid entries are then dropped, instead
+   * of the whole response being rejected.
+   */
   readonly isListing?: boolean;
   /**
-   * The controller sends the message again, if still relevant, when a node registers. A copy that
-   * arrives late on a replaced connection may be stale, so the node ignores it.
+   * Set if the controller sends the message again, if still relevant, when a node registers. The
+   * node ignores such a message if it arrives on an old, replaced connection, because it may be
+   * stale.
    */
   readonly isResentOnRegister?: boolean;
   /** The next step to suggest if the message cannot be sent because the node is not connected. */

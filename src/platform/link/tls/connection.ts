@@ -17,8 +17,8 @@ import { LineSplitter } from '../model/line-codec.ts';
 const idleTimeoutMs = 120_000;
 
 /**
- * Flush threshold. Much larger writes are slower, because each one allocates memory from the
- * kernel.
+ * Buffered output is flushed at this length. Much larger writes are slower, because each one
+ * allocates memory from the kernel.
  */
 const flushLength = 65_536;
 
@@ -152,8 +152,8 @@ async function awaitHandshake(socket: TLSSocket, address: string): Promise<void>
 const probeTimeoutMs = 2000;
 
 /**
- * Whether the endpoint presents this node's certificate, signed by the given CA (PEM). Never
- * rejects.
+ * Whether the endpoint presents the certificate of node `nodeId`, signed by the given CA (PEM).
+ * Never rejects.
  */
 export async function isNodeAt(nodeId: string, to: Endpoint, caPem: string): Promise<boolean> {
   const socket = connect({

@@ -128,8 +128,8 @@ export class TlsListener implements LineListener {
   }
 
   /**
-   * Pauses the socket of a node that uses too much processing time. Its messages are delayed, not
-   * lost.
+   * Runs `read`, then pauses the socket if the node's messages have used too much processing time.
+   * The messages are delayed, not lost.
    */
   #readThrottled(nodeId: string, socket: TLSSocket, read: () => void): void {
     const { clock } = this.#options;

@@ -101,7 +101,7 @@ export class AuditedCommit {
   readonly #lines: readonly Write[];
   readonly #check: () => void;
   readonly #cascade: () => readonly Step[];
-  /** Shared with all instances derived from this one. */
+  /** Shared with the copies that `with` and `withAuditFields` return. */
   readonly #progress: { isDone: boolean };
 
   /**
@@ -159,8 +159,8 @@ export class AuditedCommit {
 }
 
 /**
- * Returns a commit without an authorisation check, for internal changes and callers that present a
- * secret.
+ * Returns a commit without an authorisation check. Use it for changes that the controller makes
+ * itself, and for callers that are authorised by presenting a secret.
  */
 export function commitWith(...lines: readonly Write[]): AuditedCommit {
   return new AuditedCommit(lines);

@@ -1,5 +1,6 @@
 /**
- * The controller's main loop: process pending input, commit the result, then release its effects.
+ * The controller's main loop: process pending input, commit the result, and only then send the
+ * resulting responses and messages.
  */
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -115,7 +116,10 @@ export class CommitLoop {
     });
   }
 
-  /** Returns how long the process may have been stalled (ms), or 0. Each stall is reported once. */
+  /**
+   * Detects that the process was stalled, from a timer that is overdue. Returns the longest time
+   * that the stall may have lasted (ms), or 0. Each stall is reported once.
+   */
   stalledMs(nowMs: number): number {
     const lateMs = this.#dueAt === null ? 0 : nowMs - this.#dueAt;
     const sinceMs = nowMs - this.#activeMs;
@@ -126,7 +130,7 @@ export class CommitLoop {
     return sinceMs;
   }
 
-  /** Never rejects. */
+  /** Runs turns until no input is pending. Never rejects. */
   async #run(): Promise<void> {
     let waiters: readonly Waiter[] = [];
     const released: (() => void)[] = [];
@@ -137,7 +141,8 @@ export class CommitLoop {
       while (this.#isDue && !this.#isStopped) {
         this.#isDue = false;
         const turn = this.#deps.turn();
-        // A response to a message from this turn may already have set `#isDue`.
+        // Keep `#isDue` if it is already set: the response to a message from this turn may have
+        // arrived.
         this.#isDue ||= turn.hasMoreInput;
         const turnWaiters = this.#waiters;
         waiters = turnWaiters;

@@ -1,5 +1,6 @@
 /**
- * Handling of a full disk: a ballast file that can be deleted to free space, and commit priorities.
+ * Handles a full disk: a ballast file that can be deleted to free space, and the choice of which
+ * commits may use that space.
  */
 import { randomFillSync } from 'node:crypto';
 import { closeSync, openSync, rmSync, statfsSync, statSync, writeSync } from 'node:fs';
@@ -42,7 +43,8 @@ export class Ballast {
   }
 
   /**
-   * Reserves as much of the space as possible for the next start. Call after closing the database.
+   * Recreates as much of the file as fits on the disk, for the next start. Call this after closing
+   * the database.
    */
   reclaim(): void {
     if (!this.#exists) this.#write((size, freeBytes) => Math.min(size, freeBytes));
@@ -69,7 +71,10 @@ export class Ballast {
   }
 }
 
-/** Larger than the blocks that file systems compress. */
+/**
+ * The size of the repeated random block. It exceeds the unit in which file systems compress, so
+ * that the repetition saves no space.
+ */
 const blockBytes = 1 << 20;
 
 /**
@@ -132,7 +137,10 @@ export function diskFullAwareCommitter(
   };
 }
 
-/** New tasks and standalone audit entries, such as denials, can arrive without limit. */
+/**
+ * Whether clients can cause such calls without limit, so that a full disk must reject them. This
+ * applies to new tasks and to standalone audit entries, such as denials.
+ */
 function isUnbounded(call: Call): boolean {
   if (call.some(([kind]) => kind === 'task.insert')) return true;
   return call.length > 0 && call.every(([kind]) => kind === 'audit.append');

@@ -60,7 +60,7 @@ function openWith({ path, migrations }: ThreadOptions, reserve: Ballast): Engine
       try {
         checkpoint();
       } catch {
-        // The checkpoint itself needs more space than is free.
+        // Ignore the failure: the checkpoint itself needs more space than is free.
       }
     };
     const commit = diskFullAwareCommitter(createCommitter(database), reserve, tryCheckpoint);
@@ -104,11 +104,13 @@ function openWith({ path, migrations }: ThreadOptions, reserve: Ballast): Engine
   }
 }
 
-/** Rows deleted per call. This delays waiting commits by a few milliseconds. */
+/**
+ * Rows deleted per `prune` call. A batch of this size delays waiting commits by a few milliseconds.
+ */
 const rowsPerPrune = 500;
 /**
- * Tasks deleted per call to meet the size limit. Lower, because one can be as large as thousands of
- * others.
+ * Tasks deleted per `prune` call to meet the size limit. The batch is smaller than `rowsPerPrune`,
+ * because one task can be as large as thousands of others.
  */
 const largeRowsPerPrune = 50;
 /** The file is vacuumed when free pages exceed both a quarter of the file and 4 MiB. */
@@ -174,7 +176,8 @@ function createPruner(database: DatabaseSync): Pruner {
 }
 
 /**
- * Selects tasks to delete when the history exceeds its size limit: the oldest of the largest owner.
+ * Selects tasks to delete when the history exceeds its size limit: the oldest tasks of the owner
+ * who uses the most space.
  */
 function createLargeChooser(database: DatabaseSync, usedBytes: () => number) {
   // octet_length does not need to read the text.

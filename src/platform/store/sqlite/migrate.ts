@@ -28,9 +28,9 @@ export function migrate(database: DatabaseSync, available: readonly Migration[])
 const lastSquashedSha256 = '8d36e1b0eb84081ac844e35d7d6876f4f2e507c2583f2f657901bb317b67e58e';
 
 /**
- * Commit 6e7878eb created the baseline schema in six migrations. For such a database, returns the
- * equivalent history, which is the baseline alone. Returns undefined for a newer database, and
- * throws INVALID_CONFIG for an older one.
+ * Handles a database from commit 6e7878eb, which reached the baseline schema in six migrations.
+ * Returns the migration history to record instead, which is the baseline alone. Returns undefined
+ * for a newer database, and throws INVALID_CONFIG for an older one.
  */
 function squashedHistory(
   available: readonly Migration[],
@@ -140,8 +140,8 @@ const files: Readonly<Record<string, string>> = {
 };
 
 /**
- * Returns the bundled migrations. Do not call this in the store's thread, where hashing would cost
- * 1 MB.
+ * Returns the bundled migrations. Do not call this in the store's thread, where hashing them would
+ * use an extra 1 MB of memory.
  */
 export function bundledMigrations(): readonly Migration[] {
   return Object.entries(files).map(([file, sql]) => ({

@@ -184,9 +184,10 @@ export function listQueries(filter: TaskFilter, page: TaskPage): { seqs: Sql; to
 }
 
 /**
- * Builds the FROM clause and conditions, since SQLite cannot know which condition is the most
- * selective. That condition uses its own index, if it has one, and the others are checked in
- * `tasks_listed`. That index has no name column, so a name filter always comes first.
+ * Builds the FROM clause and conditions with a fixed query plan, because SQLite cannot know which
+ * condition is the most selective. The most selective condition uses its own index, if it has one,
+ * and the others are checked in the `tasks_listed` index. `tasks_listed` has no name column, so a
+ * name filter always comes first.
  */
 function matching(filter: TaskFilter): { from: string; conditions: readonly Sql[] } {
   const { name, group, owner, nodeId, createdSince } = filter;

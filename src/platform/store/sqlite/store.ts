@@ -224,7 +224,8 @@ class GroupCommit {
   }
 
   /**
-   * Pumps once per event loop iteration, so that all waiting calls of an iteration share a group.
+   * Schedules `#pump` for the end of this event loop iteration, so that all calls added in the
+   * iteration share one transaction.
    */
   #schedule(): void {
     if (this.#pumpIsDue) return;
@@ -244,8 +245,9 @@ class GroupCommit {
   }
 
   /**
-   * A second group is sent only if it is full. That keeps the thread busy under load, while on a
-   * slow disk all waiting calls still share one fsync.
+   * Whether another group of calls may be sent to the thread. While one is in flight, a second is
+   * sent only if it is full. That keeps the thread busy under load, while on a slow disk all
+   * waiting calls still share one fsync.
    */
   #mayCommit(): boolean {
     if (this.#groupsInFlight === 0) return this.#waiting.length > 0;

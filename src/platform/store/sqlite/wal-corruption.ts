@@ -23,9 +23,9 @@ export function checkWalIntegrity(database: string): void {
 
 /**
  * Returns the number of committed transactions that SQLite would drop because they follow a corrupt
- * frame. A torn tail does not count: it is an unacknowledged transaction that a power failure
- * interrupted. Each transaction is synced before the next begins, so one that is followed by more
- * frames was once complete.
+ * frame. An incomplete last transaction does not count, because a power failure interrupted it
+ * before it was acknowledged. Each transaction is synced before the next begins, so a transaction
+ * that is followed by more frames was once complete.
  */
 export function transactionsAfterCorruption(database: string): number {
   let file: number;
@@ -37,8 +37,8 @@ export function transactionsAfterCorruption(database: string): number {
   try {
     const before = fstatSync(file).mtimeMs;
     const lost = countLost(file);
-    // If the log is changing, another process has the database open. The lock error will identify
-    // it.
+    // If the log changed while it was read, another process has the database open. Report no loss;
+    // opening the database then fails with an error that names that process.
     return fstatSync(file).mtimeMs === before ? lost : 0;
   } finally {
     closeSync(file);

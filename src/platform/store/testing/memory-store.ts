@@ -407,7 +407,10 @@ function putAttempt(attempts: Map<number, Row>, attempt: number, row: Row): () =
   };
 }
 
-/** The undo function restores the task's position, because tasks are listed in map order. */
+/**
+ * Deletes a finished task. The returned undo function also restores the task's position, because
+ * tasks are listed in map order.
+ */
 function deleteTask({ tasks, attempts }: Tables, id: string): () => void {
   if (taskCell(existingTask({ tasks }, id), 'finished_at') === null) throw noSuchTask(id);
   const before = [...tasks];
@@ -445,8 +448,8 @@ function put<Key, Value>(map: Map<Key, Value>, key: Key, value: Value): () => vo
 }
 
 /**
- * Undoing may change the entry's position. That is harmless: documents are sorted when they are
- * read.
+ * Deletes an entry and returns an undo function. Undoing may change the entry's position, which is
+ * harmless because documents are sorted when they are read.
  */
 function remove<Key, Value>(map: Map<Key, Value>, key: Key): () => void {
   const before = map.get(key);
