@@ -44,7 +44,7 @@ export const Service = namedObject('Service', {
   created_at: Time,
   /** The last update that failed and was rolled back. */
   failure: nullable(Type.Object({ version: Version, reason: Type.String(), at: Time })),
-  /** The remaining fields are returned only for a single service, not in lists. */
+  /** This field and the following ones are returned only for a single service, not in lists. */
   ...optional({
     spec: refTo(Spec),
     tasks: Type.Array(

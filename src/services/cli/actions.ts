@@ -348,7 +348,8 @@ const serviceView = viewOf<ServiceView>('name', {
   owner: {},
   project: {},
   created_at: { title: 'created', as: ago },
-  // Shown in the ready and command columns, or in separate tables.
+  // These fields have no row of their own. They appear in the ready and command rows, or in
+  // separate tables.
   replicas: [],
   each_node: [],
   image: [],

@@ -38,7 +38,8 @@ export function checkVolumeProjects(
   const known = services.find(service.name);
   for (const name of volumeNamesOf(service)) {
     if (known !== undefined && usesVolume(known, name)) continue;
-    // A volume is created when its first replica is placed. Until then, its service represents it.
+    // A volume is created only when its first replica is placed. Until then, it belongs to the
+    // project of the service that declares it.
     const owner = volumes.find(name) ?? services.all.find((other) => usesVolume(other, name));
     if (owner === undefined || isSameProject(project, owner.project)) continue;
     const step = `use another volume name, or delete the volume and its data with \`muster volumes remove ${name}\``;

@@ -129,7 +129,7 @@ export class ServiceOperations {
         const known = services.find(name) && this.#findAuthorised(caller, name);
         // The request type is a read-only TaskSpec, as in `deploy`.
         const spec: TaskSpec = { ...(own as TaskSpec), name, lifetime: 'service' };
-        // The file's secrets are set after this check, so they may not exist yet.
+        // Skip the secrets: the deploy sets them after this check, so they may not exist yet.
         this.#checkReferences(caller, { ...spec, secrets: {} }, known);
         if (!known) tasks.checkLinksToNewService(caller, name);
         return { name, spec, known, replicas: replicas ?? known?.replicas ?? 1 };
@@ -176,7 +176,7 @@ export class ServiceOperations {
         return await this.#save(next, { caller, commit });
       }
       const { spec, image = null } = versionOf(known, version);
-      // The input files and secrets of that version may have been deleted since.
+      // Validate the old version again, because its input files or secrets may have been deleted.
       await this.#checked(caller, known.name, spec, known);
       const next = withNewVersion(this.#findAuthorised(caller, id), spec, image);
       return await this.#save(next, { caller, commit });
@@ -188,7 +188,7 @@ export class ServiceOperations {
       ),
     start: async ({ id }, { caller, commit }) => {
       const service = this.#findAuthorised(caller, id);
-      // The service may have been stopped by scaling it to 0.
+      // Start at least one replica, because the service may have been stopped by scaling it to 0.
       const replicas = Math.max(1, service.replicas);
       return await this.#save({ ...service, replicas, isStopped: false }, { caller, commit });
     },
@@ -296,7 +296,7 @@ export class ServiceOperations {
     return { ...about, ...state, generation: 1, lastGeneration: 1, ...version };
   }
 
-  /** Stores a change that keeps the service in its project. */
+  /** Stores a change that leaves the service in its current Compose project. */
   async #save(service: ServiceRecord, call: Pick<Call, 'caller' | 'commit'>): Promise<ServiceView> {
     checkVolumeProjects(this.#deps, service, service.project);
     return await this.#store(service, call);
@@ -478,8 +478,8 @@ function rejectEachNodeVolumes({ spec, isEach }: ServiceRecord): void {
 }
 
 /**
- * Ports below this number are privileged, as on Unix. A user who held one while a system daemon
- * starts or restarts could lock the daemon out and collect its users' passwords.
+ * Ports below this number are privileged, as on Unix. A user who published one while a system
+ * daemon starts or restarts could take over the daemon's port and collect its users' passwords.
  */
 const firstUnprivilegedPort = 1024;
 
@@ -491,7 +491,8 @@ function privilegedPort(port: number): MusterError {
 }
 
 /**
- * Hosts look up these names automatically and route their traffic through whichever host responds.
+ * Why `wpad` and `isatap` are reserved: hosts look up these names automatically and route their
+ * traffic through whichever host responds.
  */
 const autoDiscoveryReason =
   'hosts on the network use this name to discover their proxy or IPv6 router';

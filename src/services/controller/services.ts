@@ -101,8 +101,8 @@ export class Services implements Reconciler {
   }
 
   /**
-   * The routes to send to a node when it connects. Null after startup: nodes keep their cached
-   * routes.
+   * The routes to send to a node when it connects. After the controller starts, this is null until
+   * the nodes have reported their replicas, so that they keep their cached routes in the meantime.
    */
   get routes(): ServiceRoutes | null {
     return this.#isRouting ? this.#routes : null;
@@ -112,13 +112,17 @@ export class Services implements Reconciler {
   neededFiles(): readonly string[] {
     const versions = this.all.flatMap((service) => [
       service,
-      // Keeping the files of every version would fill the disk and the owner's quota.
+      // Keep only the latest versions' files. Keeping all would fill the disk and the owner's
+      // quota.
       ...service.earlier.slice(0, versionsWithFiles),
     ]);
     return versions.flatMap(({ spec }) => (spec.inputs ?? []).map(({ sha256 }) => sha256));
   }
 
-  /** @param related steps that are stored in the same transaction */
+  /**
+   * Stores the service and schedules its reconciliation.
+   * @param related Further steps to store in the same transaction.
+   */
   async save(
     service: ServiceRecord,
     commit: AuditedCommit,
@@ -208,8 +212,8 @@ export class Services implements Reconciler {
     const group = { id, generation: service.generation };
     const homes = steps.startOn ?? Array.from({ length: steps.start }, () => undefined);
     const spec = replicaSpec(service);
-    // Services may use twice the queue limits, so submitted tasks cannot crowd them out. The first
-    // replica is always admitted.
+    // Services may fill the task queue to twice its limits, so that submitted tasks cannot crowd
+    // them out. A service's first replica is always admitted.
     const admitted = inQueue.take(owner, spec, homes.length, 2);
     const count = members.length === 0 ? Math.max(1, admitted) : admitted;
     if (count < homes.length) this.#due.set(id, at.nowMs + queueFullRetryMs);
@@ -278,7 +282,7 @@ export class Services implements Reconciler {
       }
       for (const { number: port } of Object.values(spec.ports ?? {}).slice(1)) {
         if (port === undefined || serving.length === 0 || left === 0) continue;
-        // The route itself also takes space in the message.
+        // Count the route itself against the limit, because it also takes space in the message.
         left -= 1;
         links.push({ name, port, replicas: replicasAt((it) => linkedPortName(it, port)) });
       }
@@ -289,7 +293,10 @@ export class Services implements Reconciler {
     this.#deps.publishRoutes(this.#routes);
   }
 
-  /** Returns an empty list if the replica has no such port or is stopping. */
+  /**
+   * Returns the replica's routing table entry as a list of one, or an empty list if the replica has
+   * no such port or is stopping.
+   */
   #replicaOf(
     tasks: Dispatcher,
     task: Readonly<ActiveTask>,
@@ -358,8 +365,8 @@ export function desiredReplicaCount(service: ServiceRecord, tasks: DispatcherVie
 const noChanges: ReconcileResult = { start: [], stop: [], steps: [] };
 
 /**
- * Consecutive lost or rejected attempts that are attributed to nodes. Further ones count as
- * failures of the replica, for example because its registry is unreachable.
+ * How many consecutive lost or rejected attempts are blamed on nodes rather than on the replica.
+ * Further ones count as failures of the replica, whose registry may be unreachable, for example.
  */
 const toleratedLosses = 2;
 

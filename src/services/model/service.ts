@@ -111,7 +111,10 @@ export function usesSecret({ spec, earlier }: ServiceRecord, name: string): bool
   return [spec, earlier[0]?.spec].some((each) => Object.hasOwn(each?.secrets ?? {}, name));
 }
 
-/** Whether it links to that service, now or after the automatic rollback of an update in progress. */
+/**
+ * Whether the service links to the service `name`, or would do so if the update in progress were
+ * rolled back.
+ */
 export function usesLink({ spec, earlier, isProven }: ServiceRecord, name: string): boolean {
   const specs = isProven ? [spec] : [spec, earlier[0]?.spec];
   return specs.some((each) => Object.hasOwn(each?.links ?? {}, name));
@@ -188,16 +191,16 @@ export function earlierVersions(service: ServiceRecord): readonly ServiceVersion
 }
 
 /**
- * Minimum ready time. A replica without ports has no readiness probe, so it is ready after this
- * long.
+ * Minimum ready time. A replica without ports has no readiness probe, so it counts as ready once it
+ * has run this long.
  */
 const minReadyMs = 2000;
 const minReadyMsMax = 60_000;
 
 /**
  * Milliseconds until a replica without ports counts as ready. The minimum ready time doubles with
- * each restart. Without it, a replica that crashes at startup would be ready briefly and its update
- * would succeed.
+ * each restart. Without this wait, a replica that crashes at startup would briefly count as ready,
+ * and a broken update would succeed.
  */
 export function remainingMinReadyMs(
   { spec, startedAt, retries }: Pick<TaskRecord, 'spec' | 'startedAt' | 'retries'>,
@@ -279,7 +282,8 @@ export interface GroupMember {
   /** Time since the task was created. */
   readonly ageMs: number;
   /**
-   * For a queued replica: a suitable node is available, and will run it once resources are free.
+   * For a queued replica: whether a suitable node is available and will run it once resources are
+   * free.
    */
   readonly hasEligibleNode?: boolean;
 }
@@ -346,7 +350,8 @@ export function reconcile(shape: DesiredState, members: readonly GroupMember[]):
 }
 
 /**
- * The slots that should each have a replica (`here`), and offline nodes that may return (`away`).
+ * Where replicas belong. A slot is a node id or a replica number. Each slot in `here` should have a
+ * replica. `away` lists offline nodes that may return, whose replicas are left alone.
  */
 export interface ReplicaSlots {
   readonly here: readonly string[];
@@ -367,9 +372,9 @@ export function reconcileEach(
   const isPlaced = ({ slot }: GroupMember) => slot !== null && [...here, ...away].includes(slot);
   const stray = members.filter((member) => !member.isStopping && !isPlaced(member));
   const isCurrent = ({ generation }: GroupMember) => generation === shape.generation;
-  // A replica that stays queued because its node is unavailable does not block the update. One that
-  // only waits for its predecessor to stop does block it; otherwise every slot would be taken down
-  // in turn.
+  // A new replica that stays queued because its node is unavailable does not block the update. One
+  // that is only waiting for the old replica to stop does block it, because the update would
+  // otherwise take down every slot in turn.
   const mayBeLate = ({ state, hasEligibleNode = false }: GroupMember) =>
     state === 'queued' && !hasEligibleNode;
   const starting = here.flatMap(at).filter((member) => {

@@ -1,4 +1,4 @@
-/** Encrypted storage of secrets on the controller, and the handlers for the secret endpoints. */
+/** Encrypted storage of secrets on the controller. */
 import type { SecretBox } from '../../cluster/identity/ports.ts';
 import type { AttemptKey } from '../../drivers/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -73,8 +73,8 @@ export class Secrets {
 
   async remove({ name }: SecretRecord, commit: AuditedCommit): Promise<void> {
     const [user] = this.usersOf(name);
-    // Otherwise, work that refers to the name would receive a secret that another user later
-    // creates.
+    // A secret that is in use must not be removed: another user could create a secret with the same
+    // name, and the work that refers to the name would then receive that value.
     if (user !== undefined) throw inUse(name, user);
     await commit.commit(this.#deps.store, [], [this.#secrets.delete(name)]);
   }

@@ -1,4 +1,4 @@
-/** The controller's records of volumes and caches, and the handlers for the volume endpoints. */
+/** The controller's records of volumes and caches. */
 import { driverLimits } from '../../drivers/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import {
@@ -20,7 +20,10 @@ export interface VolumeRecord {
   readonly owner: string;
   /** Wall-clock milliseconds since 1970. */
   readonly createdAt: number;
-  /** The Compose project of the service that created or adopted it. It outlives that service. */
+  /**
+   * The Compose project of the service that created or adopted the volume. It stays set after that
+   * service is removed.
+   */
   readonly project?: ComposeProject;
 }
 
@@ -120,7 +123,10 @@ export class Volumes {
     });
   }
 
-  /** Steps that record the project on those of the volumes that exist. */
+  /**
+   * Returns steps that assign the named volumes to a Compose project. Volumes that do not exist yet
+   * are skipped.
+   */
   assign(names: readonly string[], project: ComposeProject | undefined): readonly Step[] {
     return names.flatMap((name) => {
       const volume = this.find(name);

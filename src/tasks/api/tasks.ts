@@ -68,7 +68,10 @@ export const Task = namedObject('Task', {
   index: nullable(Type.Integer({ description: 'index in the job array, as in `MUSTER_INDEX`' })),
   stdout_bytes: Count,
   stderr_bytes: Count,
-  /** The remaining fields are returned only for a single task. Attempts are listed oldest first. */
+  /**
+   * This field and the following ones are returned only for a single task. Attempts are listed
+   * oldest first.
+   */
   is_owner: Type.Optional(Type.Boolean({ description: 'whether the caller owns the task' })),
   spec: Type.Optional(refTo(Spec)),
   attempts: Type.Optional(Type.Array(refTo(Attempt))),

@@ -19,7 +19,7 @@ export function arraysModule(
 ) {
   const groups = new Groups(store, () => later().queue.wake(), notifications);
   let created: GroupOperations | undefined;
-  /** Available once all modules have been constructed. */
+  /** Returns the endpoint handlers. Call this only after all modules have been constructed. */
   const operations = () => {
     created ??= new GroupOperations({ ...later(), groups, store, clock, blobs });
     return created;

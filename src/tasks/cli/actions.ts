@@ -120,7 +120,7 @@ export async function plan(cli: Cli, command: Arguments, options: RunOptions): P
   // An image file has the same node requirements as a named image.
   const { image: given, ...others } = options;
   const image = given !== undefined && { image: basename(given) };
-  // The command does not affect placement.
+  // The command does not affect placement, so use a placeholder if none was given.
   const any = command.length === 0 ? ['true'] : command;
   const spec = taskSpec(any, { ...others, ...image }, { env: {}, inputs: [], stdin: false });
   const found = await cli.request('POST /tasks/plan', spec);
@@ -316,8 +316,9 @@ export async function waitFor(
   id: string,
   deadline: number,
 ): Promise<TaskView> {
-  // Resolve the ID first, because a name may later refer to another task. This also fails fast if
-  // the node is unreachable; later requests are retried, because it may be restarting.
+  // Resolve the ID first, because a name may later refer to another task. This request fails
+  // immediately if the node is unreachable. Later requests are retried, because the node may be
+  // restarting.
   const { id: taskId } = await client.waitTask(id, 0);
   for (;;) {
     const leftMs = Math.max(0, deadline - performance.now());

@@ -94,7 +94,7 @@ export async function fetchFiles(
   await fetchOutputs(cli, client, task.id, { files, directory, globs });
   if (unmatched.length === 0 && files.length > 0) return;
   if (!task.outputs_missing) throw noSuchOutput(task, unmatched);
-  // Without patterns, fetch all retained files, in case `--output` misspelled a name.
+  // Without patterns, fetch all files that the node retained, in case `--output` misspelled a name.
   const retained = patterns.length > 0 ? unmatched : [null];
   for (const glob of retained) await fetchRetainedFiles(cli, client, task.id, { glob, directory });
 }

@@ -53,7 +53,10 @@ export class TaskFollower {
   /** Set while the cancel prompt is open. Aborted when the task ends. */
   #prompt: AbortController | undefined;
 
-  /** Takes over signal handling immediately, because a submission may already be in flight. */
+  /**
+   * Takes over signal handling immediately, so that Ctrl-C during the submission also cancels the
+   * task.
+   */
   constructor(cli: Cli, client: MusterClient, attach?: Attach) {
     this.#cli = cli;
     this.#attach = attach;
@@ -121,7 +124,7 @@ export class TaskFollower {
       );
     }
     this.#state = event.state;
-    // The reason of a running task is its progress, or why it is paused.
+    // For a running task, `reason` holds its progress or why it is paused.
     if (event.state === 'running' && event.reason !== null && this.#attach === undefined) {
       printStatus(this.#cli, `muster: ${printable(event.reason)}`);
     }
@@ -150,8 +153,8 @@ export class TaskFollower {
   }
 
   /**
-   * Prompts to cancel or detach. Ctrl-C at the prompt cancels, without raising a signal. Never
-   * rejects.
+   * Prompts to cancel or detach. Pressing Ctrl-C at the prompt raises no signal and counts as
+   * choosing to cancel. Never rejects.
    */
   async #promptCancel(): Promise<void> {
     if (this.#prompt !== undefined) return;
@@ -208,7 +211,8 @@ export class TaskFollower {
   }
 
   /**
-   * Cancels the task: consumed stdin cannot be resent, and the task must not treat it as complete.
+   * Cancels the task after the upload of stdin has failed. The data already read cannot be resent,
+   * and the task must not treat the partial input as complete.
    */
   #onStdinFailure(failure: unknown): void {
     const { message, details } = toMusterError(failure);
@@ -248,9 +252,9 @@ export class TaskFollower {
 
 /**
  * Decides whether to send stdin to the task. Pipes and files are sent by default; a terminal or
- * /dev/null only with `--stdin`. A detached task also needs `--stdin`: the command may be in a
- * `while read` loop, and parent processes often leave a pipe open, which would block the command
- * until it closes.
+ * /dev/null only with `--stdin`. With `--detach`, nothing is sent without `--stdin`, for two
+ * reasons: the CLI may be in a `while read` loop whose input it would consume, and parent processes
+ * often leave a pipe open, which would block the CLI until the pipe closes.
  */
 export async function takesStdin(cli: Cli, { stdin, detach }: RunOptions): Promise<boolean> {
   if (cli.remoteCaller !== null) return false;

@@ -78,7 +78,10 @@ export async function collectInputs(
   return inputs;
 }
 
-/** For a regular file, a destination such as `in/` or `.` is the directory to put it in. */
+/**
+ * Whether the path is a regular file. For such an input, a destination such as `in/` or `.` is the
+ * directory to put it in.
+ */
 async function isFile(localPath: string): Promise<boolean> {
   return (await stat(localPath).catch(() => undefined))?.isFile() ?? false;
 }
@@ -108,7 +111,10 @@ async function collect(localPath: string | Buffer, path: string, found: Found): 
   }
 }
 
-/** Whether the entry is a file or directory. Errors other than NOT_FOUND are reported later. */
+/**
+ * Whether the entry is a file or directory. Also true after an error other than NOT_FOUND, which is
+ * then reported when the entry is read.
+ */
 async function isSendable(localPath: string | Buffer): Promise<boolean> {
   try {
     const stats = await stat(localPath);

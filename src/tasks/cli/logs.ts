@@ -101,8 +101,8 @@ async function showTail(cli: Cli, id: string, query: StreamQuery, lines: number)
 async function followTail(cli: Cli, id: string, query: StreamQuery, lines: number): Promise<void> {
   const { bytes, isComplete } = await readTail(cli, id, query, lines);
   if (isComplete) return await followLogs(cli, id, query);
-  // Request one more byte, the preceding newline, and skip to the first newline: if the task wrote
-  // more in the meantime, the tail starts in the middle of a line.
+  // Request the tail plus the newline before it, and skip to the first newline. If the task has
+  // written more in the meantime, the requested bytes start in the middle of a line.
   await followLogs(cli, id, { ...query, tailBytes: bytes.length + 1 }, true);
 }
 

@@ -10,7 +10,7 @@ import type { TaskView } from '../api/tasks.ts';
 /** Prints a status message to stderr, but only if it is a terminal. */
 export function printStatus(cli: Cli, text: string): void {
   if (!cli.err.isTty || cli.quiet) return;
-  // If the terminal has closed, the command's next write reports it.
+  // Ignore errors. If the terminal has closed, the command's next write reports that.
   cli.err.write(`${printable(text)}\n`).catch(() => {});
 }
 

@@ -21,13 +21,14 @@ export function normalizeGlob(glob: string): string {
 
 /**
  * Returns the outputs that match a glob or are in a matching directory, and the globs without a
- * match. Anything else that a node sends is never written.
+ * match. Only these outputs are downloaded, so a node cannot make the CLI write other files.
  */
 export function selectOutputs(
   outputs: readonly OutputFile[],
   globs: readonly string[],
 ): { readonly files: readonly OutputFile[]; readonly unmatched: readonly string[] } {
-  // An archive's contents are not known until it is extracted.
+  // An archive of outputs may match any glob, because its contents are not known until it is
+  // extracted.
   const mayMatch = (patterns: readonly string[]) => (file: OutputFile) =>
     matchesPatterns(patterns, file.path) || (file.packed_files !== undefined && globs.length > 0);
   return {

@@ -37,8 +37,9 @@ export async function prepareSpec(
 }
 
 /**
- * Returns the path of a relative program such as `./s.sh` that exists locally and is not yet an
- * input. A task starts in an empty directory, so the local file must be the one intended.
+ * Returns the path of the program to upload implicitly: a relative program such as `./s.sh` that
+ * exists locally and is not yet an input. A task starts in an empty directory, so the user must
+ * mean the local file.
  */
 function localProgram(
   [program = '']: readonly string[],

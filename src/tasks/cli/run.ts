@@ -1,7 +1,4 @@
-/**
- * Handler for `muster run`, and the spec preparation that `map`, `submit` and `deploy` share with
- * it.
- */
+/** Handler for `muster run`. */
 
 import { type Cli, commandName } from '../../cli/cli.ts';
 import type { SubmitOptions } from '../../client/client.ts';
@@ -87,7 +84,7 @@ export async function run(
   await fetchOutputs(cli, client, end.id, { files, directory, globs });
   if (spec.memory_outputs) await printOutputRegions(cli, client, end.id);
   const unreadBytes = end.usage?.stdin_unread_bytes ?? 0;
-  // Only a pipe loses data: a file is read without moving its offset.
+  // Unread input is lost only if it came from a pipe. A file is read without moving its offset.
   if (unreadBytes > 0 && stdinSource() === 'pipe') {
     await cli.note(
       `muster: the task ignored ${formatSize(unreadBytes)} read from stdin; in a shell loop, use --no-stdin`,
@@ -100,7 +97,7 @@ export async function run(
   if (notice) await cli.note(notice);
   const hint = end.exit_code === 127 ? shellHint(command) : undefined;
   if (hint) await cli.note(hint);
-  // A remote caller's files are not on this machine.
+  // Skip the hint about forgotten files for a remote caller, whose files are not on this machine.
   else if (end.state === 'failed' && end.exit_code && cli.remoteCaller === null) {
     const sent = spec.inputs?.map(({ path }) => path) ?? [];
     const [file] = forgottenFiles(command, sent, isFile);

@@ -37,7 +37,7 @@ export async function submitTasks(
   for (const { spec, command, options } of await readJobs(file, String(await text))) {
     specs.push({ ...(await prepareSpec(cli, command, options, false)), ...spec });
   }
-  // Submit dependencies first, because they may fall into an earlier batch.
+  // Submit dependencies before their dependents, because the two may be in different batches.
   const order = topologicalOrder(specs);
   const client = await cli.client();
   const bar = showProgress(cli, 'submitting', specs.length, String);
@@ -225,7 +225,7 @@ function readJob(source: Source, fields: Fields, flags: ReturnType<typeof flagsO
   return { spec, command, options };
 }
 
-/** A string command runs in a shell. */
+/** Converts a task's `command` to arguments. A string runs in a shell. */
 function wordsOf(source: Source, value: unknown): readonly string[] {
   if (typeof value === 'string') return ['sh', '-c', value];
   if (Array.isArray(value) && value.every((word) => typeof word === 'string')) return value;

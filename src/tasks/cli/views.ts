@@ -131,7 +131,7 @@ export const taskView = viewOf<TaskView>('id', {
       cpu_ms: { title: 'cpu time', as: formatDuration },
     }),
   ),
-  // Shown as part of other fields, or in the table of attempts.
+  // These fields have no row of their own. They appear in other rows, or in the table of attempts.
   signal: [],
   group: [],
   index: [],

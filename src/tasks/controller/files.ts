@@ -125,8 +125,8 @@ export class FileOperations {
 
   /**
    * Opens files that the node retained because the task's outputs could not be stored: one file, or
-   * an archive of all matches. The working directory also holds the inputs, so permission to view
-   * the task is not enough.
+   * an archive of all matches. Only the owner and operators may do this, because the working
+   * directory also holds the task's inputs.
    */
   async openRetained(
     caller: AuthenticatedCaller,

@@ -45,9 +45,9 @@ export async function findTask(
   const exact = isTaskId(id) ? await queue.task(id) : await element(deps, id);
   if (exact !== undefined) return exact;
   const own = caller === undefined ? undefined : await ownTask(deps, text, caller, preferred);
-  // An operator who cancels by name may mean an active task of another user or from another node,
-  // so that task beats the operator's own finished one. Deletes, reads and downloads never make
-  // this guess.
+  // An operator who cancels by name may mean an active task that another user or node submitted, so
+  // that task takes precedence over the operator's own finished one. Deletes, reads and downloads
+  // always prefer the caller's own task.
   const searchesAllUsers =
     states === activeStates && hasRole(caller?.principal.role ?? null, 'operator');
   if (own && (text === last || preferred.includes(own.state) || !searchesAllUsers)) return own;

@@ -19,7 +19,8 @@ import type { TaskOperations } from './tasks.ts';
 const progressIntervalMs = 60_000;
 const progressBytesMin = 1 << 20;
 /**
- * How long to wait for other nodes after the first trusted response. A stalled node never responds.
+ * After a trusted node has offered the image, how long to wait for the responses of the other
+ * nodes. The wait is limited because a stalled node never responds.
  */
 const otherNodesTimeoutMs = 1000;
 
@@ -78,8 +79,8 @@ export class Images {
   }
 
   /**
-   * Chooses the source node. Any submitter can run an image found here, so only nodes that accept
-   * work, and the submitter's own node, are queried.
+   * Chooses the node to copy the image from. Any submitter can run an image that is found this way,
+   * so only nodes that accept work, and the submitter's own node, are queried.
    */
   async #find(task: TaskRecord, name: string, nodeId: string): Promise<ImageSource> {
     const { queue, links, clock } = this.#deps;

@@ -73,8 +73,7 @@ export class LiveTaskOperations {
 
   /**
    * Emits a page of the list, then its changes; see `LiveFeed.follow`. Also rejects with
-   * RESOURCE_EXHAUSTED if the feed limit is reached and no other caller holds a larger share to
-   * evict from.
+   * RESOURCE_EXHAUSTED if the number of feeds is at its limit and none can be evicted.
    */
   async follow(
     caller: AuthenticatedCaller,

@@ -58,6 +58,7 @@ function stateOf(
   if (record.state === 'removed') return { state: 'removed', cause: 'removed from the cluster' };
   if (live === undefined) return { state: 'offline', cause: 'state not known yet' };
   const { state, cause } = live.liveness(nowMs);
-  // Keep the cause from the time of the transition, so that its elapsed times do not keep changing.
+  // Keep the cause that was recorded when the state changed. A cause can mention an elapsed time,
+  // so a fresh one would differ on every call.
   return { state, cause: (state === live.publishedState && live.publishedCause) || cause };
 }

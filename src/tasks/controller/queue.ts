@@ -140,8 +140,8 @@ export class Queue {
     this.#store = deps.store;
     this.#clock = deps.clock;
     this.#random = deps.random;
-    // The sequence is part of an id's prefix. A random start avoids repeating prefixes after a
-    // restart.
+    // The sequence number is part of the prefix of a task id. Start it at a random value, so that
+    // prefixes do not repeat after a restart.
     this.#sequence = deps.random.uint32() % 2 ** 20;
     this.#dispatcher = new Dispatcher(deps.timing, deps.volumes?.locations, deps.accountOf);
     this.#reconcilers = deps.reconcilers ?? [];
@@ -180,8 +180,8 @@ export class Queue {
     const ids = new Set(waiting.flatMap(({ spec }) => Object.keys(spec.after ?? {})));
     for (const id of ids) {
       if (isGroupId(id) || this.#dispatcher.task(id)) continue;
-      // Treat a dependency that was pruned from history as completed. Had it failed, nothing would
-      // still be waiting for it.
+      // Treat a dependency that was pruned from history as completed. If it had failed, no task
+      // would still be waiting for it.
       const { state = 'completed', spec } = (await this.#store.task(id)) ?? {};
       this.#input({ type: 'ended', id, state, ...(spec?.name && { name: spec.name }) });
     }
@@ -375,8 +375,9 @@ export class Queue {
   }
 
   /**
-   * Detects a second live daemon with this node's identity, and returns its address or null. Two
-   * such daemons would keep replacing each other's link, and restart the node's tasks each time.
+   * Detects a second live daemon with the identity of this node, and returns the address of the one
+   * that is already connected, or null. Two such daemons would keep replacing each other's link,
+   * and restart the node's tasks each time.
    * @param boot The boot id of the daemon that is opening a link.
    */
   duplicateDaemonAddress(nodeId: string, boot: string | undefined): string | null {
@@ -433,7 +434,7 @@ export class Queue {
     this.#input({ type: 'limits', limits: granted });
   }
 
-  /** Throws UNSATISFIABLE when no node could ever run this. */
+  /** Throws UNSATISFIABLE if no node could ever run a task with this spec. */
   checkSatisfiable(spec: TaskSpec): void {
     if (spec.queue_if_unsatisfiable) return;
     const refusal = this.#dispatcher.explainUnsatisfiable(spec);
@@ -502,8 +503,8 @@ export class Queue {
   }
 
   #turn(): Turn {
-    // Handle at least an eighth of a large backlog, because nodes resend results that wait too
-    // long.
+    // Handle at least an eighth of a large backlog. Nodes resend results that stay unacknowledged
+    // for too long, which would make the backlog grow.
     this.#handleMessages(Math.max(commitMessagesMax, this.#messages.length / 8));
     const reconciled = this.#reconcile();
     const undo = reconciled.map((step) => step.apply());

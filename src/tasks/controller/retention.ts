@@ -20,7 +20,10 @@ const pruneIntervalMs = 10 * 60_000;
 const sweepBlobsMs = 3600 * 1000;
 /** Smallest wall-clock change that counts as a jump. Smaller changes barely affect file ages. */
 const clockJumpMs = 3600 * 1000;
-/** Fraction of the disk that history may use, and files too unless `files.keep_max` is set. */
+/**
+ * Fraction of the disk that the task history may use. Task files have the same limit, unless
+ * `files.keep_max` is set.
+ */
 const diskShare = 1 / 4;
 /** Fraction of the stored bytes to delete in each round while disk space is low. */
 const lowDiskShare = 1 / 10;
@@ -31,7 +34,7 @@ const releaseMs = 2000;
  * Maximum fraction of time spent scanning for unreferenced files, however often tasks are deleted.
  */
 const releaseShare = 1 / 10;
-/** Tasks per query. A single record can be 1 MB. */
+/** Tasks per query. The number is small because a single record can be 1 MB. */
 const pageSize = 100;
 
 /** The retention policy for files that no active task needs. */
@@ -80,8 +83,8 @@ export class Retention {
   #isStopped = true;
   #blobsSweptMs = Number.NEGATIVE_INFINITY;
   /**
-   * The wall clock's offset from the monotonic clock, when that offset began, and whether by a
-   * jump.
+   * For detecting clock jumps: how far the wall clock is ahead of the monotonic clock, since when
+   * (monotonic ms), and whether that offset resulted from a jump.
    */
   #wall = { aheadMs: Number.NEGATIVE_INFINITY, sinceMs: 0, wasSet: false };
 
@@ -102,8 +105,8 @@ export class Retention {
   }
 
   /**
-   * Takes the files of deleted tasks, and deletes within seconds those that no other task
-   * references.
+   * Schedules the deletion of files whose task was deleted. Within seconds, each file is deleted
+   * unless another task references it.
    */
   release(files: readonly string[]): void {
     for (const sha256 of files) this.#released.add(sha256);

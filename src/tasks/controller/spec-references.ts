@@ -21,7 +21,8 @@ export interface SpecUsersDeps extends TaskCreators {
 }
 
 /**
- * By kind: whether a service references the name, in its current version or its rollback target.
+ * For each kind of resource, a function that checks whether a service references a name, in its
+ * current version or in the version that it would roll back to.
  */
 export const servicesUse = { secrets: usesSecret, volumes: usesVolume, links: usesLink } as const;
 
@@ -55,8 +56,9 @@ export function* specUsers(
     yield { id, owner, createdAt };
   }
   for (const { id, owner, createdAt, spec, group, cancelReason } of tasks.activeTasks()) {
-    // A scheduled run can outlive its schedule and stay queued for a long time. A cancelled task
-    // will not start again, but its links stay open until it ends.
+    // Include a task whose creator was not yielded: a scheduled run can outlive its schedule and
+    // stay queued for a long time. A cancelled task will not start again, so it counts only for
+    // links, which stay open until it ends.
     const isLive = cancelReason === null || kind === 'links';
     const isOrphan = group !== null && !yielded.has(group.id) && isLive;
     if ((group === null || isOrphan) && uses(spec)) yield { id, owner, createdAt };

@@ -251,7 +251,10 @@ export class StdinSpool {
     if (spool.phase === 'broken') await this.#cancel(spool, failure.message);
   }
 
-  /** Ignores errors, because the task may have finished or the controller may be stopping. */
+  /**
+   * Cancels the spool's task. Ignores errors, because the task may have finished or the controller
+   * may be stopping.
+   */
   async #cancel(spool: Spool, reason: string): Promise<void> {
     await this.#queue.cancel(spool.taskId, `stdin was cut off: ${reason}`).catch(() => undefined);
   }

@@ -50,7 +50,10 @@ import { type NodeNames, taskDetailView, taskView, withoutSecrets } from './task
 import type { Uploads } from './uploads.ts';
 
 type FileSizes = Map<string, number | undefined>;
-/** A resource with an owner. `createdAt` distinguishes owners that have held the same name. */
+/**
+ * A resource with an owner. An owner's name can be reused, so `createdAt` determines which holder
+ * of the name it belongs to.
+ */
 type Owned = Pick<TaskRecord, 'owner' | 'createdAt'>;
 
 export interface TaskOperationsDeps extends TaskCreators {
@@ -146,7 +149,7 @@ export class TaskOperations {
       const group = isGroupId(text) ? this.#deps.groups.find(text.toLowerCase()) : undefined;
       const found = async () => {
         const task = await this.find(text, caller).catch(noSuchDependency(text));
-        // The name of a job array's tasks refers to the whole array.
+        // If the name belongs to the tasks of a job array, depend on the whole array.
         const namesJobArray = task.group?.index !== undefined && task.spec.name === text;
         return namesJobArray ? task.group.id : task.id;
       };
@@ -164,9 +167,9 @@ export class TaskOperations {
   }
 
   /**
-   * Repeats the ownership checks after the commit, and cancels the tasks if they fail. A secret may
-   * have been removed meanwhile, and the tasks must not receive another user's later secret of the
-   * same name.
+   * Repeats the ownership checks after the commit, and cancels the tasks if a check fails. A secret
+   * may have been removed during the commit, and the tasks must not receive a secret that another
+   * user later creates with the same name.
    */
   async #recheckReferences(
     caller: AuthenticatedCaller,
@@ -271,8 +274,8 @@ export class TaskOperations {
   }
 
   /**
-   * Submits a new task with the same spec and the same owner, so that another user's program cannot
-   * access the caller's caches and regions.
+   * Submits a new task with the same spec. It keeps the original owner, so that another user's
+   * program does not gain access to the caller's caches and memory regions.
    * @param key An idempotency key, as for `submit`.
    */
   async retry(caller: AuthenticatedCaller, id: string, key?: string): Promise<TaskView> {
@@ -329,10 +332,10 @@ export class TaskOperations {
 
   /**
    * Throws if the spec uses a secret, volume, link or isolation level that the caller may not use.
-   * The program's owner must have access too, because a program can reveal whatever it receives.
-   * @param holder The program's owner, if that may differ from the caller.
-   * @param has Whether the program already uses a resource, in which case its owner gains no new
-   *   access.
+   * If the task or service belongs to someone else, that owner must have access too, because their
+   * program can reveal whatever it receives.
+   * @param holder The task or service, if its owner may differ from the caller.
+   * @param has Whether it already uses a resource, in which case its owner gains no new access.
    */
   checkSpecAccess(
     caller: AuthenticatedCaller,
@@ -366,7 +369,8 @@ export class TaskOperations {
         checkOwnerQuota('volumes', this.#deps.volumes.all, owner, taskLimits.volumesMax);
       }
       if (first && !this.isOwner(caller, first)) requireRole(caller, 'operator');
-      // The volume's owner could mount it later and read the service's data.
+      // Do not store a service's data in another user's volume, whose owner could mount it and read
+      // it.
       if (first && lifetime === 'service' && !belongsToHolder(first) && !has('volumes', name))
         this.checkNoDisclosure(caller, first, `the volume ${name}`, 'choose another name');
     }
@@ -403,7 +407,8 @@ export class TaskOperations {
     const { actor, role } = caller.principal;
     for (const user of this.#linkUsers(name)) {
       if (this.isOwner(caller, user)) continue;
-      // An equal name that fails `isOwner` belongs to a removed account or key.
+      // If the owner has the caller's name but `isOwner` is false, the link belongs to a removed
+      // account or key of that name, which does not count as the same person.
       if (user.owner !== actor && this.#deps.identities.isSamePerson(actor, user.owner)) continue;
       if (hasRole(role, 'operator') && this.#mayShareWith(caller, user)) continue;
       throw new MusterError('CONFLICT', `the service name ${name} is reserved by a link`, {
@@ -413,7 +418,10 @@ export class TaskOperations {
     }
   }
 
-  /** The service of that name. If there is none, work that already links to the name reserves it. */
+  /**
+   * Returns whatever holds a service name: the service itself or, if there is none, the first task,
+   * service, job array or schedule that links to the name.
+   */
   #linkTarget(name: string): Owned | undefined {
     const service = this.#deps.services.all.find((each) => each.name === name);
     return service ?? [...this.#linkUsers(name).take(1)][0];
@@ -424,9 +432,9 @@ export class TaskOperations {
   }
 
   /**
-   * Throws CONFLICT if the caller would put data into a resource that belongs to another
-   * non-operator. Names are first come, first served, so an attacker may have claimed one in
-   * advance.
+   * Throws CONFLICT if the caller would put data into a resource that belongs to another user who
+   * is not an operator. Any user can claim a free name, so an attacker may have created the
+   * resource in advance.
    */
   checkNoDisclosure(
     caller: AuthenticatedCaller,
@@ -505,7 +513,7 @@ export class TaskOperations {
       case 'user':
         return users.find(creator.id)?.createdAt ?? 0;
       case 'node': {
-        // Another node may have had this name before the rename.
+        // Count from the rename, if any, because another node may have had this name before.
         const node = enrolment.node(creator.id);
         return node?.namedAt ?? node?.joinedAt ?? 0;
       }
@@ -525,7 +533,7 @@ export class TaskOperations {
     return `being stopped (${cancelReason})${isUnreachable ? `, but ${node.name} is unreachable: ${node.cause}` : ''}`;
   }
 
-  /** Also resolves nodes that have been removed. */
+  /** Returns a node's name, even if the node has been removed. */
   readonly #nodeName: NodeNames = (id) => this.#deps.enrolment.node(id)?.name ?? null;
 
   #nodeId(nameOrId: string): string {
@@ -556,7 +564,10 @@ function checkIsolationRole(
   );
 }
 
-/** Explains a missing dependency. `build:web` may be a task name; if it is not, `web` is a bad condition. */
+/**
+ * Returns an error handler for a dependency that was not found. Text such as `build:web` may be a
+ * task name, but if no task has that name, the error reports `web` as an invalid condition.
+ */
 function noSuchDependency(text: string): (error: unknown) => never {
   const [, name, condition] = /^(.+):([^:]*)$/s.exec(text) ?? [];
   return (error) => {
@@ -632,7 +643,7 @@ class SubmitOnce {
 
   /**
    * Like `Queue.submit`. Rejects with CONFLICT if the key was already used for different tasks.
-   * @param since Distinguishes the owner from earlier holders of the same name.
+   * @param since When the owner got its name, to distinguish it from earlier holders of that name.
    */
   async submit(
     owner: string,

@@ -55,7 +55,7 @@ export async function deployCompose(
       : await untilReady(cli, client, first);
     deployed.push(service);
     if (problem !== null) problems.push(`${name}: ${problem}`);
-    // Later services may depend on this one.
+    // Stop at the first failure, because later services may depend on this one.
     if (problem !== null) break;
   }
   await cli.showList(serviceListView, deployed, 'no services');
@@ -87,7 +87,7 @@ function selectServices(
   const first =
     names.length > 0 ? names : services.filter((it) => !it.isOptional).map((it) => it.name);
   const selected = new Set(first);
-  // Services follow their dependencies in the list, so one reverse pass is enough.
+  // Each service comes after its dependencies in the list, so one pass in reverse finds them all.
   for (const { name, dependsOn } of services.toReversed()) {
     if (selected.has(name)) for (const need of dependsOn.keys()) selected.add(need);
   }

@@ -20,11 +20,11 @@ export interface ComposeService {
   replicas: number | 'each' | undefined;
   /** Paths from `env_file`. */
   readonly envFiles: string[];
-  /** An undefined value is taken from the CLI's environment. */
+  /** Environment variables. If a value is undefined, it is taken from the CLI's environment. */
   readonly env: Record<string, string | undefined>;
   /** Dependencies by name, each with its position in the file. */
   readonly dependsOn: Map<string, YamlValue>;
-  /** The service has a profile, so it is deployed only when named. */
+  /** Whether the service has a Compose profile, in which case it is deployed only when named. */
   isOptional: boolean;
   /** Container ports that the file binds to a loopback address, with that address. */
   readonly loopbackPorts: Map<number, string>;
@@ -192,12 +192,18 @@ function readPorts(at: YamlValue, { spec, loopbackPorts }: ComposeService): void
   if (Object.keys(ports).length > 0) spec.ports = { ...ports, ...spec.ports, ...ports };
 }
 
-/** Extracts the host address from the short syntax. In `127.0.0.1:80` it replaces the host port. */
+/**
+ * Extracts the host IP address from the short port syntax. The host port may be missing, as in
+ * `127.0.0.1:80`.
+ */
 function hostIpOf(text: string): string {
   return text.replace(/(?:^|:)[^:]*$/, '').replace(/(?:^|:)[\d-]*$/, '');
 }
 
-/** Reports an invalid address as a problem, so that a typo cannot make a port public. */
+/**
+ * Whether `host` is a loopback address. An invalid address is reported as a problem, so that a typo
+ * cannot make a port public.
+ */
 function isLoopback(at: YamlValue, host: string): boolean {
   const address = host.replace(/^\[(.*)\]$/, '$1');
   const family = isIP(address);
@@ -227,7 +233,8 @@ function portOf(at: YamlValue, text: string): number | undefined {
 }
 
 /**
- * Default ports of common Docker Hub images. Compose files often omit ports that only services use.
+ * Default ports of common Docker Hub images. Compose files often omit a port that only other
+ * services connect to.
  */
 const knownPorts: Readonly<Record<string, number>> = {
   elasticsearch: 9200,

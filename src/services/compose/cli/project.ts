@@ -6,8 +6,9 @@ import { MusterError } from '../../../lib/errors.ts';
 import type { ComposeProject } from '../model/project.ts';
 
 /**
- * Uses `COMPOSE_PROJECT_NAME`, else the file's top-level `name`, else the name of its directory.
- * Rejects with INVALID_ARGUMENT if no valid character is left after normalization.
+ * Returns the project. Its name is `COMPOSE_PROJECT_NAME`, else the file's top-level `name`, else
+ * the name of the file's directory. Rejects with INVALID_ARGUMENT if no valid character is left
+ * after normalisation.
  */
 export async function projectOf(
   name: string | undefined,

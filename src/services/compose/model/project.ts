@@ -18,9 +18,10 @@ export const ComposeProject = Type.Object(
 export type ComposeProject = Static<typeof ComposeProject>;
 
 /**
- * Whether a deploy from `project` may change a resource of `owner`. Undefined means no project.
- * An explicit name identifies the project from any directory. A derived name is not enough, because
- * unrelated directories often have the same base name.
+ * Whether a deploy from `project` may change a resource that belongs to `owner`. Undefined means no
+ * project. If the project's name was set explicitly, equal names are enough. If it was derived from
+ * a directory, the directories must match too, because unrelated ones often have the same base
+ * name.
  */
 export function isSameProject(
   project: ComposeProject | undefined,

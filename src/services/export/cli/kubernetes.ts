@@ -15,7 +15,9 @@ import type { ServiceView } from '../../api.ts';
 
 type Spec = NonNullable<ServiceView['spec']>;
 
-/** First port number used for named ports, to which Muster would assign a free port. */
+/**
+ * Ports that have only a name are numbered from here, because Muster would give them any free port.
+ */
 const firstPort = 8080;
 const secretDirectory = '/run/secrets/';
 
@@ -81,7 +83,10 @@ interface NamedPort {
   readonly isPrivate: boolean;
 }
 
-/** The Ingress routes to the first port that is not private. */
+/**
+ * Returns the spec's ports, each with a number. The Ingress routes to the first one that is not
+ * private.
+ */
 function portsOf({ ports = {} }: Spec): readonly NamedPort[] {
   let free = firstPort;
   const taken = new Set(Object.values(ports).map(({ number }) => number));
@@ -216,7 +221,7 @@ function policyOf(
     spec: {
       podSelector: { matchLabels: { app: name } },
       policyTypes: ['Ingress'],
-      // A rule with an empty list would allow everything.
+      // Omit a rule whose list is empty, because it would allow everything.
       ingress: [
         ...(open.length > 0 ? [{ ports: open }] : []),
         ...(from.length > 0 ? [{ from }] : []),

@@ -99,7 +99,10 @@ async function mapNumbers(cli: Cli, words: Arguments, options: MapOptions): Prom
   return await runJobArray(cli, command, options);
 }
 
-/** As in GNU parallel, the words form a shell command. Without any, each item is the command. */
+/**
+ * Builds the command template. As in GNU parallel, the words form a shell command; if there are
+ * none, each item is run as a command.
+ */
 function commandOf(words: Arguments, { quote = false }: MapOptions): string[] {
   if (words.length === 0) return ['sh', '-c', '{}'];
   const whole = words.some(hasPlaceholder) ? words : [...words, '{}'];
@@ -239,8 +242,8 @@ export async function waitForGroup(
   id: string,
   deadline: number,
 ): Promise<TaskEnd> {
-  // Fail fast if the node is unreachable now; later requests are retried, because it may be
-  // restarting.
+  // The first request fails immediately if the node is unreachable. Later requests are retried,
+  // because the node may be restarting.
   await client.request('GET /groups/:id/wait', { id, timeout_ms: 0 });
   for (;;) {
     const leftMs = Math.max(0, deadline - performance.now());

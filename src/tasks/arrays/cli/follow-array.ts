@@ -195,7 +195,8 @@ async function printResult(
   isPrefixed: boolean,
 ): Promise<void> {
   const prefix = isPrefixed ? `${task.node ?? '?'}: ` : '';
-  // The reason is more informative than the sandbox's own error output.
+  // If the command could not start, print the reason, which is more informative than the sandbox's
+  // own error output.
   if (task.reason?.startsWith(notStarted)) {
     return await cli.err.write(`${prefix}${printable(task.reason)}\n`);
   }
@@ -205,7 +206,7 @@ async function printResult(
   ] as const;
   for (const [stream, { size_bytes: size, tail_base64: tail }, output] of streams) {
     const bytes = Buffer.from(tail, 'base64');
-    // The result includes only the tail of long output.
+    // The result includes only the tail of long output, so read the log in that case.
     const content =
       bytes.length >= size ? Readable.from([bytes]) : await client.readLog(task.id, { stream });
     await copy(content, output, prefix);

@@ -1,4 +1,4 @@
-/** Streams the output and output files of a job array as a ZIP archive. */
+/** Streams the stdout, stderr and output files of a job array's tasks as a ZIP archive. */
 import { Readable } from 'node:stream';
 import { crc32, deflateRawSync, inflateRawSync } from 'node:zlib';
 import { MusterError } from '../../../lib/errors.ts';
@@ -160,8 +160,8 @@ class Archive {
   }
 
   /**
-   * Reads the file twice, because its checksum precedes its content in the archive. Resolves with
-   * false if the file does not exist.
+   * Writes one file to the archive. The file is read twice, because its checksum precedes its
+   * content in the ZIP format. Resolves with false if the file does not exist.
    */
   async #add(entry: Pick<ZipFile, 'name' | 'mode' | 'changedAt'>, open: Open): Promise<boolean> {
     let checksum = 0;

@@ -29,9 +29,9 @@ import {
 const lastNumberKey = 'last';
 
 /**
- * Manages job arrays. Creates as many element tasks as the queue has capacity for, and counts how
- * they end. Only a tick of the queue changes an array's `GroupProgress`. User requests (cancel,
- * retry) change the separate `GroupRecord`.
+ * Manages job arrays. It creates as many element tasks as the queue has capacity for, and counts
+ * how they end. An array's `GroupProgress` changes only in a tick of the queue. User requests
+ * (cancel, retry) change the separate `GroupRecord` instead.
  */
 export class Groups implements Reconciler {
   readonly #store: Store;
@@ -39,7 +39,10 @@ export class Groups implements Reconciler {
   readonly #notifications: Pick<TaskNotifications, 'ended'> | undefined;
   readonly #groups = new Collection<GroupRecord>('groups');
   readonly #progress = new Collection<GroupProgress>('group-progress');
-  /** Keyed by array id and block number, such as `g12/0`. */
+  /**
+   * Bitmaps of the failed, cancelled and retried elements, keyed by array id and block number, such
+   * as `g12/0`.
+   */
   readonly #marks = new Collection<ElementMarks>('group-marks');
   readonly #numbers = new Collection<number>('group-numbers');
   readonly #due = new Set<string>();
@@ -203,8 +206,8 @@ export class Groups implements Reconciler {
       }
     }
     const placed = members.filter(({ isPlaced }) => isPlaced).length;
-    // An array with no tasks always gets one: otherwise no task change would trigger its next
-    // reconcile.
+    // An array without tasks always gets one, even if the queue is full. Otherwise no task change
+    // would ever trigger its next reconciliation.
     const grant = (requested: number) =>
       Math.max(
         members.length === 0 ? Math.min(1, requested) : 0,
@@ -252,8 +255,8 @@ export class Groups implements Reconciler {
     for (const record of [...inserts, ...updates]) {
       const { group: member, state, spec } = record;
       if (state === 'pending') {
-        // The task may have been submitted after the array it depends on ended, so report that
-        // again.
+        // The task may depend on an array that ended before the task was submitted. Report the end
+        // of such an array again, so that the task does not wait forever.
         for (const id of Object.keys(spec.after ?? {})) if (isGroupId(id)) this.#ended.add(id);
       }
       if (member?.index === undefined || !isTerminal(state)) continue;

@@ -95,13 +95,14 @@ export class GroupOperations {
       const by = order === 'ended' ? 'rank' : 'index';
       const last = after ?? (by === 'rank' ? 0 : -1);
       let results: readonly GroupResultView[] = [];
-      // The view is taken before the results, so a client that sees an ended array has missed none.
+      // Read the array's state before its results, so that a client that sees an ended array has
+      // not missed any result.
       let view = this.#view(group);
       const poll = async () => {
         view = this.#view(this.#find(id));
         if (view.ended_at !== null) {
-          // The array counts as ended while its last commit is still in flight. Wait for that
-          // commit.
+          // The array counts as ended in memory before its last results are stored. An empty commit
+          // waits for that write.
           await this.#deps.store.commit([]);
           view = this.#view(this.#find(id));
         }
@@ -281,7 +282,7 @@ export class GroupOperations {
     for (const task of found) {
       const { rank, outcome, group } = task;
       const index = group?.index ?? 0;
-      // In index order, an element that has not ended or has no task yet blocks the later ones.
+      // In index order, stop at the first element that has not ended or has no task yet.
       if (by === 'index' && !hasFinished && (rank === null || index !== expected)) break;
       if (rank === null) continue;
       expected = index + step;

@@ -84,7 +84,8 @@ const noMarks: ElementMarks = { unfinished: '', again: '' };
 /** Limit on waiting tasks across all arrays. More would only use memory. */
 const waitingMax = 20_000;
 /**
- * Limit on waiting tasks per array: enough to keep the largest cluster busy until the next tick.
+ * Limit on waiting tasks per array: enough to keep the largest cluster busy until the scheduler's
+ * next tick.
  */
 const arrayWaitingMax = 1000;
 const arrayWaitingMin = 20;
@@ -102,8 +103,9 @@ export function isEnding(group: GroupRecord, progress: GroupProgress): boolean {
 }
 
 /**
- * Whether the array is still waiting for its dependencies. Only its first task is created and waits
- * for them. The array opens when that task is released.
+ * Whether the array is still waiting for its dependencies. Until they are satisfied, only the first
+ * element has a task, which waits for them. Once that task may run, `isOpen` is set and the other
+ * tasks are created.
  */
 function awaitsDependencies({ spec }: GroupRecord, { isOpen }: GroupProgress): boolean {
   return spec.after !== undefined && !isOpen;
@@ -122,7 +124,8 @@ export function elementSpec(group: GroupRecord, position: number): TaskSpec {
 type EndedElement = Pick<TaskRecord, 'state' | 'attempt' | 'reason'>;
 
 /**
- * Accumulates one tick's changes to one array. The caller stores `progress` and `marks` afterwards.
+ * Accumulates the changes to one array during one scheduler tick. The caller stores `progress` and
+ * `marks` afterwards.
  */
 export class GroupTurn {
   readonly #group: GroupRecord;
@@ -206,7 +209,7 @@ export class GroupTurn {
   #takeRetries(count: number): number[] {
     const taken: number[] = [];
     for (let block = 0; taken.length < count; block++) {
-      // Unreachable: `count` never exceeds the number of bits that are set.
+      // This limit is only a safeguard: `count` never exceeds the number of bits that are set.
       if (block * elementsPerBlock >= this.#group.count) break;
       const marks = this.#marks(block);
       const found = setBits(marks.again, count - taken.length);

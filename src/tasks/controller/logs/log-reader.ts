@@ -1,6 +1,7 @@
 /**
- * Reads and follows a task's output. Bytes come from the tail stored with an attempt's result if
- * that suffices, and otherwise from the node that ran the attempt.
+ * Reads and follows a task's output. An attempt's stored result includes the end (tail) of its
+ * output. The bytes come from that tail if it covers the request, and otherwise from the node that
+ * ran the attempt.
  */
 import { MusterError } from '../../../lib/errors.ts';
 import type { OutputTail } from '../../model/outcome.ts';
@@ -146,7 +147,10 @@ function noSuchAttempt(task: TaskRecord, attempt: number): MusterError {
 const retryMs = 1000;
 /** How long to keep retrying an unreachable node after the attempt has ended. */
 const unreachableTimeoutMs = 10_000;
-/** Grace period for a node to close its stream once the remaining bytes are known. */
+/**
+ * After an attempt has ended and its stored tail covers the remaining bytes, how long to wait for
+ * the node to close its stream.
+ */
 const closeGraceMs = 100;
 /** How long a finished attempt's stream may stall while bytes are still missing. */
 const stallTimeoutMs = 10_000;
@@ -184,7 +188,8 @@ class AttemptOutput {
       () => undefined,
       (error: unknown) => ({ error }),
     );
-    // If the attempt ended meanwhile, the node may have deleted output that the result contains.
+    // Check the stored tail again. If the attempt ended meanwhile, the node may have deleted output
+    // that is now in its result.
     const tail = tailOf(await this.#end(), this.#stream);
     if (tail !== undefined) await this.#sendTail(tail);
     else if (failure) throw failure.error;
@@ -203,7 +208,8 @@ class AttemptOutput {
       const status = await this.#sendFromNode(end === undefined).catch(() => 'broken');
       if (status === 'stopped') continue;
       if (status === 'ended' && end === undefined) {
-        // The attempt's result is in transit, and the node may already have deleted its output.
+        // Wait for the attempt's result, which is in transit. The node may already have deleted its
+        // output.
         await this.#untilEnd();
         continue;
       }

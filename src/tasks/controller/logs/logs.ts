@@ -33,7 +33,7 @@ export class Logs {
 
   /**
    * Emits the task's output, and its state changes when following. Resolves with the latest task
-   * record, early if the signal aborts. Errors from `emit` propagate.
+   * record when the read ends or the signal aborts. Errors from `emit` propagate.
    * @throws RESOURCE_EXHAUSTED (too many readers), NOT_FOUND (no such attempt), or UNAVAILABLE (the
    *   output is only on an unreachable node).
    */
