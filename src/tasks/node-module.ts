@@ -73,7 +73,10 @@ export function tasksModule(
     });
   }
 
-  /** Deletes retained and cached files if low disk space would keep tasks away. Never rejects. */
+  /**
+   * Deletes retained and cached files if the node has too little free disk space to be assigned
+   * tasks. Never rejects.
+   */
   async function freeDiskSpace(): Promise<void> {
     try {
       if (await directories.reclaimSpace()) return;
@@ -105,7 +108,8 @@ export function tasksModule(
       },
     },
     onConnected: () => worker.connected(),
-    // Measures for the next heartbeat, because a heartbeat must never wait for the disk.
+    // Measure in the background and report the values with the next heartbeat, because a heartbeat
+    // must never wait for the disk.
     onHeartbeat: () => void freeDiskSpace().then(() => metricsSampler.measure()),
     endWorkloads: () => worker.endAll(),
   };

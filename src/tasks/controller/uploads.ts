@@ -1,4 +1,7 @@
-/** Per-account disk quotas for uploads, and tracking of files that await their task. */
+/**
+ * Per-account disk quotas for uploads, and tracking of uploaded files whose task is not submitted
+ * yet.
+ */
 import type { Readable } from 'node:stream';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -43,7 +46,7 @@ interface Share {
  */
 interface Awaited {
   count: number;
-  /** When the account last did so, in monotonic ms. */
+  /** When the account last checked or uploaded the file, in monotonic ms. */
   readonly requestedAtMs: number;
 }
 
@@ -54,8 +57,8 @@ interface Awaited {
 export class Uploads {
   readonly #deps: UploadsDeps;
   /**
-   * By file hash, or by the name of an upload in progress or a stdin spool. Least recently used
-   * first.
+   * The bytes charged for each file, least recently used first. The key is the file's hash, or the
+   * name of an upload in progress or of a stdin spool.
    */
   readonly #shares = new Map<string, Share>();
   readonly #accountBytes = new Map<string, number>();

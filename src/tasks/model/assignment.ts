@@ -7,7 +7,7 @@ export interface Assignment {
   readonly attempt: number;
   readonly spec: TaskSpec;
   readonly leaseMs: number;
-  /** UUIDs of the GPUs reserved for it. */
+  /** UUIDs of the GPUs reserved for the attempt. */
   readonly gpus?: readonly string[];
   /** The owner's account, which selects the caches that the attempt uses. */
   readonly account?: string;

@@ -8,7 +8,10 @@ import type { AttemptOutcome } from './outcome.ts';
 export type AttemptResult = DataOf<'task_result'>;
 export type ResultStatus = AttemptResult['status'];
 
-/** Why this node is stopping an attempt. The result reports it unless the process exited first. */
+/**
+ * Why this node is stopping an attempt. The result reports this, unless the process exited by
+ * itself first.
+ */
 export interface Ending {
   readonly status: ResultStatus;
   readonly reason: string;
@@ -62,7 +65,8 @@ function bounded(outcome: AttemptOutcome): AttemptOutcome {
 }
 
 /**
- * Chooses the status. A process that exited before it was stopped has either completed or failed.
+ * Chooses the status of the result. A process that exited by itself, before the node stopped it, is
+ * reported as completed or failed.
  */
 function verdictOn(
   timeoutMs: number,
@@ -71,17 +75,20 @@ function verdictOn(
   interrupted: boolean,
 ): { readonly status: ResultStatus; readonly reason: string | undefined } {
   const { exit_code: exitCode, execution_ms: executionMs, reason } = outcome;
-  // A failure that the node detected stands even if the process then exits cleanly.
+  // A failure that the node detected, such as a failed health check, counts even if the process
+  // then exits with 0.
   if (ending?.status === 'failed') return ending;
   const isKnown = !interrupted && exitCode !== null;
   if (isKnown && exitCode === 0 && reason === undefined) return { status: 'completed', reason };
   if (ending === null) return { status: interrupted ? 'lost' : 'failed', reason };
-  // The process may have exited by itself while the daemon was stalled. That is the case if it has
-  // an exit status (SIGKILL leaves none), or if it ran for less than its timeout.
+  // The node meant to stop the process, but it may have exited by itself first, while the daemon
+  // was stalled. That is the case if it has an exit status (SIGKILL leaves none), or if it ran for
+  // less than its timeout.
   const wasKilled = ending.status === 'lost';
   const isEarly = ending.status === 'timeout' && executionMs < timeoutMs;
   if (isKnown && (wasKilled || isEarly)) return { status: 'failed', reason };
-  // The supervisor killed the process when its lease expired, and the daemon did not observe that.
+  // The process ended before its timeout and without a known exit status, so the supervisor killed
+  // it when its lease expired, unnoticed by the daemon.
   if (interrupted && isEarly) return { status: 'lost', reason };
   return ending;
 }

@@ -74,7 +74,8 @@ function checkNodeSelector({ requirements }: TaskSpec): Violation | undefined {
 }
 
 /**
- * Links share the task's network namespace with its own ports, so their port numbers must differ.
+ * A linked service is reached on a port inside the task's network namespace, so that port must
+ * differ from the task's own ports.
  */
 function checkLinks({ links, ports = {}, isolation }: TaskSpec): Violation | undefined {
   if (links === undefined) return undefined;

@@ -7,8 +7,8 @@
  * advance, and may be skipped.
  *
  * Invariants: two attempts of one task never run at the same time on this node; an attempt's
- * resources stay reserved until it has ended; an `exclusive` attempt is killed when the lease
- * expires; a stale attempt reports no result.
+ * resources stay reserved until it has ended; an attempt with `on_disconnect: exclusive` is killed
+ * when the node's lease expires; an attempt that the controller has superseded reports no result.
  */
 
 import type { CloseAction } from '../../cluster/lending/model/rules.ts';
@@ -85,8 +85,9 @@ export class Executor {
   /** Newer attempts that wait for an older attempt of the same task to end, by task id. */
   readonly #waiting = new Map<string, Assignment>();
   /**
-   * Unacknowledged rejections. A resent assignment must be rejected again, because the controller
-   * reschedules the task as soon as it receives the first rejection.
+   * Rejections that the controller has not acknowledged, by task id. If the assignment is resent,
+   * it must be rejected again, because the controller reschedules the task as soon as it receives
+   * the first rejection.
    */
   readonly #rejected = new Map<string, DataOf<'task_rejected'>>();
   #reserved: Resources = noResources;
@@ -134,7 +135,8 @@ export class Executor {
   }
 
   /**
-   * Returned attempts that have stopped running and that the controller has not yet acknowledged.
+   * The attempts that were stopped because the owner reclaimed the node (status `returned`), and
+   * whose result the controller has not yet acknowledged.
    */
   get returned(): readonly Assignment[] {
     return [...this.#tracked.values()]
@@ -143,7 +145,10 @@ export class Executor {
       .map(({ assignment }) => assignment);
   }
 
-  /** Number of active `exclusive` attempts, which are killed when the lease expires. */
+  /**
+   * Number of active attempts with `on_disconnect: exclusive`, which are killed when the lease
+   * expires.
+   */
   get exclusiveCount(): number {
     return [...this.#tracked.values()].filter((it) => it.phase !== 'ended' && isExclusive(it))
       .length;
@@ -156,8 +161,8 @@ export class Executor {
       case 'message':
         return this.#message(nowMs, input.message);
       case 'lease':
-        // Expire attempts first: the controller relies on a late renewal not reviving an expired
-        // lease.
+        // Kill attempts whose lease has expired before applying the renewal. The controller assumes
+        // that a late renewal cannot keep such an attempt alive.
         this.#tick(nowMs);
         return this.#renew(nowMs, input.sentMs);
       case 'started':
@@ -176,7 +181,8 @@ export class Executor {
       case 'ended':
         return this.#ended(nowMs, input);
       case 'connected':
-        // The controller treats any attempt that is missing from the registration as ended.
+        // Forget the rejections: the controller treats any attempt that is missing from the
+        // registration as ended.
         this.#rejected.clear();
         for (const tracked of this.#tracked.values())
           if (tracked.result) this.#sendResult(nowMs, tracked);
@@ -209,7 +215,8 @@ export class Executor {
 
   /** Returns when the attempt must be killed unless the lease is renewed, or Infinity if never. */
   #leaseEndMs(tracked: TrackedAttempt): number {
-    // A restarted daemon has no lease yet. Until it does, the supervisor enforces the previous one.
+    // A restarted daemon has no lease yet. Until it gets one, the attempt's supervisor process
+    // enforces the previous lease.
     const isLeased = isExclusive(tracked) && Number.isFinite(this.#leaseUntilMs);
     return isLeased ? this.#leaseUntilMs : Number.POSITIVE_INFINITY;
   }
@@ -276,8 +283,8 @@ export class Executor {
   }
 
   /**
-   * Adopts an attempt after a daemon restart. If a task has two, the older one has already ended,
-   * because the newer one starts only after that.
+   * Adopts an attempt after a daemon restart. If two attempts of one task are found, the older one
+   * is discarded: it must have ended, because the newer one starts only after that.
    */
   #adopt(assignment: Assignment): void {
     const other = this.#tracked.get(assignment.taskId);
@@ -341,11 +348,15 @@ export class Executor {
     for (const tracked of this.#tracked.values()) this.#applyLending(nowMs, tracked);
   }
 
-  /** Returns, pauses or resumes an attempt according to the current lending state. */
+  /**
+   * Applies the lending state to an attempt: stops it so that it is requeued (`returned`), pauses
+   * it or resumes it.
+   */
   #applyLending(nowMs: number, tracked: TrackedAttempt): void {
     const { closedReason, whenClosed } = this.#lending;
     if (tracked.ending || !mayRun(tracked)) return;
-    // Return a service instead of pausing it: its clients could otherwise hang for hours.
+    // Stop and requeue a service instead of pausing it, because its clients could otherwise hang
+    // for hours.
     const isService = tracked.assignment.spec.lifetime === 'service';
     if (closedReason !== null && (whenClosed === 'return' || (isService && this.#shouldPause))) {
       return this.#end(nowMs, tracked, 'returned', closedReason, 'SIGTERM');
@@ -396,10 +407,10 @@ export class Executor {
     const timeoutMs = tracked.assignment.spec.timeout_ms ?? Number.POSITIVE_INFINITY;
     const leftMs = timeoutMs - input.runningForMs;
     tracked.timeoutAtMs = nowMs + leftMs;
-    // If it should stay paused, pause it again below: the previous daemon may have died part-way
-    // through.
+    // If the attempt should stay paused, treat it as running, so that it is paused again below. The
+    // previous daemon may have died before it finished pausing it.
     if (input.isPaused && !this.#shouldPause) tracked.timeoutLeftMs = leftMs;
-    // The supervisor has the lease from launch time, which may have been renewed since.
+    // The supervisor knows only the lease at launch time. Pass on any renewal since then.
     this.#renewOne(nowMs, tracked);
     this.#applyLending(nowMs, tracked);
     if (tracked.stale) return;
@@ -514,7 +525,7 @@ export class Executor {
       nowMs + (signal === 'SIGKILL' ? this.#timing.killGraceMs : this.#graceMs(tracked));
     // The grace period never extends past the lease.
     const killAtMs = Math.min(graceEndMs, Math.max(nowMs, this.#leaseEndMs(tracked)));
-    // Repeat SIGKILL as well: a process in uninterruptible sleep may need another one.
+    // After SIGKILL, schedule another one: a process in uninterruptible sleep may need it.
     tracked.killAtMs = signal === 'SIGKILL' ? graceEndMs : Math.min(tracked.killAtMs, killAtMs);
     tracked.timeoutAtMs = Number.POSITIVE_INFINITY;
   }

@@ -12,8 +12,8 @@ import { taskLimits } from '../limits.ts';
 import { AttemptOutcome, Readiness, RetainedFileList } from './outcome.ts';
 
 /**
- * Selects files that the node retains because the controller is missing some of an attempt's
- * outputs.
+ * Selects files in the working directory of a finished attempt. A node retains that directory if
+ * some of the attempt's outputs did not reach the controller.
  */
 const RetainedFileSelector = {
   ...AttemptRef,

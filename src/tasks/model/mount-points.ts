@@ -11,9 +11,10 @@ const systemDirectory =
   /^\/(?:(?:bin|dev|etc|gnu|lib|lib32|lib64|libx32|nix|opt|proc|run|sbin|sys|usr|work)(?:\/|$)|(?:tmp\/?)?$)/;
 
 /**
- * Reserved directories when an image provides the root file system. Fewer are reserved, because
- * servers store their files in system directories. A file at /etc/ld.so* could inject code into the
- * programs that enter the sandbox.
+ * Paths that cannot be mount points when an image provides the root file system. The list is
+ * shorter than `systemDirectory`, because containerised servers store their data in system
+ * directories. /etc/ld.so* is reserved because a file there could inject code into the programs
+ * that enter the sandbox.
  */
 const imageSystemDirectory = /^\/(?:(?:dev|proc|run|sys|work)(?:\/|$)|etc(?:\/ld\.so|$)|tmp$|$)/;
 
@@ -21,7 +22,7 @@ export interface MountPoints {
   readonly volumes: readonly string[];
   /** Mount points of shared directories. */
   readonly mounts: readonly string[];
-  /** The node chooses these, below /work. */
+  /** Mount points of caches. The node chooses them, below /work. */
   readonly caches?: readonly string[];
   readonly hasImage: boolean;
 }
@@ -57,7 +58,8 @@ export function resolveVarTmp(path: string): string {
 
 /** Paths are compared as strings, so each directory must have only one spelling. */
 function syntaxProblem(path: string): string | undefined {
-  // All unpaired surrogates are encoded as the same bytes.
+  // Reject unpaired surrogates: they all encode to the same bytes, so different strings would name
+  // the same directory.
   if (!path.isWellFormed() || path.includes('\0')) return 'must be valid Unicode without NUL bytes';
   if (!path.startsWith('/')) return 'must be an absolute path';
   const names = path.split('/').slice(1);

@@ -31,7 +31,7 @@ export interface TaskRecord {
    * stopped.
    */
   cancelReason: string | null;
-  /** Number of the current or last attempt: the fencing epoch. 0 before the first. */
+  /** Number of the current or last attempt, or 0 before the first. It serves as a fencing token. */
   attempt: number;
   /** Node of the current or last attempt. */
   nodeId: string | null;

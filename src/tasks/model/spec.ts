@@ -1,7 +1,7 @@
 /**
  * The schema of a task spec. It is the body of `POST /api/v1/tasks`, the stored spec and, with
- * inputs resolved, the payload of `task_assign`. Fields are snake case because the spec is wire
- * data throughout.
+ * inputs resolved, the payload of `task_assign`. Fields are in snake case because the same object
+ * is used in the API, the store and the control link.
  */
 import { optional, type Static, Type } from '../../lib/schema.ts';
 import { memoryLimits } from '../../memory/limits.ts';

@@ -1,6 +1,6 @@
 /** Timeouts and intervals of the task life cycle. */
 
-/** The durations of the task life cycle, in ms. Sources: architecture §5, protocols §3. */
+/** The durations of the task life cycle, in ms. */
 export interface Timing {
   /** Interval between a worker's heartbeats. */
   readonly heartbeatMs: number;
@@ -12,8 +12,8 @@ export interface Timing {
    */
   readonly silentMs: number;
   /**
-   * Extra wait after the lease before replacing an `exclusive` attempt. Covers SIGKILL and clock
-   * error.
+   * Extra wait after the lease has expired before an attempt with `on_disconnect: exclusive` is
+   * replaced. It allows for clock error and for SIGKILL to take effect.
    */
   readonly exclusiveMarginMs: number;
   /**
@@ -21,7 +21,8 @@ export interface Timing {
    */
   readonly reconnectMs: number;
   /**
-   * A timer that fires this late means that the controller stalled, so it does not blame the nodes.
+   * If a timer fires this late, the controller assumes that it was stalled itself, and does not
+   * count that time against the nodes' heartbeat deadlines.
    */
   readonly stallMs: number;
   /** How long the controller waits for a daemon that shut down cleanly to return. */

@@ -67,7 +67,8 @@ export async function collectOutcome(
     : '';
   const outputError = lacking === undefined ? undefined : lacking.slice(0, 3900) + retentionNote;
   const reason = ownReason ?? outputError ?? readError;
-  // Free the working directory now, because storing the result may need space on this same disk.
+  // If the disk is nearly full, delete the working directory now, because storing the result may
+  // need space on the same disk.
   if (globs.length === 0 && !hasMissingOutputs && !(await deps.directories.reclaimSpace()))
     await deps.directories.clearWork(directory);
   return {
@@ -142,7 +143,8 @@ async function storeOutputs(
     const storable = found.filter(({ problem }) => problem === undefined);
     for (const { path, problem } of found)
       if (problem !== undefined) skipped.push(`${path} (${problem})`);
-    // Pack large sets, which would otherwise need too many requests and too long a list.
+    // Upload a large set of files as one archive. Otherwise there would be too many requests, and
+    // the list of files would be too long for the result.
     const isPacked = !canBeListed(storable);
     for (const file of isPacked ? [await deps.directories.pack(directory, storable)] : storable) {
       const sha256 = await storeWithRetry(deps, taskId, directory, file, stopping);

@@ -6,10 +6,10 @@ import type { Assignment } from '../model/assignment.ts';
 import type { WorkerDeps } from './worker-deps.ts';
 
 /**
- * Feeds stdin to the attempt's process. After a disconnect, it retries and skips the bytes already
- * written. If the controller rejects the request, it kills the process and rejects, so that the
- * process never mistakes partial input for complete input. Once `stopping` aborts, it stops, and
- * the next daemon finds the attempt's stdin interrupted.
+ * Feeds stdin to the attempt's process. After a disconnect, this function retries and skips the
+ * bytes already written. If the controller rejects the request, it kills the process and rejects,
+ * so that the process never mistakes partial input for complete input. When `stopping` aborts, it
+ * returns without finishing, and the next daemon finds the attempt's stdin interrupted.
  */
 export async function feedStdin(
   deps: WorkerDeps,

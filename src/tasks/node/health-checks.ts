@@ -29,7 +29,10 @@ interface HealthWatchDeps {
 export class HealthWatch {
   readonly #deps: HealthWatchDeps;
   readonly #assignment: Assignment;
-  /** An attempt adopted from a previous daemon gets the same startup period as a new one. */
+  /**
+   * When this watch began. An attempt adopted from a previous daemon thus gets a full startup
+   * period again.
+   */
   readonly #startedMs: number;
   #health: Health = unknownHealth;
   #cancelProbe: () => void = () => {};
@@ -122,7 +125,7 @@ export class ProgressWatch {
     this.#cancelPoll = this.#clock.after(this.#pollMs, () => void this.#poll());
   }
 
-  /** Never rejects. */
+  /** Reads the progress file once and schedules the next poll. Never rejects. */
   async #poll(): Promise<void> {
     const line = await this.#read().catch(() => null);
     const isNew = line !== null && line !== this.#line && !this.#isStopped;

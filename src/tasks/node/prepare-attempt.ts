@@ -91,7 +91,8 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
     ...(mounts && { mounts }),
   };
   await driver.launch(launch);
-  // A signal sent during the launch may have arrived before the process existed.
+  // If the attempt was stopped during the launch, signal it again: the first signal may have
+  // arrived before the process existed.
   if (abort.aborted) await driver.signal(launch.key, 'SIGTERM');
   if (assignment.spec.stdin !== 'stream') return;
   const { taskId, attempt } = assignment;
@@ -105,8 +106,8 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
 }
 
 /**
- * Secret values by destination. They are fetched just before the launch, so the worker never stores
- * them.
+ * Returns the secret values, keyed by environment variable or file path. They are fetched just
+ * before the launch, so the worker never stores them.
  */
 async function secretsOf(
   { secretsOf: fetchSecrets }: WorkerDeps,
@@ -151,8 +152,8 @@ async function mountsOf(
 }
 
 /**
- * Rejects as soon as the signal aborts, because a remote sender can prolong a transfer
- * indefinitely.
+ * Waits for `work`, but rejects as soon as the signal aborts, because a remote sender can prolong a
+ * transfer indefinitely.
  */
 async function unlessAborted<Result>(abort: AbortSignal, work: Promise<Result>): Promise<Result> {
   const { promise: aborted, resolve } = Promise.withResolvers<void>();
@@ -292,8 +293,8 @@ function launchOf(
       ...cpuVariables(cpus),
       ...portNames,
       ...spec.env,
-      // Last, so that a task cannot override its GPU reservation. A container sees only its own
-      // GPUs.
+      // The GPU variables come last, so that a task cannot override its GPU reservation. A
+      // container does not need them, because it sees only its own GPUs.
       ...(!isContainer && access.env),
     },
     stdin: spec.stdin === 'stream' || spec.terminal === true,

@@ -137,8 +137,8 @@ export class Worker {
     });
     await Promise.race([timeout.promise, Promise.all(exits)]);
     cancel();
-    // Retire them now. If no controller receives the results, the next daemon would report
-    // failures.
+    // Retire the stopped attempts now. Otherwise, if no controller receives their results, the next
+    // daemon would find them and report them as failed.
     for (const assignment of this.#executor?.returned ?? []) {
       await directories.retire(assignment, { output: true, work: false }).catch(() => undefined);
     }
@@ -340,7 +340,8 @@ export class Worker {
   #launchFailed({ taskId, attempt }: Assignment, problem: MusterError): void {
     const lost = retryableCodes.has(problem.code);
     const reason = [problem.message, problem.details].filter(Boolean).join(': ').slice(0, 4000);
-    // Report this immediately, or the node would keep receiving tasks until its next heartbeat.
+    // Report a full or read-only disk immediately. Otherwise the node would keep receiving tasks
+    // until its next heartbeat.
     if (problem.code === 'STORAGE_FULL' || !this.#deps.directories.isWritable)
       this.#deps.onDiskUnwritable();
     this.#activeAttempts.get(taskId)?.ended.resolve();
@@ -464,7 +465,8 @@ export class Worker {
   /** Deletes all files of an attempt whose task was deleted. Never rejects. */
   async forget(key: AttemptKey): Promise<void> {
     const activeAttempts = this.#find(key);
-    // The result is not acknowledged yet. Make sure that retirement retains nothing.
+    // If the attempt is still tracked, its result is not acknowledged yet. Set these flags so that
+    // `#retire` keeps none of its files.
     if (activeAttempts) {
       activeAttempts.isOutputComplete = true;
       activeAttempts.hasMissingOutputs = false;

@@ -34,9 +34,11 @@ export interface UnfinishedAttempt {
 
 /** The parts of a finished attempt to retain. */
 export interface RetainedParts {
-  /** Its logs, because the controller has only their tails. */
+  /** Whether to keep its logs, because the controller has only their tails. */
   readonly output: boolean;
-  /** Its working directory, for one day, because declared outputs were not stored. */
+  /**
+   * Whether to keep its working directory for one day, because declared outputs were not stored.
+   */
   readonly work: boolean;
 }
 

@@ -98,7 +98,8 @@ async function sendEvents(
   const resume = positionOf(String(request.headers['last-event-id'] ?? ''));
   const streams = stream === 'both' ? (['stdout', 'stderr'] as const) : [stream];
   const tail = readOptionsOf(task, request.query);
-  // A reconnecting browser repeats the original URL, but has already received the tail.
+  // Ignore `tail_bytes` when resuming: a reconnecting browser repeats the original URL, but has
+  // already received the tail.
   const options = { ...tail, ...(resume !== null && { tailBytes: null }), streams, resume };
   const sse = new SseStream(reply, abortSignal);
   const events = new LogStream(sse, (changed) => logs.stateView(changed), resume);

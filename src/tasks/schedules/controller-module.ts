@@ -82,8 +82,7 @@ export function scheduleOperations(deps: {
       tasks.checkLinks(caller, schedule.spec);
       queue.checkCapacity(schedule.owner, schedule.spec);
       await schedules.runNow(schedule, commit);
-      // Wait for the tick, so that the response has the id of the new task for the caller to
-      // follow.
+      // Wait until the scheduler has created the task, so that the response contains its id.
       await queue.flush();
       return view(schedule);
     },

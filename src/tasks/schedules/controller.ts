@@ -1,7 +1,4 @@
-/**
- * The schedule reconciler, which starts recurring tasks, and the handlers of the schedule
- * endpoints.
- */
+/** The schedule reconciler, which starts recurring tasks. */
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import {
@@ -113,8 +110,8 @@ export class Schedules implements Reconciler {
 
   reconcile(at: Moment, tasks: Dispatcher, { slotBudget }: ReconcileChanges): ReconcileResult {
     const result: ReconcileResult = { start: [], stop: [], steps: [] };
-    // Due times computed while the clock was ahead may be wrong, including those from before a
-    // restart.
+    // Recompute the due times after a restart or if the clock was set back, because they may have
+    // been computed while the clock was ahead.
     const isCacheValid = Number.isFinite(this.#computedAt) && this.#computedAt <= at.wallMs;
     if (this.#nextAt > at.wallMs && isCacheValid) return result;
     this.#computedAt = at.wallMs;
@@ -122,7 +119,8 @@ export class Schedules implements Reconciler {
     for (const schedule of this.all) {
       const { id, owner, spec } = schedule;
       const before = this.progressOf(schedule);
-      // Computing a due time takes milliseconds, and there may be a thousand schedules.
+      // Reuse the stored due time if possible. Computing one takes milliseconds, and there may be a
+      // thousand schedules.
       if (
         isCacheValid &&
         before.nextAt !== null &&

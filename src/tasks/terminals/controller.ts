@@ -58,7 +58,10 @@ export class Terminals {
     this.#calls.expect(terminalId, nodeId);
   }
 
-  /** Accepts a node's callback. Closes the channel if the client is no longer waiting. */
+  /**
+   * Accepts the channel that a node opened for a requested terminal. Closes it if the client is no
+   * longer waiting.
+   */
   deliver(terminalId: string, nodeId: string, channel: Channel): void {
     if (!this.#calls.deliver(terminalId, nodeId, channel)) channel.close();
   }
@@ -164,8 +167,8 @@ export class TerminalOperations {
   }
 
   /**
-   * Validates a node's callback before the upgrade. Throws PERMISSION_DENIED, or NOT_FOUND if
-   * unexpected.
+   * Validates the request with which a node connects back, before the WebSocket upgrade. Throws
+   * PERMISSION_DENIED, or NOT_FOUND if this terminal was not requested from that node.
    */
   expect(caller: Caller, terminalId: string): void {
     this.#deps.terminals.expect(terminalId, requireNode(caller));
@@ -336,8 +339,8 @@ export class ConnectionOperations {
   }
 
   /**
-   * Validates a node's callback before the upgrade. Throws PERMISSION_DENIED, or NOT_FOUND if
-   * unexpected.
+   * Validates the request with which a node connects back, before the WebSocket upgrade. Throws
+   * PERMISSION_DENIED, or NOT_FOUND if this connection was not requested from that node.
    */
   expect(caller: Caller, connectionId: string): void {
     this.#calls.expect(connectionId, requireNode(caller));

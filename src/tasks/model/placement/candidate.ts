@@ -17,7 +17,9 @@ export interface Candidate {
   /** Whether its control link is up and its last heartbeat is recent. */
   readonly online: boolean;
   readonly draining: boolean;
-  /** Why lending is closed on this node, or null if it is open. */
+  /**
+   * Why the node's owner is not lending it to the cluster right now, or null if it accepts tasks.
+   */
   readonly closedReason: string | null;
   readonly capacity: Resources;
   /** Sum of the requests of all attempts assigned to the node. Never above `capacity`. */
@@ -41,7 +43,7 @@ export interface Candidate {
   readonly directories?: readonly string[];
   /** Caches known to be on the node, as `account/name`. */
   readonly caches?: ReadonlySet<string>;
-  /** Number of tasks on the node, by group id. */
+  /** Number of tasks on the node, by the id of their service, job array or schedule. */
   readonly groups?: ReadonlyMap<string, number>;
   /** Number of attempts currently assigned to the node. */
   readonly attemptCount: number;

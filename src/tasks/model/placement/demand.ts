@@ -11,7 +11,10 @@ import { type NodeSelector, parseNodeSelector } from './selector.ts';
 export const defaultMemoryBytes = 64 * 2 ** 20;
 /** Default CPU reservation of a task. */
 export const defaultCpus = 1;
-/** A service reserves no CPU by default, because it is mostly idle and tasks need whole CPUs. */
+/**
+ * A service reserves no CPU by default. It is mostly idle, and even a small reservation would block
+ * a task, which needs a whole CPU by default.
+ */
 const defaultServiceCpus = 0;
 
 /** A task's resource request and placement constraints. */
@@ -178,7 +181,7 @@ export function demandKey(demand: Demand, priority: number): string {
     demand.platform,
     demand.architecture,
     ...tags,
-    // Must be last: see `anywhereKey`.
+    // The selector must come last, because `anywhereKey` cuts it off the end.
     demand.node,
     // Names in a spec cannot contain NUL, so one name cannot be mistaken for two fields.
   ].join('\u0000');

@@ -11,12 +11,12 @@ const lentMemoryBytesMin = 2 ** 30;
 
 /**
  * Converts an inventory GPU to the scheduler's view. Returns undefined if tasks cannot use it: it
- * is lost, has no driver, has no dedicated memory, or is partitioned with MIG (which is listed but
- * not lent).
+ * is not responding, has no driver, has no dedicated memory, or is partitioned with MIG.
  */
 export function lentGpu(gpu: Gpu): LentGpu | undefined {
   const { uuid, memory_free_bytes: freeBytes, is_memory_unified: isUnified = false } = gpu;
-  // A unified-memory GPU that reports no size can be reserved whole, but not shared by memory.
+  // A unified-memory GPU that reports no size gets size 0. A task can then reserve all of it, but
+  // not a part of its memory.
   const memoryBytes = gpu.memory_total_bytes ?? (isUnified ? 0 : undefined);
   const isUsable = whyNotUsable(gpu) === undefined && gpu.is_mig_enabled !== true;
   if (!isUsable || uuid === undefined || memoryBytes === undefined) return undefined;
@@ -87,7 +87,7 @@ export class NodeGpus {
     return this.#gpus.length === 0 ? test(null) : this.#gpus.some(test);
   }
 
-  /** Number of GPUs that are lent. */
+  /** Number of GPUs that tasks can use. */
   get count(): number {
     return this.#gpus.length;
   }

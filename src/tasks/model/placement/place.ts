@@ -18,9 +18,9 @@ const coldCacheCost = 0.5;
 
 /**
  * Scores a node for a task; lower is better. The base cost is the utilisation (0 to 1) of the
- * node's fullest resource with the task added, inverted for a packed task. Each task of the same
- * group on the node adds 1, as does a doubtful node, so such nodes rank last. A cold cache adds
- * `coldCacheCost`.
+ * node's fullest resource with the task added, inverted for a task with `placement: pack`. Each
+ * task of the same group on the node adds 1, and the node gets another 1 if its last attempt was
+ * lost, so such nodes rank last. A cold cache adds `coldCacheCost`.
  */
 export function costOf(node: Candidate, demand: Demand): number {
   const { capacity, reserved, gpus, wasLastAttemptLost } = node;

@@ -13,8 +13,8 @@ import { hasCpus, rules } from './rules.ts';
  */
 const rankedMax = 250_000;
 /**
- * A selector gets its own ranking only if it matches none of this many top nodes of the shared
- * ranking.
+ * Tasks that differ only by node selector share one ranking. A selector gets its own ranking only
+ * if it matches none of this many nodes at the top of the shared one.
  */
 const sharedProbesMax = 3;
 
@@ -91,7 +91,8 @@ export class Rankings<Node extends RankedNode> {
   #isAnyPacked = false;
 
   /**
-   * Records a change that affects rules or costs. The node decides which measurements count as one.
+   * Records that a node has changed in a way that affects the placement rules or its cost. The node
+   * calls this for a new measurement only if the difference matters.
    */
   changed(node: Node): void {
     const joinOrder = this.#forget(node) ?? this.#nextJoinOrder++;
@@ -135,7 +136,8 @@ export class Rankings<Node extends RankedNode> {
    */
   best(key: string, demand: Demand, mayUse: (node: Node) => boolean): Node | null {
     const { node, where, volumes } = demand;
-    // A change of a volume affects all nodes at once, so these rankings are not cached.
+    // Do not cache rankings for tasks with volumes, because a change of a volume affects all nodes
+    // at once.
     if (volumes.length > 0) return this.#first(newRanking(demand), mayUse) ?? null;
     const kind = this.#kinds.get(demand) ?? { shared: null, own: null };
     this.#kinds.set(demand, kind);
@@ -215,7 +217,8 @@ export class Rankings<Node extends RankedNode> {
 
 /** Whether the task may run on the node. If not, reports the failed rule to the node (`refused`). */
 export function admits(node: RankedNode, demand: Demand, among = rules): boolean {
-  // Fast path: most nodes are full. No need to record that, because measurements do not free CPUs.
+  // Fast path for the common case of a full node. `refused` need not be called, because a new
+  // measurement never frees CPUs.
   if (!hasCpus(node, demand)) return false;
   const rule = firstFailedRule(node, demand, among);
   if (rule !== null) node.refused(rule, demand);

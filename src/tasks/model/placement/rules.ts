@@ -6,8 +6,9 @@ import type { Demand } from './demand.ts';
 import type { GpuDemand } from './resources.ts';
 
 /**
- * One placement rule. A `isPermanent` rule checks static properties of a node, and the others check its
- * current state. A task that fails a lasting rule on every node cannot run on the current cluster.
+ * One placement rule. A permanent rule checks static properties of a node, and the others check its
+ * current state. A task that fails a permanent rule on every node cannot run on the current
+ * cluster.
  */
 export interface Rule {
   readonly name: string;

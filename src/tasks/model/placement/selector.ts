@@ -65,10 +65,10 @@ export const selectorFieldNames = [
 ].join(', ');
 
 /**
- * Returns the filter fields for a list of nodes or GPUs, so that a filter matches what `--on`
- * matches.
+ * Returns the fields by which a list of nodes or GPUs can be filtered, so that a filter matches the
+ * same nodes as `--on`.
  * @param text The filter. Any unknown field in it is treated as a label.
- * @param extra Additional fields of the list. They hide labels with the same name.
+ * @param extra Additional fields of the list. They take precedence over labels with the same name.
  */
 export function selectorFields<Row>(
   text: string,

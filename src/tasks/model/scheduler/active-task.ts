@@ -7,11 +7,12 @@ import type { TaskSpec } from '../spec.ts';
 import type { SuspectedCrash } from './fleet-node.ts';
 import type { ReadyTask } from './ready-queue.ts';
 
-/** Number of characters of spec JSON that occupy one queue slot. */
+/** The queue's capacity is measured in slots. This many characters of spec JSON occupy one slot. */
 export const slotLength = 4096;
 
 /**
- * Weight of a node selector's characters: the compiled selector uses far more memory than its text.
+ * Each character of a node selector counts this many times towards the size of a spec, because the
+ * compiled selector uses far more memory than its text.
  */
 const selectorWeight = 100;
 
@@ -51,15 +52,15 @@ export class ActiveTask implements ReadyTask {
 
   /**
    * @param order See `ReadyTask`.
-   * @param account The account of the task's owner, which may be an API key.
+   * @param account The account behind the task's owner. They can differ if the owner is an API key.
    */
   constructor(record: TaskRecord, isStored: boolean, order = 0, account = record.owner) {
     this.record = record;
     this.order = order;
     this.account = account;
     const { group } = record;
-    // Replicas are spread across nodes unless they are packed. Array elements are spread only on
-    // request.
+    // By default, a service's replicas are spread across nodes, and a job array's elements are not.
+    // The spec's `placement` overrides that.
     const { placement } = record.spec;
     const isApart = placement === undefined ? group?.index === undefined : placement === 'spread';
     const apart = isApart ? group?.id : null;

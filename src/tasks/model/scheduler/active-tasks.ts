@@ -303,7 +303,7 @@ export class ActiveTasks {
     record.retries = next.retries;
     record.losses = next.losses;
     this.#transition(endedAt, task, next.state, next.reason);
-    // See `completingAttempt`.
+    // A completed attempt needs no history record, because `completingAttempt` derives it.
     if (next.state === 'completed') return;
     if (next.state === 'queued') this.#ready.push(task);
     if (next.state === 'pending') {
@@ -319,7 +319,7 @@ export class ActiveTasks {
       assignedAt,
       startedAt: record.startedAt,
       endedAt,
-      // The task record holds the output of the final attempt.
+      // Omit the output of the final attempt here, because the task record holds it.
       outcome: outcome && isTerminal(record.state) ? withoutTails(outcome) : outcome,
     });
     // A task that will be retried stays in memory, so drop the output that the history already
@@ -335,7 +335,8 @@ export class ActiveTasks {
     let isAny = false;
     for (const task of this.#delayed.due(at.nowMs)) {
       const { attempt, notBefore } = task.record;
-      // A backoff ends by the monotonic clock, but `start_at` is a wall-clock time.
+      // A retry backoff is over once its monotonic deadline passes. `start_at` is a wall-clock
+      // time, so check the wall clock again.
       if (attempt === 0 && (notBefore ?? 0) > at.wallMs) {
         this.#delay(at, task);
         continue;
@@ -406,8 +407,8 @@ class DelayedTasks {
 }
 
 /**
- * Returns the names of the nodes that restarted or went offline. The others only lost their
- * connection, which alone can lose an attempt that has a short replacement timeout.
+ * Returns the names of the suspected nodes that really restarted or went offline. The other nodes
+ * only lost their connection, which is enough to lose an attempt with a short `replace_after_ms`.
  */
 function crashedNodeNames(
   suspectedCrashes: readonly SuspectedCrash[],
@@ -431,7 +432,8 @@ interface SlotUsage {
 
 /**
  * Allocates queue slots among the services, job arrays and schedules that start tasks in one tick.
- * Their tasks cannot be rejected like a submission, so the limits are enforced here.
+ * There is no request to reject when the queue is full, so this class limits how many tasks they
+ * start.
  */
 export class QueueSlotBudget {
   readonly #tasks: SlotUsage;

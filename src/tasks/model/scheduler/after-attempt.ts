@@ -50,8 +50,8 @@ export function afterAttempt(
       return { ...unchanged, state: 'failed', reason: givenUp };
     }
     const next = { ...unchanged, losses: losses + 1 };
-    // Requeue immediately after the first loss, then back off so a lasting fault does not use up
-    // all attempts.
+    // Requeue immediately after the first loss. After that, back off, so that a persistent fault
+    // does not use up all attempts.
     if (end === 'lost' && losses === 0) return { ...next, state: 'queued' };
     const delayMs = backOffMs(placementBackoffMs, losses - (end === 'lost' ? 1 : 0), timing);
     return { ...next, state: 'pending', delayMs };
@@ -82,8 +82,9 @@ function restartService(
 }
 
 /**
- * Returns the longest backoff that a task with these counts can have been given. It caps the stored
- * `notBefore`, a wall-clock time that is unreliable if the clock was or is wrong.
+ * Returns the longest backoff that the task can have been given, judging by its retries and losses.
+ * When a task is loaded, this caps its stored `notBefore`, a wall-clock time that is unreliable if
+ * the clock was or is wrong.
  */
 export function backOffMsMax({ retries, losses, spec }: TaskRecord, timing: Timing): number {
   if (spec.lifetime === 'service') return serviceBackOffMs(Math.max(retries, losses) - 1);

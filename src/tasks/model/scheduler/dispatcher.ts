@@ -4,9 +4,9 @@
  * A task is `pending`, `queued`, `assigned`, `running` or terminal (see ../states.ts).
  *
  * Invariants: a task has at most one current attempt, and reports about any other attempt do not
- * change it. Only a node's newest link session is accepted. Resources are reserved from the
- * assignment until the attempt ends. An `exclusive` attempt on a silent node is replaced only after
- * its lease has expired.
+ * change it. Only messages from a node's newest control link are accepted. Resources are reserved
+ * from the assignment until the attempt ends. If a node stops responding, an attempt with
+ * `on_disconnect: exclusive` is replaced only after the node's lease has expired.
  */
 import type { GossipVerdict, NodeChange } from '../../../cluster/nodes/model/liveness.ts';
 import type {
@@ -140,8 +140,8 @@ export class Dispatcher {
     const id = task.record.nodeId ?? '';
     let node = this.#fleet.get(id);
     if (!node) {
-      // The node was removed but may still run the task, so `exclusive` work must wait out its
-      // lease.
+      // The node was removed but may still run the task. Track it as a removed node, so that an
+      // `exclusive` attempt is not replaced before the node's lease expires.
       node = this.#fleet.add(at, { id, name: id, draining: true }, false);
       node.removed = true;
       this.#fleet.sweepBefore(at.nowMs);
@@ -403,14 +403,14 @@ export class Dispatcher {
     this.#outbox.changedSilently(task);
     const node = record.nodeId === null ? undefined : this.#fleet.get(record.nodeId);
     if (node) this.#send(node, cancelDraft(task.ref, signal));
-    // With `on_disconnect: wait` the task had no deadline. Once cancelled, it waits only for the
-    // lease.
+    // Recompute the deadlines. A task with `on_disconnect: wait` had none, but once it is
+    // cancelled, it waits for an unreachable node only until the lease expires.
     this.#fleet.sweepBefore(at.nowMs);
   }
 
   /**
-   * Removes a node. Its attempts are lost immediately, except `exclusive` ones, which wait out the
-   * lease.
+   * Removes a node. Its attempts are marked lost immediately, except those with `on_disconnect:
+   * exclusive`, which are marked lost when the node's lease expires.
    */
   #remove(at: Moment, nodeId: string): void {
     const node = this.#fleet.get(nodeId);
@@ -435,8 +435,8 @@ export class Dispatcher {
       const task = this.#tasks.get(taskId);
       if (!task) continue;
       if (reported.get(taskId)?.attempt !== task.record.attempt) {
-        // The same daemon never received the assignment, which was sent on its previous link, so
-        // resend it.
+        // If the daemon has not restarted and never accepted the assignment, the message was lost
+        // with its previous link, so resend it.
         if (isSameBoot && node.tasks.get(taskId) !== null && task.record.cancelReason === null) {
           node.tasks.set(taskId, at.nowMs);
           this.#send(node, this.#assignment(task, node));

@@ -67,7 +67,8 @@ export class Shares {
   }
 
   /**
-   * Returns the dominant share divided by the weight. At weight 1, 1 means all of some resource.
+   * Returns the account's dominant share divided by its weight. With weight 1, a result of 1 means
+   * that the account holds all of the cluster's CPUs, memory or GPUs.
    */
   of(account: string): number {
     const held = this.#held.get(account);

@@ -108,7 +108,10 @@ export interface Member {
   readonly formerNames?: readonly string[];
 }
 
-/** The smallest requests for measured resources that the node has failed to satisfy. */
+/**
+ * The smallest memory and disk requests that the node could not satisfy, and whether it could not
+ * satisfy a GPU request. A new measurement triggers placement only if it would satisfy one of them.
+ */
 interface Missed {
   readonly memoryBytes: number;
   readonly diskBytes: number;
@@ -167,7 +170,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
   isNew: boolean;
   gossip: GossipVerdict = 'unknown';
   isBeaconReceived = false;
-  /** The last state that was published. */
+  /** The state that was last reported in a cluster event. */
   publishedState: NodeState;
   publishedCause: string | null = null;
   /**
@@ -180,7 +183,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
   readonly volumes: VolumeLocations;
   /** The task that started here last, its start time, and the start time of the task before it. */
   #lastStart = { taskId: '', atMs: Number.NEGATIVE_INFINITY, beforeMs: Number.NEGATIVE_INFINITY };
-  /** The daemon's boot id at that start. */
+  /** The daemon's boot id at the time of `#lastStart`. */
   #lastStartBoot: string | undefined;
   /** When the node was last seen before its daemon restarted without announcing a shutdown. */
   #lastSeenBeforeCrashMs = Number.NEGATIVE_INFINITY;
@@ -196,7 +199,10 @@ export class FleetNode implements RankedNode, LivenessFacts {
   #missed = nothingMissed;
   /** Called when the node may have become more or less suitable for tasks. */
   changed: () => void = () => {};
-  /** Called when the node has become less suitable for all tasks except packed ones. */
+  /**
+   * Called when the node has become less suitable for all tasks except those with `placement:
+   * pack`.
+   */
   worsened: () => void = () => {};
   /** Called when the node's capacity changes. */
   resized: () => void = () => {};
@@ -377,7 +383,10 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.disconnectedMs += ms;
   }
 
-  /** Records the published state. From now on the node no longer counts as joining. */
+  /**
+   * Records the state that was reported in a cluster event. The node then no longer counts as
+   * joining.
+   */
   markPublished({ state, cause }: Liveness): void {
     this.publishedState = state;
     this.publishedCause = cause;
@@ -385,7 +394,8 @@ export class FleetNode implements RankedNode, LivenessFacts {
   }
 
   /**
-   * Sets the gossip verdict. `unknown` does not replace `left`, because gossip forgets after a day.
+   * Sets the node's state according to gossip. `unknown` does not replace `left`, because gossip
+   * forgets a node a day after it has left.
    */
   setGossipVerdict(verdict: GossipVerdict): void {
     if (this.gossip !== 'left' || verdict !== 'unknown') this.gossip = verdict;
@@ -416,7 +426,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
   suspectedCrashBy(taskId: string): SuspectedCrash | null {
     if (this.stopping || this.removed || this.#lastStart.taskId !== taskId) return null;
     const { atMs, beforeMs } = this.#lastStart;
-    // The node may already have restarted.
+    // If the node is online, it has already restarted, so use the last contact before the crash.
     const lastSeenMs = this.online ? this.#lastSeenBeforeCrashMs : this.lastContactMs;
     const isSoon = lastSeenMs >= atMs && lastSeenMs - atMs < crashWindowMs;
     return isSoon && lastSeenMs - beforeMs >= crashWindowMs

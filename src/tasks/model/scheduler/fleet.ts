@@ -7,7 +7,10 @@ import type { VolumeLocations } from '../placement/volume-locations.ts';
 import type { Moment, Timing } from '../timing.ts';
 import { FleetNode, type Member } from './fleet-node.ts';
 
-/** Holds all nodes, tracks their liveness and computes when the next sweep is due. */
+/**
+ * Holds all nodes, tracks their liveness and computes when their deadlines must next be checked (a
+ * sweep).
+ */
 export class Fleet {
   readonly #timing: Timing;
   readonly #volumes: VolumeLocations;
@@ -162,8 +165,8 @@ export interface UnplacedDemand {
 
 /**
  * The nodes that may have gained capacity since the last placement pass. A task that found no node
- * then can only fit on one of these, so most waiting tasks need no new placement attempt when a
- * task ends.
+ * in that pass can now fit only on one of these, so most waiting tasks need no new placement
+ * attempt when a task ends.
  */
 class Openings {
   readonly #nodes = new Set<RankedNode>();

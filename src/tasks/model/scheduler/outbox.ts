@@ -4,7 +4,7 @@ import type { DataOf, OutgoingMessage } from '../../../platform/link/model/messa
 import type { AttemptRecord, TaskRecord } from '../records.ts';
 import type { ActiveTask, AttemptRef } from './active-task.ts';
 
-/** A message to a node. It is dropped if the session has closed. */
+/** A message to a node. It is dropped if the control link with this session number has closed. */
 export interface Send {
   readonly nodeId: string;
   readonly session: number;
@@ -13,8 +13,8 @@ export interface Send {
 
 /**
  * One batch of the dispatcher's decisions. `inserts`, `updates` and `attempts` must be durable
- * before `sends` and `changed` are released. `immediateSends` do not depend on stored state and are
- * sent immediately, so that leases are renewed even while the disk is full.
+ * before `sends` are sent and watchers are notified of `changed`. `immediateSends` do not depend on
+ * stored state and are sent immediately, so that leases are renewed even while the disk is full.
  */
 export interface Batch {
   readonly inserts: readonly TaskRecord[];
@@ -89,8 +89,9 @@ export class Outbox {
   }
 
   /**
-   * Takes back a batch that could not be stored, except for its submissions and their attempts.
-   * Their messages are requeued too, and `Dispatcher.isCurrent` filters them out.
+   * Takes back a batch that could not be stored, so that the next `drain` returns it again. Newly
+   * submitted tasks and their attempts are discarded instead. Messages about those tasks are still
+   * requeued, but `Dispatcher.isCurrent` filters them out.
    */
   requeueBatch(batch: Batch, taskOf: (record: TaskRecord) => ActiveTask): void {
     const discarded = new Set(batch.inserts.map((record) => record.id));

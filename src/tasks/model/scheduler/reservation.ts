@@ -15,13 +15,13 @@ const reserveAfterMs = 30_000;
 const scansMax = 4;
 /** Maximum number of entries in the cache of demands that no node can host. */
 const unhostableMax = 10_000;
-/** The rules whose failure clears when other tasks end. */
+/** The placement rules that a node can pass again once other tasks have ended. */
 const transientRules = new Set(['cpus', 'memory', 'gpus', 'attempts']);
 
 /**
  * Reserves one node for the longest-waiting task that fits nowhere because smaller tasks take every
- * freed resource. Other tasks may use the node (backfill) only if they will end before that task
- * can start.
+ * freed resource. Other tasks may use the node (backfill) only if they will end before the waiting
+ * task can start.
  */
 export class Reservation {
   #reserved: { readonly task: ActiveTask; readonly node: FleetNode } | null = null;
@@ -112,8 +112,8 @@ export class Reservation {
   isBlocked({ wallMs }: Moment, task: ActiveTask, node: FleetNode): boolean {
     const other = this.taskFor(node);
     if (other === null || other === task || task.priority > other.priority) return false;
-    // Both are in one bucket, of which only the first task is tried, so this task is ahead of the
-    // other.
+    // Tasks with the same demand and account share a bucket of the ready queue, and only a bucket's
+    // first task is tried. This task is therefore ahead of the reserving one and may use the node.
     if (task.demandKey === other.demandKey && task.account === other.account) return false;
     const { timeout_ms: timeoutMs = Number.POSITIVE_INFINITY } = task.record.spec;
     const freeAt = this.#freeAt(node, wallMs);

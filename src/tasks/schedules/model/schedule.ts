@@ -44,7 +44,10 @@ export interface ScheduleProgress {
   readonly last: { readonly taskId: string; readonly state: TaskState } | null;
 }
 
-/** Tolerance for daylight saving time: in a repeated hour, a past run appears to be due again. */
+/**
+ * A stored due time is corrected only if it is this much later than the recomputed one. When
+ * daylight saving time repeats an hour, a run that has already happened appears to be due again.
+ */
 const dstShiftMsMax = 2 * 3_600_000;
 
 export const neverRun: ScheduleProgress = { nextAt: null, runs: 0, skipped: 0, last: null };
@@ -96,8 +99,8 @@ export function dueRun(
   const idle = { isStarted: false, isReplacing: false };
   if (schedule.isPaused) return { ...idle, progress: { ...progress, nextAt: null } };
   if (nextAt !== null && nextAt > wallMs) {
-    // Correct a due time that was computed while the clock was ahead, or nothing would run until
-    // then.
+    // Correct a due time that was computed while the clock was ahead. Otherwise the schedule would
+    // not run until that distant time.
     const due = nextRun(schedule, wallMs);
     const isWrong = due !== null && nextAt - due > dstShiftMsMax;
     return { ...idle, progress: isWrong ? { ...progress, nextAt: due } : progress };

@@ -24,7 +24,8 @@ interface NodeTerminalsDeps {
   readonly ptys: PtyOpener;
   readonly driver: Pick<Driver, 'enter' | 'stdin'>;
   /**
-   * How to run a command, or a shell if it is empty, on the host. Null if the owner forbids that.
+   * Returns how to run a command on the host, or a shell if the command is empty. Null if the
+   * node's owner has not enabled shell access.
    */
   nodeCommand(command: readonly string[]): TerminalCommand | null;
   /** Opens a channel back to the requesting controller. */
@@ -40,7 +41,8 @@ export class NodeTerminals {
   readonly #deps: NodeTerminalsDeps;
   readonly #open = new Set<Channel>();
   /**
-   * The terminals of terminal tasks, by attempt. An entry remains briefly after its command exits.
+   * The terminals of tasks that were started with `-t`, by attempt. An entry remains briefly after
+   * its command exits.
    */
   readonly #taskTerminals = new Map<string, Promise<TaskTerminal>>();
   #count = 0;
@@ -148,7 +150,8 @@ export class NodeTerminals {
   }
 
   /**
-   * Opens the terminal, and reports its start and exit status on the attempt's stdin; see
+   * Opens the terminal for a task that was started with `-t`. The attempt's own process only waits
+   * on its stdin, so write a line there when the command starts, and then its exit status. See
    * `Launch.terminal`.
    */
   async #openTaskTerminal(
@@ -217,8 +220,8 @@ function tooManyTerminals(): MusterError {
 }
 
 /**
- * The terminal that runs a terminal task's command. It keeps running while detached, replays recent
- * output to each new client, and supports several clients at once.
+ * The terminal that runs the command of a task started with `-t`. It keeps running while no client
+ * is attached, replays recent output to each new client, and supports several clients at once.
  */
 class TaskTerminal {
   readonly #pty: Pty;
