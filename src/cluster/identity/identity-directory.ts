@@ -62,8 +62,8 @@ export async function replaceIdentity(
 ): Promise<NodeIdentity> {
   const time = new Date(wallNow).toISOString().replace(/[:.]/g, '-');
   await rename(identityDirectory(home), join(home, `${directoryName}.old-${time}`));
-  // Delete the remote memory regions. Their handles contain the old node id, so no client can reach
-  // them any more.
+  // Delete the remote memory regions. Their handles start with a prefix of the old node id, so no
+  // client can reach them any more.
   await rm(join(home, 'memory'), { recursive: true, force: true });
   const { identity } = await openIdentity(home, machineIds);
   return identity;
