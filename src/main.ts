@@ -6,7 +6,9 @@ import type { Subprocess } from './lib/subprocess.ts';
  * bundler includes it in the executable.
  */
 const subprocesses: Readonly<Record<Subprocess, () => Promise<unknown>>> = {
-  __daemon: async () => (await import('./daemon/main.ts')).runAsProcess(process.argv.slice(3)),
+  __daemon: async () => (await import('./daemon/process.ts')).runAsProcess(process.argv.slice(3)),
+  __privileged: async () =>
+    (await import('./privileged/main.ts')).runPrivileged(process.argv.slice(3)),
   __certificates: () => import('./cluster/pki/x509/helper.ts'),
   __terminal: () => import('./drivers/pty/helper.ts'),
   __accounts: () => import('./accounts/pam/helper.ts'),
@@ -29,6 +31,7 @@ else {
   const { currentProcessContext: ownProcess } = await import('./cli/environment.ts');
   const environment = ownProcess({
     daemon: () => import('./daemon/main.ts'),
+    root: () => import('./daemon/drop-privileges.ts'),
     commands: () => import('./daemon/commands.ts'),
     config: () => import('./daemon/config.ts'),
   });

@@ -187,5 +187,7 @@ export function showing<Row>(
  */
 export function commandName(): string {
   const checkoutLauncher = join(process.cwd(), 'tools', 'launch', 'muster.js');
-  return process.argv[1] === checkoutLauncher ? './muster' : 'muster';
+  const isLauncher =
+    process.argv[1] === checkoutLauncher || process.env['MUSTER_COMMAND_NAME'] === './muster';
+  return isLauncher ? './muster' : 'muster';
 }

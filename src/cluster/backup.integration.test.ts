@@ -11,7 +11,7 @@ import { insert, newTask } from '../platform/store/testing/records.ts';
 import { storeAt, temporaryDirectory } from '../platform/store/testing/sqlite-store.ts';
 import { assertNoInterruptedRestore, createBackup } from './backup.ts';
 import { openIdentity } from './identity/identity-directory.ts';
-import { readMachineIds } from './identity/local-identity.ts';
+import { readMachineIds } from './identity/read-machine-ids.ts';
 
 /** Backs up a controller that has one task. The returned `home` does not exist yet. */
 async function setUp(context: TestContext, { settings = '', isFromHere = true } = {}) {

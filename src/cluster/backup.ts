@@ -84,7 +84,7 @@ export async function createBackup(
 }
 
 /** Throws CONFLICT unless `names` is empty, so that existing files are never overwritten. */
-function assertEmpty(directory: string, names: readonly string[]): void {
+export function assertEmpty(directory: string, names: readonly string[]): void {
   if (names.length === 0) return;
   throw new MusterError('CONFLICT', 'the directory is not empty', {
     details: `${directory} contains ${names.slice(0, 5).join(', ')}`,

@@ -99,7 +99,7 @@ export const state = defineEndpoints('node', {
       directory: Type.String({
         maxLength: 4096,
         pattern: '^/[^\\u0000]*$',
-        description: 'absolute path of a directory on the node',
+        description: 'absolute path of a directory on the node, which the daemon’s user can create',
       }),
     },
     output: refTo(Backup),

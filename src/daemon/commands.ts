@@ -11,19 +11,26 @@ import { discover as listen } from '../cluster/discovery/node/discover.ts';
 import { probePeerPorts, readMachineFacts } from '../cluster/doctor/machine-facts.ts';
 import type { DoctorReport } from '../cluster/doctor/model/diagnose.ts';
 import { type DoctorTools, runDoctorChecks as examineMachine } from '../cluster/doctor/node.ts';
-import { readMachineIds } from '../cluster/identity/local-identity.ts';
 import { assertNotMember, readMembershipStatus } from '../cluster/identity/membership-file.ts';
+import { readMachineIds } from '../cluster/identity/read-machine-ids.ts';
 import { hasContainerNetwork } from '../cluster/inventory/probes/machine-profile.ts';
 import { queryTimeServer } from '../cluster/inventory/probes/sntp-client.ts';
 import { isPortTaken } from '../drivers/network/free-port.ts';
 import { membershipPath, rootHome } from '../lib/data-directory.ts';
 import { KernelFiles } from '../lib/linux/kernel-files.ts';
 import { textOf } from '../platform/config/model/config.ts';
-import { storePath } from '../platform/store/data-directory.ts';
+import { removeState as removeData, storePath } from '../platform/store/data-directory.ts';
+import { removeUnusedCopies } from '../privileged/startup/public-program.ts';
 import { ownHome, readArguments, readConfig } from './config.ts';
 import { createNodeDeps } from './node-deps.ts';
 
-export { removeState } from '../platform/store/data-directory.ts';
+export { backUpAsRoot } from '../privileged/backup.ts';
+
+/** Deletes all of a node's data, and the copies of Muster that no node runs any more. */
+export async function removeState(home: string): Promise<void> {
+  await removeData(home);
+  await removeUnusedCopies();
+}
 
 /** Restores a backup into an empty data directory. See `restoreBackup` in cluster/backup.ts. */
 export async function restoreBackup(directory: string, home: string): Promise<RestoredBackup> {

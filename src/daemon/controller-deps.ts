@@ -1,7 +1,6 @@
 /** Creates the real adapters for the controller modules. */
 import { join } from 'node:path';
 import { hostRoles } from '../accounts/controller/host-signins.ts';
-import { PamAccounts } from '../accounts/pam/pam-accounts.ts';
 import { ScryptPasswords } from '../accounts/scrypt-passwords.ts';
 import { secretsDirectory } from '../cluster/backup.ts';
 import { AuthorityStore } from '../cluster/pki/x509/authority-store.ts';
@@ -22,6 +21,7 @@ import { openSecretBox } from '../services/secrets/secret-box.ts';
 import { fileRetentionPolicy } from '../tasks/controller/retention.ts';
 import { FileBlobs } from '../tasks/files/blob-store.ts';
 import type { ControllerDeps } from './controller/controller.ts';
+import type { Host } from './host.ts';
 
 /** The controller's callbacks into the node that it runs on. */
 type NodeCallbacks = Pick<
@@ -41,6 +41,7 @@ export interface OpenControllerDeps {
 export async function openControllerDeps(
   home: string,
   context: NodeContext,
+  host: Host,
   callbacks: NodeCallbacks,
 ): Promise<OpenControllerDeps> {
   const { config, clock, random, log, boot, nodeLog, membership, ports, localAddresses } = context;
@@ -49,7 +50,7 @@ export async function openControllerDeps(
   const programs = new ExecutableBuildCache(join(home, 'programs'), clock, env);
   const ownProcess = new NodeProcess();
   const authorities = new AuthorityStore(home, clock, localAddresses.domain);
-  const accounts = new PamAccounts({ service: textOf(config, 'pam.service') }, clock, log);
+  const accounts = await host.accounts(log);
   const roles = hostRoles(config);
   let listener: TlsListener | null = null;
   const controllerDeps: ControllerDeps = {
@@ -69,7 +70,7 @@ export async function openControllerDeps(
     hostAccounts: textOf(config, 'pam.enabled') === 'on' ? { accounts, roles } : null,
     fileRetention: fileRetentionPolicy(config),
     stdinDirectory: join(home, 'stdin'),
-    alertChannels: await alertChannels(config, clock, env),
+    alertChannels: await alertChannels(config, clock, env, host.readSecretSetting),
     imageByDigest: async (name) =>
       (await import('../drivers/images/registry.ts')).nameByDigest(name, clock),
     lanProbe: {
@@ -80,19 +81,19 @@ export async function openControllerDeps(
     },
     openAuthority: (cluster) => authorities.of(cluster),
     listener(members) {
-      const host = textOf(config, 'bind');
+      const bind = textOf(config, 'bind');
       const port = Number(textOf(config, 'ports.link'));
       const { credentials } = context;
-      listener = new TlsListener({ ...members, host, port, clock, credentials });
+      listener = new TlsListener({ ...members, host: bind, port, clock, credentials });
       return listener;
     },
     address() {
-      const [host = ''] = localAddresses.advertised();
+      const [own = ''] = localAddresses.advertised();
       return {
         node_id: context.identity.nodeId,
-        link: addressText({ host, port: ports.link }),
-        https: addressText({ host, port: ports.https }),
-        gossip: addressText({ host, port: ports.gossip }),
+        link: addressText({ host: own, port: ports.link }),
+        https: addressText({ host: own, port: ports.https }),
+        gossip: addressText({ host: own, port: ports.gossip }),
       };
     },
     gossipKeys: () => gossipKeys(config, membership()),

@@ -1,7 +1,6 @@
 /** The daemon's entry point. */
-import { writeSync } from 'node:fs';
 import { nodeSocketPath } from '../lib/data-directory.ts';
-import { errorMeanings, MusterError, toErrorData, toMusterError } from '../lib/errors.ts';
+import { MusterError } from '../lib/errors.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import {
   forceExitAfterShutdown,
@@ -11,7 +10,8 @@ import {
 } from '../lib/system/current-process.ts';
 import { openLog } from '../observability/logs/pino-log.ts';
 import { textOf } from '../platform/config/model/config.ts';
-import { ownHome, readArguments, readConfig } from './config.ts';
+import { type DaemonArguments, ownHome, readArguments } from './config.ts';
+import { type Host, openHost } from './host.ts';
 import type { DaemonReport } from './model/start-report.ts';
 import { startNode } from './start.ts';
 
@@ -31,23 +31,44 @@ export async function main(
   const home = ownHome();
   // Validate the socket path first, so that nothing is written to an unusable directory.
   nodeSocketPath(home);
-  const config = await readConfig(home, args);
+  const host = await openHost(home, args);
+  try {
+    return await run(home, args, host, report);
+  } finally {
+    host.close();
+  }
+}
+
+async function run(
+  home: string,
+  args: DaemonArguments,
+  host: Host,
+  report: (report: DaemonReport) => void,
+): Promise<number> {
+  const { config } = host;
   const { log, path: logPath } = openLog(home, textOf(config, 'log.level'));
   logUncaughtErrors(log);
   const node = await startNode({
     ...args,
     home,
     config,
+    host,
     log,
     logPath,
     report,
     join: joinTarget(args.isJoining),
   });
   stopOnSignals(() => void node.stop());
+  let exitCode = 0;
+  void host.lost.then(() => {
+    log.error('stopping, because the privileged process did not restart');
+    exitCode = 1;
+    return node.stop();
+  });
   const keepMemory = returnIdleMemory(createSystemClock());
   await node.stopped.finally(keepMemory);
   forceExitAfterShutdown(log);
-  return 0;
+  return exitCode;
 }
 
 /**
@@ -62,30 +83,4 @@ function joinTarget(isJoining: boolean): string | null {
     suggestion:
       'run muster join with an address or a join code; `muster nodes invite` creates a code',
   });
-}
-
-/** Runs the daemon as a separate process. Reports go to the file descriptor in MUSTER_READY_FD. */
-export async function runAsProcess(argv: readonly string[]): Promise<void> {
-  const readyFd = Number(process.env['MUSTER_READY_FD'] ?? Number.NaN);
-  delete process.env['MUSTER_READY_FD'];
-  let isListening = Number.isInteger(readyFd);
-  const report = (line: DaemonReport) => {
-    if (!isListening) return;
-    isListening = !('ready' in line);
-    try {
-      writeSync(readyFd, `${JSON.stringify(line)}\n`);
-    } catch {
-      // The parent process has exited. The node keeps running.
-    }
-  };
-  try {
-    process.exitCode = await main(argv, report);
-  } catch (error) {
-    const errorData = toErrorData(toMusterError(error));
-    report({ error: errorData });
-    process.stderr.write(
-      `${JSON.stringify({ level: 'error', msg: errorData.message, ...errorData })}\n`,
-    );
-    process.exitCode = errorMeanings[errorData.code].exitCode;
-  }
 }

@@ -21,6 +21,7 @@ import type { Store } from '../platform/store/ports.ts';
 import { consoleDirectory } from '../web/console-files.ts';
 import type { Controller } from './controller/controller.ts';
 import type { OpenControllerDeps } from './controller-deps.ts';
+import type { Host } from './host.ts';
 import type { DaemonReport } from './model/start-report.ts';
 import { addNodeEndpoints } from './node/host.ts';
 import type { LocalController } from './node/modules.ts';
@@ -30,6 +31,7 @@ import { runShutdownSteps } from './node/shutdown.ts';
 interface RunningNodeDeps {
   readonly home: string;
   readonly context: NodeContext;
+  readonly host: Host;
   /** An open store on a controller, and null on other nodes. Closed when the node stops. */
   readonly store: Store | null;
   /** Sends a report to the process that started the daemon. */
@@ -52,7 +54,8 @@ export class RunningNode {
     this.#deps = deps;
     this.#node = new Node(context, {
       controller: () => this.#controller && localController(this.#controller),
-      workerDeps: async () => (await import('./worker-deps.ts')).createWorkerDeps(home, context),
+      workerDeps: async () =>
+        (await import('./worker-deps.ts')).createWorkerDeps(home, context, deps.host),
       openAgentServer: (agent) => this.#openAgentServer(agent),
       onCredentialsChanged: () => this.#credentialsChanged(),
       async backup(directory) {
@@ -129,12 +132,12 @@ export class RunningNode {
 
   /** Imports the controller's code dynamically, so that it uses no memory on other nodes. */
   async #openController(store: Store): Promise<void> {
-    const { home, context, report } = this.#deps;
+    const { home, context, host, report } = this.#deps;
     const { gossip, useKeys } = this.#node.modules.gossip;
     const { certificate } = this.#node.modules.pki;
     const { openControllerDeps } = await import('./controller-deps.ts');
     const { openController } = await import('./controller/controller.ts');
-    this.#controllerDeps = await openControllerDeps(home, context, {
+    this.#controllerDeps = await openControllerDeps(home, context, host, {
       gossipCounts: () => gossip.serf?.stats() ?? {},
       onJoinRequest({ name, source: address, digits }) {
         context.log.info('join request received', { name, address });

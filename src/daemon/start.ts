@@ -9,14 +9,12 @@ import { rpcLimits } from '../cluster/gossip/model/agent-rpc/messages.ts';
 import {
   assertNoClusterCa,
   assertNoRunningClone,
-  readMachineIds,
   resolveLocalIdentity,
 } from '../cluster/identity/local-identity.ts';
 import { readMembership, saveMembership } from '../cluster/identity/membership-file.ts';
 import { createMembershipState } from '../cluster/identity/node/membership.ts';
 import type { NodeIdentity } from '../cluster/identity/ports.ts';
 import { checkPorts } from '../drivers/network/free-port.ts';
-import { reclaimPorts } from '../drivers/network/reclaim-ports.ts';
 import { toHex } from '../lib/bytes.ts';
 import type { Log } from '../lib/ports/log.ts';
 import { lockDataDirectory } from '../lib/system/directory-lock.ts';
@@ -24,7 +22,6 @@ import { createRateLimitedLog, createTappedLog, LocalLog } from '../observabilit
 import { type Config, textOf } from '../platform/config/model/config.ts';
 import type { NodeContext, NodeDeps } from '../platform/node/context.ts';
 import {
-  attemptsRoot,
   freeSpaceForStartup,
   openStore,
   startupBallast,
@@ -32,6 +29,7 @@ import {
 } from '../platform/store/data-directory.ts';
 import type { Store } from '../platform/store/ports.ts';
 import type { DaemonArguments } from './config.ts';
+import type { Host } from './host.ts';
 import type { DaemonReport } from './model/start-report.ts';
 import { createNodeDeps } from './node-deps.ts';
 import { RunningNode } from './running-node.ts';
@@ -40,6 +38,7 @@ interface StartOptions extends DaemonArguments {
   /** Absolute path of MUSTER_HOME. */
   readonly home: string;
   readonly config: Config;
+  readonly host: Host;
   readonly log: Log;
   /** The log file, or null if the log goes elsewhere, such as to the journal. */
   readonly logPath: string | null;
@@ -53,15 +52,16 @@ interface StartOptions extends DaemonArguments {
 
 /** Starts a node. If it is not yet a member of a cluster, it first creates or joins one. */
 export async function startNode(options: StartOptions): Promise<RunningNode> {
-  const { home, config, log, join, isJoining, report } = options;
+  const { home, config, host, log, join, isJoining, report } = options;
   await mkdir(home, { recursive: true, mode: 0o700 });
   const path = storePath(textOf(config, 'store'), home);
-  await freeSpaceForStartup(home, path);
+  // On a node that was started as root, `dropPrivileges` has done this.
+  if (!host.isPrivileged) await freeSpaceForStartup(home, path);
   const unlock = await lockDataDirectory(home);
   try {
     await assertNoInterruptedRestore(home);
     const machine = createNodeDeps(home, config);
-    const machineIds = await readMachineIds(process.env);
+    const machineIds = host.facts.machineIds;
     const wallNow = machine.clock.wallNow();
     const identity = await resolveLocalIdentity({ home, log, machineIds, wallNow }, options);
     const readStored = () => readMembership(home, identity);
@@ -76,15 +76,10 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
     const { https, gossip, link } = context.ports;
     // Port 0 means any free port.
     const ports = [https, gossip, ...(store ? [link] : [])].filter((port) => port > 0);
-    const place = {
-      host: textOf(config, 'bind'),
-      ports,
-      attemptsDirectory: await attemptsRoot(home),
-    };
-    for (const attempt of await reclaimPorts(place, machine.clock)) {
+    for (const attempt of await host.reclaimPorts(ports)) {
       log.warn('killed a task that was listening on a port of this node', { attempt });
     }
-    const node = new RunningNode({ home, context, store, report, unlock });
+    const node = new RunningNode({ home, context, host, store, report, unlock });
     await node.start();
     if (!store) {
       const reserve = startupBallast(home);

@@ -1,7 +1,7 @@
 /** The driver interface, through which a worker launches, controls and observes attempts. */
 import type { Readable, Writable } from 'node:stream';
 import type { Usage } from '../tasks/model/outcome.ts';
-import type { TerminalCommand } from './pty/ports.ts';
+import type { Pty, TerminalCommand, TerminalSize } from './pty/ports.ts';
 
 /** An attempt's identity on its node. */
 export interface AttemptKey {
@@ -260,4 +260,28 @@ export interface Driver {
   removeCache(cache: string): Promise<void>;
   /** Returns the attempt that a host process belongs to, if any. */
   ownerOf(pid: number): Promise<AttemptKey | undefined>;
+}
+
+/**
+ * The part of a driver that the daemon uses. `enter` returns a command that needs the driver's
+ * privileges, so the daemon uses `Terminals` instead.
+ */
+export type WorkerDriver = Omit<Driver, 'enter'>;
+
+export interface TerminalRequest {
+  /** The attempt to enter. Absent: the command runs on the node itself. */
+  readonly attempt?: AttemptKey;
+  /** If empty, a shell, or the attempt's own command (see `Launch.terminal`). */
+  readonly command: readonly string[];
+}
+
+/**
+ * Runs commands on pseudo-terminals. Both methods reject like `Driver.enter`, or with PERMISSION_DENIED
+ * if the machine's owner forbids a shell on the node.
+ */
+export interface Terminals {
+  /** Whether the request would start the attempt's main command. See `Launch.terminal`. */
+  isMainCommand(request: TerminalRequest): Promise<boolean>;
+  /** Resolves when the command is running. Rejects with UNAVAILABLE if no terminal can be opened. */
+  open(request: TerminalRequest, size: TerminalSize): Promise<Pty>;
 }

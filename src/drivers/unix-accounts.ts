@@ -1,8 +1,9 @@
 /** Looks up Unix users and groups. */
 import { execFile } from 'node:child_process';
 import { userInfo } from 'node:os';
+import { basename, join } from 'node:path';
 import { promisify } from 'node:util';
-import { groupSocketPath } from '../lib/data-directory.ts';
+import { groupSocketDirectory, groupSocketPath } from '../lib/data-directory.ts';
 import { MusterError } from '../lib/errors.ts';
 import type { Config } from '../platform/config/model/config.ts';
 import { sandboxUser } from './sandbox/system-view.ts';
@@ -44,7 +45,13 @@ async function systemGroupId(name: string): Promise<number> {
  * Returns the settings of the group socket, or undefined if `socket_group` is not set. Rejects with
  * INVALID_CONFIG if the group does not exist.
  */
-export async function groupSocketOf({ socket_group: { text: name } }: Config, nodeId: string) {
-  if (name === null) return undefined;
-  return { path: groupSocketPath, gid: await systemGroupId(name), nodeId };
+export async function groupSocketOf(config: Config, nodeId: string) {
+  const gid = await socketGroupId(config);
+  if (gid === undefined) return undefined;
+  return { path: join(groupSocketDirectory, basename(groupSocketPath)), gid, nodeId };
+}
+
+/** Returns the gid of `socket_group`, or undefined if it is not set. Rejects with INVALID_CONFIG. */
+export async function socketGroupId({ socket_group: { text: name } }: Config) {
+  return name === null ? undefined : await systemGroupId(name);
 }

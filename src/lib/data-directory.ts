@@ -44,6 +44,9 @@ export const rootHome = '/var/lib/muster';
 /** Socket through which members of `socket_group` use the node that runs as root. */
 export const groupSocketPath = '/run/muster.sock';
 
+/** The daemon cannot write to /run, so `groupSocketPath` is a link to the socket in this directory. */
+export const groupSocketDirectory = '/run/muster';
+
 /**
  * Returns the path of the node's Unix socket. Throws INVALID_CONFIG if the path is too long for a
  * socket.

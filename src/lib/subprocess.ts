@@ -6,6 +6,7 @@
  */
 export type Subprocess =
   | '__daemon'
+  | '__privileged'
   | '__certificates'
   | '__terminal'
   | '__accounts'
@@ -59,12 +60,13 @@ export const runtimeFlags: readonly string[] = [
  *   the entry point, which the standalone executable does not need.
  */
 export function subprocessArguments(subprocess: Subprocess, moduleUrl: string): readonly string[] {
-  if (isSingleExecutable(moduleUrl)) return [subprocess];
-  return [
-    ...runtimeFlags,
-    decodeURIComponent(moduleAddress('main', moduleUrl).pathname),
-    subprocess,
-  ];
+  return [...programArguments(moduleUrl), subprocess];
+}
+
+/** Returns the arguments to `process.execPath` that precede Muster's own. */
+export function programArguments(moduleUrl: string): readonly string[] {
+  if (isSingleExecutable(moduleUrl)) return [];
+  return [...runtimeFlags, decodeURIComponent(moduleAddress('main', moduleUrl).pathname)];
 }
 
 /**

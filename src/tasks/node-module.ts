@@ -3,7 +3,6 @@
 import type { MetricsSampler } from '../cluster/inventory/node/metrics-sampler.ts';
 import type { LendingState } from '../cluster/lending/model/rules.ts';
 import type { Lending } from '../cluster/lending/node.ts';
-import { allowedLevels } from '../cluster/nodes/node/registration.ts';
 import type { AttemptKey } from '../drivers/ports.ts';
 import { parseDuration } from '../lib/duration.ts';
 import { toMusterError } from '../lib/errors.ts';
@@ -12,6 +11,7 @@ import type { LinkClient } from '../platform/link/node.ts';
 import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
 import type { CurrentLending } from './model/executor.ts';
+import { allowedLevels } from './model/isolation-settings.ts';
 import { RetainedFileSender } from './node/collect-outcome.ts';
 import { cacheOf } from './node/prepare-attempt.ts';
 import { Worker } from './node/worker.ts';

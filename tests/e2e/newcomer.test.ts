@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { mkdir, readFile, readlink, writeFile } from 'node:fs/promises';
+import { chmod, mkdir, readFile, readlink, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import type { StatusView } from '../../src/cluster/api.ts';
@@ -300,7 +300,10 @@ describe('a new user with a fresh clone', () => {
     for (const { env } of homes) assert.equal((await muster(['down'], { env })).exitCode, 0);
   });
 
-  test('`npm start` starts a node and Ctrl-C stops it', async () => {
+  test('`npm start` starts a node from a private clone, and Ctrl-C stops it', async () => {
+    await chmod(clone, 0o700);
+    // Keep the public copy of the clone out of the host's /var/lib.
+    await laptop.expect('mount', '-t', 'tmpfs', '-o', 'mode=755', 'tmpfs', '/var/lib');
     const env = { MUSTER_HOME: join(directory, 'npm-start'), ...noEngines };
     const npm = laptop.start('npm', ['start'], { cwd: clone, env });
     await until('the node is up', () => /Try +\.\/muster run -- uname -a/.test(npm.stdout));
@@ -310,5 +313,6 @@ describe('a new user with a fresh clone', () => {
     npm.signal('SIGINT');
     await npm.ended;
     await untilNothingRuns();
+    assert.equal((await stat(clone)).mode & 0o777, 0o700);
   });
 });

@@ -105,7 +105,6 @@ export const backEdges: readonly BackEdge[] = [
       'cluster/discovery/model/codec.ts',
       'cluster/inventory/ports.ts',
       'drivers/ports.ts',
-      'drivers/pty/ports.ts',
       'gateway/ports.ts',
       'memory/ports.ts',
       'tasks/ports/attempt-directories.ts',
@@ -167,6 +166,7 @@ export const backEdges: readonly BackEdge[] = [
     reason: 'Nodes register, lend and select resources in the terms of the task model.',
     imports: [
       'tasks/limits.ts',
+      'tasks/model/isolation-settings.ts',
       'tasks/model/placement/demand.ts',
       'tasks/model/placement/resources.ts',
       'tasks/model/placement/selector.ts',

@@ -22,8 +22,8 @@ export type Layer =
   | 'console'
   | 'wiring';
 
-/** The directories of `src`: the features, and the three directories that combine them. */
-const directories = new Set([...featureOrder, 'cli', 'client', 'daemon']);
+/** The directories of `src`: the features, and the four directories that combine them. */
+const directories = new Set([...featureOrder, 'cli', 'client', 'daemon', 'privileged']);
 
 /** The first matching pattern gives a file's layer. Any other file in `src` is an adapter. */
 const layerPatterns: readonly (readonly [RegExp, Layer])[] = [
@@ -37,7 +37,7 @@ const layerPatterns: readonly (readonly [RegExp, Layer])[] = [
   [/\/node(\/|(-module)?\.ts$)/, 'node'],
   [/\/routes(\/|\.ts$)/, 'routes'],
   [/^src\/(platform\/http|gateway\/proxy|memory\/server|cluster\/gossip\/agent-rpc)\//, 'routes'],
-  [/^src\/daemon\/|\/(main|memberlist)\.ts$/, 'wiring'],
+  [/^src\/(daemon|privileged)\/|\/(main|memberlist)\.ts$/, 'wiring'],
 ];
 
 /** The other layers that each layer may import. */

@@ -20,7 +20,11 @@ const backupView = viewOf<BackupView>('directory', {
 
 export async function backup(cli: Cli, [directory = '']: Arguments): Promise<void> {
   const client = await cli.localClient();
-  await cli.showOne(backupView, await client.backup(resolve(directory)));
+  const create = (target: string) => client.backup(target);
+  if (process.getuid?.() !== 0)
+    return await cli.showOne(backupView, await create(resolve(directory)));
+  const { backUpAsRoot } = await cli.daemonCode.commands();
+  await cli.showOne(backupView, await backUpAsRoot(cli.home, resolve(directory), create));
 }
 
 export async function restore(cli: Cli, [directory = '']: Arguments): Promise<void> {

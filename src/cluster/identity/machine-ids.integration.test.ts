@@ -6,14 +6,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { after, before } from 'node:test';
 import { promisify } from 'node:util';
-import { readMachineIds } from './local-identity.ts';
+import { readMachineIds } from './read-machine-ids.ts';
 
 const run = promisify(execFile);
 /** Arguments for a private mount namespace. Non-root users also need a user namespace. */
 const unshare = process.getuid?.() === 0 ? ['--mount'] : ['--map-root-user', '--mount'];
 const program = `
   import { openIdentity } from ${JSON.stringify(join(import.meta.dirname, 'identity-directory.ts'))};
-  import { readMachineIds } from ${JSON.stringify(join(import.meta.dirname, 'local-identity.ts'))};
+  import { readMachineIds } from ${JSON.stringify(join(import.meta.dirname, 'read-machine-ids.ts'))};
   const { kind } = await openIdentity(process.argv[1], await readMachineIds(process.env));
   console.log(kind);`;
 

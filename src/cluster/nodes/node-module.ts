@@ -5,10 +5,11 @@ import { isoTimeOrNull } from '../../lib/wall-time.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
+import { allowedLevels } from '../../tasks/model/isolation-settings.ts';
 import type { Worker } from '../../tasks/node/worker.ts';
 import type { MetricsSampler } from '../inventory/node/metrics-sampler.ts';
 import type { LendingState } from '../lending/model/rules.ts';
-import { allowedLevels, exposureOf, registration } from './node/registration.ts';
+import { exposureOf, registration } from './node/registration.ts';
 
 interface StatusDeps {
   readonly worker: Worker;

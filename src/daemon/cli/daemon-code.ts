@@ -2,11 +2,17 @@
 import type { DiscoveryView, RunningNodeView } from '../../cluster/discovery/api.ts';
 import type { DoctorReport } from '../../cluster/doctor/model/diagnose.ts';
 import type { Config } from '../../platform/config/model/config.ts';
+import type { BackupView } from '../api.ts';
 import type { DaemonReport } from '../model/start-report.ts';
 
 interface DaemonModule {
   /** Runs the node until it is stopped; resolves with the exit code. */
   main(argv: readonly string[], report: (report: DaemonReport) => void): Promise<number>;
+}
+
+interface RootModule {
+  /** Starts the privileged process, then runs Muster with the arguments `next` as an unprivileged user. */
+  dropPrivileges(daemonArguments: readonly string[], next: readonly string[]): Promise<never>;
 }
 
 interface CommandsModule {
@@ -18,6 +24,11 @@ interface CommandsModule {
     readonly createdAt: string;
     readonly isMoved: boolean;
   }>;
+  backUpAsRoot(
+    home: string,
+    directory: string,
+    create: (directory: string) => Promise<BackupView>,
+  ): Promise<BackupView>;
   removeState(home: string): Promise<void>;
   discover(
     argv: readonly string[],
@@ -39,6 +50,7 @@ interface ConfigModule {
  */
 export interface DaemonCode {
   daemon(): Promise<DaemonModule>;
+  root(): Promise<RootModule>;
   commands(): Promise<CommandsModule>;
   config(): Promise<ConfigModule>;
 }

@@ -1,7 +1,7 @@
 /** Starts the daemon as a child process, and declares the daemon code that commands may call. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdir, open, readFile } from 'node:fs/promises';
+import { constants, mkdir, open, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
@@ -40,6 +40,8 @@ const daemonFlags: Readonly<Record<string, string>> = {
   acceptLoss: '--accept-loss',
 };
 
+/** The daemon can write to the log directory, so root must not follow a link there. */
+const logFlags = constants.O_WRONLY | constants.O_APPEND | constants.O_CREAT | constants.O_NOFOLLOW;
 const readyFd = 3;
 const logTailLines = 5;
 
@@ -71,7 +73,7 @@ export async function startInBackground(
   const directory = join(options.home, 'logs');
   await mkdir(directory, { recursive: true, mode: 0o700 });
   const logPath = join(directory, 'muster.log');
-  await using log = await open(logPath, 'a', 0o600);
+  await using log = await open(logPath, logFlags, 0o600);
   const args = [...subprocessArguments('__daemon', import.meta.url), ...options.args];
   const child = spawn(process.execPath, args, {
     stdio: ['ignore', log.fd, log.fd, 'pipe'],

@@ -109,6 +109,11 @@ export async function startNode(
     return 0;
   }
   Object.assign(process.env, secrets);
+  if (process.getuid?.() === 0) {
+    // Repeats this command without privileges. The next hints must name the same executable.
+    process.env['MUSTER_COMMAND_NAME'] = commandName();
+    await (await cli.daemonCode.root()).dropPrivileges(args, process.argv.slice(2));
+  }
   const daemon = await cli.daemonCode.daemon();
   return daemon.main(args, (report) => {
     onReport(report);

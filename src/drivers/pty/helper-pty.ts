@@ -40,6 +40,7 @@ export class HelperPtys implements PtyOpener {
     const pty = new HelperPty(this.#deps.clock);
     try {
       const name = await pty.run({ kind: 'run', command, size, mark: this.#deps.newMark() });
+      pty.name = name;
       this.#names.add(name);
       void pty.ended.then(() => this.#names.delete(name));
       return pty;
@@ -51,6 +52,7 @@ export class HelperPtys implements PtyOpener {
 }
 
 class HelperPty implements Pty {
+  name = '';
   readonly output: Readable;
   readonly input: Writable;
   readonly #clock: Clock;
@@ -132,7 +134,7 @@ class HelperPty implements Pty {
 const programPath = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
 
 /**
- * Builds a command that runs as the daemon's user, without inheriting the daemon's environment.
+ * Builds a command that runs as the user that started the node, without inheriting its environment.
  * @param command If empty, the user's login shell.
  */
 export function loginCommand(command: readonly string[]): TerminalCommand {

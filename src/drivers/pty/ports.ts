@@ -41,6 +41,8 @@ export interface PtyExit {
 
 /** A command on a terminal. */
 export interface Pty {
+  /** The terminal's name below /dev, such as `pts/5`. */
+  readonly name: string;
   /** The terminal's output. If it is not read, the command blocks on its next write. */
   readonly output: Readable;
   /** The terminal's keyboard input. */

@@ -116,6 +116,8 @@ export class RpcChannel<Remote extends Operations> {
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
+    // First, so that the owner can replace the channel before a rejected caller retries.
+    this.#closed.resolve();
     for (const { reject } of this.#pending.values()) reject(this.#closedError());
     for (const running of this.#incoming.values()) running.abort();
     for (const { source } of this.#offered.values()) source.destroy();
@@ -123,7 +125,6 @@ export class RpcChannel<Remote extends Operations> {
     this.#offered.clear();
     this.#options.input.destroy();
     this.#options.output.destroy();
-    this.#closed.resolve();
   }
 
   #closedError(): MusterError {

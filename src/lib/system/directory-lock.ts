@@ -24,7 +24,9 @@ export async function lockDataDirectory(home: string): Promise<() => Promise<voi
   const bootId = await readBootId();
   const startTicks = readProcessStat(process.pid)?.startTicks ?? 0;
   const identity: ProcessIdentity = { pid: process.pid, startTicks, bootId };
-  await writeFile(temporary, JSON.stringify(identity), { mode: 0o600 });
+  // Root also takes this lock, and must not write through a link that the daemon has left here.
+  await rm(temporary, { force: true });
+  await writeFile(temporary, JSON.stringify(identity), { mode: 0o600, flag: 'wx' });
   try {
     for (let tries = 0; tries < triesMax; tries++) {
       // `link` is atomic and never replaces an existing file.

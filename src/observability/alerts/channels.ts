@@ -1,25 +1,30 @@
 /** The notification channels for alerts: webhook, ntfy, e-mail and command. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createHmac } from 'node:crypto';
-import { readFile, stat } from 'node:fs/promises';
 import { basename } from 'node:path';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { type Config, commandOf, listOf } from '../../platform/config/model/config.ts';
-import type { SettingKey } from '../../platform/config/model/settings.ts';
+import { readSecretSetting } from '../../platform/config/secret-file.ts';
 import type { AlertMessage } from './model/alert.ts';
 import type { AlertChannel } from './ports.ts';
 
-/** Creates the channels that the `alerts.*` settings configure. Rejects with INVALID_CONFIG. */
+type SecretSetting = 'alerts.webhook_secret_file' | 'alerts.smtp_password_file';
+
+/**
+ * Creates the channels that the `alerts.*` settings configure. Rejects with INVALID_CONFIG.
+ * @param readSecret Replaces `readSecretSetting` where only root can read the files.
+ */
 export async function alertChannels(
   config: Config,
   clock: Clock,
   env: Readonly<Record<string, string | undefined>>,
+  readSecret = (name: SecretSetting) => readSecretSetting(config, name),
 ): Promise<readonly AlertChannel[]> {
   const channels: AlertChannel[] = [];
   const { text: url } = config['alerts.webhook'];
   if (url !== null) {
-    const secret = await secretOf(config, 'alerts.webhook_secret_file');
+    const secret = await readSecret('alerts.webhook_secret_file');
     channels.push(createWebhookChannel({ url, secret, clock }));
   }
   const { text: topic } = config['alerts.ntfy'];
@@ -29,40 +34,13 @@ export async function alertChannels(
   if (first !== undefined) {
     const { text: server } = config['alerts.smtp'];
     if (server === null) throw missingSmtpError();
-    const password = await secretOf(config, 'alerts.smtp_password_file');
+    const password = await readSecret('alerts.smtp_password_file');
     const from = config['alerts.email_from'].text ?? first;
     channels.push(createEmailChannel({ server, password, from, to }));
   }
   const command = commandOf(config, 'alerts.command');
   if (command.length > 0) channels.push(createCommandChannel({ command, env }));
   return channels;
-}
-
-/** Returns the first line of the file that the setting names, or null if the setting is unset. */
-async function secretOf(config: Config, key: SettingKey): Promise<string | null> {
-  const { text: path, origin } = config[key];
-  if (path === null) return null;
-  const secret = await readSecret(path, origin);
-  if (secret !== '') return secret;
-  throw new MusterError('INVALID_CONFIG', `the first line of ${path} is empty`, {
-    details: `${key}, ${origin}`,
-  });
-}
-
-async function readSecret(path: string, origin: string): Promise<string> {
-  try {
-    const { mode } = await stat(path);
-    if ((mode & 0o077) !== 0)
-      throw new Error(`the file is accessible to other users; run: chmod 600 ${path}`);
-    return (await readFile(path, 'utf8')).split('\n', 1)[0]?.trim() ?? '';
-  } catch (error) {
-    const details = error instanceof Error ? error.message : toMusterError(error).message;
-    throw new MusterError('INVALID_CONFIG', `cannot use the secret file ${path}`, {
-      details: `${origin}: ${details}`,
-      suggestion: 'the file must be readable only by the user that runs muster',
-      cause: error,
-    });
-  }
 }
 
 function missingSmtpError(): MusterError {

@@ -15,8 +15,7 @@ import type {
   SharedDirectories,
   SnapshotFile,
 } from '../../cluster/inventory/ports.ts';
-import type { Driver } from '../../drivers/ports.ts';
-import type { PtyOpener, TerminalCommand } from '../../drivers/pty/ports.ts';
+import type { Terminals, WorkerDriver } from '../../drivers/ports.ts';
 import type { GatewayProcesses, ServiceKeys } from '../../gateway/ports.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log, LogTap, NodeLog } from '../../lib/ports/log.ts';
@@ -84,12 +83,12 @@ export interface NodeDeps {
 export interface NodeWorkerDeps {
   readonly probe: Probe;
   readonly gpus: GpuProbe;
-  readonly driver: Driver;
+  readonly driver: WorkerDriver;
   readonly directories: AttemptDirectories;
   readonly ownPorts: LocalPorts;
   /** Downloaded input files. */
   readonly cache: Blobs;
-  readonly ptys: PtyOpener;
+  readonly terminals: Terminals;
   readonly presence: Presence;
   readonly lendingFile: LendingFile;
   readonly sharedDirectories: SharedDirectories;
@@ -108,8 +107,6 @@ export interface NodeWorkerDeps {
    * @param target Returns the connected controller, or null while the control link is down.
    */
   controllerServer(target: () => ControllerTarget | null): ControllerClient;
-  /** Prepares a command, or a shell if it is empty, to run as the daemon's user. */
-  loginCommand(command: readonly string[]): TerminalCommand;
   /** Returns how far the server's clock is ahead of the local clock. */
   queryTimeServer(host: string, signal: AbortSignal): Promise<{ readonly offsetMs: number }>;
   /** The resources that the machine can lend. */

@@ -141,7 +141,7 @@ export async function attemptsRoot(home: string): Promise<string> {
   const isRoot = process.getuid?.() === 0;
   if (!isRoot) return join(home, 'attempts');
   await mkdir(home, { recursive: true, mode: 0o711 });
-  await chmod(home, 0o711);
+  await chmod(home, (await stat(home)).mode | 0o001);
   if (await isReachable(home)) return join(home, 'attempts');
   const external = externalAttemptsDirectory(home);
   await mkdir(external, { recursive: true, mode: 0o711 });

@@ -1,6 +1,6 @@
 /** The dependencies of the worker and of its steps for preparing and finishing attempts. */
 import type { GpuProbe } from '../../cluster/inventory/ports.ts';
-import type { AttemptKey, Driver, DriverCapabilities } from '../../drivers/ports.ts';
+import type { AttemptKey, DriverCapabilities, WorkerDriver } from '../../drivers/ports.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { LocalPorts } from '../../lib/ports/network.ts';
@@ -11,7 +11,7 @@ import type { AttemptDirectories } from '../ports/attempt-directories.ts';
 import type { ControllerFiles } from '../ports/controller-client.ts';
 
 export interface WorkerDeps {
-  readonly driver: Driver;
+  readonly driver: WorkerDriver;
   readonly gpus: Pick<GpuProbe, 'access'>;
   readonly directories: AttemptDirectories;
   readonly ports: LocalPorts;

@@ -1,7 +1,6 @@
 /** Node module for terminals and forwarded TCP connections. */
 
 import { toMusterError } from '../../lib/errors.ts';
-import { textOf } from '../../platform/config/model/config.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import type { Worker } from '../node/worker.ts';
@@ -15,16 +14,14 @@ interface TerminalsDeps {
 }
 
 export function terminalsModule(
-  { config, log }: NodeContext,
-  { ptys, driver, loginCommand }: NodeWorkerDeps,
+  { log }: NodeContext,
+  adapters: NodeWorkerDeps,
   { client, worker }: TerminalsDeps,
 ): NodeModule {
-  const isShellAllowed = textOf(config, 'worker.shell') === 'on';
   const terminals = new NodeTerminals({
-    ptys,
-    driver,
+    terminals: adapters.terminals,
+    driver: adapters.driver,
     log,
-    nodeCommand: (command) => (isShellAllowed ? loginCommand(command) : null),
     dial: (terminalId) => client.openChannel('terminals', terminalId),
   });
   return {

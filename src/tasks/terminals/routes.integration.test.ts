@@ -13,6 +13,7 @@ import {
 } from '../../daemon/testing/cluster.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
 import { HelperPtys } from '../../drivers/pty/helper-pty.ts';
+import { HostTerminals } from '../../drivers/pty/host-terminals.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import type { ApiServer } from '../../platform/http/server.ts';
@@ -43,16 +44,19 @@ before(async () => {
   worker = new TestWorker(cluster, member);
   forwarding = (await testForwardingServer(cluster, member)).apiServer;
   const command = { env: { PATH: '/usr/bin:/bin' }, directory: '/' };
-  terminals = new NodeTerminals({
+  const host = new HostTerminals({
     ptys: new HelperPtys({ clock, newMark: () => `terminals-test-${process.pid}-${++marks}` }),
     driver: {
-      stdin: () => Promise.reject(new Error('no task here is for a terminal')),
       enter: async ({ taskId: id }, words) => {
         if (id !== taskId) throw new MusterError('NOT_FOUND', 'it does not run');
         return { ...command, argv: ['/bin/sh', ...words] };
       },
     },
     nodeCommand: (words) => (isAllowed ? { ...command, argv: ['/bin/sh', ...words] } : null),
+  });
+  terminals = new NodeTerminals({
+    terminals: host,
+    driver: { stdin: () => Promise.reject(new Error('no task here is for a terminal')) },
     dial: (id) => {
       const url = `wss://127.0.0.1:${cluster.apiServer.port}/internal/terminals/${id}`;
       return dialWebSocket(url, cluster.controller.id, member.credentials, clock);

@@ -5,7 +5,6 @@
 import type { StatsFs } from 'node:fs';
 import { access, constants, statfs } from 'node:fs/promises';
 import { loadavg } from 'node:os';
-import { succeeds } from '../../../lib/errors.ts';
 import type { KernelFiles } from '../../../lib/linux/kernel-files.ts';
 import { readProcessLimits } from '../../../lib/linux/process-limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -226,7 +225,11 @@ export interface DiskSpace {
  */
 export async function readDiskSpace(directory: string): Promise<DiskSpace> {
   const found = await statfs(directory);
-  const isWritable = await succeeds(access(directory, constants.W_OK));
+  // EACCES is normal where only the privileged process writes. The worker reports failed writes.
+  const isWritable = await access(directory, constants.W_OK).then(
+    () => true,
+    (error: unknown) => error instanceof Error && 'code' in error && error.code === 'EACCES',
+  );
   return diskSpaceOf(found, isWritable);
 }
 

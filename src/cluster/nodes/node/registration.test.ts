@@ -1,7 +1,8 @@
 /** Tests the isolation levels that a node offers, and its warning about unsandboxed tasks. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { allowedLevels, exposureOf } from './registration.ts';
+import { allowedLevels } from '../../../tasks/model/isolation-settings.ts';
+import { exposureOf } from './registration.ts';
 
 test('a node without separate uids offers only the sandbox, unless configured otherwise', () => {
   const asRoot = { ownUid: true, isolationLevels: [0, 1, 2] };

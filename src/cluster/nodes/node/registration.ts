@@ -4,7 +4,7 @@
 
 import type { DriverCapabilities } from '../../../drivers/ports.ts';
 import { version } from '../../../lib/version.ts';
-import { type Config, listOf, textOf, timingOf } from '../../../platform/config/model/config.ts';
+import { listOf, timingOf } from '../../../platform/config/model/config.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../../platform/node/context.ts';
 import { features } from '../../../tasks/model/placement/demand.ts';
@@ -75,23 +75,6 @@ export function registration(
 }
 
 /**
- * Returns the isolation levels that tasks may use on this node. If the node cannot assign separate
- * uids, an unsandboxed task runs as the daemon's user, and can read the daemon's keys and control
- * the daemon. The owner must therefore opt in to levels below the sandbox.
- * @param configuredMin The configured minimum (`none`, `limits` or `sandbox`), or null if unset.
- */
-export function allowedLevels(
-  { isolationLevels: levels, ownUid }: Pick<DriverCapabilities, 'isolationLevels' | 'ownUid'>,
-  configuredMin: string | null,
-): readonly number[] {
-  const defaultMin = ownUid || !levels.includes(isolationLevels.sandbox) ? 'none' : 'sandbox';
-  const min =
-    Object.entries(isolationLevels).find(([name]) => name === (configuredMin ?? defaultMin))?.[1] ??
-    0;
-  return levels.filter((level) => level >= min);
-}
-
-/**
  * Returns a warning if tasks have the daemon's privileges and the owner did not opt in, otherwise
  * null.
  */
@@ -105,12 +88,6 @@ export function exposureOf(
   const reason = why === undefined ? '' : ` (${why})`;
   const fix = 'to refuse tasks, set worker.isolation_min = "sandbox"';
   return `tasks can read the keys of this node because it has no sandbox${reason}; ${fix}`;
-}
-
-/** Returns the highest isolation level that the node tries to use. */
-export function highestLevel(config: Config): number {
-  const text = textOf(config, 'worker.isolation_max');
-  return Object.entries(isolationLevels).find(([name]) => name === text)?.[1] ?? 0;
 }
 
 /** The inputs from which a node's tags are derived. */

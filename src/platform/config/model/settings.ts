@@ -311,7 +311,7 @@ const table = [
     kind: { oneOf: ['on', 'off'] },
     default: 'off',
     description:
-      'whether cluster admins can open a shell on this node, as the user that runs the daemon',
+      'whether cluster admins can open a shell on this node, as the user that started the node',
   },
   {
     key: 'ntp.servers',

@@ -1,13 +1,7 @@
 /** The node's side of terminals: opens a PTY on request and connects it to a channel to the controller. */
 import { constants } from 'node:os';
-import type { AttemptKey, Driver } from '../../../drivers/ports.ts';
-import type {
-  Pty,
-  PtyExit,
-  PtyOpener,
-  TerminalCommand,
-  TerminalSize,
-} from '../../../drivers/pty/ports.ts';
+import type { AttemptKey, Driver, TerminalRequest, Terminals } from '../../../drivers/ports.ts';
+import type { Pty, PtyExit, TerminalSize } from '../../../drivers/pty/ports.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import type { Channel } from '../../../lib/ports/network.ts';
@@ -21,13 +15,8 @@ const cannotExecuteStatus = 126;
 type Request = DataOf<'terminal_request'>;
 
 interface NodeTerminalsDeps {
-  readonly ptys: PtyOpener;
-  readonly driver: Pick<Driver, 'enter' | 'stdin'>;
-  /**
-   * Returns how to run a command on the host, or a shell if the command is empty. Null if the
-   * node's owner has not enabled shell access.
-   */
-  nodeCommand(command: readonly string[]): TerminalCommand | null;
+  readonly terminals: Terminals;
+  readonly driver: Pick<Driver, 'stdin'>;
   /** Opens a channel back to the requesting controller. */
   dial(terminalId: string): Promise<Channel>;
   readonly log: Log;
@@ -93,16 +82,13 @@ export class NodeTerminals {
    */
   async #runSession(request: Request, channel: Channel): Promise<PtyExit | null> {
     const { task_id: taskId, attempt = 0 } = request;
-    const target = taskId === undefined ? null : { taskId, attempt };
-    const resolveCommand = () => this.#commandFor(target, request.command);
-    const command = await resolveCommand();
-    if (command.isWhole && target !== null) {
-      const terminal = await this.#taskTerminal(target, () =>
-        this.#openPty(request, command, resolveCommand),
-      );
+    const key = taskId === undefined ? undefined : { taskId, attempt };
+    const target = { command: request.command, ...(key && { attempt: key }) };
+    if (key && (await this.#deps.terminals.isMainCommand(target))) {
+      const terminal = await this.#taskTerminal(key, () => this.#openPty(request, target));
       return await terminal.serve(channel, request);
     }
-    const pty = await this.#openPty(request, command, resolveCommand);
+    const pty = await this.#openPty(request, target);
     try {
       await relay(pty, channel);
     } finally {
@@ -113,8 +99,7 @@ export class NodeTerminals {
 
   async #openPty(
     { actor, source, columns, rows, task_id: task }: Request,
-    command: TerminalCommand,
-    recheck: () => Promise<unknown>,
+    target: TerminalRequest,
   ): Promise<Pty> {
     if (this.#isStopped) throw new MusterError('UNAVAILABLE', 'this node is stopping');
     if (this.#count >= taskLimits.terminalsPerNodeMax) throw tooManyTerminals();
@@ -122,21 +107,15 @@ export class NodeTerminals {
       this.#count -= 1;
     };
     this.#count += 1;
-    const pty = await this.#deps.ptys.open(command, { columns, rows }).catch((error: unknown) => {
-      free();
-      throw error;
-    });
+    const pty = await this.#deps.terminals
+      .open(target, { columns, rows })
+      .catch((error: unknown) => {
+        free();
+        throw error;
+      });
     void pty.ended.then(free);
     this.#deps.log.info('terminal opened', { actor, source, task });
-    try {
-      // Check that the attempt still runs. If it ended meanwhile, its uid may be reused by another
-      // attempt.
-      await recheck();
-      return pty;
-    } catch (error) {
-      await pty.close();
-      throw error;
-    }
+    return pty;
   }
 
   /** The attempt's shared terminal, which is opened when the first client attaches. */
@@ -173,19 +152,6 @@ export class NodeTerminals {
       stdin.end(`\n${cannotExecuteStatus}\n`);
       throw error;
     }
-  }
-
-  async #commandFor(
-    target: AttemptKey | null,
-    command: readonly string[],
-  ): Promise<TerminalCommand> {
-    if (target !== null) return await this.#deps.driver.enter(target, command);
-    const allowed = this.#deps.nodeCommand(command);
-    if (allowed !== null) return allowed;
-    throw new MusterError('PERMISSION_DENIED', 'shell access is disabled on this node', {
-      suggestion:
-        'on that node, set shell = "on" under [worker] in muster.toml and restart the daemon',
-    });
   }
 }
 

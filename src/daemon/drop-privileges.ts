@@ -1,0 +1,79 @@
+/**
+ * The first step of a node that is started as root. It prepares the data directory, starts the privileged
+ * process, and then replaces the current process with an unprivileged one. The pid does not change, so
+ * systemd and shells keep track of the daemon.
+ */
+import { mkdir } from 'node:fs/promises';
+import { join, resolve } from 'node:path';
+import { socketGroupId } from '../drivers/unix-accounts.ts';
+import { nodeSocketPath } from '../lib/data-directory.ts';
+import { longRunningEnvironment } from '../lib/subprocess.ts';
+import { createSystemClock } from '../lib/system/clock.ts';
+import { lockDataDirectory } from '../lib/system/directory-lock.ts';
+import { serviceUids } from '../lib/system/service-users.ts';
+import { gpuGroups, unprivilegedCommand } from '../lib/system/unprivileged-command.ts';
+import { type Config, textOf } from '../platform/config/model/config.ts';
+import { freeSpaceForStartup, storePath } from '../platform/store/data-directory.ts';
+import {
+  assertNotPlanted,
+  divideDataDirectory,
+  prepareGroupSocket,
+} from '../privileged/startup/data-directory.ts';
+import { publicProgram } from '../privileged/startup/public-program.ts';
+import { replacePrivilegedProcess } from '../privileged/startup/supervisor.ts';
+import { ownHome, readArguments, readConfig } from './config.ts';
+
+/** Ports below this number need CAP_NET_BIND_SERVICE. */
+const firstUnprivilegedPort = 1024;
+
+/**
+ * Never resolves. Rejects with INVALID_CONFIG, CONFLICT if the node is running, or UNAVAILABLE.
+ *
+ * @param daemonArguments The daemon's flags.
+ * @param next The arguments with which Muster runs afterwards: `__daemon`, or a command that runs the daemon
+ *   in the foreground.
+ */
+export async function dropPrivileges(
+  daemonArguments: readonly string[],
+  next: readonly string[],
+): Promise<never> {
+  const home = ownHome();
+  nodeSocketPath(home);
+  const args = readArguments(daemonArguments);
+  await assertNotPlanted(resolve(args.configPath ?? join(home, 'muster.toml')));
+  const config = await readConfig(home, args);
+  const store = storePath(textOf(config, 'store'), home);
+  const socketGid = await socketGroupId(config);
+  const program = await publicProgram();
+  await mkdir(home, { recursive: true, mode: 0o700 });
+  const command = unprivilegedCommand(
+    {
+      uid: serviceUids.daemon,
+      groups: [...gpuGroups(), ...(socketGid === undefined ? [] : [socketGid])],
+      bindsLowPorts: hasLowPort(config),
+      home,
+    },
+    [...program, ...next],
+  );
+  await freeSpaceForStartup(home, store);
+  const unlock = await lockDataDirectory(home);
+  try {
+    await divideDataDirectory(home, store);
+    if (socketGid !== undefined) await prepareGroupSocket();
+    const privileged = [...program, '__privileged', String(process.pid), ...daemonArguments];
+    await replacePrivilegedProcess(home, privileged, createSystemClock());
+  } finally {
+    await unlock();
+  }
+  // The daemon may be unable to read root's working directory and home directory.
+  process.chdir('/');
+  const env = { ...longRunningEnvironment, ...process.env, MUSTER_HOME: home, HOME: '/', PWD: '/' };
+  if (process.execve === undefined) throw new Error('the runtime has no execve');
+  return process.execve(command[0], command, env);
+}
+
+function hasLowPort(config: Config): boolean {
+  const names = ['https', 'link', 'gossip', 'beacon', 'agent_rpc'] as const;
+  const ports = names.map((name) => Number(config[`ports.${name}`].text));
+  return ports.some((port) => port > 0 && port < firstUnprivilegedPort);
+}

@@ -1,0 +1,104 @@
+/**
+ * The daemon's access to everything that needs root on a node that was started as root. There, the
+ * privileged process provides it. On any other node, the daemon does the same work itself.
+ */
+import type { HostAccounts } from '../accounts/ports.ts';
+import type { Log } from '../lib/ports/log.ts';
+import { createSystemClock } from '../lib/system/clock.ts';
+import { serviceUids } from '../lib/system/service-users.ts';
+import { type Config, loadConfig, textOf } from '../platform/config/model/config.ts';
+import { readSecretSetting } from '../platform/config/secret-file.ts';
+import { attemptsRoot, readConfigFile, taskSearchPath } from '../platform/store/data-directory.ts';
+import { PrivilegedConnection } from '../privileged/client/connection.ts';
+import type { NodeFacts } from '../privileged/protocol.ts';
+import type { Workloads } from '../privileged/workloads.ts';
+import type { DaemonArguments } from './config.ts';
+
+export interface Host {
+  /** Whether there is a privileged process. */
+  readonly isPrivileged: boolean;
+  readonly facts: NodeFacts;
+  readonly config: Config;
+  /** Resolves if the privileged process has exited for good. */
+  readonly lost: Promise<void>;
+  /** Kills attempts that listen on these ports of the node, and returns their names. */
+  reclaimPorts(ports: readonly number[]): Promise<readonly string[]>;
+  readSecretSetting(
+    this: void,
+    name: 'alerts.webhook_secret_file' | 'alerts.smtp_password_file',
+  ): Promise<string | null>;
+  workloads(log: Log): Promise<Workloads>;
+  accounts(log: Log): Promise<HostAccounts>;
+  close(): void;
+}
+
+/** Rejects with INVALID_CONFIG, INVALID_ARGUMENT or UNAVAILABLE. */
+export function openHost(home: string, args: DaemonArguments): Promise<Host> {
+  return process.getuid?.() === serviceUids.daemon ? remoteHost(home, args) : localHost(home, args);
+}
+
+async function remoteHost(home: string, { flags }: DaemonArguments): Promise<Host> {
+  const clock = createSystemClock();
+  const connection = new PrivilegedConnection(home, clock);
+  const facts = await connection.facts();
+  const config = loadConfig({ flags, env: process.env, file: facts.configFile });
+  return {
+    isPrivileged: true,
+    facts,
+    config,
+    lost: connection.lost,
+    reclaimPorts: (ports) => connection.call('node.reclaimPorts', { ports }),
+    readSecretSetting: (name) => connection.call('node.readSecretSetting', { name }),
+    async workloads(log) {
+      connection.useLog(log);
+      const { remoteWorkloads } = await import('../privileged/client/remote-workloads.ts');
+      return remoteWorkloads(connection, clock);
+    },
+    async accounts(log) {
+      connection.useLog(log);
+      const local = await pamAccounts(config, log);
+      return {
+        groupsOf: (account) => local.groupsOf(account),
+        isLockedOrExpired: (account) => connection.call('accounts.isLockedOrExpired', { account }),
+        verify: (account, password, source) =>
+          connection.call('accounts.verify', { account, password, remoteHost: source }),
+      };
+    },
+    close: () => connection.close(),
+  };
+}
+
+async function localHost(home: string, { flags, configPath }: DaemonArguments): Promise<Host> {
+  const { readMachineIds } = await import('../cluster/identity/read-machine-ids.ts');
+  const clock = createSystemClock();
+  const configFile = await readConfigFile(home, configPath);
+  const config = loadConfig({ flags, env: process.env, file: configFile });
+  const attemptsDirectory = await attemptsRoot(home);
+  return {
+    isPrivileged: false,
+    facts: {
+      configFile,
+      machineIds: await readMachineIds(process.env),
+      attemptsDirectory,
+      taskPath: await taskSearchPath(process.env['PATH']),
+    },
+    config,
+    lost: Promise.withResolvers<void>().promise,
+    async reclaimPorts(ports) {
+      const { reclaimPorts } = await import('../drivers/network/reclaim-ports.ts');
+      return await reclaimPorts({ host: textOf(config, 'bind'), ports, attemptsDirectory }, clock);
+    },
+    readSecretSetting: (name) => readSecretSetting(config, name),
+    async workloads(log) {
+      const { createWorkloads } = await import('../privileged/workloads.ts');
+      return createWorkloads({ home, attemptsDirectory, config, clock, log });
+    },
+    accounts: (log) => pamAccounts(config, log),
+    close() {},
+  };
+}
+
+async function pamAccounts(config: Config, log: Log): Promise<HostAccounts> {
+  const { PamAccounts } = await import('../accounts/pam/pam-accounts.ts');
+  return new PamAccounts({ service: textOf(config, 'pam.service') }, createSystemClock(), log);
+}

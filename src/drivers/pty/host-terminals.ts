@@ -1,0 +1,45 @@
+/** Opens terminals in attempts and on the node itself. */
+import { MusterError } from '../../lib/errors.ts';
+import type { Driver, TerminalRequest, Terminals } from '../ports.ts';
+import type { Pty, PtyOpener, TerminalCommand, TerminalSize } from './ports.ts';
+
+interface HostTerminalsDeps {
+  readonly ptys: PtyOpener;
+  readonly driver: Pick<Driver, 'enter'>;
+  /** How to run a command, or a shell if it is empty, on the host. Null if the owner forbids that. */
+  nodeCommand(command: readonly string[]): TerminalCommand | null;
+}
+
+export class HostTerminals implements Terminals {
+  readonly #deps: HostTerminalsDeps;
+
+  constructor(deps: HostTerminalsDeps) {
+    this.#deps = deps;
+  }
+
+  async isMainCommand(request: TerminalRequest): Promise<boolean> {
+    return (await this.#commandFor(request)).isWhole === true;
+  }
+
+  async open(request: TerminalRequest, size: TerminalSize): Promise<Pty> {
+    const pty = await this.#deps.ptys.open(await this.#commandFor(request), size);
+    try {
+      // Check that the attempt still runs. If it has ended, another attempt may reuse its uid.
+      await this.#commandFor(request);
+      return pty;
+    } catch (error) {
+      await pty.close();
+      throw error;
+    }
+  }
+
+  async #commandFor({ attempt, command }: TerminalRequest): Promise<TerminalCommand> {
+    if (attempt !== undefined) return await this.#deps.driver.enter(attempt, command);
+    const allowed = this.#deps.nodeCommand(command);
+    if (allowed !== null) return allowed;
+    throw new MusterError('PERMISSION_DENIED', 'shell access is disabled on this node', {
+      suggestion:
+        'on that node, set shell = "on" under [worker] in muster.toml and restart the daemon',
+    });
+  }
+}

@@ -1,0 +1,226 @@
+/**
+ * The daemon's proxy for the driver in the privileged process. If that process restarts, the proxy has it
+ * adopt the running attempts, so the worker does not notice.
+ */
+import { createReadStream } from 'node:fs';
+import { PassThrough, type Readable, type Writable } from 'node:stream';
+import type {
+  AttemptKey,
+  DriverCapabilities,
+  DriverEvents,
+  DriverExit,
+  DriverLoad,
+  HeldImage,
+  ImageSource,
+  Launch,
+  WorkerDriver,
+} from '../../drivers/ports.ts';
+import { MusterError, toMusterError } from '../../lib/errors.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import type { Usage } from '../../tasks/model/outcome.ts';
+import type { PrivilegedChannel, PrivilegedConnection } from './connection.ts';
+
+/** An attempt whose exit has not been reported yet. */
+interface ActiveAttempt {
+  readonly key: AttemptKey;
+  readonly directory: string;
+  hasStarted: boolean;
+}
+
+interface Pull {
+  readonly image: ImageSource;
+  readonly onProgress: (progress: string) => void;
+}
+
+/** Callers pass whole assignments as keys. The protocol accepts only these two fields. */
+export function keyOf({ taskId, attempt }: AttemptKey): AttemptKey {
+  return { taskId, attempt };
+}
+
+const nameOf = ({ taskId, attempt }: AttemptKey) => `${taskId}.${attempt}`;
+
+export class RemoteDriver implements WorkerDriver {
+  readonly name = 'privileged';
+  readonly #connection: PrivilegedConnection;
+  readonly #clock: Clock;
+  readonly #active = new Map<string, ActiveAttempt>();
+  readonly #pulls = new Map<number, Pull>();
+  #events: DriverEvents | undefined;
+  #lastPull = 0;
+
+  constructor(connection: PrivilegedConnection, clock: Clock) {
+    this.#connection = connection;
+    this.#clock = clock;
+    connection.onReconnect((channel) => this.#restore(channel));
+    // An event can arrive in the same chunk as the result of `adopt`, but must be delivered after it.
+    connection.handle({
+      'driver.started': ({ key, startedAt, ageMs }) =>
+        void setImmediate(() => this.#started(key, startedAt, ageMs)),
+      'driver.exited': ({ key, exit }) => void setImmediate(() => this.#exited(key, exit)),
+      'driver.changed': (capabilities) =>
+        void setImmediate(() => this.#events?.changed?.(capabilities)),
+      'image.progress': ({ pull, progress }) => this.#pulls.get(pull)?.onProgress(progress),
+      'image.archive': async ({ pull }) => ({
+        body: createReadStream(await (this.#pulls.get(pull)?.image.archive?.fetch() ?? noPull())),
+      }),
+      'image.fromPeer': ({ pull }) =>
+        this.#pulls.get(pull)?.image.fetchFromPeerNode?.() ?? noPull(),
+    });
+  }
+
+  async start(events: DriverEvents): Promise<DriverCapabilities> {
+    this.#events = events;
+    return await (await this.#connection.channel()).call('driver.start', {});
+  }
+
+  async stop(): Promise<void> {
+    if (this.#events === undefined) return;
+    this.#events = undefined;
+    this.#active.clear();
+    await this.#connection.call('driver.stop', {});
+  }
+
+  async launch(launch: Launch): Promise<void> {
+    const channel = await this.#connection.channel();
+    await this.#track(channel, launch, channel.call('driver.launch', launch));
+  }
+
+  async adopt(attempt: AttemptKey, directory: string): Promise<'running' | 'unknown'> {
+    const request = { key: keyOf(attempt), directory };
+    const channel = await this.#connection.channel();
+    const state = await this.#track(channel, request, channel.call('driver.adopt', request));
+    if (state === 'unknown') this.#active.delete(nameOf(attempt));
+    return state ?? 'running';
+  }
+
+  /** Resolves with undefined if the channel closes first. `#restore` then finds out what happened. */
+  async #track<Result>(
+    channel: PrivilegedChannel,
+    { key, directory }: Omit<ActiveAttempt, 'hasStarted'>,
+    call: Promise<Result>,
+  ): Promise<Result | undefined> {
+    const isNew = !this.#active.has(nameOf(key));
+    if (isNew) this.#active.set(nameOf(key), { key, directory, hasStarted: false });
+    try {
+      return await call;
+    } catch (error) {
+      if (channel.isClosed) return undefined;
+      if (isNew) this.#active.delete(nameOf(key));
+      throw error;
+    }
+  }
+
+  async #restore(channel: PrivilegedChannel): Promise<void> {
+    if (this.#events === undefined) return;
+    await channel.call('driver.start', {});
+    for (const { key, directory } of [...this.#active.values()]) {
+      const state = await channel
+        .call('driver.adopt', { key, directory })
+        .catch((error: unknown) => {
+          if (channel.isClosed) throw error;
+          return 'unknown';
+        });
+      if (state === 'running') continue;
+      const now = this.#clock.wallNow();
+      this.#exited(key, {
+        exitCode: null,
+        reason: 'the privileged process of the node crashed while it was starting the attempt',
+        interrupted: true,
+        startedAt: now,
+        endedAt: now,
+        usage: {},
+        isolationLevel: 0,
+      });
+    }
+  }
+
+  #started(key: AttemptKey, startedAt: number, ageMs: number): void {
+    const attempt = this.#active.get(nameOf(key));
+    if (attempt === undefined || attempt.hasStarted) return;
+    attempt.hasStarted = true;
+    this.#events?.started(key, startedAt, ageMs);
+  }
+
+  #exited(key: AttemptKey, exit: DriverExit): void {
+    if (this.#active.delete(nameOf(key))) this.#events?.exited(key, exit);
+  }
+
+  async pullImage(image: ImageSource, onProgress: (progress: string) => void): Promise<string> {
+    const { name, isolationLevel, account, archive, abort } = image;
+    const pull = ++this.#lastPull;
+    const request = {
+      pull,
+      name,
+      isolationLevel,
+      hasPeers: image.fetchFromPeerNode !== undefined,
+      ...(account !== undefined && { account }),
+      ...(archive && { archiveSha256: archive.sha256 }),
+    };
+    this.#pulls.set(pull, { image, onProgress });
+    try {
+      return await (await this.#connection.channel()).call('driver.pullImage', request, abort);
+    } finally {
+      this.#pulls.delete(pull);
+    }
+  }
+
+  findImage(name: string): Promise<HeldImage | null> {
+    return this.#connection.call('driver.findImage', { name });
+  }
+
+  async packImage(name: string): Promise<Readable> {
+    return (await this.#connection.call('driver.packImage', { name })).body;
+  }
+
+  async stdin(key: AttemptKey): Promise<Writable> {
+    const body = new PassThrough();
+    await (await this.#connection.channel()).call('driver.stdin', { key: keyOf(key), body });
+    return body;
+  }
+
+  signal(key: AttemptKey, signal: Parameters<WorkerDriver['signal']>[1]): Promise<void> {
+    return this.#connection.call('driver.signal', { key: keyOf(key), signal });
+  }
+
+  setPaused(key: AttemptKey, isPaused: boolean): Promise<void> {
+    return this.#connection.call('driver.setPaused', { key: keyOf(key), isPaused });
+  }
+
+  async renewLease(key: AttemptKey, remainingMs: number): Promise<void> {
+    const endsAtMs = this.#clock.now() + remainingMs;
+    const channel = await this.#connection.channel();
+    // Time spent waiting for the privileged process must not extend the lease.
+    const request = { key: keyOf(key), remainingMs: endsAtMs - this.#clock.now() };
+    await channel.call('driver.renewLease', request);
+  }
+
+  usage(key: AttemptKey): Promise<Usage> {
+    return this.#connection.call('driver.usage', { key: keyOf(key) });
+  }
+
+  load(key: AttemptKey): Promise<DriverLoad> {
+    return this.#connection.call('driver.load', { key: keyOf(key) });
+  }
+
+  check(key: AttemptKey, command: readonly string[], timeoutMs: number): Promise<string | null> {
+    return this.#connection
+      .call('driver.check', { key: keyOf(key), command, timeoutMs })
+      .catch((error: unknown) => toMusterError(error).message);
+  }
+
+  removeVolume(name: string): Promise<void> {
+    return this.#connection.call('driver.removeVolume', { name });
+  }
+
+  removeCache(name: string): Promise<void> {
+    return this.#connection.call('driver.removeCache', { name });
+  }
+
+  ownerOf(pid: number): Promise<AttemptKey | undefined> {
+    return this.#connection.call('driver.ownerOf', { pid });
+  }
+}
+
+function noPull(): never {
+  throw new MusterError('NOT_FOUND', 'the image is no longer needed');
+}

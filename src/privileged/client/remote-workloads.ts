@@ -1,0 +1,72 @@
+/** The daemon's proxies for the adapters that run in the privileged process. */
+import { PassThrough } from 'node:stream';
+import type { TerminalRequest, Terminals } from '../../drivers/ports.ts';
+import type { Pty, TerminalSize } from '../../drivers/pty/ports.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import type { Workloads } from '../workloads.ts';
+import type { PrivilegedConnection } from './connection.ts';
+import { remoteDirectories } from './remote-directories.ts';
+import { RemoteDriver } from './remote-driver.ts';
+
+export function remoteWorkloads(connection: PrivilegedConnection, clock: Clock): Workloads {
+  const terminals = new RemoteTerminals(connection);
+  return {
+    // The order matters: after a restart, the directories are restored before the driver.
+    directories: remoteDirectories(connection),
+    driver: new RemoteDriver(connection, clock),
+    terminals,
+    terminalNames: () => terminals.names,
+    sharedDirectories: {
+      shareable: (path) => connection.call('shares.shareable', { path }),
+      find: (path, shared, isWhole) => connection.call('shares.find', { path, shared, isWhole }),
+    },
+  };
+}
+
+class RemoteTerminals implements Terminals {
+  readonly #connection: PrivilegedConnection;
+  readonly #names = new Set<string>();
+
+  constructor(connection: PrivilegedConnection) {
+    this.#connection = connection;
+  }
+
+  get names(): ReadonlySet<string> {
+    return this.#names;
+  }
+
+  isMainCommand(request: TerminalRequest): Promise<boolean> {
+    return this.#connection.call('terminal.isMainCommand', request);
+  }
+
+  async open(request: TerminalRequest, size: TerminalSize): Promise<Pty> {
+    // A terminal ends with the privileged process, so its calls are never sent to a successor.
+    const channel = await this.#connection.channel();
+    const input = new PassThrough();
+    const { id, name, body } = await channel.call('terminal.open', {
+      ...request,
+      size,
+      body: input,
+    });
+    const output = body.pipe(new PassThrough());
+    body.on('error', () => output.end());
+    const ended = channel
+      .call('terminal.wait', { id })
+      .catch(() => ({ exitCode: null, signal: 'SIGKILL' }));
+    this.#names.add(name);
+    void ended.then(() => this.#names.delete(name));
+    return {
+      name,
+      input,
+      output,
+      ended,
+      resize: ({ columns, rows }) =>
+        void channel.call('terminal.resize', { id, size: { columns, rows } }).catch(() => {}),
+      async close() {
+        output.resume();
+        await channel.call('terminal.close', { id }).catch(() => {});
+        input.destroy();
+      },
+    };
+  }
+}

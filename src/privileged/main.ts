@@ -1,0 +1,78 @@
+/**
+ * Entry point of the privileged process. It runs as root, has no network listener, and serves one daemon
+ * at a time on a Unix socket. It exits when neither a daemon nor a gateway needs it, or on SIGTERM when it is
+ * replaced.
+ */
+import { once } from 'node:events';
+import { existsSync } from 'node:fs';
+import { chmod, chown, rm } from 'node:fs/promises';
+import { createServer } from 'node:net';
+import { ownHome, readArguments } from '../daemon/config.ts';
+import { AttemptNetworks } from '../drivers/network/network-namespaces.ts';
+import { serveNetworkSockets } from '../drivers/network/socket-server.ts';
+import { createSystemClock, pause } from '../lib/system/clock.ts';
+import { logUncaughtErrors, returnIdleMemory } from '../lib/system/current-process.ts';
+import { readProcessStat } from '../lib/system/process-table.ts';
+import { serviceUids } from '../lib/system/service-users.ts';
+import { loadConfig } from '../platform/config/model/config.ts';
+import { attemptsRoot, readConfigFile } from '../platform/store/data-directory.ts';
+import { privilegedSocketPath, runDirectory } from './paths.ts';
+import { type Session, startSession } from './server/session.ts';
+
+/** While no daemon is connected, how often the process checks whether it is still needed. */
+const idleCheckMs = 250;
+const reconnectMs = 5000;
+
+/** @param argv The daemon's pid, followed by its flags. */
+export async function runPrivileged([daemonPid, ...flags]: readonly string[]): Promise<void> {
+  const clock = createSystemClock();
+  const home = ownHome();
+  const args = readArguments(flags);
+  // The data directory was deleted while the supervisor was waiting to restart this process.
+  if (!existsSync(runDirectory(home))) return;
+  const daemonStartTicks = readProcessStat(Number(daemonPid))?.startTicks;
+  const isDaemonAlive = () => {
+    const stat = readProcessStat(Number(daemonPid));
+    return stat !== undefined && stat.startTicks === daemonStartTicks && !stat.isZombie;
+  };
+  const configFile = await readConfigFile(home, args.configPath);
+  const config = loadConfig({ flags: args.flags, env: process.env, file: configFile });
+  const settings = { home, attemptsDirectory: await attemptsRoot(home), config, configFile, clock };
+  process.chdir('/');
+
+  let session: Session | undefined;
+  const stopping = new AbortController();
+  const server = createServer((socket) => {
+    // Two drivers must never manage the same attempts. The daemon retries.
+    if (session !== undefined || stopping.signal.aborted) return void socket.destroy();
+    session = startSession(socket, settings);
+    void session.ended.then(() => {
+      session = undefined;
+    });
+  });
+  server.maxConnections = 2;
+  const path = privilegedSocketPath(home);
+  await rm(path, { force: true });
+  const umask = process.umask(0o177);
+  await once(server.listen(path), 'listening');
+  process.umask(umask);
+  await chown(path, 0, serviceUids.daemon);
+  await chmod(path, 0o660);
+
+  const sockets = serveNetworkSockets(home, new AttemptNetworks(home));
+  // After a crash, a gateway without a daemon needs time to connect again.
+  const graceEndMs = isDaemonAlive() ? 0 : clock.now() + reconnectMs;
+  const isNeeded = () => isDaemonAlive() || sockets.clientCount > 0 || clock.now() < graceEndMs;
+  logUncaughtErrors({ error: (message, fields) => session?.log.error(message, fields) });
+  returnIdleMemory(clock);
+  const terminated = once(process, 'SIGTERM').then(() => {
+    stopping.abort();
+    session?.close();
+  });
+  process.stdout.write('ready\n');
+  for (;;) {
+    await (session?.ended ?? Promise.race([pause(clock, idleCheckMs), terminated]));
+    if (session === undefined && (stopping.signal.aborted || !isNeeded())) break;
+  }
+  process.exit(0);
+}

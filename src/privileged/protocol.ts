@@ -1,0 +1,255 @@
+/**
+ * The operations that the privileged process offers to the daemon, and the calls that it makes back.
+ *
+ * The privileged process assumes that the daemon is compromised. These schemas are the first check of a
+ * request, and server/owner-rules.ts is the second.
+ */
+import type { HostAuthResult } from '../accounts/ports.ts';
+import type { MachineIds } from '../cluster/identity/model/machine-ids.ts';
+import type {
+  AttemptKey,
+  DriverCapabilities,
+  DriverExit,
+  DriverLoad,
+  HeldImage,
+  Launch,
+  SentImage,
+} from '../drivers/ports.ts';
+import type { PtyExit } from '../drivers/pty/ports.ts';
+import type { LogFields, LogLevel } from '../lib/ports/log.ts';
+import { operation, operationWithBody, type WithBody } from '../lib/rpc/operations.ts';
+import { Count, nullable, optional, type TSchema, Type } from '../lib/schema.ts';
+import type { ConfigSources } from '../platform/config/model/config.ts';
+import type { Assignment } from '../tasks/model/assignment.ts';
+import type { OutputTail, Usage } from '../tasks/model/outcome.ts';
+import type { ProducedFile, UnfinishedAttempt } from '../tasks/ports/attempt-directories.ts';
+
+const fields = <const Fields extends Record<string, TSchema>>(properties: Fields) =>
+  Type.Object(properties, { additionalProperties: false });
+const matching = (pattern: string) => Type.String({ pattern });
+const Flag = Type.Boolean();
+const Amount = Type.Number({ minimum: 0 });
+const Text = matching('^[^\\u0000]*$');
+const Texts = Type.Array(Text);
+const AbsolutePath = matching('^/[^\\u0000]*$');
+/** Safe as a file name and as a command-line argument. */
+const Name = matching('^[A-Za-z0-9][A-Za-z0-9._-]*$');
+const Port = Type.Integer({ minimum: 0, maximum: 65_535 });
+const Nothing = fields({});
+
+const TaskId = matching('^[A-Za-z0-9_-]{1,64}$');
+const key = fields({ taskId: TaskId, attempt: Count });
+/** The handlers check that this is an attempt directory. */
+const directory = AbsolutePath;
+const stream = Type.Enum(['stdout', 'stderr']);
+const files = Type.Array(
+  fields({
+    path: Text,
+    source: Text,
+    sizeBytes: Count,
+    mode: Count,
+    ...optional({ problem: Text }),
+  }),
+);
+
+const launch = fields({
+  key,
+  directory,
+  command: Texts,
+  env: Type.Record(matching('^[A-Za-z_][A-Za-z0-9_]*$'), Text),
+  stdin: Flag,
+  isolationLevel: Count,
+  network: Flag,
+  outputBytes: Amount,
+  leased: Flag,
+  ...optional({
+    account: Text,
+    entrypoint: Texts,
+    image: matching('^[A-Za-z0-9][A-Za-z0-9:._-]*$'),
+    secrets: Type.Record(
+      matching('^([A-Za-z_][A-Za-z0-9_]*|/run/secrets/[A-Za-z0-9][A-Za-z0-9._-]*)$'),
+      Type.String(),
+    ),
+    volumes: Type.Record(AbsolutePath, Name),
+    mounts: Type.Record(AbsolutePath, AbsolutePath),
+    caches: Type.Record(AbsolutePath, Name),
+    workdir: AbsolutePath,
+    terminal: Flag,
+    ports: Type.Array(fields({ host: Port, container: Port, ...optional({ name: Name }) })),
+    links: Type.Record(Name, Port),
+    gpus: Type.Array(Name),
+    devices: Type.Array(AbsolutePath),
+    memoryBytes: Amount,
+    cpus: Amount,
+    pids: Amount,
+    fileSizeBytes: Amount,
+    losesOldest: Flag,
+    diskBytes: Amount,
+    leaseMs: Amount,
+  }),
+} satisfies Record<keyof Launch, TSchema>);
+
+/** The privileged process stores an assignment for the next daemon, and reads only its key. */
+const assignment = Type.Unsafe<Assignment>(Type.Object({ taskId: TaskId, attempt: Count }));
+
+const terminalRequest = {
+  /** Absent: a shell on the node itself. */
+  attempt: Type.Optional(key),
+  command: Texts,
+};
+const size = fields({ columns: Count, rows: Count });
+const account = matching('^[^\\u0000-][^\\u0000]*$');
+
+/** What the daemon needs at startup and cannot read without root. */
+export interface NodeFacts {
+  readonly configFile: ConfigSources['file'];
+  readonly machineIds: MachineIds;
+  readonly attemptsDirectory: string;
+  /** The PATH for tasks. */
+  readonly taskPath: string;
+}
+
+/** Each group corresponds to one interface, whose documentation applies. */
+export const privilegedOperations = {
+  'node.describe': operation(Nothing).returns<NodeFacts>(),
+  'node.readSecretSetting': operation(
+    fields({ name: Type.Enum(['alerts.webhook_secret_file', 'alerts.smtp_password_file']) }),
+  ).returns<string | null>(),
+  /** Kills attempts that hold ports of the node, and returns their names. */
+  'node.reclaimPorts': operation(fields({ ports: Type.Array(Port) })).returns<readonly string[]>(),
+
+  // `Driver`
+  'driver.start': operation(Nothing).returns<DriverCapabilities>(),
+  'driver.stop': operation(Nothing).returns<void>(),
+  'driver.launch': operation(launch).returns<void>(),
+  'driver.adopt': operation(fields({ key, directory })).returns<'running' | 'unknown'>(),
+  'driver.stdin': operationWithBody(fields({ key })).returns<void>(),
+  'driver.signal': operation(
+    fields({
+      key,
+      signal: Type.Enum(['SIGTERM', 'SIGKILL', 'SIGINT', 'SIGHUP', 'SIGUSR1', 'SIGUSR2']),
+    }),
+  ).returns<void>(),
+  'driver.setPaused': operation(fields({ key, isPaused: Flag })).returns<void>(),
+  'driver.renewLease': operation(fields({ key, remainingMs: Type.Number() })).returns<void>(),
+  'driver.usage': operation(fields({ key })).returns<Usage>(),
+  'driver.load': operation(fields({ key })).returns<DriverLoad>(),
+  'driver.check': operation(fields({ key, command: Texts, timeoutMs: Amount })).returns<
+    string | null
+  >(),
+  'driver.ownerOf': operation(fields({ pid: Count })).returns<AttemptKey | undefined>(),
+  'driver.removeVolume': operation(fields({ name: Name })).returns<void>(),
+  'driver.removeCache': operation(fields({ name: Name })).returns<void>(),
+  /** `pull` identifies this call in the `image.*` callbacks. */
+  'driver.pullImage': operation(
+    fields({
+      pull: Count,
+      name: matching('^[^\\u0000-][^\\u0000]*$'),
+      isolationLevel: Count,
+      hasPeers: Flag,
+      ...optional({ archiveSha256: matching('^[0-9a-f]{64}$'), account: Text }),
+    }),
+  ).returns<string>(),
+  'driver.findImage': operation(fields({ name: Text })).returns<HeldImage | null>(),
+  'driver.packImage': operation(fields({ name: Text })).returns<WithBody>(),
+
+  // `AttemptDirectories`
+  'files.start': operation(Nothing).returns<void>(),
+  'files.reclaimSpace': operation(Nothing).returns<{ hasRoom: boolean; isWritable: boolean }>(),
+  'files.headroomBytes': operation(Nothing).returns<number | null>(),
+  'files.create': operation(fields({ assignment })).returns<string>(),
+  'files.unfinished': operation(Nothing).returns<readonly UnfinishedAttempt[]>(),
+  'files.savePauses': operation(
+    fields({ directory, pauses: fields({ totalMs: Amount, ranMs: nullable(Amount) }) }),
+  ).returns<void>(),
+  'files.progressOf': operation(fields({ directory })).returns<string | null>(),
+  'files.locate': operation(fields({ key })).returns<string | undefined>(),
+  'files.placeInput': operationWithBody(
+    fields({ directory, path: Text, mode: Type.Integer({ minimum: 0, maximum: 0o777 }) }),
+  ).returns<void>(),
+  'files.collect': operation(fields({ directory, globs: Texts })).returns<
+    readonly ProducedFile[]
+  >(),
+  'files.pack': operation(fields({ directory, files })).returns<ProducedFile>(),
+  'files.missing': operation(fields({ directory, globs: Texts, paths: Texts })).returns<
+    readonly string[]
+  >(),
+  'files.explainStartFailure': operation(
+    fields({
+      directory,
+      failed: fields({
+        command: Texts,
+        files: Texts,
+        exitCode: nullable(Type.Integer()),
+        neverRan: Flag,
+      }),
+    }),
+  ).returns<string | undefined>(),
+  'files.tail': operation(fields({ directory, stream })).returns<OutputTail>(),
+  /** With `follow`, the log stays open until the daemon calls `files.endLog` with that number. */
+  'files.readLog': operation(
+    fields({
+      directory,
+      stream,
+      offsetBytes: Count,
+      ...optional({ tailBytes: Count, follow: Count }),
+    }),
+  ).returns<WithBody & { readonly offsetBytes: number }>(),
+  'files.endLog': operation(fields({ follow: Count })).returns<void>(),
+  'files.clearWork': operation(fields({ directory })).returns<void>(),
+  'files.retire': operation(
+    fields({ key, keep: fields({ output: Flag, work: Flag }) }),
+  ).returns<void>(),
+  'files.retainedFiles': operation(fields({ key, path: Text, isPattern: Flag })).returns<{
+    readonly directory: string;
+    readonly files: readonly ProducedFile[];
+  }>(),
+  'files.stream': operation(fields({ directory, files, isPacked: Flag })).returns<
+    WithBody & { readonly sizeBytes: number }
+  >(),
+  'files.delete': operation(fields({ key })).returns<void>(),
+
+  // `Terminals`. The body of the input is the keyboard, and the body of the output is the screen.
+  'terminal.isMainCommand': operation(fields(terminalRequest)).returns<boolean>(),
+  'terminal.open': operationWithBody(fields({ ...terminalRequest, size })).returns<
+    WithBody & { readonly id: number; readonly name: string }
+  >(),
+  'terminal.resize': operation(fields({ id: Count, size })).returns<void>(),
+  'terminal.wait': operation(fields({ id: Count })).returns<PtyExit>(),
+  'terminal.close': operation(fields({ id: Count })).returns<void>(),
+
+  // `SharedDirectories`
+  'shares.shareable': operation(fields({ path: Text })).returns<string>(),
+  'shares.find': operation(fields({ path: Text, shared: Texts, isWhole: Flag })).returns<string>(),
+
+  // `HostAccounts`
+  'accounts.isLockedOrExpired': operation(fields({ account })).returns<boolean>(),
+  'accounts.verify': operation(
+    fields({ account, password: Type.String(), remoteHost: Text }),
+  ).returns<HostAuthResult>(),
+};
+
+export type PrivilegedOperations = typeof privilegedOperations;
+
+/** The daemon trusts the privileged process, so these inputs have types but no validation. */
+const trusted = <Input>() => Type.Unsafe<Input>(Type.Unknown());
+
+export const daemonOperations = {
+  log: operation(
+    trusted<{ level: LogLevel; message: string; fields: LogFields }>(),
+  ).returns<void>(),
+
+  // `DriverEvents`
+  'driver.started': operation(
+    trusted<{ key: AttemptKey; startedAt: number; ageMs: number }>(),
+  ).returns<void>(),
+  'driver.exited': operation(trusted<{ key: AttemptKey; exit: DriverExit }>()).returns<void>(),
+  'driver.changed': operation(trusted<DriverCapabilities>()).returns<void>(),
+
+  // `ImageSource`
+  'image.progress': operation(trusted<{ pull: number; progress: string }>()).returns<void>(),
+  'image.archive': operation(trusted<{ pull: number }>()).returns<WithBody>(),
+  'image.fromPeer': operation(trusted<{ pull: number }>()).returns<SentImage | string>(),
+};
+
+export type DaemonOperations = typeof daemonOperations;

@@ -1,0 +1,62 @@
+/** The privileged process's handlers for the `files.*` operations on attempt directories. */
+import type { Assignment } from '../../tasks/model/assignment.ts';
+import { assertAttemptDirectory } from './owner-rules.ts';
+import type { HandlerGroup, SessionContext } from './session-context.ts';
+
+export function fileHandlers(context: SessionContext): HandlerGroup<'files'> {
+  const { directories } = context.workloads;
+  const checked = (directory: string) => {
+    assertAttemptDirectory(context.attemptsDirectory, directory);
+    return directory;
+  };
+  /** Ends a followed log, by the number that the daemon chose for it. */
+  const followedLogs = new Map<number, () => void>();
+  return {
+    'files.start': () => directories.start(),
+    async 'files.reclaimSpace'() {
+      const hasRoom = await directories.reclaimSpace();
+      return { hasRoom, isWritable: directories.isWritable };
+    },
+    // JSON turns Infinity into null.
+    'files.headroomBytes': () => directories.headroomBytes(),
+    // The protocol's type is a deeply read-only copy of `Assignment`.
+    'files.create': ({ assignment }) => directories.create(assignment as Assignment),
+    'files.unfinished': () => directories.unfinished(),
+    'files.savePauses': ({ directory, pauses }) =>
+      directories.savePauses(checked(directory), pauses),
+    'files.progressOf': ({ directory }) => directories.progressOf(checked(directory)),
+    'files.locate': ({ key }) => directories.locate(key),
+    'files.placeInput': ({ directory, path, body, mode }) =>
+      directories.placeInput(checked(directory), path, body, mode),
+    'files.collect': ({ directory, globs }) => directories.collect(checked(directory), globs),
+    'files.pack': ({ directory, files }) => directories.pack(checked(directory), files),
+    'files.missing': ({ directory, globs, paths }) =>
+      directories.missing(checked(directory), globs, paths),
+    'files.explainStartFailure': ({ directory, failed }) =>
+      directories.explainStartFailure(checked(directory), failed),
+    'files.tail': ({ directory, stream }) => directories.tail(checked(directory), stream),
+    async 'files.readLog'({ directory, stream, follow, ...range }) {
+      checked(directory);
+      if (follow === undefined)
+        return await directories.readLog(directory, stream, { ...range, ended: null });
+      const { promise: ended, resolve } = Promise.withResolvers<void>();
+      followedLogs.set(follow, resolve);
+      try {
+        const log = await directories.readLog(directory, stream, { ...range, ended });
+        log.body.once('close', () => followedLogs.delete(follow));
+        return log;
+      } catch (error) {
+        followedLogs.delete(follow);
+        throw error;
+      }
+    },
+    'files.endLog': ({ follow }) => followedLogs.get(follow)?.(),
+    'files.clearWork': ({ directory }) => directories.clearWork(checked(directory)),
+    'files.retire': ({ key, keep }) => directories.retire(key, keep),
+    'files.retainedFiles': ({ key, path, isPattern }) =>
+      directories.retainedFiles(key, path, isPattern),
+    'files.stream': ({ directory, files, isPacked }) =>
+      directories.stream(checked(directory), files, isPacked),
+    'files.delete': ({ key }) => directories.delete(key),
+  };
+}

@@ -1,0 +1,38 @@
+/** The privileged process's handlers for settings, shared directories and host accounts. */
+import { PamAccounts } from '../../accounts/pam/pam-accounts.ts';
+import { readMachineIds } from '../../cluster/identity/read-machine-ids.ts';
+import { reclaimPorts } from '../../drivers/network/reclaim-ports.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { type ConfigSources, textOf } from '../../platform/config/model/config.ts';
+import { readSecretSetting } from '../../platform/config/secret-file.ts';
+import { taskSearchPath } from '../../platform/store/data-directory.ts';
+import type { HandlerGroup, SessionContext } from './session-context.ts';
+
+export function hostHandlers(
+  { config, attemptsDirectory, clock, log, workloads }: SessionContext,
+  configFile: ConfigSources['file'],
+): HandlerGroup<'node' | 'shares' | 'accounts'> {
+  const pam = new PamAccounts({ service: textOf(config, 'pam.service') }, clock, log);
+  /** Without this check, a compromised daemon could guess the passwords of any machine. */
+  const accounts = () => {
+    if (textOf(config, 'pam.enabled') === 'on') return pam;
+    throw new MusterError('PERMISSION_DENIED', 'host accounts are disabled by pam.enabled');
+  };
+  return {
+    'node.describe': async () => ({
+      configFile,
+      machineIds: await readMachineIds(process.env),
+      attemptsDirectory,
+      taskPath: await taskSearchPath(process.env['PATH']),
+    }),
+    'node.readSecretSetting': ({ name }) => readSecretSetting(config, name),
+    'node.reclaimPorts': ({ ports }) =>
+      reclaimPorts({ host: textOf(config, 'bind'), ports, attemptsDirectory }, clock),
+    'shares.shareable': ({ path }) => workloads.sharedDirectories.shareable(path),
+    'shares.find': ({ path, shared, isWhole }) =>
+      workloads.sharedDirectories.find(path, shared, isWhole),
+    'accounts.isLockedOrExpired': ({ account }) => accounts().isLockedOrExpired(account),
+    'accounts.verify': ({ account, password, remoteHost }) =>
+      accounts().verify(account, password, remoteHost),
+  };
+}

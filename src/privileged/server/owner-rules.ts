@@ -1,0 +1,53 @@
+/**
+ * Checks the daemon's requests against the machine owner's settings. The daemon applies the same rules
+ * earlier and with better errors, so a request fails here only if the daemon is faulty or compromised.
+ */
+import { basename, dirname, join } from 'node:path';
+import type { AttemptKey, Launch } from '../../drivers/ports.ts';
+import { MusterError } from '../../lib/errors.ts';
+import type { Config } from '../../platform/config/model/config.ts';
+import { allowedLevels } from '../../tasks/model/isolation-settings.ts';
+
+/** The device files of NVIDIA, AMD, Intel and Jetson GPUs, and of WSL. */
+const gpuDevice =
+  /^\/dev\/(nvidia[\w-]*|nvmap|nvhost-[\w-]+|nvgpu\/igpu\d+|host1x-fence|kfd|dxg|dri\/renderD\d+)$/;
+
+/** Throws PERMISSION_DENIED unless the path is that of a running or finished attempt. */
+export function assertAttemptDirectory(attemptsDirectory: string, directory: string): void {
+  const parents = ['active', 'ended'].map((state) => join(attemptsDirectory, state));
+  const name = basename(directory);
+  const isCanonical = directory === join(dirname(directory), name);
+  if (isCanonical && parents.includes(dirname(directory)) && /^[\w-]+\.\d+$/.test(name)) return;
+  throw denied('the path is not an attempt directory', directory);
+}
+
+/** Throws PERMISSION_DENIED unless the directory belongs to this running attempt. */
+export function assertOwnDirectory(
+  attemptsDirectory: string,
+  { key, directory }: { readonly key: AttemptKey; readonly directory: string },
+): void {
+  if (directory === join(attemptsDirectory, 'active', `${key.taskId}.${key.attempt}`)) return;
+  throw denied('the directory does not belong to the attempt', directory);
+}
+
+/** Throws PERMISSION_DENIED. The driver itself enforces `worker.isolation_max`. */
+export function assertLaunchAllowed(
+  config: Config,
+  { isolationLevel, devices = [] }: Launch,
+): void {
+  const capabilities = { isolationLevels: [isolationLevel], ownUid: true };
+  if (allowedLevels(capabilities, config['worker.isolation_min'].text).length === 0)
+    throw denied('worker.isolation_min forbids this isolation level', String(isolationLevel));
+  const device = devices.find((path) => !gpuDevice.test(path));
+  if (device !== undefined) throw denied('the device is not a GPU', device);
+}
+
+function denied(reason: string, value: string): MusterError {
+  return new MusterError(
+    'PERMISSION_DENIED',
+    `the privileged process rejected a request: ${reason}`,
+    {
+      details: JSON.stringify(value.slice(0, 200)),
+    },
+  );
+}

@@ -1,0 +1,59 @@
+/** Serves one connection from the daemon. */
+import type { Socket } from 'node:net';
+import type { Log, LogLevel } from '../../lib/ports/log.ts';
+import { RpcChannel } from '../../lib/rpc/channel.ts';
+import { dispatchTo } from '../../lib/rpc/operations.ts';
+import type { ConfigSources } from '../../platform/config/model/config.ts';
+import { type DaemonOperations, privilegedOperations } from '../protocol.ts';
+import { createWorkloads, type WorkloadSettings } from '../workloads.ts';
+import { driverHandlers } from './driver-handlers.ts';
+import { fileHandlers } from './file-handlers.ts';
+import { hostHandlers } from './host-handlers.ts';
+import type { SessionContext } from './session-context.ts';
+import { terminalHandlers } from './terminal-handlers.ts';
+
+export interface SessionSettings extends Omit<WorkloadSettings, 'log'> {
+  readonly configFile: ConfigSources['file'];
+}
+
+export interface Session {
+  /** Writes to the daemon's log. */
+  readonly log: Log;
+  /** Resolves when the connection has closed and the driver has stopped. Attempts keep running. */
+  readonly ended: Promise<void>;
+  close(): void;
+}
+
+export function startSession(socket: Socket, settings: SessionSettings): Session {
+  const daemon: RpcChannel<DaemonOperations> = new RpcChannel({
+    input: socket,
+    output: socket,
+    peer: 'the daemon',
+    dispatch: (call) => dispatch(call),
+  });
+  const notify: SessionContext['notify'] = (name, input) =>
+    void daemon.call(name, input).catch(() => {});
+  const logAt =
+    (level: LogLevel): Log['info'] =>
+    (message, fields = {}) =>
+      notify('log', { level, message, fields });
+  const log = {
+    debug: logAt('debug'),
+    info: logAt('info'),
+    warn: logAt('warn'),
+    error: logAt('error'),
+  };
+  const workloads = createWorkloads({ ...settings, log });
+  const context = { ...settings, log, workloads, daemon, notify };
+  const dispatch = dispatchTo(privilegedOperations, {
+    ...hostHandlers(context, settings.configFile),
+    ...driverHandlers(context),
+    ...fileHandlers(context),
+    ...terminalHandlers(context),
+  });
+  const ended = daemon.closed.then(async () => {
+    await workloads.driver.stop().catch(() => {});
+    workloads.directories.stop();
+  });
+  return { log, ended, close: () => daemon.close() };
+}

@@ -1,0 +1,106 @@
+/**
+ * Makes Muster's code available to the service users. If only root can read the clone or the executable,
+ * the node runs from a world-readable executable instead, and the original keeps its permissions.
+ */
+import { execFile } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { readdirSync, type Stats, statSync } from 'node:fs';
+import { chmod, copyFile, mkdir, open, readdir, realpath, rename, rm } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+import { MusterError } from '../../lib/errors.ts';
+import type { Platform } from '../../lib/executable.ts';
+import { isSingleExecutable, programArguments, subprocessArguments } from '../../lib/subprocess.ts';
+import { findPrivateDirectory } from '../../lib/system/unprivileged-command.ts';
+
+const copiesDirectory = '/var/lib/muster-executables';
+
+type SourceFile = readonly [path: string, stats: Stats];
+
+/** Returns the command that runs Muster as any user. Rejects with UNAVAILABLE. */
+export async function publicProgram(): Promise<readonly [string, ...string[]]> {
+  const runtime = await realpath(process.execPath);
+  const files: SourceFile[] = [[runtime, statSync(runtime)]];
+  const roots = [dirname(runtime)];
+  if (!isSingleExecutable(import.meta.url)) {
+    const root = fileURLToPath(new URL('../../..', import.meta.url));
+    roots.push(root);
+    files.push(...sourceFilesOf(root));
+  }
+  const isPublic =
+    files.every(([, { mode }]) => (mode & 0o004) !== 0) &&
+    roots.every((root) => findPrivateDirectory(root) === undefined);
+  if (isPublic) return [runtime, ...programArguments(import.meta.url)];
+  const path = join(copiesDirectory, fingerprintOf(files), 'muster');
+  if (!statSync(path, { throwIfNoEntry: false })) await createCopy(path);
+  return [path];
+}
+
+/** Lists the files of a clone or an npm package. npm's hidden lock file stands for all dependencies. */
+function sourceFilesOf(root: string): readonly SourceFile[] {
+  const trees = ['src', 'dist/console'].flatMap((tree) =>
+    statSync(join(root, tree), { throwIfNoEntry: false })
+      ? [
+          tree,
+          ...readdirSync(join(root, tree), { recursive: true }).map(
+            (name) => `${tree}/${String(name)}`,
+          ),
+        ]
+      : [],
+  );
+  const names = ['package.json', 'node_modules', 'node_modules/.package-lock.json', ...trees];
+  return names.toSorted().flatMap((name) => {
+    const stats = statSync(join(root, name), { throwIfNoEntry: false });
+    return stats ? [[join(root, name), stats] as const] : [];
+  });
+}
+
+function fingerprintOf(files: readonly SourceFile[]): string {
+  const hash = createHash('sha256');
+  for (const [path, stats] of files)
+    if (stats.isFile()) hash.update(`${path} ${stats.size} ${stats.mtimeMs}\n`);
+  return hash.digest('hex').slice(0, 16);
+}
+
+async function createCopy(path: string): Promise<void> {
+  const temporary = `${path}.${process.pid}`;
+  try {
+    await removeUnusedCopies();
+    await mkdir(dirname(path), { recursive: true });
+    for (const directory of [copiesDirectory, dirname(path)]) await chmod(directory, 0o755);
+    if (isSingleExecutable(import.meta.url)) await copyFile('/proc/self/exe', temporary);
+    else {
+      const args = [...subprocessArguments('__program', import.meta.url), ownPlatform(), temporary];
+      await promisify(execFile)(process.execPath, args);
+    }
+    await chmod(temporary, 0o755);
+    await rename(temporary, path);
+  } catch (error) {
+    await rm(temporary, { force: true });
+    const output = error instanceof Error && 'stdout' in error ? String(error.stdout) : '';
+    throw new MusterError('UNAVAILABLE', `cannot create a copy of Muster in ${copiesDirectory}`, {
+      details: `only root can read this installation; ${output || String(error)}`,
+      suggestion:
+        'free 400 MB of disk space, or move Muster to a directory that all users can read',
+      cause: error,
+    });
+  }
+}
+
+/** npm installs the runtime in a directory that is named after its platform. */
+function ownPlatform(): Platform {
+  if (process.platform === 'android') return 'android-arm64';
+  const platform = process.arch === 'arm64' ? 'linux-arm64' : 'linux-x64';
+  return process.execPath.includes('-musl/') ? `${platform}-musl` : platform;
+}
+
+/** Deletes the copies that no process is running. */
+export async function removeUnusedCopies(): Promise<void> {
+  for (const name of await readdir(copiesDirectory).catch(() => [])) {
+    // Opening fails with ETXTBSY while the file runs, and with ENOENT while it is being built.
+    const file = await open(join(copiesDirectory, name, 'muster'), 'r+').catch(() => undefined);
+    await file?.close();
+    if (file) await rm(join(copiesDirectory, name), { recursive: true, force: true });
+  }
+}

@@ -1,0 +1,72 @@
+/**
+ * Creates the adapters that run workloads. They live in the privileged process on a node that was started
+ * as root, and in the daemon on any other node.
+ */
+import { randomUUID } from 'node:crypto';
+import { join } from 'node:path';
+import type { SharedDirectories } from '../cluster/inventory/ports.ts';
+import { HostDirectories } from '../cluster/lending/shared-directories.ts';
+import { ContainerDriver, containerLevel } from '../drivers/container/container-driver.ts';
+import { routedDriver } from '../drivers/container/routed-driver.ts';
+import { AttemptNetworks } from '../drivers/network/network-namespaces.ts';
+import type { Terminals, WorkerDriver } from '../drivers/ports.ts';
+import { ExecDriver } from '../drivers/process/exec-driver.ts';
+import { VolumeDirectories } from '../drivers/process/volumes.ts';
+import { HelperPtys, loginCommand } from '../drivers/pty/helper-pty.ts';
+import { HostTerminals } from '../drivers/pty/host-terminals.ts';
+import type { Clock } from '../lib/ports/clock.ts';
+import type { Log } from '../lib/ports/log.ts';
+import { type Config, textOf } from '../platform/config/model/config.ts';
+import { FileAttemptDirectories } from '../tasks/files/attempt-directories.ts';
+import { highestLevel } from '../tasks/model/isolation-settings.ts';
+import type { AttemptDirectories } from '../tasks/ports/attempt-directories.ts';
+
+export interface Workloads {
+  readonly driver: WorkerDriver;
+  readonly directories: AttemptDirectories;
+  readonly terminals: Terminals;
+  /** The names of the open terminals, such as `pts/5`. */
+  terminalNames(): ReadonlySet<string>;
+  readonly sharedDirectories: SharedDirectories;
+}
+
+export interface WorkloadSettings {
+  readonly home: string;
+  readonly attemptsDirectory: string;
+  readonly config: Config;
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+export function createWorkloads(settings: WorkloadSettings): Workloads {
+  const { home, attemptsDirectory, config, clock, log } = settings;
+  const levelMax = highestLevel(config);
+  const common = {
+    clock,
+    log,
+    volumes: new VolumeDirectories(attemptsDirectory),
+    networks: new AttemptNetworks(home),
+  };
+  const exec = new ExecDriver({
+    ...common,
+    attemptsDirectory,
+    levelMax,
+    hiddenDirectories: [home],
+  });
+  const containers = { ...common, directory: join(home, 'containers'), env: process.env };
+  const driver =
+    levelMax < containerLevel ? exec : routedDriver(exec, new ContainerDriver(containers));
+  const ptys = new HelperPtys({ clock, newMark: randomUUID });
+  const isShellAllowed = textOf(config, 'worker.shell') === 'on';
+  return {
+    driver,
+    directories: new FileAttemptDirectories({ root: attemptsDirectory, clock }),
+    terminals: new HostTerminals({
+      ptys,
+      driver,
+      nodeCommand: (command) => (isShellAllowed ? loginCommand(command) : null),
+    }),
+    terminalNames: () => ptys.names,
+    sharedDirectories: new HostDirectories([home, attemptsDirectory]),
+  };
+}
