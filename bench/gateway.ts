@@ -1,4 +1,5 @@
 /** Benchmark of the HTTPS gateway against other reverse proxies. */
+
 import { execFile, spawn } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -11,6 +12,7 @@ import type { FromGateway, ToGateway } from '../src/gateway/ports.ts';
 import { testCertificates } from '../src/gateway/testing/gateways.ts';
 import { detachedProcesses } from '../src/lib/system/detached-processes.ts';
 import { readProcessStat, readProcessTable } from '../src/lib/system/process-table.ts';
+import { sameUserLauncher } from '../src/lib/system/server-process.ts';
 import { installPackages, missingPackages } from '../tests/setup/system-packages.js';
 
 const execute = promisify(execFile);
@@ -302,7 +304,11 @@ https://:${port} {
  */
 async function startGateways(directory: string, server: number): Promise<readonly Proxy[]> {
   const certificates = await testCertificates();
-  const processes = detachedProcesses<ToGateway, FromGateway>(directory, 'gw');
+  const processes = detachedProcesses<ToGateway, FromGateway>(
+    directory,
+    'gw',
+    sameUserLauncher(directory),
+  );
   const [replicaNode, otherNode] = await Promise.all([certificates.node(), certificates.node()]);
   const replica: ServiceReplica = { id: 'task/1', node_id: replicaNode.nodeId, port: server };
   const startGateway = async (

@@ -11,7 +11,11 @@ import { longRunningEnvironment } from '../lib/subprocess.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { lockDataDirectory } from '../lib/system/directory-lock.ts';
 import { serviceUids } from '../lib/system/service-users.ts';
-import { gpuGroups, unprivilegedCommand } from '../lib/system/unprivileged-command.ts';
+import {
+  firstUnprivilegedPort,
+  gpuGroups,
+  unprivilegedCommand,
+} from '../lib/system/unprivileged-command.ts';
 import { type Config, textOf } from '../platform/config/model/config.ts';
 import { freeSpaceForStartup, storePath } from '../platform/store/data-directory.ts';
 import {
@@ -22,9 +26,6 @@ import {
 import { publicProgram } from '../privileged/startup/public-program.ts';
 import { replacePrivilegedProcess } from '../privileged/startup/supervisor.ts';
 import { ownHome, readArguments, readConfig } from './config.ts';
-
-/** Ports below this number need CAP_NET_BIND_SERVICE. */
-const firstUnprivilegedPort = 1024;
 
 /**
  * Never resolves. Rejects with INVALID_CONFIG, CONFLICT if the node is running, or UNAVAILABLE.

@@ -2,9 +2,13 @@
  * The daemon's access to everything that needs root on a node that was started as root. There, the
  * privileged process provides it. On any other node, the daemon does the same work itself.
  */
+
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
 import type { HostAccounts } from '../accounts/ports.ts';
 import type { Log } from '../lib/ports/log.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
+import { type ServerLauncher, sameUserLauncher } from '../lib/system/server-process.ts';
 import { serviceUids } from '../lib/system/service-users.ts';
 import { type Config, loadConfig, textOf } from '../platform/config/model/config.ts';
 import { readSecretSetting } from '../platform/config/secret-file.ts';
@@ -27,6 +31,9 @@ export interface Host {
     this: void,
     name: 'alerts.webhook_secret_file' | 'alerts.smtp_password_file',
   ): Promise<string | null>;
+  readonly servers: ServerLauncher;
+  /** Deletes the files of all persistent regions. */
+  removeRegions(this: void): Promise<void>;
   workloads(log: Log): Promise<Workloads>;
   accounts(log: Log): Promise<HostAccounts>;
   close(): void;
@@ -49,6 +56,12 @@ async function remoteHost(home: string, { flags }: DaemonArguments): Promise<Hos
     lost: connection.lost,
     reclaimPorts: (ports) => connection.call('node.reclaimPorts', { ports }),
     readSecretSetting: (name) => connection.call('node.readSecretSetting', { name }),
+    servers: {
+      socketUid: serviceUids.daemon,
+      start: async (kind) => await (await connection.channel()).call('server.start', { kind }),
+      wake: (pid) => void connection.call('server.wake', { pid }).catch(() => {}),
+    },
+    removeRegions: () => connection.call('server.removeRegions', {}),
     async workloads(log) {
       connection.useLog(log);
       const { remoteWorkloads } = await import('../privileged/client/remote-workloads.ts');
@@ -89,6 +102,8 @@ async function localHost(home: string, { flags, configPath }: DaemonArguments): 
       return await reclaimPorts({ host: textOf(config, 'bind'), ports, attemptsDirectory }, clock);
     },
     readSecretSetting: (name) => readSecretSetting(config, name),
+    servers: sameUserLauncher(home, process.env['LD_LIBRARY_PATH']),
+    removeRegions: () => rm(join(home, 'memory'), { recursive: true, force: true }),
     async workloads(log) {
       const { createWorkloads } = await import('../privileged/workloads.ts');
       return createWorkloads({ home, attemptsDirectory, config, clock, log });

@@ -63,7 +63,10 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
     const machine = createNodeDeps(home, config);
     const machineIds = host.facts.machineIds;
     const wallNow = machine.clock.wallNow();
-    const identity = await resolveLocalIdentity({ home, log, machineIds, wallNow }, options);
+    const identity = await resolveLocalIdentity(
+      { home, log, machineIds, wallNow, removeRegions: host.removeRegions },
+      options,
+    );
     const readStored = () => readMembership(home, identity);
     const stored = isJoining
       ? await (await import('../cluster/enrolment/node.ts')).assertNotMember(readStored(), wallNow)

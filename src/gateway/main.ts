@@ -7,12 +7,13 @@ import { openNetworkAccess } from '../drivers/network/socket-client.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
 import { handOverPorts } from '../lib/net/reuse-port.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
-import { returnIdleMemory } from '../lib/system/current-process.ts';
+import { returnIdleMemory, watchMemoryLimit } from '../lib/system/current-process.ts';
 import {
   readJsonLines,
   serveDaemonConnections,
   writeJsonLine,
 } from '../lib/system/detached-processes.ts';
+import { serverMemoryBytesMax } from '../lib/system/server-process.ts';
 import { version } from '../lib/version.ts';
 import { MdnsResponder } from './mdns-responder.ts';
 import type { CustomCertificates } from './model/custom-certificates.ts';
@@ -32,6 +33,11 @@ const defaultPorts = [443, 8443, 0] as const;
 export async function runGateway(home: string): Promise<void> {
   const clock = createSystemClock();
   returnIdleMemory(clock);
+  watchMemoryLimit(
+    clock,
+    () => serverMemoryBytesMax(0),
+    () => process.exit(1),
+  );
   await serveDaemonConnections(
     home,
     'gw',

@@ -1,4 +1,5 @@
 /** Tests the lifecycle of real gateway processes: start, adoption, upgrade and restart. */
+
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { mkdtemp, readdir, rm, stat } from 'node:fs/promises';
@@ -11,12 +12,17 @@ import { type TestContext, test } from 'node:test';
 import { WebSocket, WebSocketServer } from 'ws';
 import { until } from '../../tests/support/until.ts';
 import { freePort } from '../drivers/network/free-port.ts';
+import { socketsAt } from '../drivers/network/listening-sockets.ts';
 import type { Log } from '../lib/ports/log.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { detachedProcesses } from '../lib/system/detached-processes.ts';
 import { readProcessStat } from '../lib/system/process-table.ts';
+import { sameUserLauncher } from '../lib/system/server-process.ts';
+import { serviceUids } from '../lib/system/service-users.ts';
+import { testServers } from '../lib/system/testing/servers.ts';
 import { version as ownVersion } from '../lib/version.ts';
 import { NodeGateway } from './node.ts';
+import { serviceKeysIn } from './service-keys.ts';
 import { replica, testCertificates, testServer } from './testing/gateways.ts';
 
 /** Creates a data directory and an upstream server, for tests that restart the daemon. */
@@ -42,10 +48,10 @@ async function testHome(context: TestContext) {
     /**
      * Simulates a daemon restart and returns the `NodeGateway` of a daemon with the given version.
      */
-    async daemon(version = ownVersion) {
+    async daemon(version = ownVersion, launcher = sameUserLauncher(home)) {
       last?.stop();
       const gateway = new NodeGateway({
-        processes: detachedProcesses(home, 'gw'),
+        processes: detachedProcesses(home, 'gw', launcher),
         clock: createSystemClock(),
         log,
         nodeId,
@@ -167,4 +173,33 @@ test('a crashed gateway is restarted', async (context) => {
   process.kill(pid, 'SIGKILL');
   await until('the gateway has exited', () => readProcessStat(pid) === undefined);
   assert.equal(await until('the service responds again', ask), 'hello');
+});
+
+test('a root gateway of an earlier version is replaced, and keeps its connections', {
+  skip: process.getuid?.() !== 0 && 'needs root',
+}, async (context) => {
+  const { home, routes, port, ask, talk, daemon } = await testHome(context);
+  (await daemon()).setRoutes(routes);
+  await until('the service responds', ask);
+  const [old = 0] = await running(home);
+  const { socket, say } = await talk();
+  await daemon(ownVersion, await testServers(home));
+  assert.deepEqual(
+    (await socketsAt([port])).map(({ uid }) => uid),
+    [serviceUids.gateway],
+  );
+  assert.equal(await ask(), 'hello');
+  assert.equal(await say('still there?'), 'still there?');
+  socket.close();
+  await until('the old gateway has exited', async () => !(await running(home)).includes(old));
+  const [pid = 0] = await running(home);
+  process.kill(pid, 'SIGKILL');
+  await until('the gateway has exited', () => readProcessStat(pid) === undefined);
+  assert.equal(await until('the service responds again', ask), 'hello');
+});
+
+test('the gateway cannot request a key outside the directory of service keys', async () => {
+  const keys = serviceKeysIn('/nowhere/services');
+  await assert.rejects(keys.read('../ca/key'), { code: 'INVALID_ARGUMENT' });
+  await assert.rejects(keys.write('../ca/key', ''), { code: 'INVALID_ARGUMENT' });
 });

@@ -88,7 +88,7 @@ export class NodeGateway {
         if (this.#current === null && hello.port > 0)
           [this.#current, this.#port] = [gateway, hello.port];
         else gateway.send({ kind: 'retire', isReplaced: true });
-        if (this.#current === gateway && !this.#isUpToDate(hello))
+        if (this.#current === gateway && (gateway.isLegacyRoot || !this.#isUpToDate(hello)))
           await this.#replace(gateway, hello);
       }
     });
@@ -168,7 +168,19 @@ export class NodeGateway {
     const { host, port: configuredPort } = this.#deps.listenAddress;
     const isSameAddress = hello.place?.host === host && hello.place.port === configuredPort;
     await this.#launch(isSameAddress ? hello : null);
-    if (this.#current !== old) old.send({ kind: 'retire', isReplaced: true });
+    if (this.#current !== old && !old.isLegacyRoot) old.send({ kind: 'retire', isReplaced: true });
+  }
+
+  /**
+   * Makes the current gateway close its listeners and drain. SO_REUSEPORT works only between sockets of one
+   * user, so connections are refused until the replacement listens.
+   */
+  async #releasePorts(): Promise<void> {
+    this.#current?.send({ kind: 'retire', isReplaced: false });
+    // Messages are handled in order, so the listeners are closed when the report arrives.
+    const reported = this.report();
+    this.#current = null;
+    await reported;
   }
 
   /**
@@ -188,6 +200,7 @@ export class NodeGateway {
         if (message.kind === 'listening') resolve(message.port);
         if (message.kind === 'failed') reject(new Error(`${message.problem} ${message.details}`));
       });
+      if (this.#current?.isLegacyRoot) await this.#releasePorts();
       const routes = this.#routes ?? { services: [] };
       gateway.send({
         kind: 'listen',

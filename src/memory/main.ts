@@ -9,13 +9,14 @@ import { isPortTaken } from '../drivers/network/free-port.ts';
 import { toMusterError } from '../lib/errors.ts';
 import type { RandomSource } from '../lib/ports/random.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
-import { openFilesMax, returnIdleMemory } from '../lib/system/current-process.ts';
+import { openFilesMax, returnIdleMemory, watchMemoryLimit } from '../lib/system/current-process.ts';
 import {
   readJsonLines,
   serveDaemonConnections,
   writeJsonLine,
 } from '../lib/system/detached-processes.ts';
 import { createSystemRandom } from '../lib/system/random.ts';
+import { serverMemoryBytesMax } from '../lib/system/server-process.ts';
 import { version } from '../lib/version.ts';
 import type { CudaMemory } from './gpu/cuda-memory.ts';
 import { memoryLimits } from './limits.ts';
@@ -68,13 +69,21 @@ const listedMax = 1000;
 export async function runMemory(home: string, kind: 'mem' | 'gpu'): Promise<void> {
   const clock = createSystemClock();
   returnIdleMemory(clock);
-  await serveDaemonConnections(home, kind, clock, new RunningMemory(home));
+  const memory = new RunningMemory(home);
+  watchMemoryLimit(
+    clock,
+    () => serverMemoryBytesMax(memory.peakLentBytes),
+    () => process.exit(1),
+  );
+  await serveDaemonConnections(home, kind, clock, memory);
   process.exit(0);
 }
 
 type Listen = ToMemory & { readonly kind: 'listen' };
 
 class RunningMemory {
+  /** Regions stay when the owner lends less, so the memory limit follows the largest amount. */
+  peakLentBytes = 0;
   readonly #clock = createSystemClock();
   readonly #ended = Promise.withResolvers<void>();
   readonly #daemons = new Set<Socket>();
@@ -136,6 +145,8 @@ class RunningMemory {
   }
 
   #handleMessage(message: ToMemory): void {
+    if ('lentBytes' in message)
+      this.peakLentBytes = Math.max(this.peakLentBytes, message.lentBytes);
     switch (message.kind) {
       case 'listen':
         void this.#listen(message);

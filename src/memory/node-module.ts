@@ -14,10 +14,8 @@ import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
 import type { Worker } from '../tasks/node/worker.ts';
 import { NodeMemory, type NodeMemoryDeps } from './node.ts';
-import type { MemoryClusterRequest, MemoryProcesses } from './ports.ts';
+import { defaultLentFraction, type MemoryClusterRequest, type MemoryProcesses } from './ports.ts';
 
-/** The fraction of memory that is lent unless the owner configures an amount. */
-const defaultLentFraction = 0.25;
 /** Memory in use is reported to the scheduler in steps of this size. */
 const heldStepBytes = 64 << 20;
 

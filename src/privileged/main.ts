@@ -3,6 +3,7 @@
  * at a time on a Unix socket. It exits when neither a daemon nor a gateway needs it, or on SIGTERM when it is
  * replaced.
  */
+
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { chmod, chown, rm } from 'node:fs/promises';
@@ -18,6 +19,7 @@ import { loadConfig } from '../platform/config/model/config.ts';
 import { attemptsRoot, readConfigFile } from '../platform/store/data-directory.ts';
 import { privilegedSocketPath, runDirectory } from './paths.ts';
 import { type Session, startSession } from './server/session.ts';
+import { openServers } from './servers.ts';
 
 /** While no daemon is connected, how often the process checks whether it is still needed. */
 const idleCheckMs = 250;
@@ -39,13 +41,14 @@ export async function runPrivileged([daemonPid, ...flags]: readonly string[]): P
   const config = loadConfig({ flags: args.flags, env: process.env, file: configFile });
   const settings = { home, attemptsDirectory: await attemptsRoot(home), config, configFile, clock };
   process.chdir('/');
+  const servers = await openServers(settings);
 
   let session: Session | undefined;
   const stopping = new AbortController();
   const server = createServer((socket) => {
     // Two drivers must never manage the same attempts. The daemon retries.
     if (session !== undefined || stopping.signal.aborted) return void socket.destroy();
-    session = startSession(socket, settings);
+    session = startSession(socket, { ...settings, servers });
     void session.ended.then(() => {
       session = undefined;
     });

@@ -118,6 +118,11 @@ export const privilegedOperations = {
   /** Kills attempts that hold ports of the node, and returns their names. */
   'node.reclaimPorts': operation(fields({ ports: Type.Array(Port) })).returns<readonly string[]>(),
 
+  // `UnprivilegedServers`
+  'server.start': operation(fields({ kind: Type.Enum(['gw', 'mem', 'gpu']) })).returns<number>(),
+  'server.wake': operation(fields({ pid: Count })).returns<void>(),
+  'server.removeRegions': operation(Nothing).returns<void>(),
+
   // `Driver`
   'driver.start': operation(Nothing).returns<DriverCapabilities>(),
   'driver.stop': operation(Nothing).returns<void>(),

@@ -70,7 +70,9 @@ test('a copied directory is detected, and replacing its identity keeps a backup'
   assert.equal(moved.identity.nodeId, old.nodeId);
   const time = Date.UTC(2030, 0, 2, 3, 4, 5);
   await mkdir(join(home, 'memory'));
-  const fresh = await replaceIdentity(home, otherMachine, time);
+  const fresh = await replaceIdentity(home, otherMachine, time, () =>
+    rm(join(home, 'memory'), { recursive: true }),
+  );
   assert.notEqual(fresh.nodeId, old.nodeId);
   assert.equal((await openIdentity(home, otherMachine)).kind, 'ready');
   const names = (await readdir(home)).toSorted();

@@ -59,12 +59,13 @@ export async function replaceIdentity(
   home: string,
   machineIds: MachineIds,
   wallNow: number,
+  removeRegions: () => Promise<void>,
 ): Promise<NodeIdentity> {
   const time = new Date(wallNow).toISOString().replace(/[:.]/g, '-');
   await rename(identityDirectory(home), join(home, `${directoryName}.old-${time}`));
   // Delete the remote memory regions. Their handles start with a prefix of the old node id, so no
   // client can reach them any more.
-  await rm(join(home, 'memory'), { recursive: true, force: true });
+  await removeRegions();
   const { identity } = await openIdentity(home, machineIds);
   return identity;
 }

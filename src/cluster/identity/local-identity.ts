@@ -34,13 +34,20 @@ export async function resolveLocalIdentity(
     machineIds,
     wallNow,
     log,
-  }: { home: string; machineIds: MachineIds; wallNow: number; log: Log },
+    removeRegions,
+  }: {
+    home: string;
+    machineIds: MachineIds;
+    wallNow: number;
+    log: Log;
+    removeRegions: () => Promise<void>;
+  },
   options: IdentityOptions,
 ): Promise<NodeIdentity> {
   const opened = await openIdentity(home, machineIds);
   if (options.isNewIdentity && opened.kind !== 'created') {
     await assertNoClusterCa(home);
-    return replaceIdentity(home, machineIds, wallNow);
+    return replaceIdentity(home, machineIds, wallNow, removeRegions);
   }
   if (opened.kind !== 'moved') return opened.identity;
   if (options.isMoved) {
@@ -57,7 +64,7 @@ export async function resolveLocalIdentity(
   log.warn('the data directory was copied from another machine; creating a new node identity', {
     home,
   });
-  return replaceIdentity(home, machineIds, wallNow);
+  return replaceIdentity(home, machineIds, wallNow, removeRegions);
 }
 
 /**

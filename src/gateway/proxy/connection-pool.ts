@@ -1,9 +1,11 @@
 /** Upstream connections to replicas, and the keep-alive pool that reuses them. */
+
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Loopback, PlainStream, StreamHandlers } from '../../lib/ports/network.ts';
 import type { ServiceReplica } from '../model/routes.ts';
+import { closeOnError } from './close-on-error.ts';
 
 /** Connect timeout. It is short so that the request can be retried on another replica. */
 const connectTimeoutMs = 2000;
@@ -81,7 +83,10 @@ export class ReplicaConnection implements StreamHandlers {
 }
 
 function streamOver(socket: Socket, handlers: StreamHandlers): PlainStream {
-  socket.on('data', (bytes: Buffer) => handlers.data(bytes));
+  socket.on(
+    'data',
+    closeOnError(socket, (bytes) => handlers.data(bytes)),
+  );
   socket.on('drain', () => handlers.drained());
   socket.on('error', () => {});
   socket.on('end', () => socket.end());

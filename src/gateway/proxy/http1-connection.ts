@@ -5,6 +5,7 @@
  * a WebSocket). It handles one request at a time. A pipelined request starts only after the
  * previous response is complete and the write buffer has drained.
  */
+
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
 import { gatewayLimits } from '../limits.ts';
@@ -22,6 +23,7 @@ import {
 import { serviceOfHost } from '../model/routes.ts';
 import { upstreamRequestHead } from '../model/upstream-request.ts';
 import type { AccessRecord } from './access-log.ts';
+import { closeOnError } from './close-on-error.ts';
 import type { ConnectionContext } from './connection-context.ts';
 import { type ProxyError, proxyErrorOf, renderProxyError } from './error-response.ts';
 import { type Downstream, Exchange } from './exchange.ts';
@@ -65,7 +67,10 @@ export class Http1Connection implements Downstream {
     this.#address = address;
     this.#isSecure = socket instanceof TLSSocket;
     this.#deadline = gateway.now() + gatewayLimits.gatewayHeadMsMax;
-    socket.on('data', (bytes: Buffer) => this.#data(bytes));
+    socket.on(
+      'data',
+      closeOnError(socket, (bytes) => this.#data(bytes)),
+    );
     socket.on('drain', () => {
       this.#exchange?.resume();
       this.#schedulePipelined();
@@ -120,7 +125,7 @@ export class Http1Connection implements Downstream {
       // The end of the current response, or the next 'drain' event, schedules another attempt.
       if (unread === null || this.#isClosed || !this.#canStartRequest) return;
       this.#unread = null;
-      this.#readHead(unread);
+      closeOnError(this.#socket, (bytes) => this.#readHead(bytes))(unread);
       this.#resumeReading();
     });
   }

@@ -20,6 +20,7 @@ import { BodyReader } from '../model/body-reader.ts';
 import { fieldOf, HeadError, type ResponseHead, readRequest, tooLarge } from '../model/http1.ts';
 import { serviceOfHost } from '../model/routes.ts';
 import { headersOf, upstreamRequestHead } from '../model/upstream-request.ts';
+import { closeOnError } from './close-on-error.ts';
 import type { ConnectionContext, Http2Request } from './connection-context.ts';
 import { type ProxyError, proxyErrorOf, renderProxyError } from './error-response.ts';
 import { type Downstream, Exchange } from './exchange.ts';
@@ -123,7 +124,7 @@ class Http2Exchange implements Downstream {
     const { framing } = this.#target.request;
     const isChunked = framing.kind === 'chunked';
     const body = new BodyReader(framing);
-    this.#stream.on('data', (chunk: Buffer) => {
+    const forward = closeOnError(this.#stream, (chunk) => {
       if (chunk.length === 0) return;
       // Abort if the body exceeds Content-Length, because the upstream would parse the excess as
       // another request.
@@ -132,6 +133,7 @@ class Http2Exchange implements Downstream {
       const framed = isChunked ? Buffer.concat([Buffer.from(size), chunk, lineEnd]) : chunk;
       if (!this.#exchange.write(framed)) this.#stream.pause();
     });
+    this.#stream.on('data', forward);
     this.#stream.once('end', () => {
       // An aborted stream also emits 'end'.
       if (this.#stream.aborted) return;

@@ -1,5 +1,7 @@
 /** Pipes two sockets into each other. */
+
 import type { Socket } from 'node:net';
+import { closeOnError } from './close-on-error.ts';
 
 /**
  * Forwards data in both directions with backpressure. When one socket closes, so does the other.
@@ -19,9 +21,9 @@ export function splice(
 }
 
 function forward(from: Socket, to: Socket, inspect: (bytes: Buffer) => boolean): () => void {
-  const data = (bytes: Buffer) => {
+  const data = closeOnError(from, (bytes) => {
     if (inspect(bytes) && !to.write(bytes)) from.pause();
-  };
+  });
   const drain = () => from.resume();
   const end = () => to.end();
   const close = () => {

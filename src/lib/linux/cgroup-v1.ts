@@ -66,11 +66,13 @@ export class CgroupsV1 implements Cgroups {
     const set = (controller: Controller, file: string, value: number) =>
       writeFileSync(join(directories.get(controller) ?? '', file), String(value));
     if (limits.memoryBytes !== undefined) {
-      set('memory', 'memory.limit_in_bytes', limits.memoryBytes);
       // Limit swap too, or excess memory would be swapped out. The file is absent without swap
       // accounting.
       const swap = 'memory.memsw.limit_in_bytes';
       const swapLimit = readControl(directories.get('memory') ?? '', swap);
+      // The memory limit can never exceed the swap limit, so raise that first.
+      if (Number(swapLimit) < limits.memoryBytes) set('memory', swap, limits.memoryBytes);
+      set('memory', 'memory.limit_in_bytes', limits.memoryBytes);
       if (swapLimit !== undefined) set('memory', swap, limits.memoryBytes);
     }
     if (limits.cpus !== undefined) {

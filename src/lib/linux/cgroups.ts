@@ -61,8 +61,8 @@ export interface AttemptGroup {
 export interface Cgroups {
   readonly kind: 'cgroup-v1' | 'cgroup-v2';
   /**
-   * Creates the group `name` with the given limits. If `ownerUid` is set, processes of that uid may
-   * join it.
+   * Creates the group `name` with the given limits, or changes the limits of an existing group. If
+   * `ownerUid` is set, processes of that uid may join it.
    *
    * @throws The OS error, after cleaning up the partly created group.
    */

@@ -40,6 +40,19 @@ export function returnIdleMemory(clock: Clock): () => void {
   return () => cancel();
 }
 
+const memoryCheckMs = 5000;
+
+/**
+ * Calls `exceeded` once if this process's resident memory grows beyond the limit. This bounds a leak where
+ * there is no cgroup, but not a sudden burst or a compromised process.
+ */
+export function watchMemoryLimit(clock: Clock, bytesMax: () => number, exceeded: () => void): void {
+  clock.after(memoryCheckMs, () => {
+    if (process.memoryUsage.rss() > bytesMax()) exceeded();
+    else watchMemoryLimit(clock, bytesMax, exceeded);
+  });
+}
+
 /** Returns this process's open file limit, or Infinity if it is unknown. */
 export function openFilesMax(): number {
   try {

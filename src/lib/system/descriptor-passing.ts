@@ -4,7 +4,7 @@
  * non-blocking and close on exec.
  */
 import { ptr } from 'bun:ffi';
-import { closeSync } from 'node:fs';
+import { chownSync, closeSync, fchmodSync } from 'node:fs';
 import { openCLibrary } from './libc.ts';
 
 /** Linux constants for x64 and arm64, which are both little-endian. */
@@ -14,6 +14,7 @@ const linux = {
   SOCK_NONBLOCK: 0o4000,
   SOCK_CLOEXEC: 0o2000000,
   SOL_SOCKET: 1,
+  SOMAXCONN: 4096,
   SCM_RIGHTS: 1,
   MSG_DONTWAIT: 0x40,
   MSG_NOSIGNAL: 0x4000,
@@ -26,6 +27,8 @@ const openLibc = () =>
     socket: { args: ['int', 'int', 'int'], returns: 'int' },
     socketpair: { args: ['int', 'int', 'int', 'ptr'], returns: 'int' },
     connect: { args: ['int', 'ptr', 'int'], returns: 'int' },
+    bind: { args: ['int', 'ptr', 'int'], returns: 'int' },
+    listen: { args: ['int', 'int'], returns: 'int' },
     // These return `ssize_t`, which is -1, 0 or 1 here.
     sendmsg: { args: ['int', 'ptr', 'int'], returns: 'int' },
     recvmsg: { args: ['int', 'ptr', 'int'], returns: 'int' },
@@ -91,6 +94,26 @@ export function receiveMessage(socket: number): DescriptorMessage | 'closed' | u
 
 /** Returns a connected socket that the runtime does not read from, or undefined on failure. */
 export function connectUnixSocket(path: string): number | undefined {
+  const { connect } = (libc ??= openLibc());
+  return openUnixSocket(path, (fd, address) => connect(fd, address, address.length) === 0);
+}
+
+/** Returns a listening socket to which only the given user can connect, or undefined on failure. */
+export function listenUnixSocket(path: string, uid: number): number | undefined {
+  const { bind, listen } = (libc ??= openLibc());
+  return openUnixSocket(path, (fd, address) => {
+    // On Linux, the file gets the socket's mode.
+    fchmodSync(fd, 0o600);
+    if (bind(fd, address, address.length) !== 0) return false;
+    chownSync(path, uid, uid);
+    return listen(fd, linux.SOMAXCONN) === 0;
+  });
+}
+
+function openUnixSocket(
+  path: string,
+  setUp: (fd: number, address: Buffer) => boolean,
+): number | undefined {
   libc ??= openLibc();
   // `struct sockaddr_un`, whose last byte stays NUL.
   const address = Buffer.alloc(110);
@@ -98,9 +121,13 @@ export function connectUnixSocket(path: string): number | undefined {
   if (address.write(path, 2, 107) !== Buffer.byteLength(path)) return undefined;
   const fd = libc.socket(linux.AF_UNIX, streamType, 0);
   if (fd < 0) return undefined;
-  if (libc.connect(fd, address, address.length) === 0) return fd;
-  closeSync(fd);
-  return undefined;
+  let isSetUp = false;
+  try {
+    isSetUp = setUp(fd, address);
+  } finally {
+    if (!isSetUp) closeSync(fd);
+  }
+  return isSetUp ? fd : undefined;
 }
 
 /** Returns two connected sockets, or undefined if this process has no free descriptors. */

@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
 import { detachedProcesses } from './detached-processes.ts';
+import { sameUserLauncher } from './server-process.ts';
 
 /** A stub that listens like a detached process and reports when it is ready. */
 const listener = `require('node:net').createServer().listen(
@@ -25,7 +26,7 @@ test('the socket file is removed if a process dies just as it is found', async (
   await once(child.stdout, 'data');
   // The stopped process accepts nothing, but the kernel still queues connections for it.
   child.kill('SIGSTOP');
-  const [found, ...others] = await detachedProcesses(home, 'mem').find();
+  const [found, ...others] = await detachedProcesses(home, 'mem', sameUserLauncher(home)).find();
   assert.ok(found);
   assert.equal(others.length, 0);
   child.kill('SIGKILL');
@@ -36,7 +37,11 @@ for (const kind of ['gw', 'mem'] as const) {
   test(`the ${kind} process reports an uncaught exception and keeps running`, async (context) => {
     const home = await mkdtemp(join(tmpdir(), 'detached-'));
     context.after(() => rm(home, { recursive: true, force: true }));
-    const processes = detachedProcesses<unknown, { kind: string; error?: string }>(home, kind);
+    const processes = detachedProcesses<unknown, { kind: string; error?: string }>(
+      home,
+      kind,
+      sameUserLauncher(home),
+    );
     const child = await processes.start();
     context.after(() => child.end({ kind: 'end' }));
     const report = Promise.withResolvers<string | undefined>();
@@ -46,8 +51,8 @@ for (const kind of ['gw', 'mem'] as const) {
       },
       () => report.resolve('the connection closed'),
     );
-    // The message handler throws when it reads a property of null.
-    child.send(null);
+    // The message handler throws because a field is missing or cannot be converted to a string.
+    child.send(kind === 'gw' ? { kind: 'listen' } : { kind: 'holds', handle: { toString: 0 } });
     assert.match(String(await report.promise), /TypeError/);
     const found = await processes.find();
     for (const each of found) each.release();

@@ -3,6 +3,9 @@ import { existsSync, readdirSync, realpathSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { MusterError } from '../errors.ts';
 
+/** Ports below this number need CAP_NET_BIND_SERVICE. */
+export const firstUnprivilegedPort = 1024;
+
 export interface Unprivileged {
   /** The user, and the group with the same number. */
   readonly uid: number;

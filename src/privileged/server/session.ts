@@ -1,8 +1,10 @@
 /** Serves one connection from the daemon. */
+
 import type { Socket } from 'node:net';
 import type { Log, LogLevel } from '../../lib/ports/log.ts';
 import { RpcChannel } from '../../lib/rpc/channel.ts';
 import { dispatchTo } from '../../lib/rpc/operations.ts';
+import type { UnprivilegedServers } from '../../lib/system/unprivileged-servers.ts';
 import type { ConfigSources } from '../../platform/config/model/config.ts';
 import { type DaemonOperations, privilegedOperations } from '../protocol.ts';
 import { createWorkloads, type WorkloadSettings } from '../workloads.ts';
@@ -14,6 +16,7 @@ import { terminalHandlers } from './terminal-handlers.ts';
 
 export interface SessionSettings extends Omit<WorkloadSettings, 'log'> {
   readonly configFile: ConfigSources['file'];
+  readonly servers: UnprivilegedServers;
 }
 
 export interface Session {
@@ -47,6 +50,9 @@ export function startSession(socket: Socket, settings: SessionSettings): Session
   const context = { ...settings, log, workloads, daemon, notify };
   const dispatch = dispatchTo(privilegedOperations, {
     ...hostHandlers(context, settings.configFile),
+    'server.start': ({ kind }) => settings.servers.start(kind),
+    'server.wake': async ({ pid }) => settings.servers.wake(pid),
+    'server.removeRegions': () => settings.servers.removeRegions(),
     ...driverHandlers(context),
     ...fileHandlers(context),
     ...terminalHandlers(context),

@@ -26,7 +26,7 @@ const daemonEntries =
 const rootDirectories = [
   ['attempts', 0, 0o711],
   ['containers', 0, 0o700],
-  ['ports', 0, 0o711],
+  ['ports', serviceUids.gateway, 0o751],
   ['run', 0, 0o711],
   ['logs', daemon, 0o1770],
 ] as const;

@@ -1,0 +1,134 @@
+/** Describes the servers that outlive the daemon, and starts them as the current user. */
+import { type ChildProcess, spawn } from 'node:child_process';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { MusterError } from '../errors.ts';
+import { longRunningEnvironment, subprocessArguments } from '../subprocess.ts';
+import { sendSignal } from './process-table.ts';
+
+/**
+ * Keyed by socket name prefix. Prefixes are short so that the names are no longer than `muster.sock`.
+ *
+ * `oomScore` is the `oom_score_adj`. The OOM killer prefers attempts (500) over the servers, and the
+ * servers over the daemon that restarts them. Lent memory goes before the gateway.
+ */
+export const serverKinds = {
+  gw: { subprocess: '__gateway', name: 'gateway', oomScore: 100 },
+  mem: { subprocess: '__memory', name: 'memory server', oomScore: 200 },
+  gpu: { subprocess: '__memory', name: 'GPU memory server', oomScore: 200 },
+} as const;
+export type ServerKind = keyof typeof serverKinds;
+
+/** The operations on servers that need root if the servers run as their own users. */
+export interface ServerLauncher {
+  /** The owner of the control sockets. A socket of any other user is ignored. */
+  readonly socketUid: number | undefined;
+  /** Resolves with the pid once the server accepts connections. Rejects with UNAVAILABLE. */
+  start(kind: ServerKind): Promise<number>;
+  /** Sends SIGCONT to a server. */
+  wake(pid: number): void;
+}
+
+/** The descriptor at which a server that runs as its own user inherits its control socket. */
+export const controlSocketFd = 3;
+
+/**
+ * Disables Bun's GC timer, which collects three times a second under light load and delays
+ * requests. JavaScriptCore still collects under allocation pressure, and `returnIdleMemory`
+ * collects when idle.
+ */
+const gcEnvironment = { BUN_GC_TIMER_DISABLE: '1' };
+
+/**
+ * Delays returning freed memory to the OS by one second. Otherwise, every large write to a region
+ * would map memory again, which takes as long as copying the data.
+ */
+const memoryEnvironment = { MIMALLOC_PURGE_DELAY: '1000' };
+
+export function controlSocketPath(home: string, kind: ServerKind, pid: number): string {
+  return join(home, `${kind}-${pid}`);
+}
+
+/** Returns the pid in the name of a control socket of this kind, or undefined for any other name. */
+export function controlSocketPid(kind: ServerKind, name: string): number | undefined {
+  const [, prefix, pid] = /^(\w+)-(\d{1,7})$/.exec(name) ?? [];
+  return prefix === kind ? Number(pid) : undefined;
+}
+
+/**
+ * Returns the memory limit of a server: 1 GiB for the runtime and its connections, plus twice the memory
+ * that it lends, because resizing a region can copy it.
+ */
+export function serverMemoryBytesMax(lentBytes: number): number {
+  return 2 ** 30 + 2 * lentBytes;
+}
+
+/** @param libraries Extra library directories for the GPU memory server, in LD_LIBRARY_PATH format. */
+export function sameUserLauncher(home: string, libraries?: string): ServerLauncher {
+  return {
+    socketUid: process.getuid?.(),
+    start: (kind) => serverReady(kind, spawnServer(home, kind, { libraries })),
+    wake: (pid) => sendSignal(pid, 'SIGCONT'),
+  };
+}
+
+interface SpawnOptions {
+  readonly libraries: string | undefined;
+  /** Returns the command that runs the given command as another user. */
+  readonly wrap?: (command: readonly string[]) => readonly [string, ...string[]];
+  /** A listening socket for a server that cannot create its own. */
+  readonly controlSocket?: number;
+}
+
+/** Spawns a server. The caller must pass it to `serverReady` in the same tick. */
+export function spawnServer(home: string, kind: ServerKind, options: SpawnOptions): ChildProcess {
+  const { libraries, wrap, controlSocket } = options;
+  const { subprocess, oomScore } = serverKinds[kind];
+  const command = [
+    process.execPath,
+    ...subprocessArguments(subprocess, import.meta.url),
+    home,
+    kind,
+  ] as const;
+  const [program, ...args] = wrap?.(command) ?? command;
+  const child = spawn(program, args, {
+    cwd: '/',
+    // Do not inherit the caller's environment.
+    env: {
+      ...longRunningEnvironment,
+      ...gcEnvironment,
+      ...(subprocess === '__memory' && memoryEnvironment),
+      ...(kind === 'gpu' && libraries && { LD_LIBRARY_PATH: libraries }),
+    },
+    stdio: ['ignore', 'pipe', 'ignore', ...(controlSocket === undefined ? [] : [controlSocket])],
+    detached: true,
+  });
+  try {
+    writeFileSync(`/proc/${child.pid}/oom_score_adj`, String(oomScore));
+  } catch {
+    // The process has already exited, or the system has no oom_score_adj.
+  }
+  return child;
+}
+
+/** Resolves with the server's pid once it is listening. Rejects with UNAVAILABLE if it exits first. */
+export async function serverReady(kind: ServerKind, child: ChildProcess): Promise<number> {
+  const { promise, resolve } = Promise.withResolvers<boolean>();
+  child.once('exit', () => resolve(false)).on('error', () => resolve(false));
+  child.stdout?.once('data', () => resolve(true));
+  const isReady = await promise;
+  child.stdout?.destroy();
+  child.unref();
+  if (isReady && child.pid !== undefined) return child.pid;
+  throw notStartedError(kind);
+}
+
+export function notStartedError(kind: ServerKind): MusterError {
+  return new MusterError(
+    'UNAVAILABLE',
+    `the ${serverKinds[kind].name} of this node did not start`,
+    {
+      suggestion: 'check that this machine has free memory; Muster will retry',
+    },
+  );
+}

@@ -1,0 +1,220 @@
+/**
+ * Runs as root, and starts the gateway and the memory servers as their own users.
+ *
+ * Those users cannot create files in the data directory. Root therefore creates each control socket, gives
+ * its file to the daemon's user, and lets the server inherit the listening descriptor.
+ */
+import type { ChildProcess } from 'node:child_process';
+import { randomInt } from 'node:crypto';
+import { closeSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { lchown, lstat, mkdir, readdir, realpath, rm, stat, unlink } from 'node:fs/promises';
+import { join } from 'node:path';
+import { MusterError } from '../errors.ts';
+import { type Cgroups, readControl } from '../linux/cgroups.ts';
+import { readProcessLimits } from '../linux/process-limits.ts';
+import type { Clock } from '../ports/clock.ts';
+import { pause } from './clock.ts';
+import { listenUnixSocket } from './descriptor-passing.ts';
+import { listPids, processUid, sendSignal } from './process-table.ts';
+import {
+  controlSocketPath,
+  controlSocketPid,
+  notStartedError,
+  type ServerKind,
+  type ServerLauncher,
+  serverKinds,
+  serverMemoryBytesMax,
+  serverReady,
+  spawnServer,
+} from './server-process.ts';
+import { serviceUids } from './service-users.ts';
+import { gpuGroups, unprivilegedCommand } from './unprivileged-command.ts';
+
+const uids = { gw: serviceUids.gateway, mem: serviceUids.memory, gpu: serviceUids.memory } as const;
+const kinds = ['gw', 'mem', 'gpu'] as const;
+
+/** Time for a root memory server of an earlier version to exit after the daemon has ended it. */
+const exitMsMax = 5000;
+const exitPollMs = 50;
+
+export interface UnprivilegedServersDeps {
+  readonly home: string;
+  readonly clock: Clock;
+  /** Must not be shared with attempts. Without cgroups, only the servers' own checks limit their memory. */
+  readonly cgroups: Cgroups | undefined;
+  /** The most that each memory server may lend. */
+  readonly lentBytes: Readonly<Record<'mem' | 'gpu', number>>;
+  /** Whether the memory server is configured with a port below 1024. */
+  readonly isMemoryPortLow: boolean;
+  /** Extra library directories for the GPU memory server, in LD_LIBRARY_PATH format. */
+  readonly libraries: string | undefined;
+}
+
+export class UnprivilegedServers implements ServerLauncher {
+  readonly socketUid = serviceUids.daemon;
+  readonly #deps: UnprivilegedServersDeps;
+
+  constructor(deps: UnprivilegedServersDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Prepares the data directory and the running servers for a new daemon. Rejects with INVALID_CONFIG if
+   * another service user has created the directory for persistent regions.
+   */
+  async prepare(): Promise<void> {
+    const { home } = this.#deps;
+    await mkdir(join(home, 'run'), { recursive: true, mode: 0o711 });
+    await this.#deps.cgroups?.clean().catch(() => {});
+    await this.#migrateRegions();
+    for (const name of await readdir(home)) {
+      const kind = kinds.find((each) => controlSocketPid(each, name) !== undefined);
+      if (kind === undefined) continue;
+      const pid = controlSocketPid(kind, name) ?? 0;
+      if (this.#kindOf(pid) === kind && processUid(pid) !== 0) this.#raiseLimit(kind, pid);
+      await shareRootSocket(join(home, name));
+    }
+  }
+
+  async start(kind: ServerKind): Promise<number> {
+    const { home, libraries, isMemoryPortLow } = this.#deps;
+    if (kind === 'mem') await this.#awaitMigration();
+    const user = {
+      uid: uids[kind],
+      groups: kind === 'gpu' ? gpuGroups() : [],
+      bindsLowPorts: kind === 'gw' || (kind === 'mem' && isMemoryPortLow),
+      home,
+    };
+    // The final name contains the pid, which is not known yet.
+    const temporary = join(home, 'run', `s${randomInt(1_000_000)}`);
+    const controlSocket = listenUnixSocket(temporary, serviceUids.daemon);
+    if (controlSocket === undefined) throw notStartedError(kind);
+    try {
+      const wrap = (command: readonly string[]) => unprivilegedCommand(user, command);
+      const child = spawnServer(home, kind, { libraries, wrap, controlSocket });
+      if (child.pid !== undefined) this.#adopt(kind, child, child.pid, temporary);
+      return await serverReady(kind, child);
+    } finally {
+      closeSync(controlSocket);
+      rmSync(temporary, { force: true });
+    }
+  }
+
+  /** Ignores a process that is not one of this node's servers. */
+  wake(pid: number): void {
+    if (this.#kindOf(pid) !== undefined) sendSignal(pid, 'SIGCONT');
+  }
+
+  /** Deletes the files of all persistent regions. */
+  async removeRegions(): Promise<void> {
+    const directory = join(this.#deps.home, 'memory');
+    // The memory user controls the entries, so they are not traversed.
+    for (const name of await readdir(directory))
+      await unlink(join(directory, name)).catch(() => {});
+  }
+
+  async #awaitMigration(): Promise<void> {
+    const { clock } = this.#deps;
+    const deadline = clock.now() + exitMsMax;
+    while (!(await this.#migrateRegions())) {
+      if (clock.now() > deadline) throw notStartedError('mem');
+      await pause(clock, exitPollMs);
+    }
+  }
+
+  /** Publishes the control socket of a new server and limits its memory, until it exits. */
+  #adopt(kind: ServerKind, child: ChildProcess, pid: number, socket: string): void {
+    const path = controlSocketPath(this.#deps.home, kind, pid);
+    try {
+      renameSync(socket, path);
+    } catch {
+      // A server that the daemon cannot reach would never be stopped.
+      child.kill('SIGKILL');
+      return;
+    }
+    this.#limit(kind, pid);
+    child.once('exit', () => {
+      void rm(path, { force: true }).catch(() => {});
+      void this.#deps.cgroups?.clean().catch(() => {});
+    });
+  }
+
+  #limit(kind: ServerKind, pid: number): void {
+    try {
+      const limits = { memoryBytes: this.#memoryBytesMax(kind) };
+      const group = this.#deps.cgroups?.create(`server-${kind}-${pid}`, limits);
+      for (const file of group?.joinFiles ?? []) writeFileSync(file, String(pid));
+    } catch {
+      // The server still checks its own memory usage.
+    }
+  }
+
+  /** Follows an increase of the lent memory. Lowering the limit could kill a server with its regions. */
+  #raiseLimit(kind: ServerKind, pid: number): void {
+    const read = (path: string) =>
+      readControl('/', path.replace('proc/self/cgroup', `proc/${pid}/cgroup`));
+    if (readProcessLimits(read).memoryBytes < this.#memoryBytesMax(kind)) this.#limit(kind, pid);
+  }
+
+  #memoryBytesMax(kind: ServerKind): number {
+    return serverMemoryBytesMax(kind === 'gw' ? 0 : this.#deps.lentBytes[kind]);
+  }
+
+  /** Identifies a server by its arguments and its user. An earlier version ran its servers as root. */
+  #kindOf(pid: number): ServerKind | undefined {
+    const commandLine = readCommandLine(pid);
+    return kinds.find(
+      (kind) =>
+        commandLine.endsWith(
+          ['', serverKinds[kind].subprocess, this.#deps.home, kind, ''].join('\0'),
+        ) && [0, uids[kind]].includes(processUid(pid) ?? -1),
+    );
+  }
+
+  /**
+   * Gives the directory of persistent regions to the memory user. Returns false while a root memory server
+   * is running, because root must not write to a directory that another user controls.
+   */
+  async #migrateRegions(): Promise<boolean> {
+    const { memory } = serviceUids;
+    const path = join(this.#deps.home, 'memory');
+    // An existing entry is checked below.
+    await mkdir(path, { mode: 0o700 }).catch(() => {});
+    const { uid } = await lstat(path);
+    if (uid !== 0 && uid !== memory && Object.values<number>(serviceUids).includes(uid)) {
+      throw new MusterError('INVALID_CONFIG', `${path} must belong to root or to uid ${memory}`, {
+        suggestion: 'check its content, then delete it',
+      });
+    }
+    // The machine's owner may have moved the directory and left a symbolic link.
+    const directory = await realpath(path);
+    if ((await stat(directory)).uid === memory) return true;
+    const isRootServer = (pid: number) => this.#kindOf(pid) === 'mem' && processUid(pid) === 0;
+    if ((await listPids()).some(isRootServer)) return false;
+    // The directory is changed last, so that an interrupted migration is resumed.
+    for (const name of await readdir(directory))
+      await lchown(join(directory, name), memory, memory);
+    await lchown(directory, memory, memory);
+    return true;
+  }
+}
+
+/**
+ * Lets the daemon connect to a root server of an earlier version. The socket keeps group 0, by which the
+ * daemon recognises such a server.
+ */
+async function shareRootSocket(path: string): Promise<void> {
+  const found = await lstat(path).catch(() => undefined);
+  // A hard link could be a second name for any of root's sockets.
+  if (found?.isSocket() && found.uid === 0 && found.nlink === 1)
+    await lchown(path, serviceUids.daemon, 0);
+}
+
+/** Returns '' if the process has exited. */
+function readCommandLine(pid: number): string {
+  try {
+    return readFileSync(`/proc/${pid}/cmdline`, 'utf8');
+  } catch {
+    return '';
+  }
+}
