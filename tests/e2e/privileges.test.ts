@@ -149,12 +149,13 @@ describe('privilege separation', () => {
     assert.equal((await lstat(join(node.home, 'unrelated'))).uid, 0);
   });
 
-  test('the privileged process rejects what a compromised daemon could request', async () => {
+  test('the privileged process rejects what a compromised daemon could request', async (t) => {
     const victim = await bed.node('victim');
     const env = { MUSTER_WORKER_ISOLATION_MIN: 'sandbox' };
     await victim.up({ env });
     // Take the frozen daemon's place when the privileged process restarts.
     await victim.pause();
+    t.after(() => victim.resume());
     process.kill(privilegedPid(victim) ?? 0, 'SIGKILL');
     const channel = await until('the privileged process has restarted', async () => {
       const socket = connect(privilegedSocketPath(victim.home));
@@ -208,7 +209,6 @@ describe('privilege separation', () => {
     // The unmodified request is valid, so each rejection above was caused by its attack.
     await channel.call('driver.launch', launch);
     channel.close();
-    await victim.powerOff();
   });
 
   test("a configuration file that the daemon's user created is rejected", async () => {
