@@ -77,7 +77,8 @@ export const host = defineEndpoints('node', {
   lend: endpoint({
     route: 'POST /node/lending',
     summary: 'Change the lending rules of this node',
-    description: 'Omitted fields keep their values.',
+    description:
+      'Omitted fields keep their values. On a node that was started as root, a directory can be shared only with `muster shares create`.',
     role: 'local',
     input: LendingChange.properties,
     output: refTo(Lending),

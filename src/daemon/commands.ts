@@ -24,6 +24,7 @@ import { removeUnusedCopies } from '../privileged/startup/public-program.ts';
 import { ownHome, readArguments, readConfig } from './config.ts';
 import { createNodeDeps } from './node-deps.ts';
 
+export { approveShare } from '../privileged/approved-shares.ts';
 export { backUpAsRoot } from '../privileged/backup.ts';
 
 /** Deletes all of a node's data, and the copies of Muster that no node runs any more. */

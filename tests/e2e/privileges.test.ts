@@ -192,8 +192,8 @@ describe('privilege separation', () => {
       'another directory': () => channel.call('driver.launch', { ...launch, directory: '/etc' }),
       'no sandbox': () => channel.call('driver.launch', { ...launch, isolationLevel: 0 }),
       'a disk device': () => channel.call('driver.launch', { ...launch, devices: ['/dev/mem'] }),
-      'a private mount': () =>
-        channel.call('driver.launch', { ...launch, mounts: { '/m': '/root' } }),
+      'an unshared directory': () =>
+        channel.call('driver.launch', { ...launch, mounts: { '/m': '/etc' } }),
       'a volume path': () =>
         channel.call('driver.launch', { ...launch, volumes: { '/v': '../..' } }),
       'a volume removal': () => channel.call('driver.removeVolume', { name: '../../ca' }),

@@ -3,7 +3,18 @@ import { runCommandLine } from '../../src/cli/command-line.ts';
 import type { Environment, OutputStream } from '../../src/cli/environment.ts';
 
 /** Commands that inspect the local machine's processes, ports or files. */
-const machineCommands = ['up', 'down', 'join', 'leave', 'restore', 'doctor', 'config', 'mem'];
+const machineCommands = [
+  'up',
+  'down',
+  'join',
+  'leave',
+  'restore',
+  'doctor',
+  'config',
+  'mem',
+  'backup',
+  'shares',
+];
 
 /** Returns whether a command only calls the API and prints, and can therefore run in-process. */
 export function canRunInProcess([word = '', ...rest]: readonly string[]): boolean {

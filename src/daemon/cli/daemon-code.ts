@@ -29,6 +29,7 @@ interface CommandsModule {
     directory: string,
     create: (directory: string) => Promise<BackupView>,
   ): Promise<BackupView>;
+  approveShare(home: string, path: string, isShared: boolean): Promise<void>;
   removeState(home: string): Promise<void>;
   discover(
     argv: readonly string[],

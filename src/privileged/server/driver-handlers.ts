@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import type { ImageSource } from '../../drivers/ports.ts';
 import { isolationLevels } from '../../tasks/model/spec.ts';
+import { readApprovedShares } from '../approved-shares.ts';
 import { runDirectory } from '../paths.ts';
 import { assertLaunchAllowed, assertOwnDirectory } from './owner-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
@@ -27,8 +28,11 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
       const isContainer = launch.isolationLevel >= isolationLevels.container;
       const mounts: Record<string, string> = {};
       for (const [mountPoint, path] of Object.entries(launch.mounts ?? {})) {
-        const shared = await sharedDirectories.shareable(path);
-        mounts[mountPoint] = await sharedDirectories.find(shared, [shared], isContainer);
+        mounts[mountPoint] = await sharedDirectories.find(
+          path,
+          await readApprovedShares(home),
+          isContainer,
+        );
       }
       await driver.launch({ ...launch, ...(launch.mounts && { mounts }) });
     },

@@ -12,6 +12,7 @@ import { promisify } from 'node:util';
 import { groupSocketDirectory, groupSocketPath } from '../../lib/data-directory.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
+import { writeApprovedShares } from '../approved-shares.ts';
 
 const { daemon } = serviceUids;
 
@@ -46,6 +47,7 @@ export async function divideDataDirectory(home: string, store: string): Promise<
     await chmod(path, mode);
   }
   await shareConfigFile(join(home, 'muster.toml'));
+  await adoptSharesOfRoot(home);
   const logs = join(home, 'logs');
   await giveTo(daemon, [
     ...(await entriesOf(home, (name) => daemonEntries.test(name))),
@@ -105,4 +107,14 @@ export async function prepareGroupSocket(): Promise<void> {
   await chmod(groupSocketDirectory, 0o755);
   await rm(groupSocketPath, { force: true });
   await symlink(join(groupSocketDirectory, basename(groupSocketPath)), groupSocketPath);
+}
+
+/** Approves the shares in lending rules that root wrote: an earlier version, or `muster restore`. */
+async function adoptSharesOfRoot(home: string): Promise<void> {
+  const file = await lstat(join(home, 'lending.json')).catch(() => undefined);
+  if (!file?.isFile() || file.uid !== 0) return;
+  const { JsonLendingFile } = await import('../../cluster/lending/rules-file.ts');
+  // The daemon reports a file that is not valid.
+  const rules = await new JsonLendingFile(home).read().catch(() => undefined);
+  await writeApprovedShares(home, rules?.directories ?? []);
 }

@@ -87,6 +87,7 @@ export async function share(cli: Cli, [directory]: Arguments): Promise<void> {
   if (directory === undefined) return await showDirectories(cli, before);
   const update = [...before, resolve(directory)];
   const { rules } = await client.request('POST /node/lending', { directories: update });
+  await (await cli.daemonCode.commands()).approveShare(cli.home, resolve(directory), true);
   await showDirectories(cli, rules.directories ?? []);
 }
 
@@ -99,6 +100,7 @@ export async function unshare(cli: Cli, [directory = '']: Arguments): Promise<vo
       details: `shared directories: ${before.join(', ') || 'none'}`,
     });
   }
+  await (await cli.daemonCode.commands()).approveShare(cli.home, path, false);
   const directories = before.filter((one) => one !== path);
   await client.request('POST /node/lending', { directories });
   await showDirectories(cli, directories);
