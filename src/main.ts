@@ -13,6 +13,7 @@ const subprocesses: Readonly<Record<Subprocess, () => Promise<unknown>>> = {
   __terminal: () => import('./drivers/pty/helper.ts'),
   __accounts: () => import('./accounts/pam/helper.ts'),
   __output: () => import('./drivers/process/copy-output.ts'),
+  __files: () => import('./tasks/files/confined/main.ts'),
   __program: async () => {
     const { buildAsProcess } = await import('./install/build-executable.ts');
     await buildAsProcess(process.argv.slice(3));

@@ -10,7 +10,7 @@ import { type TestContext, test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
 import { createSmallDisk, smallDiskSkipReason } from '../../tests/support/small-disk.ts';
 import { MusterError } from '../lib/errors.ts';
-import { packFiles } from '../tasks/files/collect-files.ts';
+import { archiveChunks } from '../tasks/files/confined/file-content.ts';
 import { connect } from './connect.ts';
 import { describeFile, saveOutput, saveOutputs, uploadFile } from './files.ts';
 import { HttpFailure } from './http-connections.ts';
@@ -140,9 +140,9 @@ test('only the selected files are extracted from an output archive', async (t) =
     produced.push({ path, source, sizeBytes, mode: 0o640 });
   }
   const archive = join(from, 'outputs.tar');
-  const size = await packFiles(from, produced, archive);
+  await writeFile(archive, archiveChunks(from, produced));
   const file = await describeFile(archive, 'outputs.tar');
-  assert.equal(file.size_bytes, size);
+  assert.equal(file.size_bytes, (await stat(archive)).size);
   const read = async () => createReadStream(archive, { highWaterMark: 1000 });
   const isWanted = (path: string) => path.startsWith('frames/');
   await saveOutputs(read, file, to, { isWanted });

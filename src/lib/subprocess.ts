@@ -11,6 +11,7 @@ export type Subprocess =
   | '__terminal'
   | '__accounts'
   | '__output'
+  | '__files'
   | '__program'
   | '__gateway'
   | '__memory';

@@ -18,7 +18,7 @@ import type { DriverCapabilities, Launch } from '../../src/drivers/ports.ts';
 import { VolumeDirectories } from '../../src/drivers/process/volumes.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSystemRandom } from '../../src/lib/system/random.ts';
-import { collectFiles } from '../../src/tasks/files/collect-files.ts';
+import { collectFiles } from '../../src/tasks/files/confined/collect-files.ts';
 import { makeImage, needsBusybox, type TestImage } from '../support/images.ts';
 import { engineSkipReason, startEngine, type TestEngine } from '../support/test-engine.ts';
 import { startRegistry } from '../support/test-registry.ts';
@@ -337,7 +337,9 @@ describe('a container image', { skip: missing ?? false }, () => {
       const launch = { ...base, caches, workdir: '/work/.cache/pip' };
       const ended = await world?.run(['sh', '-c', `echo made >/work/out; ${script}`], launch);
       if (!ended) return undefined;
-      const [out] = await collectFiles(join(ended.directory, 'work'), ['out']);
+      const [out] = await collectFiles({ root: join(ended.directory, 'work'), aliases: [] }, [
+        'out',
+      ]);
       assert.deepEqual([out?.path, out?.problem], ['out', undefined]);
       return [ended.stdout, ended.stderr];
     };

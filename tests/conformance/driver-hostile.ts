@@ -173,7 +173,7 @@ export function symlinkAttackTests(subject: DriverSubject, level: number): void 
       (cd ..
       mv work moved && ln -s '${safe}' work
       rm -f stdout stderr; mkfifo stdout stderr
-      for name in stdin.complete lease.next lease pauses.json pauses.json.new assignment.json \\
+      for name in stdin.complete lease.new lease pauses.json pauses.json.new assignment.json \\
         stdin start sandbox-options runner/status runner/expired runner/failed runner/sandbox; do
         rm -f $name; ln -s '${safe}/victim' $name
       done)

@@ -20,7 +20,7 @@ import { rootEntries } from './root-entries.ts';
 import { type Finding, repositoryFiles, type SourceFile } from './source.ts';
 import { fileModes, leaks, leftoverMarks, lineLength } from './text-files.ts';
 import { timedTests } from './timed-tests.ts';
-import { untrustedFiles, untrustedTrees } from './untrusted-files.ts';
+import { untrustedTrees } from './untrusted-files.ts';
 import { shownTimes, wallClock } from './wall-clock.ts';
 
 type Rule = (files: readonly SourceFile[]) => readonly Finding[] | Promise<readonly Finding[]>;
@@ -31,7 +31,6 @@ const rules: Readonly<Record<string, Rule>> = {
   'features depend on each other in the declared order': featureDependencies,
   'imports form no cycles': importCycles,
   'the wall clock is read only in the allowed files': wallClock,
-  'files that a task can write are opened with openUntrusted': untrustedFiles,
   'untrusted directories are deleted with removeTree': untrustedTrees,
   'every server limits its connections': boundedServers,
   'the environment cannot disable TLS verification of nodes': checkedPeers,

@@ -17,7 +17,7 @@ import { rootEntries } from './root-entries.ts';
 import { example, type Finding, root } from './source.ts';
 import { fileModes, leaks, leftoverMarks, lineLength } from './text-files.ts';
 import { timedTests } from './timed-tests.ts';
-import { untrustedFiles, untrustedTrees } from './untrusted-files.ts';
+import { untrustedTrees } from './untrusted-files.ts';
 import { shownTimes, wallClock } from './wall-clock.ts';
 
 /** Formats each finding as `path:line`. */
@@ -263,16 +263,9 @@ describe('text files', () => {
 
 test('recursive rm of an untrusted directory is reported', () => {
   const code = `await rm(a, { force: true });\nawait rm(a, { recursive: true });\n`;
-  const paths = ['src/drivers/process/volumes.ts', 'src/drivers/process/secret-files.ts'];
+  const paths = ['src/drivers/process/volumes.ts', 'src/drivers/container/engine.ts'];
   const found = locations(untrustedTrees(paths.map((path) => example(path, code))));
   assert.deepEqual(found, ['src/drivers/process/volumes.ts:2']);
-});
-
-test('files that a task can write may be opened only in open-untrusted.ts', () => {
-  const code = 'const a = 1;\nconst file = await open(path, constants.O_RDONLY);';
-  const paths = ['src/drivers/process/x.ts', 'src/lib/system/open-untrusted.ts'];
-  const found = locations(untrustedFiles(paths.map((path) => example(path, code))));
-  assert.deepEqual(found, ['src/drivers/process/x.ts:2']);
 });
 
 test('unknown entries in the root directory are reported', () => {

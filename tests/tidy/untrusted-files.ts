@@ -1,11 +1,11 @@
-/** Repository rules for handling files that tasks can write. */
+/** The repository rule for deleting directories that tasks can write. */
 import { type Finding, matchesByLine, type SourceFile } from './source.ts';
 
 /** Only the daemon writes to the blob store, so its files are trusted. */
 const blobStore = /\/blob-store\./;
 
 /** Exempt files: they delete only directories written by the daemon or by its own commands. */
-const exempt = /\/(secret-files|output-pipes|settle-attempt|engine|self-test)\.ts$/;
+const exempt = /\/(engine|self-test)\.ts$/;
 
 /**
  * Finds recursive `rm` calls on untrusted directories. They can take minutes on a deeply nested
@@ -21,25 +21,6 @@ export function untrustedTrees(files: readonly SourceFile[]): readonly Finding[]
         path,
         line,
         message: 'use removeTree to delete an untrusted directory',
-      })),
-    );
-}
-
-const helperPath = 'src/lib/system/open-untrusted.ts';
-
-/**
- * Finds code that opens an attempt's files directly. A task can replace a file with a symbolic link
- * to something that only the daemon may read, or with a FIFO that blocks a thread forever.
- */
-export function untrustedFiles(files: readonly SourceFile[]): readonly Finding[] {
-  return files
-    .filter(({ path }) => /^src\/(tasks\/files|drivers\/process)\/.*\.ts$/.test(path))
-    .filter(({ path }) => path !== helperPath && !blobStore.test(path))
-    .flatMap(({ path, text }) =>
-      [...matchesByLine(text, /O_RDONLY|createReadStream/g)].map(([, line]) => ({
-        path,
-        line,
-        message: `use openUntrusted (${helperPath}) for files that a task can write`,
       })),
     );
 }

@@ -1,12 +1,13 @@
 /** Runs the detached `docker` or `podman` client process that copies a container's output. */
+
 import type { ChildProcess } from 'node:child_process';
-import { closeSync, openSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { closeSync, constants } from 'node:fs';
+import { Directory } from '../../lib/linux/directory.ts';
 import { type ProcessIdentity, readProcessStat } from '../../lib/system/process-table.ts';
 import type { Engine } from './engine.ts';
 
 const statusFile = 'client-status';
+const statusBytesMax = 16;
 /**
  * Records the client's exit status, which is either the container's status or the client's own
  * error code.
@@ -25,8 +26,13 @@ export function startClient(
   args: readonly string[],
   hasStdin: boolean,
 ): { readonly identity: ProcessIdentity; readonly stdin: ChildProcess['stdin'] } {
+  using attempt = Directory.open(directory);
   const outputs = ['stdout', 'stderr'].map((stream) =>
-    openSync(join(directory, stream), 'a', 0o600),
+    attempt.openDescriptor(
+      stream,
+      'file',
+      constants.O_CREAT | constants.O_WRONLY | constants.O_APPEND,
+    ),
   );
   const stdio = [hasStdin ? 'pipe' : 'ignore', ...outputs] as const;
   const { pid = 0, stdin } = engine.detachShell(
@@ -45,6 +51,7 @@ export function startClient(
  * undefined.
  */
 export async function readClientStatus(directory: string): Promise<number | undefined> {
-  const text = await readFile(join(directory, statusFile), 'utf8').catch(() => '');
+  using attempt = Directory.find(directory);
+  const text = String((await attempt?.read(statusFile, statusBytesMax))?.bytes ?? '');
   return text === '' ? undefined : Number(text);
 }

@@ -1,21 +1,11 @@
 /** The driver for isolation level 3, which runs attempts in Docker or Podman containers. */
 import { createHash } from 'node:crypto';
-import { existsSync, statSync, truncateSync } from 'node:fs';
-import {
-  chmod,
-  lstat,
-  mkdir,
-  readdir,
-  readFile,
-  rename,
-  rm,
-  stat,
-  writeFile,
-} from 'node:fs/promises';
+import { lstat, mkdir, readdir, rename, stat } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { usageOfGroupOf } from '../../lib/linux/cgroups.ts';
+import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
 import {
@@ -39,7 +29,8 @@ import type {
   Launch,
 } from '../ports.ts';
 import { type LaunchRecord, readTerminalCommand } from '../process/launch-script.ts';
-import { discardOldestOutput } from '../process/oldest-output.ts';
+import { discardOldestOutput, largestLogBytes, logBytes } from '../process/oldest-output.ts';
+import { giveWorkTo } from '../process/prepare-directory.ts';
 import { leaseEnd, writeLease } from '../process/runner.ts';
 import { removeSecrets, writeSecrets } from '../process/secret-files.ts';
 import { exitReport, outputReason } from '../process/settle-attempt.ts';
@@ -58,6 +49,9 @@ import type { ContainerState, Engine } from './engine.ts';
 import { EngineHost, type EngineHostDeps, type EngineStatus } from './engine-host.ts';
 import { throwImageNotFound } from './engine-images.ts';
 import leaseGuard from './lease-guard.sh' with { type: 'text' };
+
+/** Limit on the size of `container.json`. */
+const recordBytesMax = 1 << 20;
 
 export const containerLevel = 3;
 /** Interval at which running attempts are polled. */
@@ -193,13 +187,13 @@ export class ContainerDriver implements Driver {
       throw new MusterError('INVALID_ARGUMENT', 'a container needs an image');
     }
     const home = launch.mounts && { HOME: '/work' };
-    await writeFile(join(directory, 'environment'), environmentFile({ ...home, ...env }), {
-      mode: 0o600,
-    });
+    using attemptDirectory = Directory.open(directory);
+    await attemptDirectory.writeFile('environment', environmentFile({ ...home, ...env }), 0o600);
     // Any user in the container may write to work/. The private parent directory keeps host users
     // out.
-    await chmod(directory, 0o700);
-    await chmod(join(directory, 'work'), 0o777);
+    await attemptDirectory.chmod('', 0o700);
+    if (process.getuid?.() === 0) await giveWorkTo(attemptDirectory, 0);
+    await attemptDirectory.chmod('work', 0o777);
     const created = await this.#create(engine, { ...launch, image });
     const { name } = created;
     const place = { directory, name, bootId: this.#bootId };
@@ -261,9 +255,8 @@ export class ContainerDriver implements Driver {
       if (launch.mounts) await directories.open(volumeNames, user, readerId);
       // The engine would create these mount points with an owner whose files this user cannot
       // delete.
-      for (const path of Object.keys(caches)) {
-        await mkdir(join(directory, path.slice(1)), { recursive: true });
-      }
+      using attempt = Directory.open(directory);
+      for (const path of Object.keys(caches)) await attempt.makeDirectory(path.slice(1), 0o777);
       // Images run as different users, so cache files must be accessible to all of them.
       for (const cache of Object.values(caches))
         await makeWorldWritable(directories.filesOf(cache));
@@ -301,7 +294,8 @@ export class ContainerDriver implements Driver {
   }
 
   async adopt(key: AttemptKey, directory: string): Promise<'running' | 'unknown'> {
-    const text = await readFile(join(directory, 'container.json'), 'utf8').catch(() => '');
+    using files = Directory.find(directory);
+    const text = String((await files?.read('container.json', recordBytesMax))?.bytes ?? '');
     if (text === '') {
       await this.#host.engine?.remove(nameOf(directory)).catch(() => undefined);
       return 'unknown';
@@ -424,9 +418,7 @@ export class ContainerDriver implements Driver {
 
   async #enforceOutputLimit(attempt: Attempt): Promise<void> {
     const { outputBytes } = attempt.record;
-    const isTooLong = ['stdout', 'stderr'].some(
-      (stream) => statSync(join(attempt.directory, stream)).size > outputBytes,
-    );
+    const isTooLong = largestLogBytes(attempt.directory) > outputBytes;
     if (!isTooLong || attempt.killReason !== undefined) return;
     if (attempt.record.losesOldest && (await discardOldestOutput(attempt.directory, outputBytes)))
       return;
@@ -436,18 +428,18 @@ export class ContainerDriver implements Driver {
 
   async #settle(attempt: Attempt, state: ContainerState | null): Promise<DriverExit> {
     const { directory, record } = attempt;
-    const isLeaseExpired = existsSync(join(directory, 'expired'));
-    await rm(join(directory, 'lease'), { force: true });
+    using files = Directory.open(directory);
+    const isLeaseExpired = files.stat('expired') !== undefined;
+    await files.remove('lease');
     const removed = this.#removeWithRetry(record.name);
     if (state !== null) await removed;
     await removeSecrets(record.secretsFolder);
     await this.#options.volumes.close(record.volumes ?? [], basename(directory));
     // Reclaim all files, whichever user the container ran as. No other user had files here.
     await chownTree(join(directory, 'work'), 0);
-    for (const stream of ['stdout', 'stderr']) {
-      const path = join(directory, stream);
-      const isTooLong = statSync(path).size > record.outputBytes && !record.losesOldest;
-      if (isTooLong) truncateSync(path, record.outputBytes);
+    for (const stream of ['stdout', 'stderr'] as const) {
+      const isTooLong = logBytes(files, stream) > record.outputBytes && !record.losesOldest;
+      if (isTooLong) await files.truncate(stream, record.outputBytes);
     }
     const isOver = state !== null && !['running', 'created', 'paused'].includes(state.Status);
     const isKnown = isOver && (await this.#exitedByItself(attempt, state));
@@ -647,7 +639,8 @@ function capabilitiesOf({ isUsable, problem }: EngineStatus): DriverCapabilities
 }
 
 async function writeRecord({ directory, record }: Attempt): Promise<void> {
-  await writeFile(join(directory, 'container.json'), JSON.stringify(record), { mode: 0o600 });
+  using files = Directory.open(directory);
+  await files.replaceFile('container.json', JSON.stringify(record), 0o600);
 }
 
 function noEngine(): never {

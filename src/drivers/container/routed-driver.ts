@@ -1,6 +1,5 @@
 /** Combines the exec driver and the container driver into one. */
-import { existsSync } from 'node:fs';
-import { join } from 'node:path';
+import { Directory } from '../../lib/linux/directory.ts';
 import type { AttemptKey, Driver, DriverCapabilities, DriverEvents } from '../ports.ts';
 import { type ContainerDriver, containerLevel } from './container-driver.ts';
 
@@ -34,8 +33,7 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
       return await merge(found);
     },
     stop: async () => void (await Promise.all([exec.stop(), container.stop()])),
-    adopt: (key, directory) =>
-      (existsSync(join(directory, 'environment')) ? container : exec).adopt(key, directory),
+    adopt: (key, directory) => (isContainer(directory) ? container : exec).adopt(key, directory),
     pullImage: (image, onProgress) =>
       driverForLevel(image.isolationLevel).pullImage(image, onProgress),
     findImage: async (name) => (await container.findImage(name)) ?? (await exec.findImage(name)),
@@ -54,4 +52,10 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
     removeCache: (cache) => exec.removeCache(cache),
     ownerOf: (pid) => exec.ownerOf(pid),
   };
+}
+
+/** Only the container driver writes an `environment` file. */
+function isContainer(directory: string): boolean {
+  using attempt = Directory.find(directory);
+  return attempt?.stat('environment') !== undefined;
 }

@@ -2,12 +2,13 @@
  * Allocates loopback ports for attempts, verifies who listens on them, and runs TCP and HTTP health
  * checks.
  */
+
 import { once } from 'node:events';
-import { readdir, stat } from 'node:fs/promises';
 import type { Socket as TcpSocket } from 'node:net';
 import { basename, dirname } from 'node:path';
 import type { Duplex } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { Directory } from '../../lib/linux/directory.ts';
 import type { LocalPorts } from '../../lib/ports/network.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
@@ -81,7 +82,8 @@ export class LoopbackPorts implements LocalPorts {
     const hostPorts = ports.filter((port) => !this.#networks.has(port));
     if (hostPorts.length === 0 || directory === '') return null;
     const hasOwnUids = [0, serviceUids.daemon].includes(process.getuid?.() ?? -1);
-    const { gid = 0 } = (hasOwnUids && (await stat(directory).catch(() => undefined))) || {};
+    using attempt = hasOwnUids ? Directory.find(directory) : undefined;
+    const gid = attempt?.stat()?.gid ?? 0;
     if (hasOwnUids && gid === 0) return null;
     for (const port of hostPorts) {
       const sockets = await socketsAt([port]);
@@ -106,7 +108,8 @@ export class LoopbackPorts implements LocalPorts {
     const inodes = sockets.map(({ inode }) => inode);
     const found = `${directory} ${inodes.join()}`;
     if (sockets.length === 0 || this.#verified.get(port) === found) return false;
-    const names = new Set(await readdir(dirname(directory)).catch(() => []));
+    using active = Directory.find(dirname(directory));
+    const names = new Set(await active?.list().catch(() => []));
     const holders = await attemptsOf(
       await processesWithSocket((inode) => inodes.includes(inode)),
       names,

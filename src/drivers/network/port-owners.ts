@@ -23,11 +23,10 @@ export async function processesWithSocket(isMatch: SocketFilter): Promise<readon
   const found: number[] = [];
   let reads = 0;
   for (const pid of await listPids()) {
-    const directory = `/proc/${pid}/fd`;
-    for (const name of await readdir(directory).catch(() => [])) {
+    for (const name of await readdir(`/proc/${pid}/fd`).catch(() => [])) {
       reads += 1;
       if (reads % readsPerTick === 0) await nextTurn();
-      const inode = socketAt(`${directory}/${name}`);
+      const inode = socketAt(pid, name);
       if (inode === undefined || !isMatch(inode)) continue;
       found.push(pid);
       break;
@@ -36,9 +35,9 @@ export async function processesWithSocket(isMatch: SocketFilter): Promise<readon
   return found;
 }
 
-function socketAt(path: string): number | undefined {
+function socketAt(pid: number, fd: string): number | undefined {
   try {
-    const [, inode] = /^socket:\[(\d+)\]$/.exec(readlinkSync(path)) ?? [];
+    const [, inode] = /^socket:\[(\d+)\]$/.exec(readlinkSync(`/proc/${pid}/fd/${fd}`)) ?? [];
     return inode === undefined ? undefined : Number(inode);
   } catch {
     // The descriptor has been closed in the meantime.

@@ -1,8 +1,10 @@
 /** Reclaims the node's own ports by killing the attempts that have bound them. */
+
 import { execFile } from 'node:child_process';
-import { readdir, readlink, stat } from 'node:fs/promises';
+import { readlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
 import {
@@ -59,7 +61,8 @@ async function killByUid(directory: string, sockets: readonly Socket[] | undefin
 
 /** Like `killByUid`, for nodes whose attempts share the daemon's uid. */
 async function killByMarker(directory: string, sockets: readonly Socket[] | undefined) {
-  const names = new Set(await readdir(directory).catch(() => []));
+  using active = Directory.find(directory);
+  const names = new Set(await active?.list().catch(() => []));
   if (names.size === 0) return [];
   const inodes = sockets && new Set(sockets.map(({ inode }) => inode));
   const holders = await processesWithSocket((inode) => inodes?.has(inode) ?? true);
@@ -89,12 +92,10 @@ interface ReclaimOptions {
  * attempt ends.
  */
 async function attemptsByUid(directory: string): Promise<ReadonlyMap<number, string>> {
-  const names = await readdir(directory).catch(() => []);
-  const found = names.map(async (name) => {
-    const { gid = 0 } = (await stat(join(directory, name)).catch(() => undefined)) ?? {};
-    return [gid, name] as const;
-  });
-  return new Map((await Promise.all(found)).filter(([gid]) => gid !== 0));
+  using active = Directory.find(directory);
+  const names = (await active?.list().catch(() => undefined)) ?? [];
+  const found = names.map((name) => [active?.stat(name)?.gid ?? 0, name] as const);
+  return new Map(found.filter(([gid]) => gid !== 0));
 }
 
 async function areTaken(host: string, ports: readonly number[]): Promise<boolean> {

@@ -1,6 +1,5 @@
 /** Polls running attempts for resource usage, limit violations and the exit of adopted attempts. */
-import { stat } from 'node:fs/promises';
-import { join } from 'node:path';
+
 import type { Clock } from '../../lib/ports/clock.ts';
 import {
   descendants,
@@ -13,6 +12,7 @@ import type { DriverLoad } from '../ports.ts';
 import type { Attempt } from './attempt.ts';
 import { supervisorPid } from './attempt.ts';
 import type { DiskUsageMonitor } from './disk-usage.ts';
+import { largestLogBytes } from './oldest-output.ts';
 
 /** Poll interval. Attempts that end sooner than this are never polled. */
 const pollMs = 1000;
@@ -93,7 +93,7 @@ export class AttemptWatch {
         }
       }
       for (const attempt of mature) {
-        const sizeBytes = await outputSizeBytes(attempt.facts.directory);
+        const sizeBytes = largestLogBytes(attempt.facts.directory);
         if (sizeBytes > attempt.facts.record.outputBytes) await this.#deps.outputExceeded(attempt);
       }
     } catch (error) {
@@ -114,17 +114,6 @@ export class AttemptWatch {
     this.#cancelAdopted = null;
     if (adopted.length > 0) this.wakeForAdopted();
   }
-}
-
-/** Returns the size of stdout or stderr, whichever is larger. */
-async function outputSizeBytes(directory: string): Promise<number> {
-  const sizes = await Promise.all(
-    ['stdout', 'stderr'].map(async (stream) => {
-      const found = await stat(join(directory, stream)).catch(() => undefined);
-      return found?.isFile() ? found.size : 0;
-    }),
-  );
-  return Math.max(...sizes);
 }
 
 /**

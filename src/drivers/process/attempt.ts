@@ -2,10 +2,9 @@
  * The exec driver's state for one attempt, and how that state is recovered from the attempt
  * directory.
  */
-import { existsSync } from 'node:fs';
-import { readFile, stat, unlink, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
+
 import type { AttemptGroup } from '../../lib/linux/cgroups.ts';
+import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
 import { isAlive, type ProcessIdentity, processUid } from '../../lib/system/process-table.ts';
@@ -114,6 +113,9 @@ export function attemptName({ taskId, attempt }: AttemptKey): string {
  * start it.
  */
 const revoked = 'revoked\n';
+const claimFile = `${runnerDirectory}/claim`;
+/** Far more than the kernel accepts for a command and its environment. */
+const startScriptBytesMax = 64 << 20;
 /** A runner writes its claim in a single write, immediately after creating the file. */
 const claimTries = 50;
 const claimRetryMs = 20;
@@ -142,21 +144,22 @@ export async function findAttempt(
   directory: string,
   clock: Clock,
 ): Promise<FoundAttempt | undefined> {
-  const claimFile = join(directory, runnerDirectory, 'claim');
+  using attempt = Directory.find(directory);
+  if (!attempt) return undefined;
   for (let tries = 0; tries < claimTries; tries++) {
     const found = await readRunnerFile(directory, 'claim');
     if (!found) {
       // If a runner won the race, the next iteration reads its claim. A file that is still
       // unreadable is not a claim.
-      if ((await revoke(claimFile)) || tries > 0) return undefined;
+      if ((await revoke(attempt)) || tries > 0) return undefined;
       continue;
     }
     if (found.text === revoked) return undefined;
     const claim = parseRunnerClaim(found.text);
     const record = await readLaunchRecord(directory);
     if (claim && record) {
-      const hasAllStdin = !record.stdin || existsSync(join(directory, stdinCompleteFile));
-      const { gid: directoryGid } = await stat(directory);
+      const hasAllStdin = !record.stdin || attempt.stat(stdinCompleteFile) !== undefined;
+      const directoryGid = attempt.stat()?.gid ?? 0;
       return { record, claim, claimedAt: found.changedAt, hasAllStdin, directoryGid };
     }
     // An old incomplete claim will never be completed. Do not wait, because startup may adopt
@@ -169,7 +172,10 @@ export async function findAttempt(
 }
 
 export async function readLaunchRecord(directory: string): Promise<LaunchRecord | undefined> {
-  return parseLaunchRecord(await readFile(join(directory, 'start'), 'utf8').catch(() => ''));
+  using attempt = Directory.find(directory);
+  return parseLaunchRecord(
+    String((await attempt?.read('start', startScriptBytesMax))?.bytes ?? ''),
+  );
 }
 
 /**
@@ -177,19 +183,19 @@ export async function readLaunchRecord(directory: string): Promise<LaunchRecord 
  * revoked.
  */
 export async function isUnclaimed(directory: string): Promise<boolean> {
-  const claimFile = join(directory, runnerDirectory, 'claim');
-  // The synchronous call is cheap, because the directory was just created and is cached.
-  if (!existsSync(claimFile)) return true;
+  using attempt = Directory.find(directory);
+  if (!attempt?.stat(claimFile)) return true;
   const found = await readRunnerFile(directory, 'claim');
   if (found?.text !== revoked) return false;
-  await unlink(claimFile);
+  await attempt.remove(claimFile);
   return true;
 }
 
 /** Returns false if a runner claimed the attempt first. A missing directory counts as revoked. */
-async function revoke(claimFile: string): Promise<boolean> {
+async function revoke(attempt: Directory): Promise<boolean> {
   try {
-    await writeFile(claimFile, revoked, { flag: 'wx', mode: 0o600 });
+    await using file = await attempt.createFile(claimFile, 0o600);
+    await file.writeFile(revoked);
     return true;
   } catch (error) {
     return error instanceof Error && 'code' in error && error.code === 'ENOENT';

@@ -1,7 +1,7 @@
 /** Validates an attempt's mount points on the node, before they are passed to bwrap. */
-import { lstat } from 'node:fs/promises';
-import { join } from 'node:path';
+
 import { MusterError } from '../../lib/errors.ts';
+import { Directory } from '../../lib/linux/directory.ts';
 import { checkMountPoints, resolveVarTmp } from '../../tasks/model/mount-points.ts';
 import type { Launch } from '../ports.ts';
 
@@ -27,10 +27,11 @@ export async function checkMounts(launch: Launch): Promise<void> {
  * no process yet, so they cannot change between this check and the mount.
  */
 async function checkDirectories(attemptDirectory: string, mountPoint: string): Promise<void> {
+  using attempt = Directory.open(attemptDirectory);
   let path = '';
   for (const name of mountPoint.split('/').slice(1)) {
     path = `${path}/${name}`;
-    const found = await lstat(join(attemptDirectory, path)).catch(() => undefined);
+    const found = attempt.stat(path.slice(1));
     // bwrap creates missing directories.
     if (found === undefined) return;
     if (found.isDirectory()) continue;

@@ -3,26 +3,19 @@
  * of all attempts from pipes to files. It outlives the daemon as long as any attempt is running,
  * and removes its pipes before it exits.
  */
+
 import { execFile } from 'node:child_process';
-import {
-  appendFile,
-  chmodSync,
-  closeSync,
-  constants,
-  lchownSync,
-  mkdirSync,
-  openSync,
-  rmdirSync,
-  rmSync,
-} from 'node:fs';
-import { writeFile } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { appendFile, closeSync, constants } from 'node:fs';
+import { basename, dirname } from 'node:path';
 import { clearInterval, setInterval } from 'node:timers';
 import { promisify } from 'node:util';
+import { succeeds } from '../../lib/errors.ts';
+import { Directory } from '../../lib/linux/directory.ts';
 import { openCLibrary } from '../../lib/system/libc.ts';
 import {
   type FromCopier,
   type OutputRequest,
+  openPipe,
   pipePathsOf,
   type ToCopier,
   unwrittenFile,
@@ -46,15 +39,7 @@ const pipeBytesMax = 1 << 20;
 /** Interval between checks that the runners are alive, once the daemon has disconnected. */
 const runnerPollMs = 1000;
 
-/** Opens a FIFO for reading without waiting for a writer. */
-const readFlags = constants.O_NONBLOCK;
-/** An attempt could replace the file, so do not follow a symbolic link or block on a FIFO. */
-const appendFlags =
-  constants.O_CREAT |
-  constants.O_WRONLY |
-  constants.O_APPEND |
-  constants.O_NOFOLLOW |
-  constants.O_NONBLOCK;
+const appendFlags = constants.O_CREAT | constants.O_WRONLY | constants.O_APPEND;
 
 interface CopyJob {
   readonly runnerPid: number;
@@ -76,6 +61,8 @@ const jobs = new Map<string, CopyJob>();
 let pipeLibrary: { mkfifo(path: Buffer, mode: number): number } | undefined;
 /** Pipes that are available for reuse. */
 const free = new Set<string>();
+/** The directories in which this process has created pipes. */
+const pipeDirectories = new Set<string>();
 let hasDaemon = true;
 
 // At system shutdown every process gets SIGTERM. Keep running to copy the attempts' final output.
@@ -87,7 +74,7 @@ process.on('message', (message: ToCopier) => {
 });
 process.on('disconnect', () => {
   hasDaemon = false;
-  for (const pipes of free) remove(pipes);
+  void remove([...free]);
   const poll = () => {
     for (const [pipes, { runnerPid }] of jobs) if (!isRunning(runnerPid)) finish(pipes);
   };
@@ -103,21 +90,20 @@ async function serve(request: OutputRequest): Promise<void> {
   const { pipes, directory, runnerPid } = request;
   try {
     await preparePipes(request);
-    const files = [join(directory, 'stdout'), join(directory, 'stderr')];
     const [out = 0, err = 0, stdout = 0, stderr = 0] = openAll([
-      ...pipePathsOf(pipes).map((path) => ({ path, flags: readFlags })),
-      ...files.map((path) => ({ path, flags: appendFlags })),
+      ...pipePathsOf(pipes).map((path) => () => openPipe(path, constants.O_RDONLY)),
+      ...['stdout', 'stderr'].map((name) => () => openToAppend(directory, name)),
     ]);
     const streams = [startReading(out, stdout), startReading(err, stderr)];
     jobs.set(pipes, { runnerPid, streams, endPollTimer: undefined, isPipeStillOpen: false });
     sendToDaemon({ kind: 'ready', pipes });
     const areComplete = await Promise.all(streams.map(copy));
     // An empty marker file can be created even on a full disk.
-    if (areComplete.includes(false)) await writeFile(join(directory, unwrittenFile), '');
-    release(pipes);
+    if (areComplete.includes(false)) closeSync(openToAppend(directory, unwrittenFile));
+    await release(pipes);
     sendToDaemon({ kind: 'finished', pipes });
   } catch (error) {
-    release(pipes);
+    await release(pipes);
     sendToDaemon({ kind: 'failed', pipes, problem: String(error) });
   }
 }
@@ -128,16 +114,26 @@ async function serve(request: OutputRequest): Promise<void> {
  */
 async function preparePipes({ pipes, mkfifo, uid, isUnderWay }: OutputRequest): Promise<void> {
   const ends = pipePathsOf(pipes);
-  if (!free.delete(pipes) && !isUnderWay) {
-    mkdirSync(dirname(pipes), { recursive: true });
-    chmodSync(dirname(pipes), 0o711);
+  const isNew = !free.delete(pipes) && !isUnderWay;
+  pipeDirectories.add(dirname(pipes));
+  using directory = isNew
+    ? await Directory.create(dirname(pipes), 0o711)
+    : Directory.open(dirname(pipes));
+  if (isNew) {
+    await directory.chmod('', 0o711);
     for (const path of ends) {
-      rmSync(path, { force: true });
+      await directory.remove(basename(path));
       // Fall back to the mkfifo program, which also reports why it fails.
       if (!makePipe(path)) await run(mkfifo, ['-m', '600', path]);
     }
   }
-  if (uid !== undefined) for (const path of ends) lchownSync(path, uid, uid);
+  if (uid !== undefined)
+    await Promise.all(ends.map((path) => directory.chown(basename(path), uid, uid)));
+}
+
+function openToAppend(directory: string, name: string): number {
+  using attempt = Directory.open(directory);
+  return attempt.openDescriptor(name, 'file', appendFlags);
 }
 
 /**
@@ -155,10 +151,10 @@ function makePipe(path: string): boolean {
 }
 
 /** Opens all the files, or closes those already opened and throws. */
-function openAll(files: readonly { path: string; flags: number }[]): readonly number[] {
+function openAll(openers: readonly (() => number)[]): readonly number[] {
   const fds: number[] = [];
   try {
-    for (const { path, flags } of files) fds.push(openSync(path, flags, 0o600));
+    for (const open of openers) fds.push(open());
     return fds;
   } catch (error) {
     for (const fd of fds) closeSync(fd);
@@ -202,7 +198,7 @@ function finish(pipes: string): void {
   // Open and close each pipe, so that the reader sees EOF even if the attempt never opened it.
   for (const path of pipePathsOf(pipes)) {
     try {
-      closeSync(openSync(path, constants.O_WRONLY | constants.O_NONBLOCK));
+      closeSync(openPipe(path, constants.O_WRONLY));
     } catch {
       // The reader has already finished.
     }
@@ -221,25 +217,30 @@ function finish(pipes: string): void {
   }, openPipePollMs);
 }
 
-/** Keeps the pipes for reuse, unless a process may still have them open. */
-function release(pipes: string): void {
+/** Keeps the pipes for reuse, unless a process may still have them open. Never rejects. */
+async function release(pipes: string): Promise<void> {
   const job = jobs.get(pipes);
   jobs.delete(pipes);
   clearInterval(job?.endPollTimer);
-  if (!hasDaemon || !job || job.isPipeStillOpen) return remove(pipes);
-  for (const path of pipePathsOf(pipes)) {
-    if (process.getuid?.() === 0) lchownSync(path, 0, 0);
-    chmodSync(path, 0o600);
-  }
-  free.add(pipes);
+  const isReusable = job !== undefined && !job.isPipeStillOpen && (await succeeds(reclaim(pipes)));
+  if (isReusable && hasDaemon) free.add(pipes);
+  else await remove([pipes]);
 }
 
-function remove(pipes: string): void {
-  for (const path of pipePathsOf(pipes)) rmSync(path, { force: true });
-  try {
-    rmdirSync(dirname(pipes));
-  } catch {
-    // The directory still contains other pipes.
+/** Revokes the attempt's access to its pipes. */
+async function reclaim(pipes: string): Promise<void> {
+  using directory = Directory.open(dirname(pipes));
+  const names = pipePathsOf(pipes).map((path) => basename(path));
+  if (process.getuid?.() === 0) await Promise.all(names.map((name) => directory.chown(name, 0, 0)));
+  await Promise.all(names.map((name) => directory.chmod(name, 0o600)));
+}
+
+/** Removes pipes, and their empty directories once no new request can arrive. Never rejects. */
+async function remove(pairs: readonly string[]): Promise<void> {
+  for (const path of [...pairs.flatMap(pipePathsOf), ...(hasDaemon ? [] : pipeDirectories)]) {
+    using parent = Directory.find(dirname(path));
+    // A directory may still contain other pipes.
+    await parent?.remove(basename(path)).catch(() => undefined);
   }
 }
 

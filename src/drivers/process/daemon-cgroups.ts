@@ -24,10 +24,9 @@ export function findDaemonCgroups(
  * @param name The name of this daemon's cgroup, which must be unique on the machine.
  */
 export async function findCgroups(name: string, clock: Clock): Promise<Cgroups | undefined> {
-  const read = (path: string) => readFile(path, 'utf8').catch(() => '');
   const [mounts, membership] = await Promise.all([
-    read('/proc/self/mounts'),
-    read('/proc/self/cgroup'),
+    readFile('/proc/self/mounts', 'utf8').catch(() => ''),
+    readFile('/proc/self/cgroup', 'utf8').catch(() => ''),
   ]);
   return (
     (await findCgroupsV2(mounts, membership, name, clock)) ??

@@ -1,6 +1,7 @@
 /** Enforces the disk limits of running attempts by measuring their directories with `du`. */
-import { statfsSync } from 'node:fs';
+
 import { text } from 'node:stream/consumers';
+import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { taskLimits } from '../../tasks/limits.ts';
 import { driverLimits } from '../limits.ts';
@@ -24,10 +25,15 @@ const scanTimeoutMs = 30_000;
 
 /** The default disk limit of an attempt: half of the free space. */
 export function diskBytesDefault(directory: string): number | undefined {
-  const { blocks, bavail, frsize } = statfsSync(directory);
+  const { blocks, bavail, frsize } = statfsOf(directory);
   // Some file systems report no size.
   if (blocks === 0) return undefined;
   return Math.max(taskLimits.diskFreeBytesMin, Math.floor((bavail * frsize) / 2));
+}
+
+function statfsOf(directory: string) {
+  using attempt = Directory.open(directory);
+  return attempt.statfs();
 }
 
 export interface DiskUsageMonitorDeps {
@@ -56,7 +62,7 @@ export class DiskUsageMonitor {
     const [first] = attempts;
     const startedMs = clock.now();
     if (du === undefined || !first || startedMs < this.#dueMs) return;
-    const { bavail, frsize, ffree } = statfsSync(first.facts.directory);
+    const { bavail, frsize, ffree } = statfsOf(first.facts.directory);
     const haveFilesChanged = !(Math.abs(ffree - this.#freeFiles) < changeFilesMin);
     if (Math.abs(bavail * frsize - this.#freeBytes) < changeBytesMin && !haveFilesChanged) return;
     this.#freeBytes = bavail * frsize;

@@ -1,9 +1,10 @@
 /** The exec driver, which runs attempts as host processes at isolation levels 0 to 2. */
-import { stat } from 'node:fs/promises';
+
 import { resolve } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Cgroups } from '../../lib/linux/cgroups.ts';
+import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { pause, readUptimeMs } from '../../lib/system/clock.ts';
@@ -258,7 +259,7 @@ export class ExecDriver implements Driver {
       const slot = uid - uidBase;
       if (slot >= 0 && slot < uidsPerDaemon) this.#runtime.pool.reserve(slot);
     }
-    const leftoverOwners = await findLeftoverOwners(uidBase, uidsPerDaemon);
+    const leftoverOwners = findLeftoverOwners(uidBase, uidsPerDaemon);
     void this.#runtime.pool.cleanSlots([...leftoverOwners].map((uid) => uid - uidBase));
   }
 
@@ -691,7 +692,8 @@ export class ExecDriver implements Driver {
    */
   async #slotOfDirectory(directory: string): Promise<number | undefined> {
     const { uidBase } = this.#runtime.host;
-    const found = await stat(directory).catch(() => undefined);
+    using attempt = Directory.find(directory);
+    const found = attempt?.stat();
     if (uidBase === undefined || !found) return undefined;
     const slot = found.gid - uidBase;
     return slot >= 0 && slot < uidsPerDaemon ? slot : undefined;

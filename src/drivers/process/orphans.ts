@@ -1,10 +1,12 @@
 /**
  * Finds and deletes the files and IPC objects that attempts leave outside their own directories.
  */
+
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { lstatSync, readdirSync, readFileSync, statSync } from 'node:fs';
-import { lstat, readdir } from 'node:fs/promises';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { ExecHost } from './host-types.ts';
 import { defaultProgramDirectories } from './programs.ts';
@@ -77,7 +79,7 @@ interface SeenDirectory {
   readonly changedMs: number;
   /** The owners of the directory's entries. Null if not all entries were examined. */
   readonly uids: ReadonlySet<number> | null;
-  /** The world-writable subdirectories. */
+  /** The names of the world-writable subdirectories. */
   readonly open: readonly string[];
 }
 
@@ -101,29 +103,36 @@ export class LeftoverWatch {
    */
   mayHaveLeftovers(uid: number): boolean {
     const kinds = ['shm', 'sem', 'msg'];
-    return kinds.some((kind) => hasShared(kind, uid)) || this.#ownsEntryIn(this.#directories, uid);
+    return (
+      kinds.some((kind) => hasShared(kind, uid)) ||
+      this.#directories.some((path) => this.#ownsEntryIn(path, uid))
+    );
   }
 
-  #ownsEntryIn(directories: readonly string[], uid: number, isInside = false): boolean {
-    return directories.some((path) => {
-      const { uids, open } = this.#scan(path);
-      return uids === null || uids.has(uid) || (!isInside && this.#ownsEntryIn(open, uid, true));
-    });
+  #ownsEntryIn(path: string, uid: number): boolean {
+    using directory = Directory.find(path);
+    if (!directory) return false;
+    const owns = ({ uids }: SeenDirectory) => uids === null || uids.has(uid);
+    const top = this.#scan(directory, '', path);
+    return (
+      owns(top) || top.open.some((name) => owns(this.#scan(directory, name, `${path}/${name}`)))
+    );
   }
 
-  #scan(path: string): SeenDirectory {
-    const { mtimeMs: changedMs = 0, size = 0 } = statSync(path, { throwIfNoEntry: false }) ?? {};
+  /** @param path The key in the cache. */
+  #scan(parent: Directory, directory: string, path: string): SeenDirectory {
+    const { mtimeMs: changedMs = 0, size = 0 } = parent.stat(directory) ?? {};
     const known = this.#seen.get(path);
     if (known?.changedMs === changedMs) return known;
     const uids = new Set<number>();
     const open: string[] = [];
     const seen = { changedMs, uids: size > directoryBytesMax ? null : uids, open };
-    for (const name of seen.uids === null ? [] : namesIn(path)) {
-      const entry = lstatSync(`${path}/${name}`, { throwIfNoEntry: false });
+    for (const name of seen.uids === null ? [] : namesIn(parent, directory).map(String)) {
+      const entry = parent.stat(join(directory, name));
       // The entry has been removed, or its name is not valid UTF-8.
       if (!entry) return { ...seen, uids: null };
       uids.add(entry.uid);
-      if (entry.isDirectory() && (entry.mode & 0o002) !== 0) open.push(`${path}/${name}`);
+      if (entry.isDirectory() && (entry.mode & 0o002) !== 0) open.push(name);
     }
     if (this.#seen.size > 100) this.#seen.clear();
     if (this.#clock.wallNow() - changedMs > mtimeGranularityMs) this.#seen.set(path, seen);
@@ -131,9 +140,9 @@ export class LeftoverWatch {
   }
 }
 
-function namesIn(path: string): readonly string[] {
+function namesIn(parent: Directory, path: string): readonly Buffer[] {
   try {
-    return readdirSync(path);
+    return parent.listBytes(path);
   } catch {
     return [];
   }
@@ -157,15 +166,12 @@ function hasShared(kind: string, uid: number): boolean {
  * Returns the uids in this range that have left files, for example because their attempts ended
  * while the daemon was down.
  */
-export async function findLeftoverOwners(
-  firstUid: number,
-  count: number,
-): Promise<ReadonlySet<number>> {
+export function findLeftoverOwners(firstUid: number, count: number): ReadonlySet<number> {
   const uids = new Set<number>();
-  for (const directory of worldWritableDirectories) {
-    for (const name of await readdir(directory, { encoding: 'buffer' }).catch(() => [])) {
-      const path = Buffer.concat([Buffer.from(`${directory}/`), name]);
-      const { uid = -1 } = (await lstat(path).catch(() => undefined)) ?? {};
+  for (const path of worldWritableDirectories) {
+    using directory = Directory.find(path);
+    for (const name of directory ? namesIn(directory, '') : []) {
+      const uid = directory?.stat(name)?.uid ?? -1;
       if (uid >= firstUid && uid < firstUid + count) uids.add(uid);
     }
   }

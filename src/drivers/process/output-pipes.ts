@@ -1,11 +1,12 @@
 /**
  * The daemon's side of output capture: starts the output copier and allocates pipes for attempts.
  */
+
 import { type ChildProcess, spawn } from 'node:child_process';
-import { closeSync, constants, existsSync, openSync } from 'node:fs';
-import { readdir, rm } from 'node:fs/promises';
+import { closeSync, constants } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
+import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { longRunningEnvironment, subprocessArguments } from '../../lib/subprocess.ts';
@@ -16,6 +17,7 @@ import type { ExecHost } from './host-types.ts';
 import {
   type FromCopier,
   type OutputRequest,
+  openPipe,
   pipePathsOf,
   type ToCopier,
 } from './output-protocol.ts';
@@ -71,10 +73,10 @@ export class OutputPipes {
 
   /** Removes the pipes of copiers that were killed. */
   async clean(): Promise<void> {
-    const driverDirectory = join(this.#host.attemptsDirectory, driverDirectoryName);
-    for (const name of await readdir(driverDirectory)) {
-      if (!directoryPattern.test(name) || isCopierAlive(name)) continue;
-      await rm(join(driverDirectory, name), { recursive: true, force: true });
+    using driverDirectory = Directory.open(join(this.#host.attemptsDirectory, driverDirectoryName));
+    for (const name of await driverDirectory.list()) {
+      if (directoryPattern.test(name) && !isCopierAlive(name))
+        await driverDirectory.removeTree(name);
     }
   }
 
@@ -138,7 +140,12 @@ export class OutputPipes {
     const [path] = pipePathsOf(pipes);
     const [, pid] = directoryPattern.exec(basename(dirname(path))) ?? [];
     if (isCopierAlive(dirname(path))) sendSignal(Number(pid), 'SIGCONT');
-    while (existsSync(path) && isCopierAlive(dirname(path)) && this.#clock.now() < deadlineMs) {
+    using directory = Directory.find(dirname(path));
+    while (
+      directory?.stat(basename(path)) &&
+      isCopierAlive(dirname(path)) &&
+      this.#clock.now() < deadlineMs
+    ) {
       await pause(this.#clock, pollMs);
     }
   }
@@ -252,7 +259,7 @@ export class OutputPipes {
 
 function openReader(pipe: string): number[] {
   try {
-    return [openSync(pipe, constants.O_NONBLOCK)];
+    return [openPipe(pipe, constants.O_RDONLY)];
   } catch {
     // The pipe cannot be opened, so its writers cannot be protected.
     return [];

@@ -1,4 +1,6 @@
-/** IPC messages between the daemon and the output copier. */
+/** IPC messages between the daemon and the output copier, and the pipes that they refer to. */
+import { basename, dirname } from 'node:path';
+import { Directory } from '../../lib/linux/directory.ts';
 
 /** Requests pipes whose data is copied to an attempt's `stdout` and `stderr` files. */
 export interface OutputRequest {
@@ -30,4 +32,10 @@ export const unwrittenFile = 'unwritten';
 /** Returns the paths of the stdout and stderr pipes. */
 export function pipePathsOf(pipes: string): readonly [string, string] {
   return [`${pipes}.out`, `${pipes}.err`];
+}
+
+/** Opens a pipe without waiting for its other end. Throws if the entry is not a FIFO. */
+export function openPipe(path: string, flags: number): number {
+  using directory = Directory.open(dirname(path));
+  return directory.openDescriptor(basename(path), 'FIFO', flags);
 }

@@ -2,12 +2,13 @@
  * Sets up an attempt directory: its permissions, start script, sandbox options and image mounts.
  */
 import { execFile } from 'node:child_process';
-import { constants, lstatSync, readdirSync } from 'node:fs';
-import { chmod, chown, lchown, lstat, mkdir, open, stat, writeFile } from 'node:fs/promises';
+import { lstatSync, readdirSync } from 'node:fs';
+import { lchown, lstat, mkdir, stat } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
 import type { AttemptGroup } from '../../lib/linux/cgroups.ts';
+import { Directory } from '../../lib/linux/directory.ts';
 import { attemptVariable } from '../../lib/system/process-table.ts';
 import { commandOf, environmentOf } from '../images/model/documents.ts';
 import { redactHostPaths } from '../images/model/redact-host-paths.ts';
@@ -39,8 +40,6 @@ import { type RunnerNetwork, runnerDirectory } from './runner.ts';
 import { secretFiles, secretsMountPath } from './secret-files.ts';
 import { volumeFiles } from './volumes.ts';
 
-const outputFlags = constants.O_WRONLY | constants.O_CREAT | constants.O_NOFOLLOW;
-
 /** The PATH for tasks that do not set one. */
 const defaultPath = '/usr/local/bin:/usr/bin:/bin';
 
@@ -69,26 +68,32 @@ export async function openDirectory(
   uid: number | undefined,
   hasPipes: boolean,
 ): Promise<void> {
-  const runnerState = join(directory, runnerDirectory);
-  const outputs = hasPipes ? [] : ['stdout', 'stderr'].map((stream) => join(directory, stream));
-  const made = outputs.map(async (path) => (await open(path, outputFlags, 0o600)).close());
-  const temporary = join(directory, 'tmp');
-  const directories = [runnerState, temporary];
-  const makeDirectory = (path: string) => mkdir(path, { recursive: true, mode: 0o700 });
-  await Promise.all([...directories.map(makeDirectory), ...made]);
+  using attempt = Directory.open(directory);
+  const outputs = hasPipes ? [] : ['stdout', 'stderr'];
+  const directories = [runnerDirectory, 'tmp'];
+  await Promise.all([
+    ...directories.map((name) => attempt.makeDirectory(name, 0o700)),
+    ...outputs.map((name) => attempt.writeFile(name, '', 0o600)),
+  ]);
   if (uid === undefined) return;
   await Promise.all([
-    ...[...directories, ...outputs].map((path) => lchown(path, uid, uid)),
-    chownRecursive(join(directory, 'work'), uid),
+    ...[...directories, ...outputs].map((name) => attempt.chown(name, uid, uid)),
+    giveWorkTo(attempt, uid),
   ]);
-  await chown(directory, 0, uid);
+  await attempt.chown('', 0, uid);
   // The setgid bit gives the same group to files that the daemon adds later.
-  await chmod(directory, 0o2750);
+  await attempt.chmod('', 0o2750);
 }
 
 /** Revokes access to the directory, so that a later attempt with the same uid cannot enter it. */
 export async function closeDirectory(directory: string): Promise<void> {
-  await chown(directory, 0, 0);
+  using attempt = Directory.open(directory);
+  await attempt.chown('', 0, 0);
+}
+
+/** Changes the owner of `work/` and of the inputs, which belong to the user that placed them. */
+export async function giveWorkTo(attempt: Directory, uid: number): Promise<void> {
+  await attempt.chownTree('work', uid, attempt.stat('work')?.uid);
 }
 
 async function chownRecursive(path: string | Buffer, uid: number): Promise<void> {
@@ -171,9 +176,11 @@ export async function writeStartFiles(settings: DirectorySettings): Promise<void
     const longCommand = renderLongCommand(command);
     if (longCommand !== undefined) texts.set('command', longCommand);
   }
+  using attempt = Directory.open(launch.directory);
   await Promise.all([
-    ...[...texts].map(([file, text]) => writeForGroup(join(launch.directory, file), text)),
-    ...(launch.links ? [writeHosts(join(launch.directory, 'hosts'), launch.links)] : []),
+    // Only this process and the attempt's group can read these files.
+    ...[...texts].map(([file, text]) => attempt.writeFile(file, text, 0o640)),
+    ...(launch.links ? [attempt.writeFile('hosts', renderHosts(launch.links), 0o644)] : []),
   ]);
 }
 
@@ -352,20 +359,10 @@ async function imageOf(host: ExecHost, launch: Launch, visibleDirectory: string)
   };
 }
 
-/** Writes the sandbox's /etc/hosts, which must be readable by any user. */
-async function writeHosts(path: string, links: NonNullable<Launch['links']>): Promise<void> {
+/** The content of the sandbox's /etc/hosts. */
+function renderHosts(links: NonNullable<Launch['links']>): string {
   const hosts = hostsOf(links).map(([name, address]) => `${address} ${name} ${name}.local\n`);
-  await writeFile(path, `127.0.0.1 localhost\n::1 localhost\n${hosts.join('')}`);
-  await chmod(path, 0o644);
-}
-
-/**
- * Writes a file that only the daemon and the attempt's group can read, regardless of the daemon's
- * umask.
- */
-async function writeForGroup(path: string, text: string): Promise<void> {
-  await writeFile(path, text, { mode: 0o600 });
-  await chmod(path, 0o640);
+  return `127.0.0.1 localhost\n::1 localhost\n${hosts.join('')}`;
 }
 
 /**

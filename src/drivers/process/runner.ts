@@ -1,13 +1,12 @@
 /** Starts and communicates with `runner.sh` processes, and reads the files that they write. */
+
 import { type ChildProcess, spawn } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
-import { chmod, rename, writeFile } from 'node:fs/promises';
 import { uptime } from 'node:os';
-import { join } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
 import type { UidMeter } from '../../lib/linux/cgroups.ts';
+import { Directory } from '../../lib/linux/directory.ts';
 import { readUptimeMs } from '../../lib/system/clock.ts';
-import { openUntrusted } from '../../lib/system/open-untrusted.ts';
 import type { ProcessIdentity } from '../../lib/system/process-table.ts';
 import { makeEmptyNetwork, openEgress } from '../network/isolated-network.ts';
 import type { ExecHost } from './host-types.ts';
@@ -248,12 +247,10 @@ export async function readRunnerFile(
   directory: string,
   name: 'claim' | 'status' | 'expired',
 ): Promise<RunnerFile | undefined> {
-  await using file = await openUntrusted(join(directory, runnerDirectory, name));
-  if (!file) return undefined;
-  const stat = await file.stat();
-  if (stat.size > fileBytesMax) return undefined;
-  const { buffer, bytesRead } = await file.read(Buffer.alloc(fileBytesMax), 0, fileBytesMax, 0);
-  return { text: buffer.toString('latin1', 0, bytesRead), changedAt: Math.floor(stat.mtimeMs) };
+  using attempt = Directory.find(directory);
+  const found = await attempt?.read(`${runnerDirectory}/${name}`, fileBytesMax);
+  if (!found || found.stats.size > fileBytesMax) return undefined;
+  return { text: found.bytes.toString('latin1'), changedAt: Math.floor(found.stats.mtimeMs) };
 }
 
 /**
@@ -270,10 +267,8 @@ export function leaseEnd(remainingMs: number): number {
  * atomically. Callers must not write concurrently.
  */
 export async function writeLease(directory: string, endsAt: number): Promise<void> {
-  const next = join(directory, 'lease.next');
-  await writeFile(next, `${endsAt}\n`);
-  await chmod(next, 0o640);
-  await rename(next, join(directory, 'lease'));
+  using attempt = Directory.open(directory);
+  await attempt.replaceFile('lease', `${endsAt}\n`, 0o640);
 }
 
 /** Quotes text as a single POSIX shell word. The text may contain anything except NUL. */

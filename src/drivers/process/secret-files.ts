@@ -1,19 +1,8 @@
 /** Stores an attempt's secrets in private files for as long as it runs. */
-import { existsSync } from 'node:fs';
-import {
-  chmod,
-  chown,
-  lchown,
-  lstat,
-  mkdir,
-  mkdtemp,
-  open,
-  readdir,
-  readFile,
-  rm,
-  writeFile,
-} from 'node:fs/promises';
-import { join } from 'node:path';
+
+import { randomUUID } from 'node:crypto';
+import { basename, dirname, join } from 'node:path';
+import { Directory } from '../../lib/linux/directory.ts';
 import type { Launch } from '../ports.ts';
 import { shellQuote } from './runner.ts';
 
@@ -25,6 +14,7 @@ const prefix = 'muster-secrets-';
 
 /** A file that holds the path of the attempt directory. */
 const attemptFile = 'attempt';
+const pathBytesMax = 4096;
 
 /** Where programs find their secret files. */
 export const secretsMountPath = '/run/secrets';
@@ -47,35 +37,37 @@ export async function writeSecrets(
   { secrets = {}, directory: attempt, isolationLevel }: Launch,
   uid: number | undefined,
 ): Promise<string> {
-  const directory = await mkdtemp(
-    join(existsSync(memoryDirectory) ? memoryDirectory : attempt, prefix),
-  );
-  await writeFile(join(directory, attemptFile), attempt, { mode: 0o600 });
-  const files = join(directory, secretFiles.files);
+  using memory = Directory.find(memoryDirectory);
+  using parent = memory?.openDirectory('') ?? Directory.open(attempt);
+  // Other users can write to the parent directory, so the name must be unpredictable.
+  const name = prefix + randomUUID();
+  await parent.makeDirectory(name, 0o700);
+  using directory = parent.openDirectory(name);
+  await directory.writeFile(attemptFile, attempt, 0o600);
+  const { files } = secretFiles;
   const isContainer = isolationLevel > 2;
-  await mkdir(files, { mode: 0o750 });
+  await directory.makeDirectory(files, 0o750);
+  const write = async (path: string, text: string) => {
+    await directory.writeFile(path, text, isContainer ? 0o444 : 0o400);
+    if (uid !== undefined) await directory.chown(path, uid, uid);
+  };
   const entries = Object.entries(secrets);
   const variables = entries.filter(([target]) => !target.startsWith('/'));
-  await writeOnce(
-    join(directory, secretFiles.variables),
+  await write(
+    secretFiles.variables,
     isolationLevel === 2 ? optionsOf(variables) : exportsOf(variables),
-    uid,
   );
   for (const [target, value] of entries) {
-    if (target.startsWith('/'))
-      await writeOnce(join(files, target.slice(secretsMountPath.length)), value, uid);
+    if (target.startsWith('/')) await write(files + target.slice(secretsMountPath.length), value);
   }
-  if (isContainer) {
-    await chmod(files, 0o755);
-    for (const name of await readdir(files)) await chmod(join(files, name), 0o444);
-    await chmod(join(directory, secretFiles.variables), 0o444);
+  if (isContainer) await directory.chmod(files, 0o755);
+  if (uid !== undefined) {
+    for (const path of [files, '']) {
+      await directory.chown(path, 0, uid);
+      await directory.chmod(path, 0o750);
+    }
   }
-  if (uid === undefined) return directory;
-  for (const path of [files, directory]) {
-    await chown(path, 0, uid);
-    await chmod(path, 0o750);
-  }
-  return directory;
+  return join(memory ? memoryDirectory : attempt, name);
 }
 
 /**
@@ -83,20 +75,32 @@ export async function writeSecrets(
  * deleted.
  */
 export async function removeOrphanedSecrets(): Promise<void> {
-  for (const name of await readdir(memoryDirectory).catch(() => [])) {
-    const directory = join(memoryDirectory, name);
-    if (!name.startsWith(prefix)) continue;
-    const found = await lstat(directory).catch(() => undefined);
+  using memory = Directory.find(memoryDirectory);
+  for (const name of (await memory?.list().catch(() => undefined)) ?? []) {
+    const found = name.startsWith(prefix) ? memory?.stat(name) : undefined;
     // Any user can create an entry with this prefix.
     if (!found?.isDirectory() || found.uid !== process.getuid?.()) continue;
-    const attempt = await readFile(join(directory, attemptFile), 'utf8').catch(() => undefined);
-    if (attempt && !existsSync(attempt)) await removeSecrets(directory);
+    const path = String((await memory?.read(`${name}/${attemptFile}`, pathBytesMax))?.bytes ?? '');
+    using attempt = Directory.find(path);
+    if (path !== '' && !attempt) await removeSecrets(join(memoryDirectory, name));
   }
 }
 
 /** Idempotent. */
-export async function removeSecrets(directory: string | undefined): Promise<void> {
-  if (directory?.includes(`/${prefix}`)) await rm(directory, { recursive: true, force: true });
+export async function removeSecrets(path: string | undefined): Promise<void> {
+  const name = basename(path ?? '');
+  if (path === undefined || !name.startsWith(prefix)) return;
+  using parent = Directory.find(dirname(path));
+  if (!parent?.stat(name)) return;
+  try {
+    // Delete the known entries directly, which works even if no subprocess can be started.
+    const { files, variables } = secretFiles;
+    const secrets = (await parent.list(`${name}/${files}`)).map((file) => `${files}/${file}`);
+    for (const entry of [...secrets, files, variables, attemptFile, ''])
+      await parent.remove(`${name}/${entry}`);
+  } catch {
+    await parent.removeTree(name);
+  }
 }
 
 /** Formats variables for `bwrap --args`. */
@@ -106,13 +110,3 @@ const optionsOf = (variables: readonly (readonly [string, string])[]) =>
 /** Formats variables for the shell that executes the command. */
 const exportsOf = (variables: readonly (readonly [string, string])[]) =>
   variables.map(([name, value]) => `export ${name}=${shellQuote(value)}\n`).join('');
-
-async function writeOnce(path: string, text: string, uid: number | undefined): Promise<void> {
-  const file = await open(path, 'wx', 0o400);
-  try {
-    await file.writeFile(text);
-  } finally {
-    await file.close();
-  }
-  if (uid !== undefined) await lchown(path, uid, uid);
-}

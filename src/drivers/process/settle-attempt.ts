@@ -1,11 +1,9 @@
 /** Builds an attempt's exit report from its runner's report, its files and its cgroup. */
-import { existsSync, lstatSync } from 'node:fs';
-import { chmod, rm, truncate, writeFile } from 'node:fs/promises';
+
 import { constants } from 'node:os';
-import { join } from 'node:path';
 import type { GroupUsage, UidMeter } from '../../lib/linux/cgroups.ts';
+import { Directory } from '../../lib/linux/directory.ts';
 import { formatSize } from '../../lib/size.ts';
-import { openUntrusted } from '../../lib/system/open-untrusted.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
 import { notStarted } from '../../tasks/model/states.ts';
 import type { DriverExit } from '../ports.ts';
@@ -40,19 +38,20 @@ export async function settleAttempt(
   unreadBytes: number,
 ): Promise<DriverExit> {
   const { directory, record, group: limited } = attempt.facts;
+  using files = Directory.open(directory);
   const group = limited?.usage();
   // Lower levels use the shell's CPU accounting. It misses a sandbox, because bwrap does not wait
   // for its init.
   const cpuMs = record.isolationLevel >= 2 ? metered?.cpuMs : undefined;
-  const isOutputLost = existsSync(join(directory, unwrittenFile));
+  const isOutputLost = files.stat(unwrittenFile) !== undefined;
   const oomKills = Math.max(group?.oomKills ?? 0, metered?.oomKills ?? 0);
   const [isExceeded, problem] = await Promise.all([
-    truncateOutputs(directory, record.losesOldest ? Number.POSITIVE_INFINITY : record.outputBytes),
-    report && startProblem(attempt, report, isOutputLost),
+    truncateOutputs(files, record.losesOldest ? Number.POSITIVE_INFINITY : record.outputBytes),
+    report && startProblem(files, record, report, isOutputLost),
   ]);
   // The command never ran, so its stderr should be empty. The error is reported in the reason
   // instead.
-  if (problem !== undefined) await truncate(join(directory, 'stderr'), 0);
+  if (problem !== undefined) await files.truncate('stderr', 0);
   const killReason =
     attempt.killReason ?? (isExceeded ? outputReason(record.outputBytes) : undefined);
   const interruptReason =
@@ -119,15 +118,16 @@ function finalUsage(
 
 /** Returns why the command was never executed, or undefined if it was. */
 async function startProblem(
-  { facts: { directory, record } }: Attempt,
+  files: Directory,
+  record: LaunchRecord,
   report: RunnerReport,
   isOutputLost: boolean,
 ): Promise<string | undefined> {
-  const errorText = async () => (await readHead(join(directory, 'stderr'))).trim();
+  const errorText = async () => (await readHead(files, 'stderr')).trim();
   if (report.failed) return (await errorText()).replace(scriptPosition, '');
   // A wrapper fails with a status that the command could also return, so check for other evidence.
   if (record.isolationLevel >= 2 && (report.status === 1 || isOutputLost)) {
-    const sandboxStatus = await readHead(join(directory, runnerDirectory, 'sandbox'));
+    const sandboxStatus = await readHead(files, `${runnerDirectory}/sandbox`);
     if (commandRan(sandboxStatus)) return undefined;
     const text = await errorText();
     // If the command filled the disk, bwrap could not write the rest of its status.
@@ -142,11 +142,8 @@ async function startProblem(
 }
 
 /** Reads the first bytes of a regular file. Returns '' if there is no such file. */
-async function readHead(path: string): Promise<string> {
-  await using file = await openUntrusted(path);
-  if (!file) return '';
-  const { buffer, bytesRead } = await file.read(Buffer.alloc(errorBytesMax));
-  return buffer.toString('utf8', 0, bytesRead);
+async function readHead(files: Directory, path: string): Promise<string> {
+  return String((await files.read(path, errorBytesMax))?.bytes ?? '');
 }
 
 /**
@@ -154,22 +151,19 @@ async function readHead(path: string): Promise<string> {
  * because a command with the daemon's uid could have replaced them with links. Resolves with
  * whether either exceeded the limit.
  */
-async function truncateOutputs(directory: string, outputBytes: number): Promise<boolean> {
+async function truncateOutputs(files: Directory, outputBytes: number): Promise<boolean> {
   const exceeded = await Promise.all(
     ['stdout', 'stderr'].map(async (stream) => {
-      const path = join(directory, stream);
-      // The inode is cached, and an asynchronous call through the thread pool would cost 30 times
-      // as much.
-      const found = lstatSync(path, { throwIfNoEntry: false });
+      const found = files.stat(stream);
       if (!found?.isFile()) {
-        await rm(path, { recursive: true, force: true });
-        await writeFile(path, '', { flag: 'wx', mode: 0o600 });
+        await files.removeTree(stream);
+        await files.writeFile(stream, '', 0o600);
         return false;
       }
       // The command may have removed the permissions of its own output.
-      if ((found.mode & 0o600) !== 0o600) await chmod(path, 0o600);
+      if ((found.mode & 0o600) !== 0o600) await files.chmod(stream, 0o600);
       if (found.size <= outputBytes) return false;
-      await truncate(path, outputBytes);
+      await files.truncate(stream, outputBytes);
       return true;
     }),
   );

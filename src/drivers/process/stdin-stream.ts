@@ -1,11 +1,12 @@
 /** Streams an attempt's stdin through a FIFO. */
+
 import { execFile } from 'node:child_process';
 import { closeSync, constants, openSync, readSync } from 'node:fs';
-import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Writable } from 'node:stream';
 import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
+import { Directory } from '../../lib/linux/directory.ts';
 
 const run = promisify(execFile);
 
@@ -51,9 +52,16 @@ export class StdinStream {
   async #finish(isOpened: Promise<void>): Promise<void> {
     await isOpened;
     if (this.#pipe.isClosed) return;
-    await writeFile(join(this.#directory, stdinCompleteFile), '');
+    this.#markComplete();
     this.#unreadFd = this.#pipe.openReader();
     this.#pipe.close();
+  }
+
+  #markComplete(): void {
+    using attempt = Directory.open(this.#directory);
+    closeSync(
+      attempt.openDescriptor(stdinCompleteFile, 'file', constants.O_WRONLY | constants.O_CREAT),
+    );
   }
 
   /**
@@ -86,9 +94,9 @@ export class StdinStream {
         suggestion: 'apt install coreutils',
       });
     }
-    const path = join(directory, 'stdin');
-    await run(mkfifo, ['-m', '660', path]);
-    return new StdinStream(new Fifo(path), directory, isOpened);
+    await run(mkfifo, ['-m', '660', join(directory, 'stdin')]);
+    using attempt = Directory.open(directory);
+    return new StdinStream(new Fifo(attempt, 'stdin'), directory, isOpened);
   }
 
   /**
@@ -97,7 +105,7 @@ export class StdinStream {
    */
   async close(): Promise<void> {
     this.abandon();
-    await writeFile(join(this.#directory, stdinCompleteFile), '');
+    this.#markComplete();
   }
 
   /**
@@ -119,9 +127,9 @@ class Fifo {
   readonly #sink: Bun.FileSink;
   #written: Promise<unknown> = Promise.resolve();
 
-  constructor(path: string) {
+  constructor(directory: Directory, name: string) {
     // Open read-write, so that the open does not wait for a reader and `#drop` can drain the pipe.
-    this.#fd = openSync(path, constants.O_RDWR | constants.O_NONBLOCK);
+    this.#fd = directory.openDescriptor(name, 'FIFO', constants.O_RDWR);
     this.#sink = Bun.file(this.#fd).writer();
   }
 

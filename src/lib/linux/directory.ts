@@ -93,14 +93,25 @@ export class Directory implements Disposable {
 
   /** Like lstat(2). Undefined if the entry does not exist or cannot be reached. */
   stat(path: RelativePath = ''): fs.Stats | undefined {
-    using entry = unlessFailed(() => this.#entry(path));
-    return entry && unlessFailed(() => fs.lstatSync(entry.path, { throwIfNoEntry: false }));
+    return unlessFailed(() => {
+      const [name, ...rest] = namesOf(path);
+      if (name === undefined) return fs.fstatSync(this.fd);
+      // The common case needs no further descriptor.
+      using entry = rest.length === 0 ? undefined : this.#entry(path);
+      return fs.lstatSync(entry?.path ?? entryPath(this.fd, name), { throwIfNoEntry: false });
+    });
   }
 
   /** The names in a directory. Bytes that are not valid UTF-8 become U+FFFD. */
   async list(path: RelativePath = ''): Promise<string[]> {
     using directory = this.openDirectory(path);
     return await promises.readdir(entryPath(directory.fd, '.'));
+  }
+
+  /** The exact names in a directory. It blocks, so check the directory's size first. */
+  listBytes(path: RelativePath = ''): Buffer[] {
+    using directory = this.openDirectory(path);
+    return fs.readdirSync(entryPath(directory.fd, '.'), 'buffer');
   }
 
   /** Opens an existing regular file. */
@@ -111,8 +122,15 @@ export class Directory implements Disposable {
     return await promises.open(held.path, flags | O_NONBLOCK);
   }
 
-  /** Opens an existing regular file or FIFO without blocking, and returns its descriptor. */
+  /**
+   * Opens a regular file or a FIFO without blocking, and returns its descriptor. O_CREAT creates a missing
+   * file with mode 0600.
+   */
   openDescriptor(path: RelativePath, type: 'file' | 'FIFO', flags: number): number {
+    if ((flags & O_CREAT) !== 0 && this.stat(path) === undefined) {
+      using entry = this.#entry(path);
+      return fs.openSync(entry.path, flags | O_EXCL, 0o600);
+    }
     using held = this.#hold(path);
     if (!(type === 'file' ? held.stats.isFile() : held.stats.isFIFO()))
       throw wrongType(path, `a ${type}`);
@@ -149,6 +167,13 @@ export class Directory implements Disposable {
     if (handle.stat(path) !== undefined) await handle.remove(path);
     await using file = await handle.createFile(path, mode);
     await file.writeFile(content);
+  }
+
+  /** Like `writeFile`, but atomic: a reader or a crash sees either the old or the new content. */
+  async replaceFile(path: string, content: string, mode: number): Promise<void> {
+    using handle = this.#descend([]);
+    await handle.writeFile(`${path}.new`, content, mode);
+    await handle.rename(`${path}.new`, path);
   }
 
   /** Creates a directory and its missing parents. The umask applies to the mode. */
@@ -202,6 +227,11 @@ export class Directory implements Disposable {
     }).catch(() => undefined);
   }
 
+  async truncate(path: RelativePath, sizeBytes: number): Promise<void> {
+    await using file = await this.openFile(path, O_WRONLY);
+    await file.truncate(sizeBytes);
+  }
+
   /** Like lchown(2). */
   async chown(path: RelativePath, uid: number, gid: number): Promise<void> {
     using entry = this.#entry(path);
@@ -227,8 +257,8 @@ export class Directory implements Disposable {
       if (fromUid !== undefined && held.stats.uid !== fromUid) return;
       const isEntered = held.stats.isDirectory() && depth < treeDepthMax;
       for (const name of isEntered ? await promises.readdir(held.path, 'buffer') : []) {
-        using child = hold(entryPath(held.fd, name));
-        await change(child, depth + 1);
+        using child = holdIfPresent(entryPath(held.fd, name));
+        if (child) await change(child, depth + 1);
       }
       // The path leads to the held inode itself, even if that is a symbolic link.
       fs.chownSync(held.path, uid, uid);
@@ -280,6 +310,15 @@ function hold(path: Buffer): HeldEntry {
   } catch (error) {
     fs.closeSync(fd);
     throw error;
+  }
+}
+
+function holdIfPresent(path: Buffer): HeldEntry | undefined {
+  try {
+    return hold(path);
+  } catch (error) {
+    ignore('ENOENT')(error);
+    return undefined;
   }
 }
 

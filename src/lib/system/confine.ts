@@ -8,6 +8,13 @@ import type { Dispatch, Operations } from '../rpc/operations.ts';
 import { openCLibrary } from './libc.ts';
 
 const directoryFd = 3;
+const uidArgument = process.argv.at(-1) ?? '';
+
+/** The parent's `Confinement`. `uid` is undefined if the node was not started as root. */
+export const confinement = {
+  directoryFd,
+  uid: uidArgument === '' ? undefined : Number(uidArgument),
+};
 
 /**
  * Confines this process and serves its parent's calls. No module can be loaded afterwards, so
@@ -21,7 +28,7 @@ export function serveConfined<Remote extends Operations>(
   dispatchFor: (root: string) => Dispatch,
 ): RpcChannel<Remote> {
   const { stdin: input, stdout: output } = process;
-  const root = confine(process.argv.at(-1) ?? '');
+  const root = confine(uidArgument);
   return new RpcChannel({ input, output, peer: 'the parent process', dispatch: dispatchFor(root) });
 }
 

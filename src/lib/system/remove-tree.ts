@@ -13,7 +13,7 @@ export async function removeTree(path: string): Promise<void> {
 }
 
 /** Deletes as much of a directory's content as possible. Never rejects. */
-export function emptyDirectory(path: string): Promise<void> {
+function emptyDirectory(path: string): Promise<void> {
   // Make the tree writable first. Some programs create read-only directories (Go's module cache),
   // which only root could otherwise delete.
   const makeWritable = process.getuid?.() === 0 ? '' : 'chmod -R u+rwX "$0"; ';

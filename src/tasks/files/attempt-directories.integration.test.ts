@@ -31,13 +31,15 @@ import { createSystemClock, nextTurn } from '../../lib/system/clock.ts';
 import { taskLimits } from '../limits.ts';
 import { progressFile } from '../model/spec.ts';
 import { FileAttemptDirectories, type FileAttemptDirectoriesDeps } from './attempt-directories.ts';
-import { collectFiles } from './collect-files.ts';
+import { collectFiles } from './confined/collect-files.ts';
 
 let root = '';
 beforeEach(async () => {
   root = await mkdtemp(join(tmpdir(), 'muster-attempts-'));
 });
+const running: FileAttemptDirectories[] = [];
 afterEach(async () => {
+  for (const directories of running.splice(0)) directories.stop();
   await rm(root, { recursive: true, force: true });
 });
 
@@ -49,6 +51,7 @@ async function started(
 ): Promise<FileAttemptDirectories> {
   const directories = new FileAttemptDirectories({ root, clock, ...bounds });
   await directories.start();
+  running.push(directories);
   return directories;
 }
 
@@ -93,9 +96,9 @@ test('the next daemon finds attempts that were not retired', async () => {
 
 test('progress is the last complete line of the progress file, and hostile content is harmless', async () => {
   const directories = new FileAttemptDirectories({ root, clock });
-  await mkdir(join(root, 'a', 'work'), { recursive: true });
-  const path = join(root, 'a', 'work', progressFile);
-  const progress = () => directories.progressOf(join(root, 'a'));
+  await mkdir(join(root, 'active', 'a.1', 'work'), { recursive: true });
+  const path = join(root, 'active', 'a.1', 'work', progressFile);
+  const progress = () => directories.progressOf(join(root, 'active', 'a.1'));
   assert.equal(await progress(), null);
   await writeFile(path, `${'x'.repeat(9000)}\n1% one\n20% \u001b[31mtwo\n\n30% thr`);
   const line = (await progress()) ?? '';
@@ -541,29 +544,6 @@ test('pathological globs match quickly, and braces are literal', async () => {
   );
 });
 
-test('output collection is abandoned after it crashes the daemon twice', async () => {
-  const directories = await started();
-  const directory = await directories.create(assignment('a'));
-  for (let i = 0; i < 500; i++) await writeFile(join(directory, 'work', `${i}`), '');
-  assert.equal((await directories.collect(directory, ['*'])).length, 500);
-  // Simulate a daemon that crashes during collection.
-  const program = `
-    import { statSync } from 'node:fs';
-    import { FileAttemptDirectories } from ${JSON.stringify(join(import.meta.dirname, 'attempt-directories.ts'))};
-    const [root, directory] = ${JSON.stringify([root, directory])};
-    new FileAttemptDirectories({ root }).collect(directory, ['*']).then(() => process.exit(1));
-    const begun = () => statSync(directory + '/collecting', { throwIfNoEntry: false })?.size ?? 0;
-    while (begun() < Number(process.argv[1])) await new Promise(setImmediate);
-    process.kill(process.pid, 'SIGKILL');`;
-  for (const time of ['1', '2']) {
-    const daemon = spawnSync(process.execPath, ['-e', program, time], { encoding: 'utf8' });
-    assert.equal(daemon.signal, 'SIGKILL', daemon.stderr);
-  }
-  await assert.rejects(directories.collect(directory, ['*']), {
-    message: /the daemon crashed 2 times/,
-  });
-});
-
 test("a hard link to another user's file is not collected", async (t) => {
   if (process.getuid?.() !== 0) return t.skip('only root can change file ownership');
   const directories = await started();
@@ -586,7 +566,7 @@ test('an unreadable file does not stop a non-root daemon from collecting the oth
     process.seteuid?.(65_534);
     t.after(() => process.seteuid?.(0));
   }
-  const found = await collectFiles(work, ['*']);
+  const found = await collectFiles({ root: work, aliases: [] }, ['*']);
   assert.deepEqual(
     found.map(({ path, problem }) => [path, problem]),
     [
@@ -635,8 +615,10 @@ test('an oversized directory is not listed, but exact names in it are found', as
   const directory = await (await started()).create(assignment('a'));
   const work = join(directory, 'work');
   await writeFile(join(work, 'a'), '');
-  await assert.rejects(collectFiles(work, ['*'], 1), { code: 'PAYLOAD_TOO_LARGE' });
-  assert.equal((await collectFiles(work, ['a'], 1)).length, 1);
+  await assert.rejects(collectFiles({ root: work, aliases: [] }, ['*'], 1), {
+    code: 'PAYLOAD_TOO_LARGE',
+  });
+  assert.equal((await collectFiles({ root: work, aliases: [] }, ['a'], 1)).length, 1);
 });
 
 test('inputs are copied with their mode and never overwrite existing files', async () => {
@@ -646,7 +628,7 @@ test('inputs are copied with their mode and never overwrite existing files', asy
   await directories.placeInput(directory, 'in/data', content(), 0o600);
   assert.equal(await readFile(join(directory, 'work', 'in', 'data'), 'utf8'), 'data');
   await assert.rejects(directories.placeInput(directory, 'in/data', content(), 0o600), {
-    code: 'EEXIST',
+    message: /exists/,
   });
   for (const path of ['../data', 'in/../../data'])
     await assert.rejects(

@@ -1,30 +1,25 @@
-/** The on-disk directories of attempts on a node: inputs, working files, logs and their cleanup. */
-import { lstatSync } from 'node:fs';
-import {
-  appendFile,
-  chmod,
-  mkdir,
-  open,
-  readdir,
-  readFile,
-  rename,
-  rm,
-  rmdir,
-  stat,
-  writeFile,
-} from 'node:fs/promises';
-import { basename, join, posix } from 'node:path';
+/**
+ * The on-disk directories of attempts on a node: inputs, working files, logs and their cleanup. This code
+ * is privileged. It leaves the content of `work/` to confined processes, apart from the progress file.
+ */
+import { basename, join, relative } from 'node:path';
 import { Readable } from 'node:stream';
 import { writableCopiesDirectory } from '../../drivers/images/writable-directories.ts';
 import type { AttemptKey } from '../../drivers/ports.ts';
-import { firstRetainedOffset, type OutputStream } from '../../drivers/process/oldest-output.ts';
-import { localPath } from '../../lib/byte-names.ts';
+import {
+  firstRetainedOffset,
+  logBytes,
+  type OutputStream,
+} from '../../drivers/process/oldest-output.ts';
+import { bytesOfPath } from '../../lib/byte-names.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { exactPattern } from '../../lib/glob.ts';
+import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { printable } from '../../lib/printable.ts';
-import { openUntrusted } from '../../lib/system/open-untrusted.ts';
-import { emptyDirectory } from '../../lib/system/remove-tree.ts';
+import type { Static, TSchema } from '../../lib/schema.ts';
+import { paddedBytes, tarEnd, tarHeader } from '../../lib/tar.ts';
+import { matches } from '../../lib/validate.ts';
 import { taskLimits } from '../limits.ts';
 import type { Assignment } from '../model/assignment.ts';
 import type { OutputTail } from '../model/outcome.ts';
@@ -41,17 +36,22 @@ import type {
   RetainedParts,
   UnfinishedAttempt,
 } from '../ports/attempt-directories.ts';
-import { writeWithHoles } from './blob-store.ts';
-import { archiveOf, collectFiles, fileChunks, missingOutputs, packFiles } from './collect-files.ts';
-import { explainStartFailure } from './failed-start.ts';
+import { explainStartFailure, isStartFailure } from './failed-start.ts';
 import { followFile } from './follow-file.ts';
 import { RetainedLogs, RetainedWork } from './retained-outputs.ts';
+import { writeWithHoles } from './sparse-files.ts';
+import { WorkProcesses } from './work-processes.ts';
+import { workOutputs } from './work-protocol.ts';
 
 /** Delay before the trash is emptied, so that one process deletes many directories. */
 const trashMs = 1000;
 
-/** Daemon crashes during output collection after which an attempt's outputs are abandoned. */
-const collectCrashesMax = 2;
+/** The archive that `pack` writes next to `work/`. */
+const archiveName = 'outputs.tar';
+/** Limit on the JSON files in an attempt's directory. */
+const recordBytesMax = 64 << 20;
+/** No file system reports a larger size for a directory that has never had entries. */
+const emptyDirectoryBytesMax = 32 << 10;
 
 export interface FileAttemptDirectoriesDeps {
   readonly root: string;
@@ -64,12 +64,16 @@ export interface FileAttemptDirectoriesDeps {
  * Stores each attempt in `<root>/<state>/<task>.<attempt>/`. The state is `active` until the result
  * is acknowledged, `ended` while logs or working files are retained, and `trash` until deletion.
  * Every move is a rename, so after a crash a directory is in exactly one state.
+ *
+ * The caller may be compromised, so every `directory`, `path` and `source` is untrusted.
  */
 export class FileAttemptDirectories implements AttemptDirectories {
   readonly #root: string;
   readonly #clock: Clock;
   readonly #ended: RetainedLogs;
   readonly #retainedWork: RetainedWork;
+  /** Each phase has its own limit, so that stalled transfers in one cannot block the others. */
+  readonly #processes: Readonly<Record<'inputs' | 'outputs' | 'retained', WorkProcesses>>;
   #isWritable = true;
   #moveCount = 0;
   /** Cancels the timer that empties the trash. Null if no emptying is scheduled. */
@@ -79,6 +83,11 @@ export class FileAttemptDirectories implements AttemptDirectories {
   constructor(deps: FileAttemptDirectoriesDeps) {
     this.#root = deps.root;
     this.#clock = deps.clock;
+    this.#processes = {
+      inputs: new WorkProcesses(deps.clock),
+      outputs: new WorkProcesses(deps.clock),
+      retained: new WorkProcesses(deps.clock),
+    };
     this.#retainedWork = new RetainedWork({
       directory: join(deps.root, 'ended'),
       clock: deps.clock,
@@ -89,8 +98,9 @@ export class FileAttemptDirectories implements AttemptDirectories {
       countMax: deps.endedMax ?? taskLimits.endedAttemptsMax,
       bytesMax: deps.endedBytesMax ?? taskLimits.endedOutputBytesMax,
       sizeBytes: (directory) => {
+        using attempt = Directory.find(directory);
         const kept = (stream: OutputStream) =>
-          logBytes(directory, stream) - firstRetainedOffset(directory, stream);
+          attempt ? logBytes(attempt, stream) - firstRetainedOffset(attempt, stream) : 0;
         return kept('stdout') + kept('stderr');
       },
       discard: (directory) => this.#discard(directory),
@@ -99,20 +109,19 @@ export class FileAttemptDirectories implements AttemptDirectories {
 
   async start(): Promise<void> {
     // Mode 0711 lets an attempt's uid reach its own directory without listing the others.
-    await mkdir(this.#root, { recursive: true, mode: 0o711 });
-    for (const place of ['active', 'ended', 'trash']) {
-      await mkdir(join(this.#root, place), { recursive: true, mode: 0o711 });
-    }
+    using root = await Directory.create(this.#root, 0o711);
+    for (const place of ['active', 'ended', 'trash']) await root.makeDirectory(place, 0o711);
     // A discarded working directory is still owned by its uid, which a later attempt may reuse.
-    await chmod(join(this.#root, 'trash'), 0o700);
+    await root.chmod('trash', 0o700);
     await this.#ended.start();
     await this.#retainedWork.start();
-    if ((await readdir(join(this.#root, 'trash'))).length > 0) void this.#emptyTrash();
+    if ((await root.list('trash')).length > 0) void this.#emptyTrash();
     await this.reclaimSpace();
   }
 
   stop(): void {
     this.#retainedWork.stop();
+    for (const processes of Object.values(this.#processes)) processes.stop();
     if (this.#cancelEmptying) void this.#emptyTrash();
   }
 
@@ -140,11 +149,11 @@ export class FileAttemptDirectories implements AttemptDirectories {
    * rejects.
    */
   async #probeWritable(): Promise<void> {
-    const probe = join(this.#root, 'active', 'trial');
     try {
+      using root = Directory.open(this.#root);
       // The directory may already exist if a previous daemon was killed at this point.
-      await mkdir(probe).catch(() => undefined);
-      await rmdir(probe);
+      await root.makeDirectory('active/trial', 0o700);
+      await root.remove('active/trial');
       this.#isWritable = true;
     } catch {
       // Still not writable.
@@ -157,11 +166,12 @@ export class FileAttemptDirectories implements AttemptDirectories {
 
   async create(assignment: Assignment): Promise<string> {
     const directory = this.#active(assignment);
+    const name = this.#nameOf(directory);
     try {
       await this.reclaimSpace();
-      await mkdir(join(directory, 'work'), { recursive: true, mode: 0o700 });
-      const text = JSON.stringify(assignment);
-      await writeFile(join(directory, 'assignment.json'), text, { mode: 0o600 });
+      using root = Directory.open(this.#root);
+      await root.makeDirectory(`${name}/work`, 0o700);
+      await root.writeFile(`${name}/assignment.json`, JSON.stringify(assignment), 0o600);
       return directory;
     } catch (error) {
       this.#isWritable = false;
@@ -171,39 +181,38 @@ export class FileAttemptDirectories implements AttemptDirectories {
 
   async unfinished() {
     const found: UnfinishedAttempt[] = [];
-    for (const name of await readdir(join(this.#root, 'active'))) {
+    using root = Directory.open(this.#root);
+    for (const name of await root.list('active')) {
       const directory = join(this.#root, 'active', name);
-      const assignment = await readAssignment(directory, name);
-      if (assignment) found.push({ assignment, directory, pauses: await readPauses(directory) });
+      const assignment = await readAssignment(root, `active/${name}`);
+      if (assignment)
+        found.push({ assignment, directory, pauses: await readPauses(root, `active/${name}`) });
       else await this.#discard(directory);
     }
     return found;
   }
 
   async savePauses(directory: string, pauses: Pauses): Promise<void> {
-    // Write and rename, so that a crash leaves either the old or the new file.
-    const path = join(directory, 'pauses.json');
-    await writeFile(`${path}.new`, JSON.stringify(pauses), { mode: 0o600 });
-    await rename(`${path}.new`, path);
+    using attempt = this.#open(directory);
+    await attempt.replaceFile('pauses.json', JSON.stringify(pauses), 0o600);
   }
 
   async progressOf(directory: string): Promise<string | null> {
-    await using file = await openUntrusted(join(directory, 'work', progressFile));
-    if (!file) return null;
-    const { size } = await file.stat();
-    const end = Buffer.alloc(Math.min(size, taskLimits.progressBytesMax));
-    const { bytesRead } = await file.read(end, 0, end.length, size - end.length);
-    const lines = end.toString('utf8', 0, bytesRead).split(/[\r\n]+/);
+    using attempt = this.#find(directory);
+    const end = await attempt?.read(`work/${progressFile}`, taskLimits.progressBytesMax, 'end');
+    if (!end) return null;
+    // Reject a hard link to another user's file. Only a container, in which any user may write but no
+    // host file can be linked, has a working directory that belongs to root.
+    const owner = attempt?.stat('work')?.uid;
+    if (owner !== 0 && end.stats.uid !== owner) return null;
+    const lines = end.bytes.toString().split(/[\r\n]+/);
     // Skip the last line, which may be incomplete.
     const line = lines.slice(0, -1).findLast((one) => one.trim() !== '');
     return line === undefined ? null : printable(line.trim());
   }
 
   async locate(key: AttemptKey): Promise<string | undefined> {
-    for (const directory of [this.#active(key), this.#endedDirectory(key)]) {
-      if (await exists(directory)) return directory;
-    }
-    return undefined;
+    return [this.#active(key), this.#endedDirectory(key)].find((directory) => this.#has(directory));
   }
 
   async placeInput(
@@ -212,55 +221,32 @@ export class FileAttemptDirectories implements AttemptDirectories {
     content: Readable,
     mode: number,
   ): Promise<void> {
-    const work = join(directory, 'work');
-    const target = localPath(work, path);
-    // Check the path again regardless of earlier validation, because the daemon writes with full
-    // privileges.
-    if (String(target).slice(work.length).split('/').includes('..')) throw pathEscapes(path);
-    await mkdir(localPath(work, posix.dirname(path)), { recursive: true });
-    await using file = await open(target, 'wx', 0o600);
-    await writeWithHoles(file, content);
-    await file.chmod(mode);
+    await this.#processes.inputs.place(this.#checked(directory), { path, mode, body: content });
   }
 
-  /**
-   * Finds the output files. A task could leave files crafted to crash the daemon, and each restart
-   * would scan them again. A marker file counts crashes during collection, and collection is
-   * abandoned after two. Crashes while the task is running do not count.
-   */
   async collect(directory: string, globs: readonly string[]): Promise<readonly ProducedFile[]> {
-    const marker = join(directory, 'collecting');
-    const { length: crashes } = await readFile(marker, 'latin1').catch(() => '');
-    if (crashes >= collectCrashesMax) {
-      throw new MusterError(
-        'CONFLICT',
-        `the daemon crashed ${crashes} times while collecting the output files`,
-        {
-          details: globs.join(' ').slice(0, 1000),
-        },
-      );
-    }
-    // If the disk is full, continue without the marker.
-    await appendFile(marker, '.').catch(() => undefined);
-    try {
-      return (await collectFiles(join(directory, 'work'), globs)).map(inWork);
-    } finally {
-      await rm(marker, { force: true });
-    }
+    const query = { aliases: this.#aliasesOf(directory), globs };
+    const found = await this.#readersOf(directory).query(directory, 'collect', query);
+    return checkOutput(workOutputs.files, found).map((file) => ({
+      ...file,
+      source: `work/${file.source}`,
+    }));
   }
 
   async tail(directory: string, stream: OutputStream): Promise<OutputTail> {
-    const size = logBytes(directory, stream);
+    using attempt = this.#find(directory);
+    const size = attempt ? logBytes(attempt, stream) : 0;
     // Most attempts leave stdout or stderr empty.
-    if (size === 0) return { size_bytes: 0, tail_base64: '' };
-    await using file = await openUntrusted(join(directory, stream));
-    if (!file) return { size_bytes: size, tail_base64: '' };
-    const tail = Buffer.alloc(Math.min(size, taskLimits.outputTailBytesMax));
-    const { bytesRead } = await file.read(tail, 0, tail.length, size - tail.length);
-    return { size_bytes: size, tail_base64: tail.toString('base64', 0, bytesRead) };
+    const end =
+      size === 0 ? undefined : await attempt?.read(stream, taskLimits.outputTailBytesMax, 'end');
+    return {
+      size_bytes: end?.stats.size ?? size,
+      tail_base64: end?.bytes.toString('base64') ?? '',
+    };
   }
 
   async clearWork(directory: string): Promise<void> {
+    this.#endProcesses(this.#checked(directory));
     await Promise.all(
       ['work', 'tmp', writableCopiesDirectory].map((name) => this.#discard(join(directory, name))),
     );
@@ -274,43 +260,68 @@ export class FileAttemptDirectories implements AttemptDirectories {
 
   async #retire(key: AttemptKey, keep: RetainedParts): Promise<void> {
     const directory = this.#active(key);
+    this.#endProcesses(directory);
     if (!keep.output && !keep.work) return this.#discard(directory);
     // Delete temporary files early, because they may be large.
-    const temporary = ['tmp', writableCopiesDirectory, 'outputs.tar'];
+    const temporary = ['tmp', writableCopiesDirectory, archiveName];
     const unneeded = keep.work ? temporary : [...temporary, 'work'];
     await Promise.all(unneeded.map((name) => this.#discard(join(directory, name))));
     const ended = this.#endedDirectory(key);
-    await rename(directory, ended);
+    using root = Directory.open(this.#root);
+    await root.rename(this.#nameOf(directory), this.#nameOf(ended));
     if (keep.work) await this.#retainedWork.add(ended);
     await this.#ended.add(ended);
   }
 
   async pack(directory: string, files: readonly ProducedFile[]): Promise<ProducedFile> {
-    const source = 'outputs.tar';
-    const sizeBytes = await packFiles(directory, files, join(directory, source));
-    return { path: source, source, sizeBytes, mode: 0o644 };
+    const { sizeBytes, body } = await this.stream(directory, files, true);
+    if (sizeBytes > taskLimits.blobBytesMax) throw archiveTooLarge(sizeBytes);
+    using attempt = this.#open(directory);
+    await attempt.remove(archiveName);
+    await using archive = await attempt.createFile(archiveName, 0o600);
+    await writeWithHoles(archive, body);
+    return { path: archiveName, source: archiveName, sizeBytes, mode: 0o644 };
   }
 
-  explainStartFailure(directory: string, failed: FailedStart): Promise<string | undefined> {
-    return explainStartFailure(join(directory, 'work'), failed);
+  async explainStartFailure(directory: string, failed: FailedStart): Promise<string | undefined> {
+    const { exitCode } = failed;
+    if (!isStartFailure(exitCode)) return undefined;
+    if (await this.#hasNoFiles(directory))
+      return await explainStartFailure(failed, async () => undefined);
+    const found = await this.#readersOf(directory).query(directory, 'explain', {
+      ...failed,
+      exitCode,
+    });
+    return checkOutput(workOutputs.texts, found)[0];
+  }
+
+  async #hasNoFiles(directory: string): Promise<boolean> {
+    using attempt = this.#open(directory);
+    // Check the size first, because listing a huge directory could exhaust this process's memory.
+    if ((attempt.stat('work')?.size ?? 0) > emptyDirectoryBytesMax) return false;
+    return (await attempt.list('work').catch(() => [])).length === 0;
   }
 
   async missing(directory: string, globs: readonly string[], paths: readonly string[]) {
-    return missingOutputs(join(directory, 'work'), globs, paths);
+    const query = { aliases: this.#aliasesOf(directory), globs, paths };
+    return checkOutput(
+      workOutputs.texts,
+      await this.#readersOf(directory).query(directory, 'missing', query),
+    );
   }
 
   async retainedFiles(key: AttemptKey, path: string, isPattern: boolean): Promise<RetainedFiles> {
     const directory = this.#endedDirectory(key);
-    if (!this.#retainedWork.has(directory) || !(await exists(join(directory, 'work'))))
+    if (!this.#retainedWork.has(directory) || !this.#has(join(directory, 'work')))
       throw notRetained();
-    const pattern = isPattern ? path : exactPattern(path);
-    const found = await collectFiles(join(directory, 'work'), [pattern]);
-    const assignment = await readAssignment(directory, nameOf(key));
+    const found = await this.collect(directory, [isPattern ? path : exactPattern(path)]);
+    using root = Directory.open(this.#root);
+    const assignment = await readAssignment(root, this.#nameOf(directory));
     const inputPaths = new Set(assignment?.spec.inputs?.map((input) => input.path));
     const isSelected = (file: ProducedFile) =>
       file.path === path || (isPattern && !inputPaths.has(file.path));
     const files = found.filter((file) => file.problem === undefined && isSelected(file));
-    if (files.length > 0) return { directory, files: files.map(inWork) };
+    if (files.length > 0) return { directory, files };
     const problem = found.find((file) => file.path === path)?.problem;
     const [hint] = await this.missing(directory, [path], []);
     throw new MusterError('NOT_FOUND', 'the task did not produce this file', {
@@ -324,29 +335,90 @@ export class FileAttemptDirectories implements AttemptDirectories {
     isPacked: boolean,
   ): Promise<FileStream> {
     const [file] = files;
-    const { sizeBytes, content } =
-      isPacked || file === undefined
-        ? archiveOf(directory, files)
-        : { sizeBytes: file.sizeBytes, content: fileChunks(directory, file) };
-    return { sizeBytes, body: Readable.from(content, { objectMode: false }) };
+    if (!isPacked && file?.source === archiveName) {
+      using attempt = this.#open(directory);
+      return {
+        sizeBytes: file.sizeBytes,
+        body: (await attempt.openFile(archiveName)).createReadStream(),
+      };
+    }
+    const plain = isPacked ? undefined : file;
+    const sizeBytes = plain?.sizeBytes ?? archiveBytes(files);
+    const request = { files: (plain ? [plain] : files).map(relativeToWork), isPacked: !plain };
+    const chunks = this.#readersOf(directory).read(directory, request);
+    return { sizeBytes, body: Readable.from(limited(chunks, sizeBytes), { objectMode: false }) };
   }
 
   async delete(key: AttemptKey): Promise<void> {
     const directory = this.#endedDirectory(key);
     this.#retainedWork.forget(directory);
     this.#ended.forget(directory);
-    if (await exists(directory)) await this.#discard(directory);
+    if (this.#has(directory)) await this.#discard(directory);
   }
 
   async readLog(directory: string, stream: OutputStream, range: LogRange): Promise<LogStream> {
-    // The attempt may be moved to `ended` before the file is opened.
-    const later = join(this.#root, 'ended', basename(directory));
-    const begin = () =>
-      Math.max(...[directory, later].map((each) => firstRetainedOffset(each, stream)));
-    const paths = [join(directory, stream), join(later, stream)] as const;
-    const tailOffset = logBytes(directory, stream) - (range.tailBytes ?? Infinity);
+    // The attempt may have been retired since the caller located it.
+    const attempt =
+      this.#find(directory) ?? this.#find(join(this.#root, 'ended', basename(directory)));
+    if (!attempt) return { offsetBytes: range.offsetBytes, body: Readable.from([]) };
+    const begin = () => firstRetainedOffset(attempt, stream);
+    const tailOffset = logBytes(attempt, stream) - (range.tailBytes ?? Infinity);
     const offsetBytes = Math.max(range.offsetBytes, tailOffset, begin());
-    return { offsetBytes, body: followFile(paths, offsetBytes, range.ended, this.#clock, begin) };
+    return {
+      offsetBytes,
+      body: followFile(
+        { directory: attempt, name: stream },
+        offsetBytes,
+        range.ended,
+        this.#clock,
+        begin,
+      ),
+    };
+  }
+
+  /** Returns the path relative to the root. Throws unless it is the path of an attempt's directory. */
+  #nameOf(directory: string): string {
+    const name = relative(this.#root, directory);
+    if (/^(active|ended)\/[\w-]+\.\d+$/.test(name) && join(this.#root, name) === directory)
+      return name;
+    throw new MusterError('INVALID_ARGUMENT', 'the path is not the directory of an attempt', {
+      details: JSON.stringify(directory.slice(0, 200)),
+    });
+  }
+
+  #checked(directory: string): string {
+    return join(this.#root, this.#nameOf(directory));
+  }
+
+  #open(directory: string): Directory {
+    return Directory.open(this.#checked(directory));
+  }
+
+  #find(directory: string): Directory | undefined {
+    return Directory.find(this.#checked(directory));
+  }
+
+  #has(path: string): boolean {
+    using root = Directory.find(this.#root);
+    return root?.stat(relative(this.#root, path)) !== undefined;
+  }
+
+  /** The paths of the working directory in a sandbox, and on the host while the task was running. */
+  #aliasesOf(directory: string): readonly string[] {
+    using root = Directory.open(this.#root);
+    const work = join('active', basename(directory), 'work');
+    return [join(this.#root, work), join(root.realPath(), work), '/work'];
+  }
+
+  /** The pool that reads an attempt's files. Reading means that the input phase is over. */
+  #readersOf(directory: string): WorkProcesses {
+    const { inputs, outputs, retained } = this.#processes;
+    inputs.end(directory);
+    return this.#nameOf(directory).startsWith('ended/') ? retained : outputs;
+  }
+
+  #endProcesses(directory: string): void {
+    for (const processes of Object.values(this.#processes)) processes.end(directory);
   }
 
   #endedDirectory(key: AttemptKey): string {
@@ -359,37 +431,79 @@ export class FileAttemptDirectories implements AttemptDirectories {
 
   async #discard(directory: string): Promise<void> {
     this.#moveCount += 1;
-    const target = join(this.#root, 'trash', `${process.pid}-${this.#moveCount}`);
-    await rename(directory, target).catch(async (error: unknown) => {
+    this.#endProcesses(directory);
+    using root = Directory.find(this.#root);
+    const [name, target] = [
+      relative(this.#root, directory),
+      `trash/${process.pid}-${this.#moveCount}`,
+    ];
+    await root?.rename(name, target).catch(async (error: unknown) => {
       // Moving a directory requires write permission on the directory itself.
       if (!(error instanceof Error && 'code' in error && error.code === 'EACCES')) return;
-      await chmod(directory, 0o700).catch(() => {});
-      await rename(directory, target).catch(() => {});
+      await root.chmod(name, 0o700).catch(() => {});
+      await root.rename(name, target).catch(() => {});
     });
     this.#cancelEmptying ??= this.#clock.after(trashMs, () => void this.#emptyTrash());
   }
 
   /**
    * One subprocess deletes all directories, which is faster than per-file calls and off the event
-   * loop.
+   * loop. Never rejects.
    */
-  #emptyTrash(): Promise<void> {
+  async #emptyTrash(): Promise<void> {
     this.#cancelEmptying?.();
     this.#cancelEmptying = null;
-    return emptyDirectory(join(this.#root, 'trash'));
+    using root = Directory.find(this.#root);
+    await root?.empty('trash');
   }
 }
 
-/** Makes a source that is relative to `work/` relative to the attempt's directory. */
-function inWork(file: ProducedFile): ProducedFile {
-  return { ...file, source: `work/${file.source}` };
+/** Makes the source relative to `work/`. The confined process cannot reach anything else. */
+function relativeToWork(file: ProducedFile): ProducedFile {
+  if (file.source.startsWith('work/'))
+    return { ...file, source: file.source.slice('work/'.length) };
+  throw new MusterError('INVALID_ARGUMENT', 'an output file must be inside the working directory', {
+    details: JSON.stringify(file.source.slice(0, 200)),
+  });
 }
 
-/** The current size of a log, or 0 if it does not exist yet. */
-function logBytes(directory: string, stream: OutputStream): number {
-  // A synchronous call is cheap here, because the recently written inode is cached.
-  const found = lstatSync(join(directory, stream), { throwIfNoEntry: false });
-  return found?.isFile() ? found.size : 0;
+function checkOutput<Schema extends TSchema>(schema: Schema, output: unknown): Static<Schema> {
+  if (matches(schema, output)) return output;
+  throw invalidOutput();
+}
+
+/** Throws if the confined process sends more than the announced size. */
+async function* limited(
+  chunks: AsyncIterable<Uint8Array>,
+  sizeBytes: number,
+): AsyncGenerator<Uint8Array> {
+  let left = sizeBytes;
+  for await (const chunk of chunks) {
+    left -= chunk.length;
+    if (left < 0) throw invalidOutput();
+    yield chunk;
+  }
+}
+
+function invalidOutput(): MusterError {
+  return new MusterError(
+    'INTERNAL',
+    "the process that handles the task's files sent an invalid response",
+  );
+}
+
+/** The size of the tar archive of the files. */
+function archiveBytes(files: readonly ProducedFile[]): number {
+  const sizes = files.map(({ path, sizeBytes, mode }) => {
+    return tarHeader({ name: bytesOfPath(path), sizeBytes, mode }).length + paddedBytes(sizeBytes);
+  });
+  return sizes.reduce((sum, size) => sum + size, tarEnd.length);
+}
+
+function archiveTooLarge(packedBytes: number): MusterError {
+  return new MusterError('PAYLOAD_TOO_LARGE', 'the combined output files are too large', {
+    details: `the archive would have ${packedBytes} bytes; the limit is ${taskLimits.blobBytesMax}`,
+  });
 }
 
 function nameOf({ taskId, attempt }: AttemptKey): string {
@@ -399,12 +513,6 @@ function nameOf({ taskId, attempt }: AttemptKey): string {
     });
   }
   return `${taskId}.${attempt}`;
-}
-
-function pathEscapes(path: string): MusterError {
-  return new MusterError('INVALID_ARGUMENT', 'an input path must be inside the working directory', {
-    details: JSON.stringify(path.slice(0, 200)),
-  });
 }
 
 function notRetained(): MusterError {
@@ -424,29 +532,28 @@ function notWritable(error: unknown): MusterError {
   });
 }
 
-async function exists(path: string): Promise<boolean> {
-  return (await stat(path).catch(() => undefined)) !== undefined;
+/** Throws if the file is missing or is not JSON. */
+async function readJson(root: Directory, path: string): Promise<unknown> {
+  return JSON.parse(String((await root.read(path, recordBytesMax))?.bytes));
 }
 
 /** Returns undefined if the directory is incomplete or corrupt. */
-async function readAssignment(directory: string, name: string): Promise<Assignment | undefined> {
+async function readAssignment(root: Directory, name: string): Promise<Assignment | undefined> {
   try {
     // `create` wrote this file, in a directory that the daemon owns.
-    const found = JSON.parse(
-      await readFile(join(directory, 'assignment.json'), 'utf8'),
-    ) as Assignment;
-    return nameOf(found) === name && Array.isArray(found.spec.command) ? found : undefined;
+    const found = (await readJson(root, `${name}/assignment.json`)) as Assignment;
+    return nameOf(found) === basename(name) && Array.isArray(found.spec.command)
+      ? found
+      : undefined;
   } catch {
     return undefined;
   }
 }
 
-async function readPauses(directory: string): Promise<Pauses> {
+async function readPauses(root: Directory, name: string): Promise<Pauses> {
   try {
     // Written by `savePauses`.
-    const found = JSON.parse(
-      await readFile(join(directory, 'pauses.json'), 'utf8'),
-    ) as Partial<Pauses>;
+    const found = (await readJson(root, `${name}/pauses.json`)) as Partial<Pauses>;
     const { totalMs = 0, ranMs = null } = found;
     return { totalMs, ranMs };
   } catch {

@@ -1,12 +1,13 @@
 /** A content-addressed file store for task inputs and outputs. */
 import { createHash, randomUUID } from 'node:crypto';
 import { statfsSync } from 'node:fs';
-import { type FileHandle, mkdir, open, readdir, rename, rm, stat, utimes } from 'node:fs/promises';
+import { mkdir, open, readdir, rename, rm, stat, utimes } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { BlobContent, BlobInfo, BlobStored, Blobs, BlobUsage } from '../ports/blobs.ts';
+import { writeWithHoles } from './sparse-files.ts';
 
 const hashPattern = /^[0-9a-f]{64}$/;
 const privateFile = 0o600;
@@ -264,46 +265,4 @@ function wrongHash(expected: string, actual: string): MusterError {
     details: `expected ${expected}, received ${actual}`,
     suggestion: 'the file may have changed while it was being read; upload it again',
   });
-}
-
-/** One zeroed block, at the block size of most file systems. */
-const zeros = Buffer.alloc(4096);
-
-/**
- * Writes a sparse file by skipping all-zero blocks. Otherwise, a sparse file that costs its sender
- * nothing could fill this disk.
- * @param onWrite Receives the number of bytes before each write, excluding holes. It may throw to
- *   abort.
- */
-export async function writeWithHoles(
-  file: FileHandle,
-  chunks: AsyncIterable<Uint8Array>,
-  onWrite: (bytes: number) => void = () => {},
-): Promise<void> {
-  let at = 0;
-  for await (const chunk of chunks) {
-    for (const [from, to] of dataRanges(chunk, at)) {
-      onWrite(to - from);
-      for (let done = from; done < to; ) {
-        done += (await file.write(chunk, done, to - done, at + done)).bytesWritten;
-      }
-    }
-    at += chunk.length;
-  }
-  await file.truncate(at);
-}
-
-/**
- * Yields the ranges of a chunk that are not all-zero blocks. `at` is the chunk's offset in the
- * file.
- */
-function* dataRanges(chunk: Uint8Array, at: number): Iterable<readonly [from: number, to: number]> {
-  let from = 0;
-  for (let start = 0, end = 0; start < chunk.length; start = end) {
-    end = Math.min(chunk.length, start + zeros.length - ((at + start) % zeros.length));
-    if (zeros.compare(chunk, start, end, 0, end - start) !== 0) continue;
-    if (from < start) yield [from, start];
-    from = end;
-  }
-  if (from < chunk.length) yield [from, chunk.length];
 }

@@ -1,10 +1,9 @@
 /** Diagnoses why a task's command could not be executed. */
 import { posix } from 'node:path';
-import { openUntrusted } from '../../lib/system/open-untrusted.ts';
 import type { FailedStart } from '../ports/attempt-directories.ts';
 
 /** The maximum length of a shebang line that the kernel reads. */
-const headBytes = 256;
+export const headBytes = 256;
 const namesMax = 100;
 
 /** A shell's exit codes for "not executable" and "command not found". */
@@ -22,19 +21,26 @@ const elfMachines = new Map([
   [243, 'riscv64'],
 ]);
 
+/** Reads up to `headBytes` of a file in the working directory. Undefined if there is no such file. */
+type HeadReader = (path: string) => Promise<Buffer | undefined>;
+
+/** Whether the exit code is one that `explainStartFailure` may be able to explain. */
+export function isStartFailure(exitCode: number | null): exitCode is number {
+  return exitCode === notFound || exitCode === notExecutable || exitCode === syntaxError;
+}
+
 /** Returns the cause and a suggested fix for the submitter, or undefined if no cause is found. */
 export async function explainStartFailure(
-  root: string,
   { command, files, exitCode, neverRan }: FailedStart,
+  readHead: HeadReader,
 ): Promise<string | undefined> {
-  if (exitCode !== notFound && exitCode !== notExecutable && exitCode !== syntaxError) return;
   const [program = ''] = command;
-  const head = await headOf(root, program);
+  const head = await readHead(posix.normalize(program));
   const machine = head && machineOf(head);
   if (machine !== undefined && machine !== process.arch)
     return `${program} is built for ${machine}, but this node is ${process.arch}; use --arch ${machine}`;
   if (exitCode === notFound) {
-    const script = await findWindowsScript(root, [...command, ...files]);
+    const script = await findWindowsScript(readHead, [...command, ...files]);
     if (script !== undefined)
       return `${script} has Windows (CRLF) line endings; fix it with: sed -i 's/\\r$//' ${script}`;
   }
@@ -58,24 +64,14 @@ export async function explainStartFailure(
  * name ends in a carriage return, and the error misleadingly names the script as missing.
  */
 async function findWindowsScript(
-  root: string,
+  readHead: HeadReader,
   names: readonly string[],
 ): Promise<string | undefined> {
   for (const name of names.slice(0, namesMax)) {
-    const head = await headOf(root, name);
+    const head = await readHead(posix.normalize(name));
     if (head && /^#!.*\r\n/.test(head.toString('latin1'))) return posix.normalize(name);
   }
   return undefined;
-}
-
-/** The first bytes of a file in the working directory. */
-async function headOf(root: string, name: string): Promise<Buffer | undefined> {
-  const path = posix.normalize(name);
-  if (/^(\/|\.\.(\/|$))|\0/.test(path)) return undefined;
-  await using file = await openUntrusted(posix.join(root, path));
-  if (!file) return undefined;
-  const { buffer, bytesRead } = await file.read(Buffer.alloc(headBytes));
-  return buffer.subarray(0, bytesRead);
 }
 
 /**

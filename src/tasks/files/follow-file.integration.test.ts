@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
 import { discardOldestOutput, firstRetainedOffset } from '../../drivers/process/oldest-output.ts';
+import { Directory } from '../../lib/linux/directory.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { followFile } from './follow-file.ts';
 
@@ -20,7 +21,12 @@ test('lines written in quick succession are all delivered without a further writ
     writeFileSync(path, '');
     const script = 'echo a >>"$0"; echo b >>"$0"; echo c >>"$0"';
     spawn('sh', ['-c', script, path], { stdio: 'ignore' });
-    const stream = followFile(path, 0, never, createSystemClock());
+    const stream = followFile(
+      { directory: Directory.open(directory), name: String(round) },
+      0,
+      never,
+      createSystemClock(),
+    );
     let seen = '';
     stream.on('data', (bytes: Buffer) => {
       seen += bytes.toString();
@@ -38,10 +44,23 @@ test('a sandbox start error is withheld until the attempt ends or more output ar
   const seen = async (first: string, settle: () => void) => {
     writeFileSync(path, first);
     const { promise, resolve } = Promise.withResolvers<void>();
-    const stream = followFile(path, 0, promise, createSystemClock());
+    const stream = followFile(
+      { directory: Directory.open(directory), name: 'stderr' },
+      0,
+      promise,
+      createSystemClock(),
+    );
     const text = stream.reduce((all, bytes) => all + String(bytes), '');
     // Once this later read has delivered data, the first stream has read its file too.
-    await once(followFile(join(directory, 'stdout'), 0, promise, createSystemClock()), 'data');
+    await once(
+      followFile(
+        { directory: Directory.open(directory), name: 'stdout' },
+        0,
+        promise,
+        createSystemClock(),
+      ),
+      'data',
+    );
     settle();
     resolve();
     return await text;
@@ -60,7 +79,8 @@ test('an oversized log loses its oldest lines without disturbing a reader at the
   writeFileSync(join(directory, 'stderr'), '');
   const bound = 1 << 20;
   const before = statSync(join(directory, 'stdout'));
-  const begin = () => firstRetainedOffset(directory, 'stdout');
+  using attempt = Directory.open(directory);
+  const begin = () => firstRetainedOffset(attempt, 'stdout');
   assert.equal(begin(), 0);
   if (!(await discardOldestOutput(directory, bound)))
     return t.skip('this file system cannot punch holes');
@@ -71,7 +91,13 @@ test('an oversized log loses its oldest lines without disturbing a reader at the
   const read = async (offset: number) => {
     let text = '';
     const ended = Promise.resolve();
-    const file = followFile(join(directory, 'stdout'), offset, ended, createSystemClock(), begin);
+    const file = followFile(
+      { directory: Directory.open(directory), name: 'stdout' },
+      offset,
+      ended,
+      createSystemClock(),
+      begin,
+    );
     for await (const bytes of file) text += String(bytes);
     return text;
   };

@@ -1,11 +1,9 @@
 /** Streams a growing log file, like `tail -f`. */
-import { watch } from 'node:fs';
 import type { FileHandle } from 'node:fs/promises';
-import { basename, dirname } from 'node:path';
 import { PassThrough, pipeline, type Readable } from 'node:stream';
+import type { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
-import { openUntrusted } from '../../lib/system/open-untrusted.ts';
 
 const chunkBytes = 64 << 10;
 /**
@@ -24,48 +22,38 @@ const startErrorPattern = /^(bwrap|\S*runner\.sh|\S*\/start): [^\n]*\n?$/;
 /**
  * Streams a file from an offset. If `ended` is null, reads only the current content. Otherwise
  * follows the file, which may not exist yet, until `ended` resolves, and then reads to EOF.
- * Destroying the stream closes the file.
+ * The directory may be renamed meanwhile. The stream closes the handle and the file when it ends.
  *
- * @param path The path, or a pair: the current path and the path to which the file may be moved.
  * @param startOffsetBytes Returns the offset of the first retained byte. Earlier bytes read as zeros.
  */
 export function followFile(
-  path: string | readonly [now: string, later: string],
+  { directory, name }: { readonly directory: Directory; readonly name: string },
   offsetBytes: number,
   ended: Promise<void> | null,
   clock: Clock,
   startOffsetBytes: () => number = () => 0,
 ): Readable {
-  const [now, later] = typeof path === 'string' ? [path, path] : path;
   const stop = new AbortController();
   const stream = new PassThrough();
   stream.once('close', () => stop.abort());
   // Errors are reported on the returned stream.
-  pipeline(
-    chunks(now, offsetBytes, ended, {
-      stop: stop.signal,
-      clock,
-      startOffsetBytes,
-      laterPath: later,
-    }),
-    stream,
-    () => {},
-  );
+  const deps = { stop: stop.signal, clock, startOffsetBytes, directory };
+  pipeline(chunks(name, offsetBytes, ended, deps), stream, () => directory[Symbol.dispose]());
   return stream;
 }
 
 async function* chunks(
-  path: string,
+  name: string,
   offsetBytes: number,
   ended: Promise<void> | null,
   deps: {
     readonly stop: AbortSignal;
     readonly clock: Clock;
     readonly startOffsetBytes: () => number;
-    readonly laterPath: string;
+    readonly directory: Directory;
   },
 ): AsyncGenerator<Buffer> {
-  const { stop, clock, startOffsetBytes, laterPath } = deps;
+  const { stop, clock, startOffsetBytes, directory } = deps;
   let hasEnded = ended === null;
   // A change during a read resolves this promise, so no change is missed.
   let change = Promise.withResolvers<void>();
@@ -77,8 +65,8 @@ async function* chunks(
   });
   const watcher = hasEnded
     ? null
-    : watch(dirname(path), (_event, name) => {
-        if (name === null || name === basename(path)) wake();
+    : directory.watch((changed) => {
+        if (changed === null || changed === name) wake();
       });
   watcher?.on('error', wake);
   let file: FileHandle | undefined;
@@ -88,7 +76,7 @@ async function* chunks(
     for (;;) {
       const wasEnded = hasEnded || stop.aborted;
       change = Promise.withResolvers<void>();
-      file ??= (await openUntrusted(path)) ?? (await openUntrusted(laterPath));
+      file ??= await directory.openFile(name).catch(() => undefined);
       for (;;) {
         const buffer = Buffer.allocUnsafe(chunkBytes);
         const bytesRead = file ? (await file.read(buffer, 0, chunkBytes, position)).bytesRead : 0;

@@ -1,7 +1,6 @@
 /** Retention of the logs and working directories of finished attempts on a node. */
-import { statfsSync } from 'node:fs';
-import { readdir, stat } from 'node:fs/promises';
 import { basename, join } from 'node:path';
+import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { taskLimits } from '../limits.ts';
 
@@ -118,7 +117,8 @@ export class RetainedLogs {
 
   /** A synchronous call is cheap here, because the kernel responds without disk I/O. */
   #disk(): { readonly sizeBytes: number; readonly freeBytes: number } {
-    const { blocks, bavail, frsize } = statfsSync(this.#deps.directory);
+    using directory = Directory.open(this.#deps.directory);
+    const { blocks, bavail, frsize } = directory.statfs();
     // Some file systems report a size of 0.
     if (blocks === 0) return { sizeBytes: Infinity, freeBytes: Infinity };
     return { sizeBytes: blocks * frsize, freeBytes: bavail * frsize };
@@ -127,9 +127,10 @@ export class RetainedLogs {
 
 async function byAge(place: string): Promise<string[]> {
   const aged = [];
-  for (const name of await readdir(place)) {
+  using parent = Directory.open(place);
+  for (const name of await parent.list()) {
     const path = join(place, name);
-    const found = await stat(path).catch(() => undefined);
+    const found = parent.stat(name);
     if (found) aged.push({ path, ms: found.mtimeMs });
   }
   return aged.sort((a, b) => a.ms - b.ms).map(({ path }) => path);
@@ -160,13 +161,11 @@ export class RetainedWork {
   /** Loads the directories that a previous daemon retained. */
   async start(): Promise<void> {
     const { directory: place } = this.#deps;
-    for (const name of await readdir(place)) {
-      const directory = join(place, name);
-      const work = await stat(join(directory, 'work')).catch(() => undefined);
-      if (!work) continue;
+    using parent = Directory.open(place);
+    for (const name of await parent.list()) {
       // The ctime is the time of the rename into `ended`, which was the last change.
-      const { ctimeMs } = await stat(directory);
-      this.#keepSince(directory, ctimeMs);
+      const found = parent.stat(`${name}/work`) && parent.stat(name);
+      if (found) this.#keepSince(join(place, name), found.ctimeMs);
     }
   }
 

@@ -184,9 +184,12 @@ async function diagnoseFailure(
   const { command, inputs = [], image, ports } = spec;
   const { network = ports !== undefined } = spec;
   const files = inputs.map(({ path }) => path);
+  // The diagnosis is optional, so its failure must not replace the attempt's result.
   const diagnosis =
     image === undefined &&
-    (await directories.explainStartFailure(directory, { command, files, exitCode, neverRan }));
+    (await directories
+      .explainStartFailure(directory, { command, files, exitCode, neverRan })
+      .catch(() => undefined));
   if (diagnosis) return neverRan ? notStarted + diagnosis : diagnosis;
   if (reason !== undefined || network || isolationLevel < isolationLevels.sandbox) return undefined;
   const isOffline = offline.test(Buffer.from(stderr.tail_base64, 'base64').toString());

@@ -42,7 +42,10 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
       await unlessAborted(abort, fetch());
       const content = await files.openBlob(input.sha256, input.size_bytes);
       try {
-        await directories.placeInput(directory, input.path, content, input.mode ?? 0o644);
+        await unlessAborted(
+          abort,
+          directories.placeInput(directory, input.path, content, input.mode ?? 0o644),
+        );
       } finally {
         content.destroy();
       }

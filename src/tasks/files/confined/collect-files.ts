@@ -1,12 +1,13 @@
 /**
- * Finds a task's output files by glob and packs them into archives. The working directory is
- * untrusted, so the search has a work limit and never follows a symlink out of it.
+ * Finds a task's output files by glob, inside the confined process. The working directory is untrusted,
+ * so the search has a work limit. It resolves symlinks itself, as the task would have, and never follows
+ * one out of the directory, even on a node that cannot confine the process.
  */
 import type { Stats } from 'node:fs';
-import { lstat, open, opendir, readdir, readlink, realpath } from 'node:fs/promises';
+import { lstat, opendir, readdir, readlink } from 'node:fs/promises';
 import { join } from 'node:path';
-import { bytesOfPath, localPath, textOfName } from '../../lib/byte-names.ts';
-import { MusterError } from '../../lib/errors.ts';
+import { bytesOfPath, localPath, textOfName } from '../../../lib/byte-names.ts';
+import { MusterError } from '../../../lib/errors.ts';
 import {
   followPatterns,
   isFullyMatched,
@@ -14,40 +15,39 @@ import {
   matchesPatterns,
   type PatternState,
   startPatterns,
-} from '../../lib/glob.ts';
-import { mostSimilar } from '../../lib/suggestions.ts';
-import { nextTurn } from '../../lib/system/clock.ts';
-import { openUntrusted } from '../../lib/system/open-untrusted.ts';
-import { paddedBytes, tarEnd, tarHeader } from '../../lib/tar.ts';
-import { matches } from '../../lib/validate.ts';
-import { taskLimits } from '../limits.ts';
-import { FileRef } from '../model/spec.ts';
-import type { ProducedFile } from '../ports/attempt-directories.ts';
-import { writeWithHoles } from './blob-store.ts';
+} from '../../../lib/glob.ts';
+import { mostSimilar } from '../../../lib/suggestions.ts';
+import { matches } from '../../../lib/validate.ts';
+import { taskLimits } from '../../limits.ts';
+import { FileRef } from '../../model/spec.ts';
+import type { ProducedFile } from '../../ports/attempt-directories.ts';
 
 /** The cost of visiting a directory entry, in character comparisons. */
 const stepsPerEntry = 100;
-/** Steps between yields to the event loop. They take a few milliseconds. */
-const stepsPerTurn = 100_000;
+
+/** A task's working directory. */
+export interface WorkTree {
+  /** Its path in this process. */
+  readonly root: string;
+  /** The absolute paths under which the task saw it. */
+  readonly aliases: readonly string[];
+}
 
 /**
- * Lists the regular files under `root` that match a glob or are inside a matching directory. Files
+ * Lists the regular files in the tree that match a glob or are inside a matching directory. Files
  * that cannot be stored are included, with a `problem`.
  *
- * The daemon can read more than the task could, so symlinks must resolve inside `root`, and hard
- * links to other users' files are rejected. There is no race, because the task's processes have
- * exited.
+ * Symlinks must resolve inside the tree, and hard links to other users' files are rejected.
  */
 export async function collectFiles(
-  root: string,
+  tree: WorkTree,
   globs: readonly string[],
   directoryBytesMax: number = taskLimits.outputDirectoryBytesMax,
 ): Promise<readonly ProducedFile[]> {
   const files: ProducedFile[] = [];
-  const realRoot = await realpath(root);
-  const { uid } = await lstat(realRoot);
-  for await (const candidate of candidates(realRoot, globs, directoryBytesMax)) {
-    const file = await inspect(realRoot, candidate, uid);
+  const { uid } = await lstat(tree.root);
+  for await (const candidate of candidates(tree, globs, directoryBytesMax)) {
+    const file = await inspect(tree.root, candidate, uid);
     if (!file) continue;
     files.push(file);
     if (files.length > taskLimits.outputFilesMax) {
@@ -81,7 +81,7 @@ interface Candidate {
 
 /** Yields the non-directory entries that match a glob or are inside a matching directory. */
 async function* candidates(
-  root: string,
+  tree: WorkTree,
   globs: readonly string[],
   directoryBytesMax: number,
 ): AsyncGenerator<Candidate> {
@@ -89,11 +89,10 @@ async function* candidates(
     { directory: '', patternStates: startPatterns(globs), ancestors: [''] },
   ];
   const effort = { steps: 0 };
-  let pauseAt = stepsPerTurn;
   for (let visit = todo.pop(); visit !== undefined; visit = todo.pop()) {
     const isAll = visit.patternStates.some(isFullyMatched);
     const realDirectory = visit.ancestors.at(-1) ?? '';
-    const directory = localPath(root, realDirectory);
+    const directory = localPath(tree.root, realDirectory);
     const names = literalNames(visit.patternStates);
     // Listing reads the whole directory at once, so reject very large ones.
     const found = names ? undefined : await lstat(directory).catch(() => undefined);
@@ -105,15 +104,11 @@ async function* candidates(
         ? visit.patternStates
         : followPatterns(visit.patternStates, name, effort);
       if (effort.steps > taskLimits.outputSearchStepsMax) throw searchTooLarge(globs);
-      if (effort.steps > pauseAt) {
-        await nextTurn();
-        pauseAt = effort.steps + stepsPerTurn;
-      }
       if (patternStates.length === 0) continue;
       const path = join(visit.directory, name);
       const inside = join(realDirectory, name);
       const target = entry.isLink
-        ? await followLink(root, inside)
+        ? await followLink(tree, inside)
         : { realPath: inside, isDirectory: entry.isDirectory };
       if (target === undefined) continue;
       if (entry.isLink && visit.ancestors.includes(target.realPath)) continue;
@@ -125,10 +120,6 @@ async function* candidates(
   }
 }
 
-/**
- * The working directory's path inside a sandbox. Tasks often create absolute symlinks that use it.
- */
-const sandboxDirectory = '/work';
 /** Maximum path components visited to resolve one symlink, including nested symlinks. */
 const linkNamesMax = 200;
 
@@ -138,43 +129,35 @@ interface LinkTarget {
   readonly isDirectory: boolean;
 }
 
-/**
- * Resolves a path under `root` as the task would have. Undefined if it is dangling or leaves
- * `root`.
- * @param root A path without symlinks.
- */
-async function followLink(root: string, path: string): Promise<LinkTarget | undefined> {
-  const target = await realpath(localPath(root, path), { encoding: 'buffer' }).catch(() => null);
-  const inside = Buffer.from(`${root}/`);
-  if (target?.equals(inside.subarray(0, -1))) return { realPath: '', isDirectory: true };
-  if (!target?.subarray(0, inside.length).equals(inside)) return followInSandbox(root, path);
-  const realPath = textOfName(target.subarray(inside.length));
-  return { realPath, isDirectory: (await lstat(target)).isDirectory() };
-}
-
-async function followInSandbox(root: string, path: string): Promise<LinkTarget | undefined> {
+/** Resolves a path as the task would have. Undefined if it is dangling or leaves the tree. */
+async function followLink(
+  { root, aliases }: WorkTree,
+  path: string,
+): Promise<LinkTarget | undefined> {
   const remaining = path.split('/').reverse();
   const real: string[] = [];
   let isDirectory = true;
   for (let seen = 0; remaining.length > 0; seen++) {
     const name = remaining.pop() ?? '';
-    if (seen > linkNamesMax || (name === '..' && real.length === 0)) return undefined;
-    if (name === '..') real.pop();
+    if (seen > linkNamesMax) return undefined;
+    // The only way back from the parent directory is `../work`.
+    if (name === '..' && real.length === 0 && remaining.pop() !== 'work') return undefined;
+    if (name === '..') {
+      real.pop();
+      isDirectory = true;
+    }
     if (['', '.', '..'].includes(name)) continue;
     const place = localPath(root, [...real, name].join('/'));
     const found = await lstat(place).catch(() => undefined);
     if (!found) return undefined;
     if (found.isSymbolicLink()) {
       const target = textOfName(await readlink(place, { encoding: 'buffer' }));
-      const isAbsolute = target.startsWith('/');
-      if (isAbsolute && !`${target}/`.startsWith(`${sandboxDirectory}/`)) return undefined;
-      if (isAbsolute) real.length = 0;
-      remaining.push(
-        ...target
-          .slice(isAbsolute ? sandboxDirectory.length : 0)
-          .split('/')
-          .reverse(),
-      );
+      const prefix = target.startsWith('/')
+        ? aliases.find((alias) => `${target}/`.startsWith(`${alias}/`))
+        : '';
+      if (prefix === undefined) return undefined;
+      if (prefix !== '') real.length = 0;
+      remaining.push(...target.slice(prefix.length).split('/').reverse());
     } else {
       real.push(name);
       isDirectory = found.isDirectory();
@@ -256,8 +239,8 @@ function problemOf(path: string, found: Stats | undefined, uid: number): string 
   if (!found.isFile()) return undefined;
   // Some kernels let a task create a hard link to a file that it cannot read.
   if (found.uid !== uid) return 'the file belongs to another user';
-  // A daemon that is not root is subject to the owner's permission bits.
-  if (process.geteuid?.() !== 0 && (found.mode & 0o400) === 0) return 'the file cannot be read';
+  // Apply the owner's permission bits explicitly, because root in a user namespace would ignore them.
+  if ((found.mode & 0o400) === 0) return 'the file cannot be read';
   return matches(FileRef.properties.path, path) ? undefined : 'the path is too long';
 }
 
@@ -269,32 +252,27 @@ const globsReportedMax = 10;
 
 /** Returns a message for each of the first unmatched globs, with similar files that do exist. */
 export async function missingOutputs(
-  root: string,
+  tree: WorkTree,
   globs: readonly string[],
   paths: readonly string[],
 ): Promise<readonly string[]> {
-  const unmatched = await withoutMatch(globs, paths);
+  const unmatched = withoutMatch(globs, paths);
   const messages: string[] = [];
   for (const glob of unmatched) {
-    const hint = await describeMismatch(await realpath(root), glob);
+    const hint = await describeMismatch(tree, glob);
     if (hint !== undefined) messages.push(`no output file matches ${glob}${hint}`);
   }
   return messages;
 }
 
-async function withoutMatch(globs: readonly string[], paths: readonly string[]): Promise<string[]> {
+function withoutMatch(globs: readonly string[], paths: readonly string[]): string[] {
   const found: string[] = [];
   let steps = 0;
-  let pauseAt = stepsPerTurn;
   for (const glob of globs) {
     let isMatched = false;
     for (const path of paths) {
       steps += glob.length * path.length;
       if (steps > taskLimits.outputSearchStepsMax) return found;
-      if (steps > pauseAt) {
-        await nextTurn();
-        pauseAt = steps + stepsPerTurn;
-      }
       isMatched = matchesPatterns([glob], path);
       if (isMatched) break;
     }
@@ -318,91 +296,24 @@ async function namesIn(directory: string): Promise<readonly string[]> {
  * A message suffix that explains a missing match. Undefined for an empty directory, which is no
  * error.
  */
-async function describeMismatch(root: string, glob: string): Promise<string | undefined> {
+async function describeMismatch(tree: WorkTree, glob: string): Promise<string | undefined> {
   let directory = '';
   let shown = '';
   for (const name of glob.split('/')) {
-    const names = await namesIn(join(root, directory));
+    const names = await namesIn(join(tree.root, directory));
     if (!names.includes(name)) {
       const similar = mostSimilar(name, names);
       const near = similar === undefined ? names.slice(0, namesReportedMax) : [similar];
       if (near.length === 0) return '';
       return `; found ${near.map((one) => shown + one).join(', ')}`;
     }
-    const next = await followLink(root, join(directory, name));
+    const next = await followLink(tree, join(directory, name));
     // Do not reveal anything outside the working directory.
     if (!next) return ': the symlink is dangling or points outside the working directory';
     directory = next.realPath;
     shown += `${name}/`;
   }
-  return (await lstat(join(root, directory))).isDirectory()
+  return (await lstat(join(tree.root, directory))).isDirectory()
     ? undefined
     : ': it is not a regular file';
-}
-
-/** Bun's HTTP client sends larger chunks one at a time, which is five times slower. */
-const chunkBytes = 64 << 10;
-
-/** Writes the files to a tar archive, and resolves with its size in bytes. */
-export async function packFiles(
-  root: string,
-  files: readonly ProducedFile[],
-  target: string,
-): Promise<number> {
-  const { sizeBytes, content } = archiveOf(root, files);
-  if (sizeBytes > taskLimits.blobBytesMax) throw tooLarge(sizeBytes);
-  const archive = await open(target, 'w', 0o600);
-  try {
-    await writeWithHoles(archive, content);
-  } finally {
-    await archive.close();
-  }
-  return sizeBytes;
-}
-
-/**
- * Streams the files as a tar archive. Their sizes are stable, because the task's processes have
- * exited.
- */
-export function archiveOf(root: string, files: readonly ProducedFile[]) {
-  const sizes = files.map(({ path, sizeBytes, mode }) => {
-    return tarHeader({ name: bytesOfPath(path), sizeBytes, mode }).length + paddedBytes(sizeBytes);
-  });
-  const sizeBytes = sizes.reduce((sum, size) => sum + size, tarEnd.length);
-  return { sizeBytes, content: contentOf(root, files) };
-}
-
-function tooLarge(packedBytes: number): MusterError {
-  return new MusterError('PAYLOAD_TOO_LARGE', 'the combined output files are too large', {
-    details: `the archive would have ${packedBytes} bytes; the limit is ${taskLimits.blobBytesMax}`,
-  });
-}
-
-/** Yields a file's content in chunks. */
-export async function* fileChunks(
-  root: string,
-  { path, source }: ProducedFile,
-): AsyncGenerator<Uint8Array> {
-  await using file = await openUntrusted(localPath(root, source));
-  if (!file)
-    throw new MusterError('INTERNAL', 'an output file no longer exists', { details: path });
-  for (;;) {
-    const { buffer, bytesRead } = await file.read(Buffer.allocUnsafe(chunkBytes));
-    if (bytesRead === 0) return;
-    yield buffer.subarray(0, bytesRead);
-  }
-}
-
-async function* contentOf(
-  root: string,
-  files: readonly ProducedFile[],
-): AsyncGenerator<Uint8Array> {
-  for (const file of files) {
-    const { path, sizeBytes, mode } = file;
-    yield tarHeader({ name: bytesOfPath(path), sizeBytes, mode });
-    if (sizeBytes === 0) continue;
-    yield* fileChunks(root, file);
-    yield new Uint8Array(paddedBytes(sizeBytes) - sizeBytes);
-  }
-  yield tarEnd;
 }
