@@ -127,6 +127,31 @@ describe('privilege separation', () => {
       assert.equal((await runAs(uid, node, script)).stdout, 'end\n', `uid ${uid}`);
   });
 
+  test('the gateway and the memory server can read no private file, and write only their own', async () => {
+    await node.expect('mem', 'alloc', '1m', '--persist');
+    // Root lists the paths, because these users can enter directories that they cannot list.
+    const find = [
+      '-path',
+      join(node.home, 'attempts'),
+      '-prune',
+      '-o',
+      '-type',
+      'f,s',
+      '-printf',
+      '%P ',
+    ];
+    const paths = (await node.machine.expect('find', node.home, ...find)).split(' ');
+    const script = `cd ${node.home} && for p in ${paths.join(' ')}; do [ -r $p -o -w $p ] && echo $p; done`;
+    const reachable = async (uid: number) =>
+      (await runAs(uid, node, script)).stdout
+        .split('\n')
+        .filter((path) => !['', 'muster.toml'].includes(path));
+    assert.deepEqual(await reachable(serviceUids.gateway), ['run/net-gw']);
+    const regionFiles = paths.filter((path) => path.startsWith('memory/'));
+    assert.ok(regionFiles.length > 0);
+    assert.deepEqual(await reachable(serviceUids.memory), regionFiles);
+  });
+
   test('a crash of the privileged process restarts it, and no task', async () => {
     const finish = await startWaitingTask(bed, node, 'crash');
     const pid = privilegedPid(node);
