@@ -14,6 +14,8 @@ const subprocesses: Readonly<Record<Subprocess, () => Promise<unknown>>> = {
   __accounts: () => import('./accounts/pam/helper.ts'),
   __output: () => import('./drivers/process/copy-output.ts'),
   __files: () => import('./tasks/files/confined/main.ts'),
+  __image: () => import('./drivers/images/confined/helper.ts'),
+  __registry: () => import('./drivers/images/registry-helper.ts'),
   __program: async () => {
     const { buildAsProcess } = await import('./install/build-executable.ts');
     await buildAsProcess(process.argv.slice(3));

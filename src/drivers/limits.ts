@@ -11,6 +11,14 @@ export const driverLimits = {
   imageFilesMax: 2_000_000,
   /** Total size of the files in one container image. A larger image is rejected. */
   imageBytesMax: 64 * 2 ** 30,
+  /** Images that a node unpacks at the same time. Others wait. Downloads do not count. */
+  concurrentUnpacksMax: 4,
+  /** Time to verify and unpack a downloaded image. */
+  imageUnpackMsMax: 2 * 3_600_000,
+  /** Memory of a process that downloads, unpacks or copies an image. Above it, the process is killed. */
+  imageProcessBytesMax: 1 << 30,
+  /** Repositories from which a node downloads images at the same time. Others wait. */
+  concurrentRepositoriesMax: 16,
   /** Size of an image manifest, index or configuration. */
   imageDocumentBytesMax: 4 << 20,
   /**

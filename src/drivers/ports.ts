@@ -55,8 +55,8 @@ export interface ImageSource {
   /** Set if the image is an archive file. Absent: the image is in a registry. */
   readonly archive?: {
     readonly sha256: string;
-    /** Downloads the archive and resolves with its path. Called only if the image is not cached. */
-    fetch(): Promise<string>;
+    /** Opens the archive. Called only if the image is not cached. */
+    fetch(): Promise<Readable>;
   };
   /**
    * Requests the image from another node after the registry has failed. A string result explains

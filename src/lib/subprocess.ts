@@ -12,6 +12,8 @@ export type Subprocess =
   | '__accounts'
   | '__output'
   | '__files'
+  | '__image'
+  | '__registry'
   | '__program'
   | '__gateway'
   | '__memory';

@@ -2,6 +2,7 @@
  * Reads untrusted tar archives with tar-stream, and adds size limits and byte-exact names. This module does
  * not touch the file system: callers are responsible for extracting entries safely.
  */
+import type * as tarStream from 'tar-stream';
 import type { Extract, Header } from 'tar-stream';
 import { paddedBytes, tarBlockBytes } from './tar.ts';
 
@@ -36,6 +37,13 @@ const sizeOffset = 124;
 const sizeFieldBytes = 12;
 const typeFlagOffset = 156;
 
+let parserModule: Promise<typeof tarStream> | undefined;
+
+/** Loads the parser on first use. A process that gives up its file system must call this beforehand. */
+export function loadTarParser() {
+  return (parserModule ??= import('tar-stream'));
+}
+
 /**
  * Yields each entry, followed by the chunks of its content. Reads the source to its end, so that the source
  * can verify a digest. Throws if the archive is damaged or truncated, or contains sparse files.
@@ -46,7 +54,7 @@ export async function* readTar(
   source: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
   { requiresEnd = false } = {},
 ): AsyncGenerator<TarEntry | Uint8Array, void> {
-  const { extract } = await import('tar-stream');
+  const { extract } = await loadTarParser();
   // These options are documented, but missing from the type declarations.
   const options: object = { filenameEncoding: 'latin1', allowUnknownFormat: true };
   const parser = extract(options);

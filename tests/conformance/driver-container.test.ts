@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { createReadStream, existsSync, readdirSync, readFileSync } from 'node:fs';
 import { chmod, mkdtemp, rename, rm, symlink, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -75,7 +75,7 @@ async function start(
   const world = await createWorld(t, driverSubject);
   assert.deepEqual(world.capabilities?.isolationLevels, [3]);
   const sha256 = createHash('sha256').update(readFileSync(path)).digest('hex');
-  const archive = { sha256, fetch: async () => path };
+  const archive = { sha256, fetch: async () => createReadStream(path) };
   const source = { name: './image.tar', isolationLevel: 3, archive };
   const id = await world.driver.pullImage(source, () => undefined);
   const base: Partial<Launch> = { image: id, isolationLevel: 3, env: {} };

@@ -1,6 +1,7 @@
 /** Attacks by a task on the health checks and terminals that enter its sandbox. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
+import { createReadStream } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, describe, type TestContext, test } from 'node:test';
@@ -24,7 +25,10 @@ async function withImage(t: TestContext, { driver }: DriverWorld, image: TestIma
   const sha256 = createHash('sha256')
     .update(await readFile(path))
     .digest('hex');
-  const source = { name: './image.tar', archive: { sha256, fetch: async () => path } };
+  const source = {
+    name: './image.tar',
+    archive: { sha256, fetch: async () => createReadStream(path) },
+  };
   return {
     ...sandboxed,
     env: {},

@@ -11,6 +11,12 @@ const nobody = 65_534;
 const runs = [
   { more: ['--concurrent', '--max-concurrency=4'], files: ['driver-exec.test.ts'] },
   { more: [], files: ['driver-enter-escape.test.ts'] },
+  {
+    more: [],
+    files: ['images/confinement', 'process/volumes'].map(
+      (name) => `../../src/drivers/${name}.integration.test.ts`,
+    ),
+  },
   { more: [], files: ['driver-exec-host.test.ts', 'driver-many.test.ts', 'worker.test.ts'] },
   {
     more: [],

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { readFileSync } from 'node:fs';
+import { createReadStream, readFileSync } from 'node:fs';
 import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -36,7 +36,7 @@ const subject = {
 
 function sourceOf(path: string): Source {
   const sha256 = createHash('sha256').update(readFileSync(path)).digest('hex');
-  return { name: './image.tar', archive: { sha256, fetch: async () => path } };
+  return { name: './image.tar', archive: { sha256, fetch: async () => createReadStream(path) } };
 }
 
 type Source = Omit<ImageSource, 'isolationLevel'>;

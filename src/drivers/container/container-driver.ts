@@ -1,7 +1,7 @@
 /** The driver for isolation level 3, which runs attempts in Docker or Podman containers. */
 import { createHash } from 'node:crypto';
-import { lstat, mkdir, readdir, rename, stat } from 'node:fs/promises';
-import { basename, join } from 'node:path';
+import { stat } from 'node:fs/promises';
+import { basename, dirname } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { usageOfGroupOf } from '../../lib/linux/cgroups.ts';
@@ -14,7 +14,6 @@ import {
   readBootId,
   readProcessStat,
 } from '../../lib/system/process-table.ts';
-import { removeTree } from '../../lib/system/remove-tree.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
 import { isForMachine, stopSignalOf } from '../images/model/documents.ts';
 import type { AttemptNetworks } from '../network/network-namespaces.ts';
@@ -34,7 +33,7 @@ import { giveWorkTo } from '../process/prepare-directory.ts';
 import { leaseEnd, writeLease } from '../process/runner.ts';
 import { removeSecrets, writeSecrets } from '../process/secret-files.ts';
 import { exitReport, outputReason } from '../process/settle-attempt.ts';
-import { chownTree, makeWorldWritable, type VolumeDirectories } from '../process/volumes.ts';
+import type { VolumeDirectories } from '../process/volumes.ts';
 import type { TerminalCommand } from '../pty/ports.ts';
 import { runCommand } from '../pty/run-command.ts';
 import { readClientStatus, startClient } from './container-client.ts';
@@ -258,8 +257,7 @@ export class ContainerDriver implements Driver {
       using attempt = Directory.open(directory);
       for (const path of Object.keys(caches)) await attempt.makeDirectory(path.slice(1), 0o777);
       // Images run as different users, so cache files must be accessible to all of them.
-      for (const cache of Object.values(caches))
-        await makeWorldWritable(directories.filesOf(cache));
+      for (const cache of Object.values(caches)) await directories.makeWorldWritable(cache);
       const mounts = Object.entries({ ...volumes, ...caches }).map(([path, volume]) => {
         return [directories.filesOf(volume), path] as const;
       });
@@ -436,7 +434,7 @@ export class ContainerDriver implements Driver {
     await removeSecrets(record.secretsFolder);
     await this.#options.volumes.close(record.volumes ?? [], basename(directory));
     // Reclaim all files, whichever user the container ran as. No other user had files here.
-    await chownTree(join(directory, 'work'), 0);
+    await files.chownTree('work', 0);
     for (const stream of ['stdout', 'stderr'] as const) {
       const isTooLong = logBytes(files, stream) > record.outputBytes && !record.losesOldest;
       if (isTooLong) await files.truncate(stream, record.outputBytes);
@@ -679,7 +677,9 @@ async function fillVolume(
   path: string,
   files: string,
 ): Promise<void> {
-  if ((await readdir(files)).length > 0) return;
+  using volume = Directory.open(dirname(files));
+  const name = basename(files);
+  if ((await volume.list(name)).length > 0) return;
   const container = await engine.request([
     'create',
     '--label',
@@ -687,19 +687,16 @@ async function fillVolume(
     image,
     '-',
   ]);
-  const staging = `${files}.new`;
+  const staging = `${name}.new`;
   try {
-    await removeTree(staging);
-    await engine.request(['cp', '--archive', `${container}:${path}`, staging]);
+    await volume.removeTreeSafely(staging);
+    await engine.request(['cp', '--archive', `${container}:${path}`, `${files}.new`]);
     // Reject a symbolic link, which could expose any host path to the container.
-    if (!(await lstat(staging)).isDirectory()) return;
-    await removeTree(files);
-    await rename(staging, files);
+    if (volume.stat(staging)?.isDirectory()) await volume.rename(staging, name);
   } catch {
     // The image has nothing at this path.
-    await mkdir(files, { recursive: true });
   } finally {
-    await removeTree(staging);
+    await volume.removeTreeSafely(staging);
     await engine.remove(container);
   }
 }

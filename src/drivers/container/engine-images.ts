@@ -1,12 +1,15 @@
 /** Pulls, loads and exports images through the host's container engine. */
 import { randomUUID } from 'node:crypto';
-import { readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
 import { Readable } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import { decompressIfNeeded, unusableImageError } from '../images/image-archive.ts';
-import { redactHostPaths } from '../images/model/redact-host-paths.ts';
+import { type Download, downloadArchive, downloadFromPeer } from '../images/download.ts';
+import {
+  redactHostPaths,
+  unusableImageError,
+  withPeerFailure,
+} from '../images/model/image-errors.ts';
 import {
   canonicalImageName,
   type ImageReference,
@@ -14,21 +17,15 @@ import {
   parseImageName,
 } from '../images/model/reference.ts';
 import { parsePullError } from '../images/model/registry-errors.ts';
-import { ImageBounds } from '../images/packed-image.ts';
-import {
-  archiveOf,
-  digestOf,
-  entriesOf,
-  readImageParts,
-  receiveImage,
-  withPeerFailure,
-} from '../images/peer-image.ts';
-import { Repository } from '../images/registry.ts';
-import { manifestsOf } from '../images/registry-image.ts';
+import { RegistryClient } from '../images/registry-client.ts';
+import { readImage } from '../images/unpack-image.ts';
+import { archiveOf, digestOf, entriesOf } from '../images/write-archive.ts';
 import { driverLimits } from '../limits.ts';
 import type { HeldImage, ImageSource } from '../ports.ts';
 import type { Engine } from './engine.ts';
 
+/** No file with image metadata is larger than this. */
+const fileBytesMax = 256 << 20;
 const documentsPrefix = 'documents-';
 /**
  * Timeout for fetching manifests from a registry. The fetch runs in the background, so no caller
@@ -52,7 +49,7 @@ export class EngineImages {
 
   async pullImage(image: ImageSource, onProgress: (progress: string) => void): Promise<string> {
     const engine = this.#engine;
-    if (image.archive) return await this.#load(image.name, image.archive);
+    if (image.archive) return await this.#loadArchive(image, image.archive);
     const reference = parseImageName(image.name);
     // An image pinned by digest is immutable, so a local copy is always current.
     const known = reference?.digest && (await idOf(engine, musterTag(reference.digest)));
@@ -113,27 +110,58 @@ export class EngineImages {
       image.body.destroy();
       return known;
     }
-    const directory = this.#directory;
-    const tempPath = join(directory, `coming-${randomUUID()}`);
     try {
-      const bounds = new ImageBounds(directory);
       const reportProgress = (progress: string) => onProgress(`fetching ${name}: ${progress}`);
-      const parts = await receiveImage(image, tempPath, {
-        bounds,
-        onProgress: reportProgress,
-        stop: abort,
-      });
-      // Load only the verified blobs, because the archive may contain others.
-      const archive = Readable.from(archiveOf({ ...parts, documents: [] }, directory));
-      const [id = ''] = await loadedNames(name, engine.request(['load'], 0, archive));
-      if (parts.documents.length > 0) await this.#saveDocuments(image.digest, parts.documents);
+      const { id, documents } = await this.#load(
+        name,
+        downloadFromPeer(image),
+        abort,
+        reportProgress,
+      );
+      if (documents.length > 0) await this.#saveDocuments(image.digest, documents);
       for (const tag of [musterTag(image.digest), lastName]) await engine.request(['tag', id, tag]);
       return id;
     } catch (error) {
       throw redactHostPaths(error);
-    } finally {
-      await rm(tempPath, { force: true });
     }
+  }
+
+  /**
+   * Downloads an image and loads only its config and layers. The engine would apply the tags in an archive
+   * as it reads, overwrite the host's image names, and keep them even if the load then failed.
+   */
+  async #load(
+    name: string,
+    download: Download,
+    stop: AbortSignal | undefined,
+    onProgress: (progress: string) => void = () => {},
+  ): Promise<{ readonly id: string; readonly documents: readonly string[] }> {
+    using parent = Directory.open(this.#directory);
+    const pending = `coming-${randomUUID()}`;
+    try {
+      await parent.makeDirectory(pending, 0o700);
+      using directory = parent.openDirectory(pending);
+      const parts = await readImage(download, { directory, onProgress, stop, clock: this.#clock });
+      const archive = Readable.from(archiveOf({ ...parts, documents: [] }, directory));
+      const [id = ''] = await loadedNames(name, this.#engine.request(['load'], 0, archive));
+      return { id, documents: parts.documents };
+    } finally {
+      await parent.removeTreeSafely(pending);
+    }
+  }
+
+  /** Returns '' if the file is missing. */
+  async #readMetadata(file: string): Promise<string> {
+    using directory = Directory.find(this.#directory);
+    return (await directory?.read(file, fileBytesMax))?.bytes.toString() ?? '';
+  }
+
+  async #writeMetadata(file: string, text: string): Promise<void> {
+    using directory = Directory.open(this.#directory);
+    // Concurrent pulls write the same file.
+    const temporary = `coming-${randomUUID()}`;
+    await directory.writeFile(temporary, text, 0o600);
+    await directory.rename(temporary, file);
   }
 
   async find(name: string): Promise<HeldImage | null> {
@@ -181,15 +209,12 @@ export class EngineImages {
    * them. Never rejects.
    */
   async #documentsOf(reference: ImageReference, digest: string): Promise<readonly string[] | null> {
-    const text = await readFile(join(this.#directory, documentsFile(digest)), 'utf8').catch(
-      () => '',
-    );
+    const text = await this.#readMetadata(documentsFile(digest));
     try {
-      // Written by `#keepDocuments`.
+      // Written by `#saveDocuments`.
       if (text !== '') return JSON.parse(text) as readonly string[];
       const stop = AbortSignal.timeout(manifestFetchTimeoutMs);
-      const repository = new Repository(reference, this.#clock, stop);
-      const { documents } = await manifestsOf(repository, digest);
+      const { documents } = await new RegistryClient(reference, this.#clock).describe(digest, stop);
       await this.#saveDocuments(digest, documents);
       return documents;
     } catch {
@@ -198,51 +223,33 @@ export class EngineImages {
   }
 
   async #saveDocuments(digest: string, documents: readonly string[]): Promise<void> {
-    const directory = this.#directory;
-    await writeFile(join(directory, documentsFile(digest)), JSON.stringify(documents), {
-      mode: 0o600,
-    });
-    const all = (await readdir(directory)).filter((name) => name.startsWith(documentsPrefix));
+    await this.#writeMetadata(documentsFile(digest), JSON.stringify(documents));
+    using directory = Directory.open(this.#directory);
+    const all = (await directory.list('')).filter((name) => name.startsWith(documentsPrefix));
     if (all.length <= driverLimits.retainedImageManifestsMax) return;
-    const ages = all.map(async (name) => {
-      const { mtimeMs } = await stat(join(directory, name));
-      return { name, mtimeMs };
-    });
-    const [oldest] = (await Promise.all(ages)).toSorted((a, b) => a.mtimeMs - b.mtimeMs);
-    if (oldest) await rm(join(directory, oldest.name), { force: true });
+    const ages = all.map((name) => ({ name, mtimeMs: directory.stat(name)?.mtimeMs ?? 0 }));
+    const [oldest] = ages.toSorted((a, b) => a.mtimeMs - b.mtimeMs);
+    if (oldest) await directory.remove(oldest.name);
   }
 
   /**
    * Loads an archive into the engine once. A file named after the archive's hash records the image
    * id.
    */
-  async #load(
-    name: string,
-    { sha256, fetch }: NonNullable<ImageSource['archive']>,
+  async #loadArchive(
+    { name, abort }: ImageSource,
+    archive: NonNullable<ImageSource['archive']>,
   ): Promise<string> {
-    const engine = this.#engine;
-    const idFile = join(this.#directory, sha256);
-    const known = await readFile(idFile, 'utf8').catch(() => '');
-    const last = known === '' ? null : await idOf(engine, known);
+    const known = await this.#readMetadata(archive.sha256);
+    const last = known === '' ? null : await idOf(this.#engine, known);
     if (last !== null) return last;
-    const tempPath = join(this.#directory, `coming-${randomUUID()}`);
     try {
-      const path = await decompressIfNeeded(
-        await fetch(),
-        tempPath,
-        new ImageBounds(this.#directory),
-      );
-      // Strip the archive's tags so that it cannot overwrite the host's image names. The engine
-      // would apply them as it reads, and keep them even if the load then failed.
-      const untagged = Readable.from(archiveOf(await readImageParts(path), dirname(path)));
-      const [id = ''] = await loadedNames(name, engine.request(['load'], 0, untagged));
-      await engine.request(['tag', id, musterTag(sha256)]);
-      await writeFile(idFile, id);
+      const { id } = await this.#load(name, downloadArchive(archive), abort);
+      await this.#engine.request(['tag', id, musterTag(archive.sha256)]);
+      await this.#writeMetadata(archive.sha256, id);
       return id;
     } catch (error) {
       throw unusableImageError(name, error);
-    } finally {
-      await rm(tempPath, { force: true });
     }
   }
 }

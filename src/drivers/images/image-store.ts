@@ -1,45 +1,25 @@
 /** The node's cache of unpacked images for the sandbox driver. */
-import { createHash } from 'node:crypto';
-import { existsSync } from 'node:fs';
-import {
-  chmod,
-  mkdir,
-  readdir,
-  readFile,
-  rename,
-  rm,
-  stat,
-  utimes,
-  writeFile,
-} from 'node:fs/promises';
+import { createHash, randomUUID } from 'node:crypto';
 import { basename, join } from 'node:path';
 import { Readable } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import { removeTree } from '../../lib/system/remove-tree.ts';
 import type { HeldImage, ImageSource, SentImage } from '../ports.ts';
-import { openImageArchive, unusableImageError } from './image-archive.ts';
-import { ImageRoot } from './image-root.ts';
+import { type AttemptImage, type AttemptRequest, prepareAttemptImage } from './attempt-image.ts';
 import {
-  defaultImageUser,
-  ImageConfig,
-  type ImageUser,
-  isForMachine,
-  parseDocument,
-  userOf,
-} from './model/documents.ts';
+  type Download,
+  downloadArchive,
+  downloadFromPeer,
+  downloadFromRegistry,
+} from './download.ts';
+import { freeBytes, keepFreeBytes } from './image-bounds.ts';
+import { unusableImageError, withPeerFailure } from './model/image-errors.ts';
 import { canonicalImageName, type ImageReference, parseImageName } from './model/reference.ts';
-import {
-  freeBytes,
-  ImageBounds,
-  type ImageParts,
-  keepFreeBytes,
-  type PackedImage,
-  readDecompressed,
-} from './packed-image.ts';
-import { archiveOf, receiveImage, withPeerFailure } from './peer-image.ts';
-import { Repository } from './registry.ts';
-import { openRegistryImage } from './registry-image.ts';
+import { type ImageParts, packedFile } from './protocol.ts';
+import { RegistryClient } from './registry-client.ts';
+import { unpackImage } from './unpack-image.ts';
+import { archiveOf } from './write-archive.ts';
 
 /**
  * An image that is not in use is deleted this long after its last use, or sooner if the disk is
@@ -47,29 +27,13 @@ import { openRegistryImage } from './registry-image.ts';
  */
 const unusedRetentionMs = 7 * 24 * 3600 * 1000;
 
-/** Paths that the sandbox mounts over. They are created in the image's root during extraction. */
-const mountPoints = ['/proc', '/dev', '/sys/fs/cgroup', '/tmp', '/var/tmp', '/run', '/work'];
-export const imageNetworkFiles = ['/etc/hosts', '/etc/resolv.conf'];
-
-/**
- * Name prefix of the image's original blobs, and the file that indexes them. Both are kept to serve
- * other nodes.
- */
-const packedFile = 'packed';
+/** Indexes the image's original blobs, which are kept to serve other nodes. */
 const partsFile = 'parts.json';
+const configFile = 'config.json';
+/** No file that the store reads is larger than this. */
+const fileBytesMax = 256 << 20;
 
-export interface UnpackedImage {
-  /** The root directory, relative to the image store. */
-  readonly root: string;
-  readonly config: ImageConfig;
-  readonly user: ImageUser;
-  /** The image's working directory, or null if it specifies none. */
-  readonly directory: string | null;
-  /** Directories that the image's programs are expected to write to. */
-  readonly written: readonly string[];
-}
-
-interface Download {
+interface Pull {
   readonly done: Promise<void>;
   readonly listeners: Set<(progress: string) => void>;
   /** Aborted when the last listener has cancelled. */
@@ -83,59 +47,42 @@ interface Origin {
   readonly from: string;
   /** Releases the source when the download turns out to be unnecessary. */
   drop?(): void;
-  open(parts: {
-    /** Path for temporary files. */
-    readonly tempPath: string;
-    readonly bounds: ImageBounds;
-    readonly onProgress: (progress: string) => void;
-    /** Aborted when no attempt is waiting for the image any more. */
-    readonly stop: AbortSignal;
-  }): Promise<PackedImage>;
+  /** Whether to keep the blobs for other nodes. Otherwise they use the same source as this node. */
+  readonly isShared: boolean;
+  readonly download: Download;
 }
 
-function ofArchive({ sha256, fetch }: NonNullable<ImageSource['archive']>): Origin {
+function ofArchive(archive: NonNullable<ImageSource['archive']>): Origin {
   return {
-    id: sha256,
+    id: archive.sha256,
     from: 'controller',
-    open: async ({ tempPath, bounds }) => openImageArchive(await fetch(), tempPath, bounds),
+    isShared: false,
+    download: downloadArchive(archive),
   };
 }
 
-/**
- * An image from another node. The archive is stored as received, so that this node can pass it on.
- */
 function ofPeer(image: SentImage): Origin {
+  const drop = () => image.body.destroy();
   return {
     id: idOf(image.digest),
     from: image.node,
-    drop: () => image.body.destroy(),
-    open: async ({ tempPath, ...options }) => {
-      const parts = await receiveImage(image, tempPath, options);
-      const { config, layers } = parts;
-      const open = ({ start, size }: { start: number; size: number }) =>
-        readDecompressed(tempPath, { start, end: start + size });
-      return {
-        config: parseDocument(ImageConfig, config),
-        layers: layers.map((layer) => () => open(layer)),
-        parts,
-      };
-    },
+    drop,
+    isShared: true,
+    download: downloadFromPeer(image),
   };
 }
 
-function ofRegistry(repository: Repository, digest: string): Origin {
-  return {
-    id: idOf(digest),
-    from: repository.name,
-    open: (parts) => openRegistryImage(repository.withAbortSignal(parts.stop), digest, parts),
-  };
+function ofRegistry(repository: RegistryClient, digest: string): Origin {
+  const download = downloadFromRegistry(repository, digest);
+  return { id: idOf(digest), from: repository.name, isShared: true, download };
 }
 
 /**
  * Stores images as directories that sandboxes use as their root. Each image is stored once and
  * shared read-only by all attempts. The layout is:
  * - `ID/root`: the file system.
- * - `ID/config.json`: written last, so it marks the image as complete.
+ * - `ID/config.json` and `ID/passwd`: only confined processes parse them.
+ * - `ID/staging`: copies that are being made for attempts.
  * - `ID/users`: the directories of attempts that use the image, so that a restarted daemon knows it
  *   is needed.
  */
@@ -146,7 +93,7 @@ export class ImageStore {
    * Downloads in progress, by `keyOf`. The key includes the source, so that an attempt never
    * depends on another user's registry, which might stall or send the wrong content.
    */
-  readonly #downloads = new Map<string, Download>();
+  readonly #downloads = new Map<string, Pull>();
 
   constructor(directory: string, clock: Clock) {
     this.#directory = directory;
@@ -196,7 +143,8 @@ export class ImageStore {
   }
 
   #has(id: string): boolean {
-    return id !== '' && existsSync(join(this.#directory, id, 'config.json'));
+    using store = Directory.find(this.#directory);
+    return id !== '' && store?.stat(join(id, configFile)) !== undefined;
   }
 
   /**
@@ -206,12 +154,12 @@ export class ImageStore {
   async #ofName({ name, abort, fetchFromPeerNode, account = '' }: ImageSource): Promise<Origin> {
     const reference = parseImageName(name);
     if (!reference) throw new Error('invalid image name');
-    const repository = new Repository(reference, this.#clock, abort);
+    const repository = new RegistryClient(reference, this.#clock);
     // An image pinned by digest is immutable, so a local copy is always current.
     const known = reference.digest ?? '';
     if (this.#has(idOf(known))) return ofRegistry(repository, known);
     try {
-      const digest = await repository.digest();
+      const digest = await repository.resolve(abort);
       await this.#recordDigest(reference, digest);
       return ofRegistry(repository, digest);
     } catch (error) {
@@ -235,21 +183,33 @@ export class ImageStore {
    *   applies to all.
    */
   async #recordDigest(reference: ImageReference, digest: string, account?: string): Promise<void> {
-    await makeDirectory(this.#directory, 0o711);
-    await makeDirectory(join(this.#directory, 'names'), 0o700);
-    await writeFile(this.#recordPath(reference, account), digest);
+    using store = await this.#open();
+    const path = this.#recordPath(reference, account);
+    if ((await readText(store, path)) === digest) return;
+    await store.makeDirectory('names', 0o700);
+    // Concurrent pulls record the same name.
+    const temporary = `${path}.${randomUUID()}`;
+    await store.writeFile(temporary, digest, 0o600);
+    await store.rename(temporary, path);
+  }
+
+  async #open(): Promise<Directory> {
+    using store = await Directory.create(this.#directory, 0o711);
+    await store.chmod('', 0o711);
+    return store.openDirectory('');
   }
 
   /** Returns the recorded digest, or '' if there is none. */
   async #recordedDigest(reference: ImageReference, account?: string): Promise<string> {
-    return await readFile(this.#recordPath(reference, account), 'utf8').catch(() => '');
+    using store = Directory.find(this.#directory);
+    return await readText(store, this.#recordPath(reference, account));
   }
 
   #recordPath(reference: ImageReference, account?: string): string {
     const name = [canonicalImageName(reference), ...(account === undefined ? [] : [account])].join(
       '\n',
     );
-    return join(this.#directory, 'names', createHash('sha256').update(name).digest('hex'));
+    return join('names', createHash('sha256').update(name).digest('hex'));
   }
 
   /** Returns the image that this node can send to others under this name, or null. */
@@ -264,7 +224,12 @@ export class ImageStore {
   async pack(name: string): Promise<Readable> {
     const found = await this.#partsOf(name);
     if (found === null) throw new MusterError('NOT_FOUND', 'the image is no longer on this node');
-    return Readable.from(archiveOf(found.parts, join(this.#directory, idOf(found.digest))));
+    const path = join(this.#directory, idOf(found.digest));
+    async function* chunks(parts: ImageParts) {
+      using directory = Directory.open(path);
+      yield* archiveOf(parts, directory);
+    }
+    return Readable.from(chunks(found.parts));
   }
 
   async #partsOf(
@@ -274,34 +239,29 @@ export class ImageStore {
     if (reference === undefined) return null;
     const digest = reference.digest ?? (await this.#recordedDigest(reference));
     if (!this.#has(idOf(digest))) return null;
-    const path = join(this.#directory, idOf(digest), partsFile);
-    const text = await readFile(path, 'utf8').catch(() => '');
+    using store = Directory.find(this.#directory);
+    const text = await readText(store, join(idOf(digest), partsFile));
     // Written by `#unpack`.
     return text === '' ? null : { digest, parts: JSON.parse(text) as ImageParts };
   }
 
-  /**
-   * Marks the image as used by the attempt with this directory, which protects it from deletion.
-   */
-  async use(id: string, attemptDirectory: string): Promise<UnpackedImage> {
-    const directory = join(this.#directory, id);
-    const now = new Date(this.#clock.wallNow());
-    await utimes(join(directory, 'config.json'), now, now);
-    await writeFile(join(directory, 'users', basename(attemptDirectory)), attemptDirectory);
-    const config = parseDocument(
-      ImageConfig,
-      await readFile(join(directory, 'config.json'), 'utf8'),
-    );
-    const passwd = await readFile(join(directory, 'passwd'), 'utf8');
-    const { WorkingDir: workingDirectory = '', Volumes: volumes } = config.config ?? {};
-    const user = userOf(config, passwd);
-    return {
-      root: join(id, 'root'),
-      config,
-      user,
-      directory: workingDirectory === '' ? null : workingDirectory,
-      written: ['/var', user.home, ...Object.keys(volumes ?? {})],
-    };
+  /** Prepares the image for an attempt, and protects it from deletion while the attempt exists. */
+  async use(id: string, request: AttemptRequest): Promise<AttemptImage> {
+    try {
+      using store = Directory.open(this.#directory);
+      using image = store.openDirectory(id);
+      await using file = await image.openFile(configFile);
+      const now = new Date(this.#clock.wallNow());
+      await file.utimes(now, now);
+      await image.writeFile(join('users', basename(request.directory)), request.directory, 0o600);
+      const documents = {
+        config: await file.readFile('utf8'),
+        passwd: await readText(image, 'passwd'),
+      };
+      return await prepareAttemptImage(image, documents, request, this.#clock);
+    } catch (error) {
+      throw unusableImageError(id.slice(0, 12), error);
+    }
   }
 
   async #unpack(
@@ -309,48 +269,43 @@ export class ImageStore {
     onProgress: (progress: string) => void,
     stop: AbortSignal,
   ): Promise<void> {
-    await makeDirectory(this.#directory, 0o711);
-    await this.#sweep();
-    const { id, open } = origin;
-    const pending = join(this.#directory, `${keyOf(origin)}.new`);
-    await removeTree(pending);
+    using store = await this.#open();
+    await this.#sweep(store);
+    const pending = `${keyOf(origin)}.new`;
+    await store.removeTreeSafely(pending);
     try {
-      await makeDirectory(pending, 0o711);
-      await makeDirectory(join(pending, 'root'), 0o755);
-      await makeDirectory(join(pending, 'users'), 0o700);
-      const tempPath = join(pending, packedFile);
-      const bounds = new ImageBounds(pending);
-      const packed = await open({ tempPath, bounds, onProgress, stop });
-      await write(packed, pending, bounds);
-      if (packed.parts && !this.#isFull()) {
-        await writeFile(join(pending, partsFile), JSON.stringify(packed.parts), { mode: 0o600 });
-      } else await removePacked(pending);
-      await rename(pending, join(this.#directory, id));
+      await store.makeDirectory(pending, 0o700);
+      using directory = store.openDirectory(pending);
+      const context = { directory, onProgress, stop, clock: this.#clock };
+      const { parts, passwd } = await unpackImage(origin.download, context);
+      if (origin.isShared && !isFull(store))
+        await directory.writeFile(partsFile, JSON.stringify(parts), 0o600);
+      else await removePacked(store, pending);
+      await directory.makeDirectory('users', 0o700);
+      await directory.writeFile('passwd', passwd, 0o600);
+      await directory.writeFile(configFile, parts.config, 0o600);
+      await directory.chmod('', 0o711);
+      await store.rename(pending, origin.id);
     } catch (error) {
-      await removeTree(pending);
+      await store.removeTreeSafely(pending);
       // A download from another source may have completed in the meantime.
-      if (!this.#has(id)) throw error;
+      if (!this.#has(origin.id)) throw error;
     }
-  }
-
-  #isFull(): boolean {
-    return freeBytes(this.#directory) < 4 * keepFreeBytes;
   }
 
   /**
    * Deletes unused images. If the disk is nearly full, also deletes the original blobs of the
    * others.
    */
-  async #sweep(): Promise<void> {
-    const isFull = this.#isFull();
-    const before = this.#clock.wallNow() - (isFull ? 60_000 : unusedRetentionMs);
-    for (const id of await readdir(this.#directory)) {
+  async #sweep(store: Directory): Promise<void> {
+    const isDiskFull = isFull(store);
+    const before = this.#clock.wallNow() - (isDiskFull ? 60_000 : unusedRetentionMs);
+    for (const id of await store.list('')) {
       if (id === 'names' || this.#downloads.has(id.replace(/\.new$/, ''))) continue;
-      const directory = join(this.#directory, id);
       const { mtimeMs = 0 } =
-        (await stat(join(directory, 'config.json')).catch(() => undefined)) ?? {};
-      if (mtimeMs < before && !(await isUsed(directory))) await removeTree(directory);
-      else if (isFull) await removePacked(directory);
+        (id.endsWith('.new') ? undefined : store.stat(join(id, configFile))) ?? {};
+      if (mtimeMs < before && !(await isUsed(store, id))) await removeImage(store, id);
+      else if (isDiskFull) await removePacked(store, id);
     }
   }
 }
@@ -363,63 +318,37 @@ function idOf(digest: string): string {
   return digest.replace('sha256:', '');
 }
 
+function isFull(store: Directory): boolean {
+  return freeBytes(store.statfs()) < 4 * keepFreeBytes;
+}
+
+/** Returns '' if the file is missing. */
+async function readText(directory: Directory | undefined, path: string): Promise<string> {
+  return (await directory?.read(path, fileBytesMax))?.bytes.toString() ?? '';
+}
+
+/** Never rejects. Another pull may be deleting the same image, and the next sweep deletes what is left. */
+async function removeImage(store: Directory, id: string): Promise<void> {
+  // Without its config, a partly deleted image no longer counts as present.
+  await store.remove(join(id, configFile)).catch(() => undefined);
+  await store.removeTreeSafely(id).catch(() => undefined);
+}
+
 /** Deletes the original blobs, which are needed only to serve other nodes. */
-async function removePacked(directory: string): Promise<void> {
-  const names = await readdir(directory).catch(() => []);
+async function removePacked(store: Directory, id: string): Promise<void> {
+  const names = await store.list(id).catch(() => []);
   // Delete the index first, so that it never lists missing blobs.
-  await rm(join(directory, partsFile), { force: true });
-  for (const name of names) {
-    if (name.startsWith(packedFile)) await rm(join(directory, name), { force: true });
-  }
+  const index = names.filter((name) => name === partsFile);
+  for (const name of [...index, ...names.filter((each) => each.startsWith(packedFile))])
+    await store.remove(join(id, name));
 }
 
-/** Sets the mode explicitly, so that it does not depend on the daemon's umask. */
-async function makeDirectory(path: string, mode: number): Promise<void> {
-  await mkdir(path, { recursive: true });
-  await chmod(path, mode);
-}
-
-async function isUsed(directory: string): Promise<boolean> {
-  const users = join(directory, 'users');
-  for (const name of await readdir(users).catch(() => [])) {
-    const attemptDirectory = await readFile(join(users, name), 'utf8').catch(() => '');
-    if (attemptDirectory !== '' && existsSync(attemptDirectory)) return true;
-    await rm(join(users, name), { force: true });
+async function isUsed(store: Directory, id: string): Promise<boolean> {
+  const users = join(id, 'users');
+  for (const name of await store.list(users).catch(() => [])) {
+    using attemptDirectory = Directory.find(await readText(store, join(users, name)));
+    if (attemptDirectory) return true;
+    await store.remove(join(users, name));
   }
   return false;
-}
-
-async function write(
-  { config, layers }: PackedImage,
-  target: string,
-  bounds: ImageBounds,
-): Promise<void> {
-  if (!isForMachine(config, process.arch)) {
-    const { os = 'linux', architecture = '' } = config;
-    throw new Error(`image is for ${os}/${architecture}, but this node is linux/${process.arch}`);
-  }
-  const root = new ImageRoot(join(target, 'root'), bounds);
-  for (const layer of layers) await root.apply(await layer());
-  for (const path of mountPoints) root.ensure(path, 'directory');
-  for (const path of imageNetworkFiles) root.ensure(path, 'file');
-  root.enter(config.config?.WorkingDir ?? '/');
-  await root.emptyTrash();
-  await writeFile(join(target, 'passwd'), await addDefaultUser(root, join(target, 'root')));
-  // Written last, because this file marks the image as complete.
-  await writeFile(join(target, 'config.json'), JSON.stringify(config));
-}
-
-/**
- * Adds the default user to the image's /etc/passwd, so that user lookups succeed. Returns the
- * file's content.
- */
-async function addDefaultUser(image: ImageRoot, root: string): Promise<string> {
-  const passwd = image.text('/etc/passwd');
-  const { uid, name } = defaultImageUser;
-  if (passwd === '' || new RegExp(`^[^:]*:[^:]*:${uid}:`, 'm').test(passwd)) return passwd;
-  const end = passwd.endsWith('\n') ? '' : '\n';
-  const text = `${passwd}${end}${name}:x:${uid}:${uid}:${name}:/work:/bin/sh\n`;
-  image.ensure('/etc/passwd', 'file');
-  await writeFile(join(root, 'etc', 'passwd'), text);
-  return text;
 }

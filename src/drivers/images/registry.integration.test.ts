@@ -43,10 +43,13 @@ test('a registry cannot use the token URL to read local files or internal servic
   const reference = parseImageName(`${registry}/some/image`);
   assert.ok(reference);
   for (realm of [pathToFileURL(file).href, `http://${inner}/`, `data:,${secret}`, 'x', '']) {
-    await assert.rejects(new Repository(reference, createSystemClock()).digest(), (error) => {
-      assert.ok(error instanceof MusterError, realm);
-      return error.code === 'UNAVAILABLE';
-    });
+    await assert.rejects(
+      new Repository(reference, createSystemClock(), { login: undefined }).digest(),
+      (error) => {
+        assert.ok(error instanceof MusterError, realm);
+        return error.code === 'UNAVAILABLE';
+      },
+    );
   }
   assert.deepEqual(new Set(authorizations), new Set([undefined]));
   assert.equal(innerRequests, 0);

@@ -1,8 +1,5 @@
 /** An HTTP client for OCI and Docker image registries. */
 import { createHash } from 'node:crypto';
-import { readFile } from 'node:fs/promises';
-import { homedir } from 'node:os';
-import { join } from 'node:path';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { driverLimits } from '../limits.ts';
@@ -11,9 +8,9 @@ import {
   isLoopbackRegistry,
   parseChallenge,
   parseImageName,
-  registryName,
 } from './model/reference.ts';
 import { busyRegistry, noSuchImage, unreachableRegistry } from './model/registry-errors.ts';
+import { loginOf } from './registry-login.ts';
 
 /** A request is aborted if the registry sends nothing for this long. */
 const idleTimeoutMs = 60_000;
@@ -33,37 +30,38 @@ interface RegistryResponse {
   drop(): void;
 }
 
+/** Credentials for one repository. Clients that share this object also share their token. */
+export interface RegistrySession {
+  /** The Base64 `user:password`. Undefined: access is anonymous. */
+  readonly login: string | undefined;
+  authorization?: string | null;
+}
+
 /**
  * A client for one repository, using the OCI distribution API
- * (https://github.com/opencontainers/distribution-spec). It uses the current user's `docker login`
- * credentials, if any. Like Docker, it uses plain HTTP for loopback registries.
+ * (https://github.com/opencontainers/distribution-spec). Like Docker, it uses
+ * plain HTTP for loopback registries.
  */
 export class Repository {
   readonly #reference: ImageReference;
   readonly #clock: Clock;
   readonly #stop: AbortSignal | undefined;
-  #authorization: string | null = null;
+  readonly #session: RegistrySession;
 
   /**
    * @param stop Cancels all requests, including responses that arrive slowly enough to avoid the
    *   idle timeout.
    */
-  constructor(reference: ImageReference, clock: Clock, stop?: AbortSignal) {
+  constructor(
+    reference: ImageReference,
+    clock: Clock,
+    session: RegistrySession,
+    stop?: AbortSignal,
+  ) {
+    this.#session = session;
     this.#reference = reference;
     this.#clock = clock;
     this.#stop = stop;
-  }
-
-  get name(): string {
-    const { registry, repository } = this.#reference;
-    return `${registry}/${repository}`;
-  }
-
-  /** Returns a copy of this client with a different abort signal. */
-  withAbortSignal(stop: AbortSignal): Repository {
-    const other = new Repository(this.#reference, this.#clock, stop);
-    other.#authorization = this.#authorization;
-    return other;
   }
 
   /**
@@ -107,7 +105,7 @@ export class Repository {
     if (response.status === 401) {
       response.drop();
       const challenge = response.headers.get('www-authenticate') ?? '';
-      this.#authorization = await this.#authorize(challenge, url);
+      this.#session.authorization = await this.#authorize(challenge, url);
       response = await this.#send(url, options);
     }
     if (response.status === 200) return response;
@@ -123,10 +121,8 @@ export class Repository {
     let url = from;
     for (let redirects = 0; redirects <= redirectsMax; redirects++) {
       const isSameHost = url.host === from.host;
-      const headers = {
-        accept,
-        ...(isSameHost && this.#authorization !== null && { authorization: this.#authorization }),
-      };
+      const { authorization = null } = this.#session;
+      const headers = { accept, ...(isSameHost && authorization !== null && { authorization }) };
       const response = await this.#request(url, { method, headers });
       const next = response.headers.get('location');
       if (response.status < 300 || response.status > 399 || next === null) return response;
@@ -149,7 +145,7 @@ export class Repository {
    * services.
    */
   async #authorize(challenge: string, requestUrl: URL): Promise<string | null> {
-    const login = await loginOf(this.#reference);
+    const { login } = this.#session;
     const basic = login === undefined ? null : `Basic ${login}`;
     const advertised = parseChallenge(challenge);
     if (!advertised) return basic;
@@ -222,7 +218,10 @@ export async function nameByDigest(name: string | undefined, clock: Clock): Prom
   // connections.
   const timeout = new AbortController();
   const cancel = clock.after(digestTimeoutMs, () => timeout.abort());
-  const digest = await new Repository(reference, clock, timeout.signal).digest().catch(() => null);
+  const session = { login: await loginOf(reference) };
+  const digest = await new Repository(reference, clock, session, timeout.signal)
+    .digest()
+    .catch(() => null);
   cancel();
   // The tag follows the last slash. An earlier colon introduces a port.
   return digest && `${name.replace(/:[^:/]+$/, '')}@${digest}`;
@@ -266,21 +265,6 @@ function unreachable(url: URL, error: unknown): MusterError {
   const { code, message, details = message } = toMusterError(error);
   // Unclassified errors, such as certificate errors, keep their original text.
   return unreachableRegistry(url.host, code === 'INTERNAL' ? details : message, error);
-}
-
-/** Returns the Base64 `user:password` that `docker login` stored for this registry. */
-async function loginOf(reference: ImageReference): Promise<string | undefined> {
-  const path = join(homedir(), '.docker', 'config.json');
-  try {
-    // Docker writes this file. All fields are treated as optional.
-    const { auths = {} } = JSON.parse(await readFile(path, 'utf8')) as {
-      auths?: Record<string, { auth?: string }>;
-    };
-    const name = registryName(reference);
-    return auths[name === 'docker.io' ? 'https://index.docker.io/v1/' : name]?.auth;
-  } catch {
-    return undefined;
-  }
 }
 
 function digestOf(content: Uint8Array): string {

@@ -4,7 +4,6 @@ import { MusterError } from '../../lib/errors.ts';
 import type { AttemptGroup, Cgroups, GroupLimits } from '../../lib/linux/cgroups.ts';
 import { readUptimeMs } from '../../lib/system/clock.ts';
 import { threadsByUid } from '../../lib/system/process-table.ts';
-import { stopSignalOf } from '../images/model/documents.ts';
 import { driverLimits } from '../limits.ts';
 import type { Launch } from '../ports.ts';
 import { attemptName, isUnclaimed } from './attempt.ts';
@@ -13,6 +12,7 @@ import type { ExecHost } from './host-types.ts';
 import type { LaunchRecord, Rlimits } from './launch-script.ts';
 import type { OutputPipes } from './output-pipes.ts';
 import { closeDirectory, openDirectory, wrappersOf, writeStartFiles } from './prepare-directory.ts';
+import { prepareImage } from './prepare-image.ts';
 import { leaseEnd, type Runner, type RunnerNetwork, writeLease } from './runner.ts';
 import { removeSecrets, writeSecrets } from './secret-files.ts';
 import { StdinStream } from './stdin-stream.ts';
@@ -64,17 +64,18 @@ export async function prepareAttempt(
     await openDirectory(directory, uid, outputs !== undefined);
     output = outputs?.open(directory, runner, uid);
     if (launch.secrets) secretsFolder = await writeSecrets(launch, uid);
+    const name = directoryName(host, directory);
+    const image = await prepareImage(host, launch, name, uid);
     const record = {
       ...recordOf(host, launch, runner, group !== undefined, output?.name),
-      ...(await ofImage(host, launch)),
+      ...(image && { stopSignal: image.stopSignal }),
       ...(secretsFolder === undefined ? {} : { secretsFolder }),
     };
     const rlimits = await processLimits(host, launch, group !== undefined, uid);
     if (launch.stdin) stdin = await StdinStream.create(directory, host.programs.mkfifo, launched);
     if (launch.leased) await writeLease(directory, leaseEnd(launch.leaseMs ?? firstLeaseMs));
-    const name = directoryName(host, directory);
     const { network } = runner;
-    await writeStartFiles({ host, launch, network, record, name, group, rlimits });
+    await writeStartFiles({ host, launch, network, record, image, name, group, rlimits });
     await output?.ready;
     return { record, group, stdin };
   } catch (error) {
@@ -139,12 +140,6 @@ function recordOf(
     ...(uptimeMs === undefined ? {} : { uptimeMs }),
     ...(meteredBefore === undefined ? {} : { meteredBefore }),
   };
-}
-
-async function ofImage({ images }: ExecHost, { image, directory }: Launch) {
-  if (image === undefined) return {};
-  const { config } = await images.use(image, directory);
-  return { stopSignal: stopSignalOf(config.config?.StopSignal) };
 }
 
 /** Returns an attempt directory's path relative to the attempts directory. */

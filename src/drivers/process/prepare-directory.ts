@@ -2,29 +2,19 @@
  * Sets up an attempt directory: its permissions, start script, sandbox options and image mounts.
  */
 import { execFile } from 'node:child_process';
-import { lstatSync, readdirSync } from 'node:fs';
-import { lchown, lstat, mkdir, stat } from 'node:fs/promises';
+import { lchown, stat } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
 import type { AttemptGroup } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { attemptVariable } from '../../lib/system/process-table.ts';
-import { commandOf, environmentOf } from '../images/model/documents.ts';
-import { redactHostPaths } from '../images/model/redact-host-paths.ts';
-import {
-  copyWritableDirectories,
-  directoriesToCopy,
-  isWithin,
-  writableCopiesDirectory,
-} from '../images/writable-directories.ts';
 import { hostsOf } from '../network/network-namespaces.ts';
 import type { Launch } from '../ports.ts';
 import { bubblewrapArguments } from '../sandbox/bubblewrap.ts';
 import { sandboxUser } from '../sandbox/system-view.ts';
 import { currentUnixAccount } from '../unix-accounts.ts';
 import { attemptName } from './attempt.ts';
-import { imagesDirectory } from './host.ts';
 import type { ExecHost } from './host-types.ts';
 import {
   type LaunchRecord,
@@ -36,6 +26,7 @@ import {
   terminalPlaceholder,
 } from './launch-script.ts';
 import { pipePathsOf } from './output-protocol.ts';
+import type { PreparedImage } from './prepare-image.ts';
 import { type RunnerNetwork, runnerDirectory } from './runner.ts';
 import { secretFiles, secretsMountPath } from './secret-files.ts';
 import { volumeFiles } from './volumes.ts';
@@ -49,6 +40,7 @@ export interface DirectorySettings {
   /** The network of the attempt's runner. */
   readonly network: RunnerNetwork;
   readonly record: LaunchRecord;
+  readonly image: PreparedImage | undefined;
   /** The directory's path relative to the attempts directory. */
   readonly name: string;
   readonly group: AttemptGroup | undefined;
@@ -96,24 +88,12 @@ export async function giveWorkTo(attempt: Directory, uid: number): Promise<void>
   await attempt.chownTree('work', uid, attempt.stat('work')?.uid);
 }
 
-async function chownRecursive(path: string | Buffer, uid: number): Promise<void> {
-  await lchown(path, uid, uid);
-  // Synchronous calls are cheap here, because the inputs were just written. Names may not be valid
-  // UTF-8.
-  for (const name of readdirSync(path, { encoding: 'buffer' })) {
-    const inner = Buffer.concat([Buffer.from(path), Buffer.from('/'), name]);
-    if (lstatSync(inner).isDirectory()) await chownRecursive(inner, uid);
-    else await lchown(inner, uid, uid);
-  }
-}
-
 /** Writes the files that the runner and bwrap read. Call `openDirectory` first. */
 export async function writeStartFiles(settings: DirectorySettings): Promise<void> {
-  const { host, launch, record, name, group, rlimits } = settings;
+  const { host, launch, record, image, name, group, rlimits } = settings;
   const sandbox = record.isolationLevel >= 2 ? host.sandbox : undefined;
   const visibleDirectory = join(host.visibleDirectory, name);
   const marker = attemptName(launch.key);
-  const image = await imageOf(host, launch, visibleDirectory).catch(throwRedacted);
   const work = sandbox
     ? (launch.workdir ?? image?.directory ?? '/work')
     : join(visibleDirectory, 'work');
@@ -182,10 +162,6 @@ export async function writeStartFiles(settings: DirectorySettings): Promise<void
     ...[...texts].map(([file, text]) => attempt.writeFile(file, text, 0o640)),
     ...(launch.links ? [attempt.writeFile('hosts', renderHosts(launch.links), 0o644)] : []),
   ]);
-}
-
-function throwRedacted(error: unknown): never {
-  throw redactHostPaths(error);
 }
 
 /**
@@ -267,96 +243,6 @@ function sandboxMounts({ host, launch, record }: DirectorySettings) {
 function shownDirectories({ secretsFolder }: LaunchRecord): Readonly<Record<string, string>> {
   if (secretsFolder === undefined) return {};
   return { [secretsMountPath]: join(secretsFolder, secretFiles.files) };
-}
-
-/**
- * Directories that programs search. Mount points are never created there, because other attempts
- * share the image.
- */
-const systemDirectory = /^\/(?:bin|etc|lib\w*|opt|sbin|usr)\//;
-
-/**
- * Ensures that a mount point exists in the image, because the image is read-only inside the
- * sandbox.
- */
-async function ensureMountPoint(root: string, mountPath: string): Promise<void> {
-  let path = root;
-  for (const part of mountPath.split('/').filter(Boolean)) {
-    path = join(path, part);
-    const found = await lstat(path).catch(() => undefined);
-    const isMade = found === undefined && !systemDirectory.test(mountPath);
-    if (isMade) await mkdir(path, { mode: 0o755 });
-    else if (!found?.isDirectory()) {
-      throw new MusterError('INVALID_ARGUMENT', `the image has no directory at ${mountPath}`, {
-        details: `${path.slice(root.length)} ${found ? 'is a file or a symbolic link' : 'does not exist'}`,
-        suggestion: 'mount the volume at another path',
-      });
-    }
-  }
-}
-
-/** Initialises an empty volume with the image's files at the mount path, as Docker does. */
-async function fillVolume(source: string, files: string, uid: number | undefined): Promise<void> {
-  if (readdirSync(files).length > 0 || readdirSync(source).length === 0) return;
-  await run('cp', ['-a', `${source}/.`, files]);
-  if (uid !== undefined) await chownRecursive(files, uid);
-}
-
-/**
- * Prepares the image for the sandbox, and returns its root directory and the command settings from
- * its config.
- */
-async function imageOf(host: ExecHost, launch: Launch, visibleDirectory: string) {
-  const { image, directory, command, entrypoint, volumes, mounts } = launch;
-  if (image === undefined) return undefined;
-  const used = await host.images.use(image, directory);
-  const { root, config, user, directory: imageWorkdir, written } = used;
-  const imageRoot = join(host.attemptsDirectory, imagesDirectory, root);
-  const mountPaths = Object.keys({ ...volumes, ...mounts });
-  for (const mountPath of mountPaths) {
-    // /work belongs to the attempt, not to the image.
-    if (mountPath.startsWith('/work/')) continue;
-    await ensureMountPoint(imageRoot, mountPath);
-  }
-  const uid = host.uidBase === undefined ? undefined : (await stat(directory)).gid;
-  for (const [mountPath, volume] of Object.entries(volumes ?? {})) {
-    if (mountPath.startsWith('/work/')) continue;
-    await fillVolume(
-      join(imageRoot, mountPath),
-      join(host.attemptsDirectory, volumeFiles(volume)),
-      uid,
-    );
-  }
-  const copies = join(directory, writableCopiesDirectory);
-  const { copied, readOnlyPaths } = await copyWritableDirectories(
-    imageRoot,
-    directoriesToCopy(written, mountPaths),
-    copies,
-  );
-  if (uid !== undefined) await chownRecursive(copies, uid);
-  const own = copied.map(
-    ([name, mountPath]) =>
-      [join(visibleDirectory, writableCopiesDirectory, name), mountPath] as const,
-  );
-  const isHome = [...copied.map(([, mountPath]) => mountPath), ...mountPaths].some((mountPath) =>
-    isWithin(user.home, mountPath),
-  );
-  const args = commandOf(config, command, entrypoint);
-  if (args.length === 0) {
-    throw new MusterError('INVALID_ARGUMENT', 'the image has no default command', {
-      suggestion: 'specify a command: muster run --image IMAGE -- COMMAND',
-    });
-  }
-  return {
-    root: join(host.visibleDirectory, imagesDirectory, root),
-    user,
-    writableCopies: { copied: own, readOnlyPaths },
-    // Use the image's home directory if the attempt can write to it.
-    ...(isHome && { home: user.home }),
-    directory: imageWorkdir ?? '/work',
-    command: args,
-    env: environmentOf(config),
-  };
 }
 
 /** The content of the sandbox's /etc/hosts. */

@@ -1,10 +1,13 @@
 /** Tests for volume and cache directories. */
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { until } from '../../../tests/support/until.ts';
+import { succeeds } from '../../lib/errors.ts';
 import { driverLimits } from '../limits.ts';
 import { VolumeDirectories } from './volumes.ts';
 
@@ -62,4 +65,39 @@ test('a volume with deeply nested directories can be deleted', async (context) =
   await directories.close(['data'], 'a.1');
   await directories.remove('data');
   assert.deepEqual(await readdir(join(root, 'volumes')), []);
+});
+
+test('changing and deleting a volume follows no link, even while a process swaps entries', async (context) => {
+  const root = await mkdtemp(join(tmpdir(), 'volumes-'));
+  const directories = new VolumeDirectories(root);
+  await directories.open(['data'], 'a.1', undefined);
+  const cwd = directories.filesOf('data');
+  const outside = join(root, 'outside');
+  const setUp = 'mkdir "$0" d; touch "$0/hard"; ln "$0/hard" hard; ln -s "$0" link';
+  execFileSync(
+    'sh',
+    ['-ec', `${setUp}; for i in $(seq 100); do : >d/$i; : >"$0/$i"; done`, outside],
+    { cwd },
+  );
+  const describe = () => String(execFileSync('find', [outside, '-printf', '%p %U %m\n']));
+  const before = describe();
+  const swap = `console.log(); for (;;) for (const [from, to] of [['d', 'x'], ['link', 'd'], ['d', 'link'], ['x', 'd']])
+    try { require('node:fs').renameSync(from, to); } catch {}`;
+  const writer = spawn(process.execPath, ['-e', swap], {
+    cwd,
+    stdio: ['ignore', 'pipe', 'ignore'],
+  });
+  context.after(async () => {
+    writer.kill('SIGKILL');
+    await rm(root, { recursive: true, force: true });
+  });
+  await once(writer.stdout, 'data');
+  for (let round = 0; round < 50; round++) {
+    if (process.getuid?.() === 0) await directories.open(['data'], 'a.1', 50_000 + round);
+    await directories.makeWorldWritable('data');
+  }
+  await directories.close(['data'], 'a.1');
+  await until('the volume is deleted', () => succeeds(directories.remove('data')));
+  assert.deepEqual(await readdir(join(root, 'volumes')), []);
+  assert.equal(describe(), before);
 });

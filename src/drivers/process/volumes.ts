@@ -1,13 +1,8 @@
 /** Stores volumes and caches, and transfers their ownership between attempts. */
-import { execFile } from 'node:child_process';
-import { chmod, chown, lstat, mkdir, readdir, rename, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
-import { removeTree } from '../../lib/system/remove-tree.ts';
+import { Directory } from '../../lib/linux/directory.ts';
 import { driverLimits } from '../limits.ts';
-
-const run = promisify(execFile);
 
 /** Inside the attempts directory, so that runners can access it. */
 const volumesDirectory = 'volumes';
@@ -36,8 +31,8 @@ export function volumeFiles(name: string): string {
 
 /**
  * Directories that outlive attempts. Attempts have different uids, so a volume's files are chowned
- * before each attempt starts. No other attempt uses the volume at that time, and symbolic links are
- * not followed.
+ * before each attempt starts. No other attempt uses the volume at that time. Even so, changing and
+ * deleting files follows no link, and is safe while another process writes to the volume.
  */
 export class VolumeDirectories {
   readonly #attemptsDirectory: string;
@@ -46,6 +41,11 @@ export class VolumeDirectories {
 
   constructor(attemptsDirectory: string) {
     this.#attemptsDirectory = attemptsDirectory;
+  }
+
+  /** This path is trusted, so the machine's owner can make it a link to another disk. */
+  get #path(): string {
+    return join(this.#attemptsDirectory, volumesDirectory);
   }
 
   /** Records volumes as in use, such as those that an earlier daemon opened. */
@@ -63,8 +63,7 @@ export class VolumeDirectories {
     const taken = names.find((name) => (this.#users.get(name) ?? attempt) !== attempt);
     if (taken !== undefined) throw inUse(taken, this.#users.get(taken));
     this.adopt(names, attempt);
-    for (const name of names)
-      await this.#assign(join(this.#attemptsDirectory, volumesDirectory, name), uid);
+    for (const name of names) await this.#assign(name, uid);
   }
 
   /**
@@ -89,17 +88,17 @@ export class VolumeDirectories {
    * ones.
    */
   async evictCaches(wallMs: number): Promise<void> {
-    const directory = join(this.#attemptsDirectory, volumesDirectory);
-    const names = (await readdir(directory).catch(unlessMissing)) ?? [];
-    const all = names.filter(isCache).map(async (name) => {
+    using volumes = Directory.find(this.#path);
+    if (volumes === undefined) return;
+    const all = (await volumes.list('')).filter(isCache).map((name) => {
       // The owner changes when an attempt starts and ends, so ctime is the time of last use. After
       // a daemon restart, a non-root group is the only sign that the cache is in use.
-      const { ctimeMs: usedAt, gid } = await lstat(join(directory, name));
+      const { ctimeMs: usedAt = wallMs, gid } = volumes.stat(name) ?? {};
       return { name, usedAt, isHeld: process.getuid?.() === 0 && gid !== 0 };
     });
-    const oldestFirst = (await Promise.all(all)).toSorted((a, b) => a.usedAt - b.usedAt);
+    const oldestFirst = all.toSorted((a, b) => a.usedAt - b.usedAt);
     for (const { name, usedAt, isHeld } of oldestFirst) {
-      const { blocks, bavail } = await statfs(directory);
+      const { blocks, bavail } = volumes.statfs();
       const isUnused = wallMs - usedAt > driverLimits.cacheDaysMax * dayMs;
       const isFull = bavail < blocks * driverLimits.cachesFreeShareMin;
       if ((isUnused || (isFull && !isHeld)) && !this.#users.has(name)) await this.remove(name);
@@ -111,13 +110,23 @@ export class VolumeDirectories {
     return join(this.#attemptsDirectory, volumeFiles(name));
   }
 
+  /** Makes a volume's files world-writable. Their private parent directory restricts access. */
+  async makeWorldWritable(name: string): Promise<void> {
+    using volumes = Directory.open(this.#path);
+    await volumes.changeTree(join(name, filesDirectory), (stats) => {
+      const isExecutable = stats.isDirectory() || (stats.mode & 0o111) !== 0;
+      // Writable files must not be setuid or setgid.
+      return stats.isFile() || stats.isDirectory() ? { mode: isExecutable ? 0o777 : 0o666 } : {};
+    });
+  }
+
   /** Releases the attempt's volumes. Its processes must have exited. */
   async close(names: readonly string[], attempt: string): Promise<void> {
     for (const name of names) {
       if (this.#users.get(name) !== attempt) continue;
-      const directory = join(this.#attemptsDirectory, volumesDirectory, name);
+      using volumes = Directory.find(this.#path);
       // Revoke access, so that a later attempt with the same uid cannot enter.
-      if (process.getuid?.() === 0) await chown(directory, 0, 0);
+      if (process.getuid?.() === 0) await volumes?.chown(name, 0, 0);
       this.#users.delete(name);
     }
   }
@@ -125,14 +134,14 @@ export class VolumeDirectories {
   /** Deletes a volume. Rejects with UNAVAILABLE while an attempt is using it. */
   async remove(name: string): Promise<void> {
     if (this.#users.has(name)) throw inUse(name, this.#users.get(name));
-    const directory = join(this.#attemptsDirectory, volumesDirectory, name);
-    await removeTree(directory);
+    using volumes = Directory.find(this.#path);
+    await volumes?.removeTreeSafely(name);
   }
 
   /** Deletes all copies of a cache. Rejects with UNAVAILABLE while an attempt uses one. */
   async removeCache(cache: string): Promise<void> {
-    const all =
-      (await readdir(join(this.#attemptsDirectory, volumesDirectory)).catch(unlessMissing)) ?? [];
+    using volumes = Directory.find(this.#path);
+    const all = (await volumes?.list('')) ?? [];
     const start = `${cachePrefix}${cache}.`;
     const copies = all.filter((it) => it.startsWith(start) && /^\d+$/.test(it.slice(start.length)));
     const used = copies.find((copy) => this.#users.has(copy));
@@ -140,45 +149,23 @@ export class VolumeDirectories {
     for (const copy of copies) await this.remove(copy);
   }
 
-  async #assign(directory: string, uid: number | undefined): Promise<void> {
-    const files = join(directory, filesDirectory);
-    const changing = join(directory, chownTempDirectory);
-    await mkdir(directory, { recursive: true });
-    await chmod(join(this.#attemptsDirectory, volumesDirectory), 0o711);
-    const owner = (await ownerOf(files)) ?? (await ownerOf(changing));
-    if (owner === undefined) await mkdir(files, { mode: 0o755 });
-    if (uid === undefined) return await chmod(directory, 0o700);
-    if ((await ownerOf(files)) !== uid) {
-      await rename(files, changing).catch(unlessMissing);
-      await chownTree(changing, uid);
-      await rename(changing, files);
+  async #assign(name: string, uid: number | undefined): Promise<void> {
+    using volumes = await Directory.create(this.#path, 0o711);
+    await volumes.chmod('', 0o711);
+    await volumes.makeDirectory(name, 0o700);
+    using volume = volumes.openDirectory(name);
+    if (!volume.stat(filesDirectory) && !volume.stat(chownTempDirectory))
+      await volume.makeDirectory(filesDirectory, 0o755);
+    if (uid === undefined) return await volume.chmod('', 0o700);
+    const files = volume.stat(filesDirectory);
+    if (files?.uid !== uid) {
+      if (files) await volume.rename(filesDirectory, chownTempDirectory);
+      await volume.changeTree(chownTempDirectory, () => ({ uid }));
+      await volume.rename(chownTempDirectory, filesDirectory);
     }
-    await chown(directory, 0, uid);
-    await chmod(directory, 0o750);
+    await volume.chown('', 0, uid);
+    await volume.chmod('', 0o750);
   }
-}
-
-/** Changes the owner of a directory recursively, without following symbolic links. */
-export async function chownTree(directory: string, uid: number): Promise<void> {
-  await run('chown', ['-hR', `${uid}:${uid}`, directory]);
-}
-
-/**
- * Makes a tree world-writable, without following symbolic links. Its private parent directory
- * restricts access.
- */
-export async function makeWorldWritable(directory: string): Promise<void> {
-  await run('chmod', ['-R', 'a+rwX', directory]);
-}
-
-/** Returns the owner's uid, or undefined if the path does not exist. */
-async function ownerOf(path: string): Promise<number | undefined> {
-  return await lstat(path).then(({ uid }) => uid, unlessMissing);
-}
-
-function unlessMissing(error: unknown): undefined {
-  if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return undefined;
-  throw error;
 }
 
 function inUse(name: string, attempt: string | undefined): MusterError {

@@ -1,6 +1,5 @@
 /** Builds the bubblewrap options for an attempt's sandbox. */
-import { imageNetworkFiles } from '../images/image-store.ts';
-import type { WritableDirectories } from '../images/writable-directories.ts';
+import { imageNetworkFiles, type WritableDirectories } from '../images/model/image-paths.ts';
 import { type SystemView, sandboxUid } from './system-view.ts';
 
 /** An image that a sandbox uses as its root instead of the host system. */

@@ -11,6 +11,7 @@
  * This module needs /proc, so it does not work inside a confined process.
  */
 import { spawn } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
 import * as fs from 'node:fs';
 import * as promises from 'node:fs/promises';
 import { MusterError } from '../errors.ts';
@@ -35,6 +36,15 @@ export interface FilePart {
  * paths are never deeper.
  */
 const treeDepthMax = 512;
+const removalDepthMax = 64;
+/** A walk of a tree yields to the event loop after this many entries. */
+const entriesPerTick = 256;
+
+/** A new owner, which is also the group, and a new mode. An absent field stays unchanged. */
+export interface EntryChange {
+  readonly uid?: number;
+  readonly mode?: number;
+}
 
 /**
  * Methods throw system errors as `node:fs` does, and INVALID_ARGUMENT for a path that is absolute or
@@ -187,9 +197,10 @@ export class Directory implements Disposable {
     await child.makeDirectory(joinNames(rest), mode);
   }
 
-  async rename(from: RelativePath, to: RelativePath): Promise<void> {
+  /** @param toDirectory The directory to which `to` is relative. */
+  async rename(from: RelativePath, to: RelativePath, toDirectory: Directory = this): Promise<void> {
     using source = this.#entry(from);
-    using target = this.#entry(to);
+    using target = toDirectory.#entry(to);
     await promises.rename(source.path, target.path);
   }
 
@@ -230,6 +241,29 @@ export class Directory implements Disposable {
   async truncate(path: RelativePath, sizeBytes: number): Promise<void> {
     await using file = await this.openFile(path, O_WRONLY);
     await file.truncate(sizeBytes);
+  }
+
+  /**
+   * Like `removeTree`, but slower, and safe while another process changes the tree. It may then reject
+   * with ENOTEMPTY or another system error, and leave a part of the tree.
+   */
+  async removeTreeSafely(path: RelativePath): Promise<void> {
+    using entry = this.#entry(path);
+    await removeHeldTree(entry.path);
+  }
+
+  /**
+   * Changes the owner or mode of the entries in a tree, each directory before its content. It is safe
+   * while another process changes the tree. It skips files with a hard link outside the tree.
+   *
+   * @returns False if it skipped such a file, or the content of a directory below `treeDepthMax` levels.
+   */
+  async changeTree(
+    path: RelativePath,
+    changeOf: (stats: fs.Stats) => EntryChange,
+  ): Promise<boolean> {
+    using root = this.#hold(path);
+    return await changeHeldTree(root, changeOf);
   }
 
   /** Like lchown(2). */
@@ -311,6 +345,73 @@ function hold(path: Buffer): HeldEntry {
     fs.closeSync(fd);
     throw error;
   }
+}
+
+async function changeHeldTree(
+  root: HeldEntry,
+  changeOf: (stats: fs.Stats) => EntryChange,
+): Promise<boolean> {
+  /** The number of links found so far, for each inode that has more. */
+  const linksFound = new Map<string, number>();
+  let skippedDirectories = 0;
+  let entries = 0;
+  const hasFoundAllLinks = ({ fd, stats }: HeldEntry) => {
+    if (stats.isDirectory() || stats.nlink <= 1) return true;
+    // Renaming a link updates ctime, so a link that moves during the walk is not counted twice.
+    const { dev, ino, ctimeNs } = fs.fstatSync(fd, { bigint: true });
+    const inode = `${dev}:${ino}:${ctimeNs}`;
+    const found = (linksFound.get(inode) ?? 0) + 1;
+    linksFound.set(inode, found);
+    return found >= stats.nlink && linksFound.delete(inode);
+  };
+  const visit = async (held: HeldEntry, depth: number): Promise<void> => {
+    if (++entries % entriesPerTick === 0) await new Promise(setImmediate);
+    if (!hasFoundAllLinks(held)) return;
+    const { uid, mode } = changeOf(held.stats);
+    if (uid !== undefined) fs.chownSync(held.path, uid, uid);
+    if (mode !== undefined && !held.stats.isSymbolicLink()) fs.chmodSync(held.path, mode);
+    if (!held.stats.isDirectory()) return;
+    if (depth >= treeDepthMax) return void (skippedDirectories += 1);
+    for (const name of await promises.readdir(held.path, 'buffer')) {
+      using child = holdIfPresent(entryPath(held.fd, name));
+      if (child) await visit(child, depth + 1);
+    }
+  };
+  await visit(root, 0);
+  return skippedDirectories === 0 && linksFound.size === 0;
+}
+
+/** @param path An entry of an open directory. */
+async function removeHeldTree(path: Buffer): Promise<void> {
+  using top = holdIfPresent(path);
+  if (!top?.stats.isDirectory()) return await promises.unlink(path).catch(ignore('ENOENT'));
+  /** Deep directories move to the top, which bounds the number of open descriptors. */
+  const moved: Buffer[] = [];
+  const removeContent = async (held: HeldEntry, depth: number) => {
+    for (const name of await promises.readdir(held.path, 'buffer'))
+      await remove(entryPath(held.fd, name), depth + 1);
+  };
+  const remove = async (entry: Buffer, depth: number): Promise<void> => {
+    using held = holdIfPresent(entry);
+    if (!held?.stats.isDirectory()) return await promises.unlink(entry).catch(ignore('ENOENT'));
+    makeRemovable(held);
+    if (depth < removalDepthMax) {
+      await removeContent(held, depth);
+      return await promises.rmdir(entry).catch(ignore('ENOENT'));
+    }
+    const target = entryPath(top.fd, randomUUID());
+    await promises.rename(entry, target);
+    moved.push(target);
+  };
+  makeRemovable(top);
+  await removeContent(top, 0);
+  for (let next = moved.pop(); next; next = moved.pop()) await remove(next, 1);
+  await promises.rmdir(path).catch(ignore('ENOENT'));
+}
+
+/** Some programs make their directories read-only (Go's module cache). */
+function makeRemovable({ path, stats }: HeldEntry): void {
+  if ((stats.mode & 0o700) !== 0o700) unlessFailed(() => fs.chmodSync(path, 0o700));
 }
 
 function holdIfPresent(path: Buffer): HeldEntry | undefined {

@@ -1,10 +1,8 @@
-/**
- * Runs in a subprocess that confined-process.ts has started. Restricts the subprocess to one
- * directory and drops all of its privileges.
- */
+/** The subprocess's side of confined-process.ts: gives up the file system and all privileges. */
 import { closeSync } from 'node:fs';
+import { prepareSyscallFilter } from '../linux/restrict-syscalls.ts';
 import { RpcChannel } from '../rpc/channel.ts';
-import type { Dispatch, Operations } from '../rpc/operations.ts';
+import type { Dispatch } from '../rpc/operations.ts';
 import { openCLibrary } from './libc.ts';
 
 const directoryFd = 3;
@@ -17,23 +15,39 @@ export const confinement = {
 };
 
 /**
- * Confines this process and serves its parent's calls. No module can be loaded afterwards, so
- * import everything statically.
+ * Confines this process and serves its parent's calls. No module can be loaded afterwards, so import
+ * everything statically.
  *
- * @param dispatchFor Receives the path of the directory that the process is confined to. That path
- *   is `/`, except on a node that has neither root nor user namespaces and therefore cannot call
- *   chroot(2).
+ * @param dispatchFor Receives the path of the directory, with a final slash. It is `/`, except on a
+ *   node that has neither root nor user namespaces and therefore cannot call chroot(2).
  */
-export function serveConfined<Remote extends Operations>(
-  dispatchFor: (root: string) => Dispatch,
-): RpcChannel<Remote> {
-  const { stdin: input, stdout: output } = process;
-  const root = confine(uidArgument);
-  return new RpcChannel({ input, output, peer: 'the parent process', dispatch: dispatchFor(root) });
+export function serveConfined(dispatchFor: (root: string) => Dispatch): void {
+  serve(false, () => dispatchFor(changeRoot()));
 }
 
-/** @param uid The user to become, or '' if the node was not started as root. */
-function confine(uid: string): string {
+/** Like `serveConfined`, for a subprocess that keeps the network and the host's file system. */
+export function serveUnprivileged(dispatch: Dispatch): void {
+  serve(true, () => dispatch);
+}
+
+function serve(allowsSockets: boolean, prepare: () => Dispatch): void {
+  const { stdin: input, stdout: output } = process;
+  const installFilter = prepareSyscallFilter({ allowsSockets });
+  const dispatch = prepare();
+  const { uid } = confinement;
+  if (uid !== undefined) {
+    process.setgroups?.([]);
+    process.setgid?.(uid);
+    process.setuid?.(uid);
+    if (process.getuid?.() === 0) throw new Error('cannot drop root privileges');
+  }
+  installFilter();
+  const channel = new RpcChannel({ input, output, peer: 'the parent process', dispatch });
+  // oxlint-disable-next-line eslint/no-restricted-properties -- work in progress must end with the parent
+  void channel.closed.then(() => process.exit(0));
+}
+
+function changeRoot(): string {
   if (process.getuid?.() !== 0) return `/proc/self/fd/${directoryFd}/`;
   const { chroot, fchdir } = openCLibrary({
     chroot: { args: ['ptr'], returns: 'int' },
@@ -42,10 +56,5 @@ function confine(uid: string): string {
   if (fchdir(directoryFd) !== 0 || chroot(Buffer.from('.\0')) !== 0)
     throw new Error('cannot change the root directory');
   closeSync(directoryFd);
-  if (uid === '') return '/';
-  process.setgroups?.([]);
-  process.setgid?.(Number(uid));
-  process.setuid?.(Number(uid));
-  if (process.getuid() === 0) throw new Error('cannot drop root privileges');
   return '/';
 }

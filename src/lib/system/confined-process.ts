@@ -1,25 +1,45 @@
 /**
- * Starts a subprocess that has no privileges and can see only one directory. Such a process handles
- * files that a task or an image controls, so that a path or a symbolic link cannot lead anywhere
- * else. confine.ts is the subprocess's side.
+ * Starts subprocesses that handle untrusted data without privileges. A confined process can also see only
+ * one directory, so that a path or a symbolic link cannot lead anywhere else. confine.ts is the
+ * subprocess's side.
  */
-import { execFile, spawn } from 'node:child_process';
+import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { promisify } from 'node:util';
-import { succeeds } from '../errors.ts';
+import { MusterError, succeeds, toMusterError } from '../errors.ts';
+import { Directory } from '../linux/directory.ts';
+import type { Clock } from '../ports/clock.ts';
 import { RpcChannel } from '../rpc/channel.ts';
-import type { Dispatch, Operations } from '../rpc/operations.ts';
+import type { InputOf, Operations, OutputOf } from '../rpc/operations.ts';
+import { formatSize } from '../size.ts';
+import type { Slots } from '../slots.ts';
 import { type Subprocess, subprocessArguments } from '../subprocess.ts';
 
-export interface Confinement {
-  /** An open descriptor of the directory that becomes the subprocess's root directory. */
-  readonly directoryFd: number;
+export interface HelperSettings {
+  /** Names the subprocess in errors, such as "the process that unpacks the image". */
+  readonly name: string;
   /** The user and group of the subprocess. Ignored unless this process runs as root. */
   readonly uid: number;
-  /** Handles calls from the subprocess. */
-  readonly dispatch?: Dispatch;
+  /** The subprocess is killed when its resident memory exceeds this. */
+  readonly memoryBytesMax: number;
+  readonly clock: Clock;
+}
+
+export interface Confinement extends HelperSettings {
+  /** Becomes the root directory of the subprocess. */
+  readonly directory: Directory;
+  /** The subprocess holds one of these while it runs. */
+  readonly slots: Slots;
+  /** The subprocess is killed after this time, or when the signal aborts. */
+  readonly timeoutMs: number;
+  readonly signal?: AbortSignal | undefined;
 }
 
 const environment = { PATH: '/usr/bin:/bin:/usr/sbin:/sbin' };
+/** The environment variables that configure proxies and trusted certificates. */
+const networkVariable =
+  /^((https?|all|no)_proxy|NODE_EXTRA_CA_CERTS|NODE_USE_SYSTEM_CA|SSL_CERT_(FILE|DIR))$/i;
+const memoryCheckMs = 100;
+const errorLengthMax = 1000;
 
 let namespaceCommand: Promise<readonly string[]> | undefined;
 
@@ -34,33 +54,183 @@ async function findNamespaceCommand(): Promise<readonly string[]> {
 }
 
 /**
- * Starts the subprocess and returns the channel to it. Closing the channel kills the subprocess. If
- * the subprocess cannot start or crashes, calls reject with UNAVAILABLE.
+ * Starts a subprocess that calls `serveConfined`, for a caller that applies its own limits. Closing the
+ * channel kills the subprocess. If it cannot start or crashes, calls reject with UNAVAILABLE.
+ *
+ * @param options.directoryFd Becomes the root directory of the subprocess.
  */
 export async function startConfined<Remote extends Operations>(
   subprocess: Subprocess,
-  { directoryFd, uid, dispatch }: Confinement,
+  { directoryFd, uid }: { readonly directoryFd: number; readonly uid: number },
 ): Promise<RpcChannel<Remote>> {
-  namespaceCommand ??= findNamespaceCommand();
-  const [program = process.execPath, ...args] = [
-    ...(await namespaceCommand),
+  const prefix = await (namespaceCommand ??= findNamespaceCommand());
+  const child = spawnHelper(subprocess, uid, { prefix, descriptors: [directoryFd] });
+  return channelTo(child, 'the process that handles files');
+}
+
+/** Like `startConfined`, with limits on concurrency, time and memory. */
+export async function startConfinedHelper<Remote extends Operations>(
+  subprocess: Subprocess,
+  { directory, slots, timeoutMs, signal, ...settings }: Confinement,
+): Promise<HelperProcess<Remote>> {
+  const prefix = await (namespaceCommand ??= findNamespaceCommand());
+  const helper = holdSlot(await slots.take(signal), () => {
+    signal?.throwIfAborted();
+    const child = spawnHelper(subprocess, settings.uid, { prefix, descriptors: [directory.fd] });
+    return new HelperProcess<Remote>(child, settings);
+  });
+  const abort = () => helper.kill(toMusterError(signal?.reason));
+  const cancelTimeout = settings.clock.after(timeoutMs, () => {
+    const message = `${settings.name} did not finish within ${Math.ceil(timeoutMs / 1000)} seconds`;
+    helper.kill(new MusterError('TIMEOUT', message, { suggestion: 'check the load of the node' }));
+  });
+  signal?.addEventListener('abort', abort);
+  void helper.exited.then(() => {
+    cancelTimeout();
+    signal?.removeEventListener('abort', abort);
+  });
+  return helper;
+}
+
+/** Starts a subprocess that calls `serveUnprivileged`, and releases the slot when it has exited. */
+export function startUnprivileged<Remote extends Operations>(
+  subprocess: Subprocess,
+  slot: Disposable,
+  settings: HelperSettings,
+): HelperProcess<Remote> {
+  // oxlint-disable-next-line eslint/no-restricted-properties -- the runtime reads these, not Muster
+  const variables = Object.entries(process.env);
+  const env = Object.fromEntries(variables.filter(([name]) => networkVariable.test(name)));
+  return holdSlot(
+    slot,
+    () => new HelperProcess(spawnHelper(subprocess, settings.uid, { env }), settings),
+  );
+}
+
+function holdSlot<Remote extends Operations>(
+  slot: Disposable,
+  start: () => HelperProcess<Remote>,
+): HelperProcess<Remote> {
+  try {
+    const helper = start();
+    void helper.exited.then(() => slot[Symbol.dispose]());
+    return helper;
+  } catch (error) {
+    slot[Symbol.dispose]();
+    throw error;
+  }
+}
+
+function spawnHelper(
+  subprocess: Subprocess,
+  uid: number,
+  options: { prefix?: readonly string[]; descriptors?: readonly number[]; env?: NodeJS.ProcessEnv },
+): ChildProcess {
+  const [program, ...args] = [
+    ...(options.prefix ?? []),
     process.execPath,
     ...subprocessArguments(subprocess, import.meta.url),
     process.getuid?.() === 0 ? String(uid) : '',
   ];
-  const child = spawn(program, args, {
+  return spawn(program, args, {
     cwd: '/',
-    env: environment,
-    // Start the subprocess in its own process group, so that it does not receive this group's
-    // signals.
+    env: { ...environment, ...options.env },
+    // Keep it out of this process group, so that it does not receive the group's signals.
     detached: true,
-    stdio: ['pipe', 'pipe', 'ignore', directoryFd],
+    stdio: ['pipe', 'pipe', 'ignore', ...(options.descriptors ?? [])],
   });
+}
+
+function channelTo<Remote extends Operations>(
+  child: ChildProcess,
+  peer: string,
+): RpcChannel<Remote> {
   const { stdin: output, stdout: input } = child;
-  if (input === null || output === null) throw new Error('the subprocess has no stdio pipes');
-  const peer = 'the process that handles files';
-  const channel = new RpcChannel<Remote>({ input, output, peer, ...(dispatch && { dispatch }) });
+  if (!input || !output) throw new MusterError('UNAVAILABLE', `${peer} could not start`);
+  const channel = new RpcChannel<Remote>({ input, output, peer });
   child.once('error', () => channel.close());
   void channel.closed.then(() => child.kill('SIGKILL'));
   return channel;
+}
+
+/** A running subprocess. Disposing of it kills it and waits until it has exited. */
+export class HelperProcess<Remote extends Operations> implements AsyncDisposable {
+  readonly exited: Promise<unknown>;
+  readonly #channel: RpcChannel<Remote>;
+  readonly #settings: HelperSettings;
+  #killReason: MusterError | undefined;
+  #cancelMemoryCheck = () => {};
+
+  constructor(child: ChildProcess, settings: HelperSettings) {
+    this.exited = new Promise((resolve) => child.on('error', resolve).on('exit', resolve));
+    this.#settings = settings;
+    this.#channel = channelTo(child, settings.name);
+    void this.#channel.closed.then(() => this.#cancelMemoryCheck());
+    this.#checkMemory(child.pid);
+  }
+
+  get isRunning(): boolean {
+    return !this.#channel.isClosed;
+  }
+
+  /**
+   * Calls an operation. The caller must validate the result. Rejects with the operation's error, with the
+   * reason for which the subprocess was killed, or with UNAVAILABLE if it crashed.
+   */
+  async call<Name extends keyof Remote & string>(
+    name: Name,
+    input: InputOf<Remote[Name]>,
+    signal?: AbortSignal,
+  ): Promise<OutputOf<Remote[Name]>> {
+    try {
+      return await this.#channel.call(name, input, signal);
+    } catch (error) {
+      if (this.isRunning) throw boundedError(error);
+      const suggestion = 'try again; if the error persists, check that the node has free memory';
+      throw (
+        this.#killReason ??
+        new MusterError('UNAVAILABLE', `${this.#settings.name} exited unexpectedly`, { suggestion })
+      );
+    }
+  }
+
+  /** @param reason The error of the pending calls. */
+  kill(reason?: MusterError): void {
+    this.#killReason ??= reason;
+    this.#channel.close();
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.kill();
+    await this.exited;
+  }
+
+  /** Polls, because the runtime reserves too much address space for an rlimit to be useful. */
+  #checkMemory(pid: number | undefined): void {
+    const { clock, name, memoryBytesMax } = this.#settings;
+    const check = async () => {
+      using directory = Directory.find(`/proc/${pid}`);
+      await using file = await directory?.openFile('status');
+      const status = (await file?.readFile('utf8')) ?? '';
+      if (1024 * Number(/^VmRSS:\s*(\d+)/m.exec(status)?.[1] ?? 0) <= memoryBytesMax) return;
+      const message = `${name} exceeded its memory limit of ${formatSize(memoryBytesMax)}`;
+      this.kill(new MusterError('PAYLOAD_TOO_LARGE', message));
+    };
+    this.#cancelMemoryCheck = clock.after(memoryCheckMs, () => {
+      this.#checkMemory(pid);
+      // The check fails if the subprocess has just exited.
+      check().catch(() => undefined);
+    });
+  }
+}
+
+/** A compromised subprocess can put any JSON value in the fields of an error. */
+function boundedError(error: unknown): MusterError {
+  const { code, message, details, suggestion } = toMusterError(error);
+  const bounded = (text: unknown) =>
+    typeof text === 'string' ? text.slice(0, errorLengthMax) : undefined;
+  return new MusterError(code, bounded(message) ?? '', {
+    details: bounded(details),
+    suggestion: bounded(suggestion),
+  });
 }

@@ -4,7 +4,7 @@
  */
 
 /**
- * The first of the four ids. The range 65520–65533 is left unused by systemd and Debian, and it is
+ * The first of the ids. The range 65520–65533 is left unused by systemd and Debian, and it is
  * mapped even in containers that have only 65,536 ids.
  */
 const firstUid = 65_520;
@@ -17,4 +17,6 @@ export const serviceUids = {
   memory: firstUid + 2,
   /** Confined processes, which handle files that tasks and images control. */
   files: firstUid + 3,
+  /** Clients of image registries. */
+  registry: firstUid + 4,
 } as const;

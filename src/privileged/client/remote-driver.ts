@@ -2,7 +2,6 @@
  * The daemon's proxy for the driver in the privileged process. If that process restarts, the proxy has it
  * adopt the running attempts, so the worker does not notice.
  */
-import { createReadStream } from 'node:fs';
 import { PassThrough, type Readable, type Writable } from 'node:stream';
 import type {
   AttemptKey,
@@ -61,7 +60,7 @@ export class RemoteDriver implements WorkerDriver {
         void setImmediate(() => this.#events?.changed?.(capabilities)),
       'image.progress': ({ pull, progress }) => this.#pulls.get(pull)?.onProgress(progress),
       'image.archive': async ({ pull }) => ({
-        body: createReadStream(await (this.#pulls.get(pull)?.image.archive?.fetch() ?? noPull())),
+        body: await (this.#pulls.get(pull)?.image.archive?.fetch() ?? noPull()),
       }),
       'image.fromPeer': ({ pull }) =>
         this.#pulls.get(pull)?.image.fetchFromPeerNode?.() ?? noPull(),

@@ -1,15 +1,30 @@
 /** The privileged process's handlers for the `driver.*` operations. */
-import { randomUUID } from 'node:crypto';
-import { createWriteStream } from 'node:fs';
-import { rm } from 'node:fs/promises';
-import { join } from 'node:path';
-import { pipeline } from 'node:stream/promises';
+import { Readable } from 'node:stream';
+import { Digest } from '../../drivers/images/model/documents.ts';
 import type { ImageSource } from '../../drivers/ports.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { Count, Type } from '../../lib/schema.ts';
+import { matches } from '../../lib/validate.ts';
 import { isolationLevels } from '../../tasks/model/spec.ts';
 import { readApprovedShares } from '../approved-shares.ts';
-import { runDirectory } from '../paths.ts';
 import { assertLaunchAllowed, assertOwnDirectory } from './owner-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
+
+/** The digest becomes a file name, so the daemon's response must be validated. */
+const SentImageFields = Type.Object({
+  digest: Digest,
+  node: Type.String({ maxLength: 256 }),
+  sizeBytes: Count,
+});
+
+function withBody<Output extends { readonly body: unknown }>(output: Output): Output {
+  if (output.body instanceof Readable) return output;
+  throw invalidImage();
+}
+
+function invalidImage(): MusterError {
+  return new MusterError('INVALID_ARGUMENT', 'the daemon sent an invalid description of an image');
+}
 
 export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> {
   const { home, config, attemptsDirectory, workloads, daemon, notify } = context;
@@ -56,26 +71,22 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
     'driver.removeVolume': ({ name }) => driver.removeVolume(name),
     'driver.removeCache': ({ name }) => driver.removeCache(name),
     async 'driver.pullImage'({ pull, hasPeers, archiveSha256: sha256, ...image }, abort) {
-      // Root never opens a path that the daemon controls, so the archive is copied.
-      const copy = join(runDirectory(home), `image-${randomUUID()}`);
-      const fetch = async () => {
-        const { body } = await daemon.call('image.archive', { pull });
-        await pipeline(body, createWriteStream(copy, { mode: 0o600 }));
-        return copy;
+      const fetch = async () => withBody(await daemon.call('image.archive', { pull })).body;
+      const fetchFromPeerNode = async () => {
+        const sent = await daemon.call('image.fromPeer', { pull });
+        if (typeof sent === 'string' || matches(SentImageFields, withBody(sent))) return sent;
+        sent.body.destroy();
+        throw invalidImage();
       };
       const source: ImageSource = {
         ...image,
         abort,
         ...(sha256 !== undefined && { archive: { sha256, fetch } }),
-        ...(hasPeers && { fetchFromPeerNode: () => daemon.call('image.fromPeer', { pull }) }),
+        ...(hasPeers && { fetchFromPeerNode }),
       };
-      try {
-        return await driver.pullImage(source, (progress) =>
-          notify('image.progress', { pull, progress }),
-        );
-      } finally {
-        await rm(copy, { force: true });
-      }
+      return await driver.pullImage(source, (progress) =>
+        notify('image.progress', { pull, progress }),
+      );
     },
     'driver.findImage': ({ name }) => driver.findImage(name),
     'driver.packImage': async ({ name }) => ({ body: await driver.packImage(name) }),

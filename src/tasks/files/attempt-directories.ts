@@ -4,7 +4,7 @@
  */
 import { basename, join, relative } from 'node:path';
 import { Readable } from 'node:stream';
-import { writableCopiesDirectory } from '../../drivers/images/writable-directories.ts';
+import { writableCopiesDirectory } from '../../drivers/images/model/image-paths.ts';
 import type { AttemptKey } from '../../drivers/ports.ts';
 import {
   firstRetainedOffset,

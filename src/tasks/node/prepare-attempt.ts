@@ -37,7 +37,10 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
     throwIfAborted(abort);
     const fetch = () => files.fetchBlob(input.sha256, input.size_bytes);
     if (imageName !== undefined && input.path === inputOfImage(imageName)) {
-      archive = { sha256: input.sha256, fetch };
+      archive = {
+        sha256: input.sha256,
+        fetch: () => files.openBlob(input.sha256, input.size_bytes),
+      };
     } else {
       await unlessAborted(abort, fetch());
       const content = await files.openBlob(input.sha256, input.size_bytes);

@@ -4,12 +4,12 @@
  * reads, and allow others.
  */
 import { MusterError } from '../../../lib/errors.ts';
-import { type Static, type TSchema, Type } from '../../../lib/schema.ts';
+import { type Static, type TSchema, Type, type Wire } from '../../../lib/schema.ts';
 import { matches } from '../../../lib/validate.ts';
 
 const Texts = Type.Union([Type.Null(), Type.Array(Type.String())]);
-const Digest = Type.String({ pattern: '^sha256:[0-9a-f]{64}$' });
-const Descriptor = Type.Object({
+export const Digest = Type.String({ pattern: '^sha256:[0-9a-f]{64}$' });
+export const Descriptor = Type.Object({
   digest: Digest,
   size: Type.Integer({ minimum: 0 }),
   mediaType: Type.Optional(Type.String()),
@@ -37,7 +37,7 @@ export const ImageConfig = Type.Object({
     ]),
   ),
 });
-export type ImageConfig = Static<typeof ImageConfig>;
+export type ImageConfig = Wire<typeof ImageConfig>;
 
 /** The digests of the uncompressed layers, lowest first. */
 export const ImageLayers = Type.Object({
@@ -95,6 +95,33 @@ export function isForMachine(
   return (architectures[architecture] ?? architecture) === machine;
 }
 
+/** Maximum nesting depth of image indexes. */
+const depthMax = 4;
+
+/** Resolves a manifest or an index to the manifest for a machine architecture. */
+export async function findManifest(
+  first: string,
+  read: (digest: string) => Promise<string>,
+  machine: string,
+): Promise<ImageManifest> {
+  let text = first;
+  for (let depth = 0; depth < depthMax; depth++) {
+    if (!text.includes('"manifests"')) return parseDocument(ImageManifest, text);
+    const { manifests } = parseDocument(ImageIndex, text);
+    const found = manifests.find(({ platform = {} }) => isForMachine(platform, machine));
+    if (!found) throw new Error(`the image has no manifest for linux/${machine}`);
+    text = await read(found.digest);
+  }
+  throw new Error('the image indexes are nested too deeply');
+}
+
+/** Throws unless the image can run on this machine architecture. */
+export function checkPlatform(config: ImageConfig, machine: string): void {
+  if (isForMachine(config, machine)) return;
+  const { os = 'linux', architecture = '' } = config;
+  throw new Error(`image is for ${os}/${architecture}, but this node is linux/${machine}`);
+}
+
 /** Returns the entrypoint followed by the requested command, or by the image's default command. */
 export function commandOf(
   { config }: ImageConfig,
@@ -129,16 +156,17 @@ export function environmentOf({ config }: ImageConfig): Readonly<Record<string, 
   return Object.fromEntries(entries.filter(([name]) => /^[A-Za-z_][A-Za-z0-9_]*$/.test(name)));
 }
 
-export interface ImageUser {
-  readonly uid: number;
-  readonly gid: number;
-  readonly name: string;
-  /** The user's home directory in the image, or '' if there is none. */
-  readonly home: string;
-}
-
 /** uid_t has 32 bits, and the kernel reserves the highest value. */
 const uidMax = 2 ** 32 - 2;
+
+export const ImageUser = Type.Object({
+  uid: Type.Integer({ minimum: 1, maximum: uidMax }),
+  gid: Type.Integer(),
+  name: Type.String(),
+  /** The user's home directory in the image, or '' if there is none. */
+  home: Type.String(),
+});
+export type ImageUser = Static<typeof ImageUser>;
 
 /** The user that replaces root when an image runs in a sandbox. */
 export const defaultImageUser = { uid: 1000, name: 'muster' } as const;

@@ -1,8 +1,8 @@
-/** Removes host paths from errors that are reported to the submitter of a task. */
-import { MusterError, toMusterError } from '../../../lib/errors.ts';
+/** Errors about images, as they are reported to the submitter of a task. */
+import { MusterError, reworded, toMusterError } from '../../../lib/errors.ts';
 
 /**
- * The message of a failed file system call or subprocess contains its arguments, which are host paths. This
+ * The message of a failed file system call contains its arguments, which are host paths. This
  * function replaces such a message with the name of the operation and its error code, and keeps the original
  * error as the cause. Other errors are returned unchanged.
  */
@@ -22,5 +22,22 @@ function describeWithoutPaths(error: Error): string | undefined {
     const [operation] = String(error.syscall).split(' ');
     return `${operation} failed with ${code} while preparing the image`;
   }
-  return 'cmd' in error ? `copying files from the image failed with exit code ${code}` : undefined;
+  return undefined;
+}
+
+/** Converts an error for the user who requested the image, redacting host paths. */
+export function unusableImageError(name: string, thrown: unknown): MusterError {
+  const error = redactHostPaths(thrown);
+  const known = toMusterError(error);
+  if (known.code !== 'INTERNAL') return known;
+  return new MusterError('INVALID_ARGUMENT', `the image ${name} cannot be used`, {
+    details: known.details,
+    cause: error,
+  });
+}
+
+/** Adds to a registry error the reason why no other node could supply the image. */
+export function withPeerFailure(problem: unknown, why: string): MusterError {
+  const { details } = toMusterError(problem);
+  return reworded(problem, { details: [details, why].filter(Boolean).join('; ') });
 }

@@ -6,7 +6,8 @@ import { readdir } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { tarHeader } from '../../lib/tar.ts';
+import { tarHeader } from '../../../lib/tar.ts';
+import { rawEntry, rawLink } from '../testing/raw-tar.ts';
 import { ImageRoot } from './image-root.ts';
 
 const unlimited = { count: () => undefined };
@@ -46,7 +47,6 @@ test('layers are applied in order, and whiteouts delete lower entries', async (t
   await root.apply(chunks(layer(second)));
   assert.deepEqual(await readdir(join(path, 'a')), ['2']);
   assert.ok(!existsSync(join(path, 'gone')));
-  assert.ok(!existsSync(`${path}.trash`));
   assert.equal(readFileSync(join(path, 'b'), 'utf8'), '2\n');
   // Files are readable by all, executable by all if their owner can execute them, and read-only for
   // others.
@@ -141,21 +141,6 @@ test('NUL bytes in PAX names and link targets are rejected', async (t) => {
   }
 });
 
-/** Builds one tar entry without the file system, so that it can be malformed. */
-function rawEntry(name: string, type: string, content = ''): Buffer {
-  const about = { name: Buffer.from(name), sizeBytes: content.length, mode: 0o644 };
-  const header = Buffer.from(tarHeader(about));
-  const block = header.subarray(-512);
-  block.write(type, 156);
-  const checksum = block.fill(' ', 148, 156).reduce((sum, byte) => sum + byte, 0);
-  block.write(`${checksum.toString(8).padStart(6, '0')}\0`, 148);
-  return Buffer.concat([header, Buffer.from(content), Buffer.alloc(-content.length & 511)]);
-}
-
-function rawLink(name: string, target: string): Buffer {
-  return Buffer.concat([rawEntry('link', 'K', `${target}\0`), rawEntry(name, '2')]);
-}
-
 const applyRaw = (t: TestContext, entries: Iterable<Buffer>) =>
   new ImageRoot(makeRoot(t).path, unlimited).apply(chunks(entries));
 
@@ -173,17 +158,14 @@ test('the number of lookups for one path is limited across symbolic links', asyn
   await assert.rejects(applyRaw(t, entries), /too many components/);
 });
 
-test('extraction yields to the event loop between expensive entries', async (t) => {
+test('a whiteout does not hide entries of its own layer', async (t) => {
   const { path } = makeRoot(t);
-  const files = Array.from({ length: 40 }, (_, index) => rawEntry(`a/${index}/file`, '0'));
-  const archive = Buffer.concat([rawLink('a', 'd/../'.repeat(100)), ...files]);
-  let entries = 0;
-  let entriesAtYield = 0;
-  const count = () => {
-    if (entries++ === 0) setImmediate(() => (entriesAtYield = entries));
-  };
-  await new ImageRoot(path, { count }).apply(chunks([archive]));
-  assert.ok(entriesAtYield > 0 && entriesAtYield < entries);
+  const root = new ImageRoot(path, unlimited);
+  await root.apply(chunks([rawEntry('d/old', '0')]));
+  await root.apply(
+    chunks(['file', '.wh.file', 'd/new', '.wh.d'].map((name) => rawEntry(name, '0'))),
+  );
+  assert.deepEqual((await readdir(path, { recursive: true })).toSorted(), ['d', 'd/new', 'file']);
 });
 
 test('the memory for the paths of one layer is limited', async (t) => {

@@ -1,58 +1,45 @@
 /** Reads image archives in `docker save` and OCI layout formats. */
 import { createReadStream, createWriteStream } from 'node:fs';
 import { open, stat } from 'node:fs/promises';
-import { posix } from 'node:path';
+import { join, posix } from 'node:path';
 import type { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
-import { MusterError, toMusterError } from '../../lib/errors.ts';
-import { readTar, type TarEntry } from '../../lib/tar-reader.ts';
-import { driverLimits } from '../limits.ts';
-import { ArchiveManifests, ImageConfig, parseDocument } from './model/documents.ts';
-import { redactHostPaths } from './model/redact-host-paths.ts';
-import {
-  findManifest,
-  type ImageBounds,
-  isCompressedFile,
-  type PackedImage,
-  readDecompressed,
-} from './packed-image.ts';
+import { readTar, type TarEntry } from '../../../lib/tar-reader.ts';
+import { driverLimits } from '../../limits.ts';
+import type { ImageBounds } from '../image-bounds.ts';
+import { ArchiveManifests, findManifest, parseDocument } from '../model/documents.ts';
+import { type ImageParts, outputDirectory, packedFile } from '../protocol.ts';
+import { blobName } from '../write-archive.ts';
+import { isCompressedFile, readDecompressed } from './decompress.ts';
 
 /** An archive of a single image never has more entries than this. */
 const entriesMax = 10_000;
+
 /**
- * Opens the output of `docker save`, `podman save` or `skopeo copy … oci-archive:`. Throws if the
- * file is not an image archive or has no image for this platform.
- *
- * @param tempPath Where to write the decompressed archive, if it is compressed.
+ * Returns the parts of the archive in `packedFile`, which is the output of `docker save`, `podman save`
+ * or `skopeo copy … oci-archive:`. Throws if it is not an image archive or has no image for this platform.
  */
-export async function openImageArchive(
-  packed: string,
-  tempPath: string,
-  bounds: ImageBounds,
-): Promise<PackedImage> {
-  const archive = await openArchive(await decompressIfNeeded(packed, tempPath, bounds));
+export async function readArchive(directory: string, bounds: ImageBounds): Promise<ImageParts> {
+  const archive = await openArchive(directory, await decompressIfNeeded(directory, bounds));
   const { config, layers } = await archive.manifest();
-  const parsed = parseDocument(ImageConfig, await archive.text(config));
-  return { config: parsed, layers: layers.map((name) => () => archive.open(name)) };
+  return {
+    documents: [],
+    config: await archive.text(config),
+    layers: layers.map((name) => archive.byteRangeOf(name)),
+  };
 }
 
-export async function openArchive(path: string): Promise<ImageArchive> {
-  return new ImageArchive(path, await entriesOf(path));
+export async function openArchive(directory: string, file: string): Promise<ImageArchive> {
+  return new ImageArchive(directory, file, await entriesOf(join(directory, file)));
 }
 
 /**
- * Decompresses an archive if necessary. `docker save … | gzip` is common, but a compressed file
+ * Returns the name of the uncompressed archive. `docker save … | gzip` is common, but a compressed file
  * does not allow random access.
- *
- * @param tempPath Where to write the decompressed archive.
- * @returns `tempPath`, or the original path if the archive was not compressed.
  */
-export async function decompressIfNeeded(
-  packed: string,
-  tempPath: string,
-  bounds: ImageBounds,
-): Promise<string> {
-  if (!(await isCompressedFile(packed))) return packed;
+async function decompressIfNeeded(directory: string, bounds: ImageBounds): Promise<string> {
+  const packed = join(directory, packedFile);
+  if (!(await isCompressedFile(packed))) return packedFile;
   const { size } = await stat(packed);
   async function* counted(chunks: AsyncIterable<Buffer>) {
     for await (const chunk of chunks) {
@@ -60,9 +47,10 @@ export async function decompressIfNeeded(
       yield chunk;
     }
   }
+  const file = `${outputDirectory}/archive`;
   const content = await readDecompressed(packed, { start: 0, end: size });
-  await pipeline(content, counted, createWriteStream(tempPath, { mode: 0o600 }));
-  return tempPath;
+  await pipeline(content, counted, createWriteStream(join(directory, file), { mode: 0o600 }));
+  return file;
 }
 
 async function entriesOf(path: string): Promise<ReadonlyMap<string, TarEntry>> {
@@ -76,12 +64,14 @@ async function entriesOf(path: string): Promise<ReadonlyMap<string, TarEntry>> {
   return entries;
 }
 
-export class ImageArchive {
+class ImageArchive {
+  readonly #file: string;
   readonly #path: string;
   readonly #entries: ReadonlyMap<string, TarEntry>;
 
-  constructor(path: string, entries: ReadonlyMap<string, TarEntry>) {
-    this.#path = path;
+  constructor(directory: string, file: string, entries: ReadonlyMap<string, TarEntry>) {
+    this.#file = file;
+    this.#path = join(directory, file);
     this.#entries = entries;
   }
 
@@ -98,7 +88,11 @@ export class ImageArchive {
       throw new Error('not an image archive: it has neither manifest.json nor index.json');
     }
     const read = (digest: string) => this.text(blobName(digest));
-    const { config, layers } = await findManifest(await this.text('index.json'), read);
+    const { config, layers } = await findManifest(
+      await this.text('index.json'),
+      read,
+      process.arch,
+    );
     return { config: blobName(config.digest), layers: layers.map((it) => blobName(it.digest)) };
   }
 
@@ -121,9 +115,9 @@ export class ImageArchive {
   }
 
   /** Returns the byte range of an entry in the archive file. The entry itself may be compressed. */
-  byteRangeOf(name: string): { readonly start: number; readonly size: number } {
+  byteRangeOf(name: string): ImageParts['layers'][number] {
     const { offsetBytes: start, sizeBytes: size } = this.#find(name);
-    return { start, size };
+    return { file: this.#file, start, size };
   }
 
   /** Finds an entry, following one link. Duplicate layers are stored as links. */
@@ -137,19 +131,4 @@ export class ImageArchive {
     if (found && found.type !== '1' && found.type !== '2') return found;
     throw new Error(`the archive lacks ${JSON.stringify(target.slice(0, 200))}`);
   }
-}
-
-export function blobName(digest: string): string {
-  return `blobs/${digest.replace(':', '/')}`;
-}
-
-/** Converts an error for the user who requested the image, redacting host paths. */
-export function unusableImageError(name: string, thrown: unknown): MusterError {
-  const error = redactHostPaths(thrown);
-  const known = toMusterError(error);
-  if (known.code !== 'INTERNAL') return known;
-  return new MusterError('INVALID_ARGUMENT', `the image ${name} cannot be used`, {
-    details: error instanceof Error ? error.message : String(error),
-    cause: error,
-  });
 }

@@ -9,18 +9,17 @@ import {
   lstatSync,
   mkdirSync,
   openSync,
+  readdirSync,
   readFileSync,
   readlinkSync,
-  renameSync,
+  rmdirSync,
   symlinkSync,
   unlinkSync,
   writeSync,
 } from 'node:fs';
-import { readdir } from 'node:fs/promises';
-import { removeTree } from '../../lib/system/remove-tree.ts';
-import { readTar, type TarEntry } from '../../lib/tar-reader.ts';
+import { readTar, type TarEntry } from '../../../lib/tar-reader.ts';
+import type { ImageBounds } from '../image-bounds.ts';
 import { checkPathBytes, ImagePath, isAbsolutePath, isDotDot, splitPath } from './image-path.ts';
-import type { ImageBounds } from './packed-image.ts';
 
 /**
  * OCI whiteouts. The prefix deletes one entry of a lower layer; the opaque marker hides all lower
@@ -31,23 +30,20 @@ const opaque = '.wh..wh..opq';
 /** Maximum number of symbolic links in one path, as in the Linux kernel. */
 const linksMax = 40;
 /** Maximum number of components in one path, including those of the symbolic links that it follows. */
-const componentsMax = 512;
+const componentsMax = 500;
 /** Limit for the total length of the paths in one layer, which are held in memory during extraction. */
 const layerPathBytesMax = 256 << 20;
 /** The cache of resolved directories is emptied when it reaches this size. */
 const resolvedMax = 4096;
-/** Number of file lookups after which extraction yields to the event loop. */
-const lookupsPerTick = 1024;
 const textBytesMax = 1 << 20;
-/** Number of directory entries to process before yielding to the event loop. */
-const entriesPerTick = 256;
 
 /**
  * The root directory of an image, built layer by layer. Paths in layers are untrusted, so every
  * component is checked and symbolic links are resolved relative to the image root. Nothing else may
- * write to the directory during extraction.
+ * write to the directory during extraction. These checks give links their meaning in the image. They
+ * are also the only protection on a node that cannot change the root directory of a process.
  *
- * All files are owned by the daemon, world-readable and writable only by their owner, because each
+ * All files are world-readable and writable only by their owner, because each
  * attempt runs under a single uid and shares the image with other attempts.
  *
  * Public methods take Unicode paths and encode them as UTF-8. All file access goes through
@@ -56,13 +52,7 @@ const entriesPerTick = 256;
 export class ImageRoot {
   readonly #root: string;
   readonly #bounds: Pick<ImageBounds, 'count'>;
-  /**
-   * Removed directories are moved here, so that the slow recursive deletion can run asynchronously.
-   */
-  readonly #trash: string;
   readonly #pathBytesMax: number;
-  #trashCount = 0;
-  #lookupsSinceYield = 0;
   #layerPathBytes = 0;
   /** Cache of resolved directories, keyed by unresolved path. */
   readonly #resolved = new Map<string, ImagePath>();
@@ -70,7 +60,6 @@ export class ImageRoot {
   constructor(root: string, bounds: Pick<ImageBounds, 'count'>, pathBytesMax = layerPathBytesMax) {
     this.#pathBytesMax = pathBytesMax;
     this.#root = root;
-    this.#trash = `${this.#root}.trash`;
     this.#bounds = bounds;
   }
 
@@ -95,22 +84,13 @@ export class ImageRoot {
         } else {
           finish();
           this.#bounds.count(1, 0);
-          const fd = await this.#add(part, ofThisLayer);
+          const fd = this.#add(part, ofThisLayer);
           if (fd !== null) file = { fd, changedAt: part.changedAt };
-          if (this.#lookupsSinceYield < lookupsPerTick) continue;
-          this.#lookupsSinceYield = 0;
-          await new Promise(setImmediate);
         }
       }
     } finally {
       finish();
-      await this.emptyTrash();
     }
-  }
-
-  /** Deletes the directories that were moved to the trash. */
-  async emptyTrash(): Promise<void> {
-    await removeTree(this.#trash);
   }
 
   /**
@@ -146,15 +126,16 @@ export class ImageRoot {
   }
 
   /** @returns The file descriptor to write the content to, or null if the entry has no content. */
-  async #add(entry: TarEntry, ofThisLayer: Set<string>): Promise<number | null> {
+  #add(entry: TarEntry, ofThisLayer: Set<string>): number | null {
     const components = componentsOf(tarBytes(entry.name));
     const name = components.pop();
     if (name === undefined) return null;
     const directory = this.#resolveDirectory(components);
     const text = name.toString('latin1');
     if (text.startsWith(whiteout)) {
-      if (text === opaque) await this.#clear(directory, ofThisLayer);
-      else this.#remove(directory.child(name.subarray(whiteout.length)));
+      if (text === opaque)
+        for (const path of this.#entriesOf(directory)) this.#hide(path, ofThisLayer);
+      else this.#hide(directory.child(name.subarray(whiteout.length)), ofThisLayer);
       return null;
     }
     const path = directory.child(name);
@@ -227,14 +208,16 @@ export class ImageRoot {
     return at;
   }
 
-  async #clear(directory: ImagePath, ofThisLayer: ReadonlySet<string>): Promise<void> {
-    const names = await readdir(this.#hostPath(directory), { encoding: 'buffer' });
-    for (const [index, name] of names.entries()) {
-      if (index % entriesPerTick === 0) await new Promise(setImmediate);
-      const path = directory.child(Buffer.from(name));
-      if (!ofThisLayer.has(path.key)) this.#remove(path);
-      else if (this.#lstat(path)?.isDirectory()) await this.#clear(path, ofThisLayer);
-    }
+  /** Applies a whiteout, which hides only the entries of lower layers. */
+  #hide(path: ImagePath, ofThisLayer: ReadonlySet<string>): void {
+    if (!ofThisLayer.has(path.key)) this.#remove(path);
+    else if (this.#lstat(path)?.isDirectory())
+      for (const inner of this.#entriesOf(path)) this.#hide(inner, ofThisLayer);
+  }
+
+  #entriesOf(directory: ImagePath): readonly ImagePath[] {
+    const names = readdirSync(this.#hostPath(directory), { encoding: 'buffer' });
+    return names.map((name) => directory.child(Buffer.from(name)));
   }
 
   #remove(path: ImagePath): void {
@@ -243,12 +226,11 @@ export class ImageRoot {
     const found = this.#lstat(path);
     if (found === undefined) return;
     if (!found.isDirectory()) return unlinkSync(this.#hostPath(path));
-    mkdirSync(this.#trash, { recursive: true });
-    this.#trashCount += 1;
-    renameSync(this.#hostPath(path), `${this.#trash}/${this.#trashCount}`);
+    for (const inner of this.#entriesOf(path)) this.#remove(inner);
+    rmdirSync(this.#hostPath(path));
   }
 
-  /** Sets the mode explicitly, so that it does not depend on the daemon's umask. */
+  /** Sets the mode explicitly, so that it does not depend on the umask. */
   #makeDirectory(path: ImagePath): void {
     mkdirSync(this.#hostPath(path));
     chmodSync(this.#hostPath(path), 0o755);
@@ -262,7 +244,6 @@ export class ImageRoot {
   }
 
   #lstat(path: ImagePath) {
-    this.#lookupsSinceYield += 1;
     return lstatSync(this.#hostPath(path), { throwIfNoEntry: false });
   }
 

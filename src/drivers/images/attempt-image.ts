@@ -1,0 +1,227 @@
+/**
+ * Prepares an unpacked image for one attempt: its mount points, its writable directories and the initial
+ * content of its volumes.
+ *
+ * A confined process with the attempt's uid makes the copies in a staging directory next to the image's
+ * root, so that it needs to see only one directory. They are renamed into place after it has exited.
+ */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { basename, dirname, join } from 'node:path';
+import { MusterError } from '../../lib/errors.ts';
+import { Directory } from '../../lib/linux/directory.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import type { InputOf } from '../../lib/rpc/operations.ts';
+import { Slots } from '../../lib/slots.ts';
+import { startConfinedHelper } from '../../lib/system/confined-process.ts';
+import { serviceUids } from '../../lib/system/service-users.ts';
+import { driverLimits } from '../limits.ts';
+import type { ImageConfig, ImageUser } from './model/documents.ts';
+import {
+  directoriesToCopy,
+  isWithin,
+  normalise,
+  type WritableDirectories,
+  writableCopiesDirectory,
+} from './model/image-paths.ts';
+import {
+  AttemptFiles,
+  type imageOperations,
+  invalidResult,
+  rootDirectory,
+  validResult,
+} from './protocol.ts';
+
+export interface AttemptRequest {
+  /** The attempt directory. */
+  readonly directory: string;
+  /** Undefined if the attempt shares this process's uid. */
+  readonly uid: number | undefined;
+  /** The mount points of all volumes and host directories. */
+  readonly mountPaths: readonly string[];
+  /** Mount point → the directory with the volume's files. Its parent must be trusted. */
+  readonly volumes: Readonly<Record<string, string>>;
+}
+
+export interface AttemptImage {
+  readonly config: ImageConfig;
+  readonly user: ImageUser;
+  /** The copies are relative to the attempt directory. */
+  readonly writableCopies: WritableDirectories;
+}
+
+/** Separate from the slots for unpacking, so that a launch does not wait for a large image. */
+const slots = new Slots(8);
+const copyTimeoutMs = 30 * 60_000;
+
+/** Directories that programs search. Attempts share the image, so no mount point is created there. */
+const systemDirectory = /^\/(?:bin|etc|lib\w*|opt|sbin|usr)\//;
+
+/** @param image The image's directory in the store. */
+export async function prepareAttemptImage(
+  image: Directory,
+  documents: { readonly config: string; readonly passwd: string },
+  { directory, uid, mountPaths, volumes }: AttemptRequest,
+  clock: Clock,
+): Promise<AttemptImage> {
+  using root = image.openDirectory(rootDirectory);
+  for (const mountPath of mountPaths.filter(isInImage)) await ensureMountPoint(root, mountPath);
+  const toFill = await volumesToFill(root, volumes);
+  const path = join('staging', basename(directory));
+  await image.makeDirectory('staging', 0o711);
+  await image.chmod('staging', 0o711);
+  await image.removeTreeSafely(path);
+  try {
+    await createStaging(
+      image,
+      path,
+      [writableCopiesDirectory, ...toFill.map(({ name }) => name)],
+      uid,
+    );
+    const files = await copyFiles(image, uid, clock, {
+      ...documents,
+      staging: path,
+      mountPaths: [...mountPaths],
+      volumes: Object.fromEntries(toFill.map(({ name, mountPath }) => [name, mountPath])),
+    });
+    using staging = image.openDirectory(path);
+    checkCopies(files, root, staging, mountPaths);
+    await moveTree(staging, writableCopiesDirectory, join(directory, writableCopiesDirectory), uid);
+    for (const { name, target } of toFill) await moveTree(staging, name, target, uid);
+    const { config, user, readOnlyPaths } = files;
+    const copied = files.copied.map(
+      (it, index) => [join(writableCopiesDirectory, String(index)), it] as const,
+    );
+    return { config, user, writableCopies: { copied, readOnlyPaths } };
+  } finally {
+    await image.removeTreeSafely(path);
+  }
+}
+
+/** /work belongs to the attempt, not to the image. */
+function isInImage(mountPath: string): boolean {
+  return !mountPath.startsWith('/work/');
+}
+
+/**
+ * Ensures that a mount point exists, because the image is read-only inside the sandbox. No confined process
+ * can write to an unpacked image, so this process creates it.
+ */
+async function ensureMountPoint(root: Directory, mountPath: string): Promise<void> {
+  let path = '';
+  for (const part of mountPath.split('/').filter(Boolean)) {
+    path = join(path, part);
+    const found = root.stat(path);
+    if (found === undefined && !systemDirectory.test(mountPath)) {
+      await root.makeDirectory(path, 0o755);
+      await root.chmod(path, 0o755);
+    } else if (!found?.isDirectory()) {
+      throw new MusterError('INVALID_ARGUMENT', `the image has no directory at ${mountPath}`, {
+        details: `/${path} ${found ? 'is a file or a symbolic link' : 'does not exist'}`,
+        suggestion: 'mount the volume at another path',
+      });
+    }
+  }
+}
+
+/** As in Docker, an empty volume starts with the image's files at its mount point. */
+async function volumesToFill(root: Directory, volumes: AttemptRequest['volumes']) {
+  const toFill: { name: string; mountPath: string; target: string }[] = [];
+  for (const [mountPath, target] of Object.entries(volumes)) {
+    if (!isInImage(mountPath) || toFill.some((other) => other.target === target)) continue;
+    if ((await root.list(mountPath.slice(1))).length === 0) continue;
+    using volume = Directory.open(dirname(target));
+    if ((await volume.list(basename(target))).length === 0)
+      toFill.push({ name: `volume-${toFill.length}`, mountPath, target });
+  }
+  return toFill;
+}
+
+/** The confined process owns the named subdirectories, but cannot replace them. */
+async function createStaging(
+  image: Directory,
+  path: string,
+  names: readonly string[],
+  uid: number | undefined,
+) {
+  for (const name of names) {
+    await image.makeDirectory(join(path, name), 0o755);
+    await image.chmod(join(path, name), 0o755);
+    if (uid !== undefined) await image.chown(join(path, name), uid, uid);
+  }
+  if (uid !== undefined) await image.chown(path, 0, uid);
+  await image.chmod(path, uid === undefined ? 0o700 : 0o750);
+}
+
+async function copyFiles(
+  directory: Directory,
+  uid: number | undefined,
+  clock: Clock,
+  request: InputOf<typeof imageOperations.prepareAttempt>,
+): Promise<AttemptFiles> {
+  await using helper = await startConfinedHelper<typeof imageOperations>('__image', {
+    name: 'the process that copies files from the image',
+    directory,
+    uid: uid ?? serviceUids.files,
+    slots,
+    memoryBytesMax: driverLimits.imageProcessBytesMax,
+    timeoutMs: copyTimeoutMs,
+    clock,
+  });
+  return validResult(AttemptFiles, await helper.call('prepareAttempt', request));
+}
+
+/** Throws unless every path that the sandbox will mount is permitted and contains no symbolic link. */
+export function checkCopies(
+  { copied, readOnlyPaths }: Pick<AttemptFiles, 'copied' | 'readOnlyPaths'>,
+  root: Directory,
+  staging: Directory,
+  mountPaths: readonly string[],
+): void {
+  const permitted = directoriesToCopy(copied, mountPaths);
+  const isValidCopy = (path: string, index: number) =>
+    path === permitted[index] &&
+    root.stat(path.slice(1))?.isDirectory() &&
+    staging.stat(join(writableCopiesDirectory, String(index)))?.isDirectory();
+  const isValidReadOnlyPath = (path: string) => {
+    const index = copied.findIndex((outer) => isWithin(path, outer));
+    const copy = join(writableCopiesDirectory, String(index), path.slice(copied[index]?.length));
+    const ends = [root.stat(path.slice(1)), staging.stat(copy)];
+    return (
+      index >= 0 &&
+      path === normalise(path) &&
+      ends.every((it) => it?.isFile() || it?.isDirectory())
+    );
+  };
+  if (!copied.every(isValidCopy) || !readOnlyPaths.every(isValidReadOnlyPath))
+    throw invalidResult();
+}
+
+/** Moves a staged directory to a path that is missing or an empty directory. */
+async function moveTree(staging: Directory, name: string, target: string, uid: number | undefined) {
+  using parent = Directory.open(dirname(target));
+  try {
+    return await staging.rename(name, basename(target), parent);
+  } catch (error) {
+    const code = error instanceof Error && 'code' in error ? error.code : undefined;
+    if (code !== 'EXDEV' && code !== 'EBUSY') throw error;
+  }
+  // The target is on another file system. The attempt's uid owns both trees, so it makes the copy.
+  await parent.makeDirectory(basename(target), 0o755);
+  if (uid !== undefined) await parent.chown(basename(target), uid, uid);
+  using from = staging.openDirectory(name);
+  using to = parent.openDirectory(basename(target));
+  const user =
+    uid === undefined ? [] : ['setpriv', `--reuid=${uid}`, `--regid=${uid}`, '--clear-groups'];
+  const [program, ...args] = [...user, 'cp', '-a', '/proc/self/fd/3/.', '/proc/self/fd/4/'];
+  const child = spawn(program, args, {
+    stdio: ['ignore', 'ignore', 'ignore', from.fd, to.fd],
+    timeout: copyTimeoutMs,
+  });
+  const exit: readonly unknown[] = await once(child, 'exit');
+  if (exit[0] === 0) return;
+  await parent.empty(basename(target));
+  throw new MusterError('UNAVAILABLE', 'copying files from the image to a volume failed', {
+    suggestion: 'check that the disk with the volumes has free space',
+  });
+}

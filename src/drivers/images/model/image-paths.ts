@@ -1,0 +1,62 @@
+/** Rules for the paths in an image that a sandbox mounts over. */
+
+/** Directories and files that are created in the image's root during extraction. */
+export const imageMountPoints = [
+  '/proc',
+  '/dev',
+  '/sys/fs/cgroup',
+  '/tmp',
+  '/var/tmp',
+  '/run',
+  '/work',
+];
+export const imageNetworkFiles = ['/etc/hosts', '/etc/resolv.conf'];
+
+/** The subdirectory of an attempt directory that holds its writable copies of image directories. */
+export const writableCopiesDirectory = 'own';
+
+/** The mounts that replace parts of an attempt's image, identified by their paths in the image. */
+export interface WritableDirectories {
+  /** Writable copies, as subdirectory of the target and path in the image. */
+  readonly copied: readonly (readonly [directory: string, place: string])[];
+  /** Files and directories within the copies that are still mounted read-only from the image. */
+  readonly readOnlyPaths: readonly string[];
+}
+
+export function isWithin(imagePath: string, outer: string): boolean {
+  return imagePath === outer || imagePath.startsWith(`${outer}/`);
+}
+
+/**
+ * Directories that are never copied. The sandbox provides all of them except /etc, which must stay
+ * read-only because a file there could make the tools that enter the sandbox load the attempt's
+ * code.
+ */
+const excludedDirectories = ['/dev', '/etc', '/proc', '/run', '/sys', '/tmp', '/work'];
+
+/**
+ * Selects the directories to copy, omitting those within a provided directory, a mount or another
+ * copy.
+ */
+export function directoriesToCopy(written: readonly string[], others: readonly string[]): string[] {
+  const imagePaths = [...new Set(written.map((path) => normalise(path)))];
+  const taken = [...excludedDirectories, ...others];
+  return imagePaths.filter(
+    (imagePath) =>
+      imagePath !== '' &&
+      !taken.some((outer) => isWithin(imagePath, outer)) &&
+      !imagePaths.some(
+        (outer) => outer !== '' && outer !== imagePath && isWithin(imagePath, outer),
+      ),
+  );
+}
+
+/** Returns an absolute path without `.`, `..` or empty components. The root becomes ''. */
+export function normalise(path: string): string {
+  const names: string[] = [];
+  for (const name of path.split('/')) {
+    if (name === '..') names.pop();
+    else if (name !== '' && name !== '.') names.push(name);
+  }
+  return names.map((name) => `/${name}`).join('');
+}

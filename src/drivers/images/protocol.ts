@@ -1,0 +1,120 @@
+/**
+ * The operations of the two subprocesses that handle images, and the schemas of their results. The caller
+ * validates every result, because a hostile image or registry may have compromised the subprocess.
+ */
+import { MusterError } from '../../lib/errors.ts';
+import { operation, type WithBody } from '../../lib/rpc/operations.ts';
+import { type TSchema, Type, type Wire } from '../../lib/schema.ts';
+import { matches } from '../../lib/validate.ts';
+import { driverLimits } from '../limits.ts';
+import { Descriptor, Digest, ImageConfig, ImageUser } from './model/documents.ts';
+
+/** The downloaded archive, and the name prefix of downloaded layers. */
+export const packedFile = 'packed';
+/** The only directory in which the unpacking process can write. */
+export const outputDirectory = 'unpacked';
+/** The image's file system, in `outputDirectory` and later in the image's directory. */
+export const rootDirectory = 'root';
+
+const Document = Type.String({ maxLength: driverLimits.imageDocumentBytesMax });
+/** The indexes and the manifest that link an image's digest to its config. */
+const Documents = Type.Array(Document, { maxItems: 8 });
+const Bytes = Type.Integer({ minimum: 0, maximum: 2 ** 50 });
+const Path = Type.String({ maxLength: 4096 });
+const layersMax = 10_000;
+
+/** The local files of an image, in the form in which a registry or another node sent them. */
+export const ImageParts = Type.Object(
+  {
+    /** Empty if the image's digest is that of the config. */
+    documents: Documents,
+    config: Document,
+    /** Byte ranges, lowest layer first. */
+    layers: Type.Array(
+      Type.Object(
+        {
+          file: Type.String({
+            pattern: `^(${packedFile}(\\.\\d{1,5})?|${outputDirectory}/archive)$`,
+          }),
+          start: Bytes,
+          size: Bytes,
+        },
+        { additionalProperties: false },
+      ),
+      { maxItems: layersMax },
+    ),
+  },
+  { additionalProperties: false },
+);
+export type ImageParts = Wire<typeof ImageParts>;
+
+/** An image as a registry describes it. */
+export const RegistryImage = Type.Object({
+  documents: Documents,
+  config: Document,
+  layers: Type.Array(Descriptor, { maxItems: layersMax }),
+});
+export type RegistryImage = Wire<typeof RegistryImage>;
+
+export const UnpackResult = Type.Object({ passwd: Document });
+
+export const AttemptFiles = Type.Object({
+  config: ImageConfig,
+  user: ImageUser,
+  /** Paths in the image. The copy of each one is named after its index. */
+  copied: Type.Array(Path, { maxItems: 1000 }),
+  /** Paths within `copied` that were too large to copy. */
+  readOnlyPaths: Type.Array(Path, { maxItems: 4000 }),
+});
+export type AttemptFiles = Wire<typeof AttemptFiles>;
+
+/** The confined process. All paths are relative to its root directory. */
+export const imageOperations = {
+  /** Reads the archive in `packedFile`. With a digest, also verifies the archive. */
+  readArchive: operation(Type.Object({ digest: Type.Optional(Digest) })).returns<ImageParts>(),
+  /** Rejects unless the digest covers the documents, the config and the list of layers. */
+  verifyManifests: operation(Type.Object({ digest: Digest, image: RegistryImage })).returns<void>(),
+  unpack: operation(ImageParts).returns<Wire<typeof UnpackResult>>(),
+  /** Copies from `rootDirectory` to the existing subdirectories of `staging`. */
+  prepareAttempt: operation(
+    Type.Object({
+      config: Type.String(),
+      passwd: Type.String(),
+      staging: Type.String(),
+      mountPaths: Type.Array(Type.String()),
+      /** Subdirectory of `staging` → the path in the image with which to fill it. */
+      volumes: Type.Record(Type.String(), Type.String()),
+    }),
+  ).returns<AttemptFiles>(),
+};
+
+/** `login` is the Base64 `user:password` for the registry. */
+const repository = { name: Type.String(), login: Type.Optional(Type.String()) };
+const ByDigest = Type.Object({ ...repository, digest: Digest });
+
+/** The registry client. One process serves one repository. */
+export const registryOperations = {
+  resolve: operation(Type.Object(repository)).returns<string>(),
+  /** `checksPlatform` rejects an image that this machine cannot run without emulation. */
+  describe: operation(
+    Type.Object({ ...ByDigest.properties, checksPlatform: Type.Boolean() }),
+  ).returns<RegistryImage>(),
+  openBlob: operation(ByDigest).returns<WithBody>(),
+};
+
+/** Returns the result of an operation, or throws INVALID_ARGUMENT if it does not match the schema. */
+export function validResult<Schema extends TSchema>(schema: Schema, result: unknown): Wire<Schema> {
+  // `Wire` only makes the validated type read-only.
+  if (matches(schema, result)) return result as Wire<Schema>;
+  throw invalidResult();
+}
+
+export function invalidResult(): MusterError {
+  return new MusterError(
+    'INVALID_ARGUMENT',
+    'the process that handles the image returned an invalid result',
+    {
+      suggestion: 'the image may be malicious or exceed a limit; rebuild it, or use another image',
+    },
+  );
+}

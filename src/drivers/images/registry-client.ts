@@ -1,0 +1,120 @@
+/** Accesses image registries through unprivileged subprocesses. */
+import { addAbortSignal, Readable } from 'node:stream';
+import type { Clock } from '../../lib/ports/clock.ts';
+import { Slots } from '../../lib/slots.ts';
+import { type HelperProcess, startUnprivileged } from '../../lib/system/confined-process.ts';
+import { serviceUids } from '../../lib/system/service-users.ts';
+import { driverLimits } from '../limits.ts';
+import { Digest } from './model/documents.ts';
+import { canonicalImageName, type ImageReference } from './model/reference.ts';
+import { invalidResult, RegistryImage, type registryOperations, validResult } from './protocol.ts';
+import { loginOf } from './registry-login.ts';
+
+type RegistryProcess = HelperProcess<typeof registryOperations>;
+
+/** Every attempt resolves its image's tag, so an idle process waits this long for the next attempt. */
+const idleMs = 3000;
+
+interface SharedProcess {
+  readonly helper: RegistryProcess;
+  users: number;
+  cancelExit(): void;
+}
+
+const slots = new Slots(driverLimits.concurrentRepositoriesMax);
+/** By repository, so that a hostile registry cannot reach the requests or credentials for another one. */
+const processes = new Map<string, SharedProcess>();
+
+/** A client for one image name. Aborting a signal cancels the request. */
+export class RegistryClient {
+  readonly #reference: ImageReference;
+  readonly #clock: Clock;
+
+  constructor(reference: ImageReference, clock: Clock) {
+    this.#reference = reference;
+    this.#clock = clock;
+  }
+
+  /** The registry and the repository. */
+  get name(): string {
+    return `${this.#reference.registry}/${this.#reference.repository}`;
+  }
+
+  /** Returns the current digest of the name. Also rejects if a pinned digest does not exist. */
+  async resolve(stop: AbortSignal | undefined): Promise<string> {
+    using lease = await this.#lease(stop);
+    const digest = validResult(
+      Digest,
+      await lease.helper.call('resolve', await this.#request(), stop),
+    );
+    return this.#reference.digest ?? digest;
+  }
+
+  /** Fetches the image's documents for this platform. */
+  async describe(
+    digest: string,
+    stop: AbortSignal | undefined,
+    { checksPlatform = false } = {},
+  ): Promise<RegistryImage> {
+    using lease = await this.#lease(stop);
+    const request = { ...(await this.#request()), digest, checksPlatform };
+    return validResult(RegistryImage, await lease.helper.call('describe', request, stop));
+  }
+
+  /** Streams a layer. The caller must verify its digest. */
+  async *readBlob(digest: string, stop: AbortSignal | undefined): AsyncGenerator<Buffer> {
+    using lease = await this.#lease(stop);
+    const { body } = await lease.helper.call(
+      'openBlob',
+      { ...(await this.#request()), digest },
+      stop,
+    );
+    if (!(body instanceof Readable)) throw invalidResult();
+    yield* stop ? addAbortSignal(stop, body) : body;
+  }
+
+  async #request() {
+    const login = await loginOf(this.#reference);
+    return {
+      name: canonicalImageName(this.#reference),
+      ...(typeof login === 'string' && { login }),
+    };
+  }
+
+  async #lease(
+    stop: AbortSignal | undefined,
+  ): Promise<Disposable & { readonly helper: RegistryProcess }> {
+    const running = () => [processes.get(this.name)].find((it) => it?.helper.isRunning);
+    let shared = running();
+    if (shared === undefined) {
+      const slot = await slots.take(stop);
+      shared = running();
+      if (shared) slot[Symbol.dispose]();
+      else shared = this.#start(slot);
+    }
+    const leased = shared;
+    leased.cancelExit();
+    leased.users += 1;
+    const release = () => {
+      leased.users -= 1;
+      if (leased.users === 0)
+        leased.cancelExit = this.#clock.after(idleMs, () => leased.helper.kill());
+    };
+    return { helper: leased.helper, [Symbol.dispose]: release };
+  }
+
+  #start(slot: Disposable): SharedProcess {
+    const helper = startUnprivileged<typeof registryOperations>('__registry', slot, {
+      name: 'the process that downloads the image',
+      uid: serviceUids.registry,
+      memoryBytesMax: driverLimits.imageProcessBytesMax,
+      clock: this.#clock,
+    });
+    const shared = { helper, users: 0, cancelExit() {} };
+    processes.set(this.name, shared);
+    void helper.exited.then(
+      () => processes.get(this.name) === shared && processes.delete(this.name),
+    );
+    return shared;
+  }
+}

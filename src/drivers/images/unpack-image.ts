@@ -1,0 +1,89 @@
+/** Reads and unpacks a downloaded image in a confined process, and checks the files that it leaves. */
+import type { Stats } from 'node:fs';
+import type { Directory } from '../../lib/linux/directory.ts';
+import { Slots } from '../../lib/slots.ts';
+import { startConfinedHelper } from '../../lib/system/confined-process.ts';
+import { serviceUids } from '../../lib/system/service-users.ts';
+import { driverLimits } from '../limits.ts';
+import type { Download, DownloadContext, ImageProcess } from './download.ts';
+import { imageMountPoints, imageNetworkFiles } from './model/image-paths.ts';
+import {
+  type ImageParts,
+  type imageOperations,
+  invalidResult,
+  outputDirectory,
+  packedFile,
+  rootDirectory,
+  UnpackResult,
+  validResult,
+} from './protocol.ts';
+
+const slots = new Slots(driverLimits.concurrentUnpacksMax);
+
+/** Downloads and verifies an image, and returns the location of its parts in the context's directory. */
+export function readImage(download: Download, context: DownloadContext): Promise<ImageParts> {
+  return withImageProcess(download, context, async (_, parts) => parts);
+}
+
+/** Like `readImage`, but also creates `rootDirectory`, which only this process's user can change. */
+export async function unpackImage(
+  download: Download,
+  context: DownloadContext,
+): Promise<{ readonly parts: ImageParts; readonly passwd: string }> {
+  const { directory } = context;
+  const result = await withImageProcess(download, context, async (helper, parts) => {
+    const { passwd } = validResult(UnpackResult, await helper.call('unpack', parts));
+    return { parts, passwd };
+  });
+  await directory.rename(`${outputDirectory}/${rootDirectory}`, rootDirectory);
+  await directory.removeTreeSafely(outputDirectory);
+  await sealImageRoot(directory);
+  for (const name of await directory.list(''))
+    if (name.startsWith(packedFile)) await directory.chmod(name, 0o600);
+  return result;
+}
+
+/** The process starts after the download, so that a slow sender occupies no slot. */
+async function withImageProcess<Result>(
+  download: Download,
+  context: DownloadContext,
+  work: (helper: ImageProcess, parts: ImageParts) => Promise<Result>,
+): Promise<Result> {
+  const { directory, clock, stop: signal } = context;
+  const readParts = await download(context);
+  const uid = serviceUids.files;
+  await directory.makeDirectory(outputDirectory, 0o700);
+  if (process.getuid?.() === 0) {
+    await directory.chown(outputDirectory, uid, uid);
+    await directory.chown('', 0, uid);
+    await directory.chmod('', 0o750);
+  }
+  await using helper = await startConfinedHelper<typeof imageOperations>('__image', {
+    name: 'the process that unpacks the image',
+    directory,
+    uid,
+    slots,
+    memoryBytesMax: driverLimits.imageProcessBytesMax,
+    timeoutMs: driverLimits.imageUnpackMsMax,
+    clock,
+    signal,
+  });
+  return await work(helper, await readParts(helper));
+}
+
+/**
+ * Takes over the files in `rootDirectory` and resets their modes, so that nothing depends on the process
+ * that created them. Throws for special files and missing mount points.
+ */
+export async function sealImageRoot(directory: Directory): Promise<void> {
+  const owner = process.getuid?.() === 0 ? { uid: 0 } : {};
+  const isComplete = await directory.changeTree(rootDirectory, (stats: Stats) => {
+    if (!stats.isFile() && !stats.isDirectory() && !stats.isSymbolicLink()) throw invalidResult();
+    return { ...owner, mode: stats.isFile() && (stats.mode & 0o111) === 0 ? 0o644 : 0o755 };
+  });
+  const statOf = (path: string) => directory.stat(`${rootDirectory}${path}`);
+  const hasMountPoints =
+    imageMountPoints.every((path) => statOf(path)?.isDirectory()) &&
+    imageNetworkFiles.every((path) => statOf(path)?.isFile());
+  if (!isComplete || !hasMountPoints) throw invalidResult();
+}

@@ -1,0 +1,63 @@
+/** Combines an image's settings with those of a launch. */
+import { join } from 'node:path';
+import { MusterError } from '../../lib/errors.ts';
+import { commandOf, environmentOf, stopSignalOf } from '../images/model/documents.ts';
+import { isWithin } from '../images/model/image-paths.ts';
+import { rootDirectory } from '../images/protocol.ts';
+import type { Launch } from '../ports.ts';
+import { imagesDirectory } from './host.ts';
+import type { ExecHost } from './host-types.ts';
+import { volumeFiles } from './volumes.ts';
+
+export type PreparedImage = NonNullable<Awaited<ReturnType<typeof prepareImage>>>;
+
+/**
+ * Prepares the launch's image for the sandbox, and returns its mounts and command settings.
+ *
+ * @param name The attempt directory, relative to the attempts directory.
+ * @param uid Undefined if the attempt shares the daemon's uid.
+ */
+export async function prepareImage(
+  host: ExecHost,
+  launch: Launch,
+  name: string,
+  uid: number | undefined,
+) {
+  const { image, directory, command, entrypoint, mounts } = launch;
+  if (image === undefined) return undefined;
+  const mountPaths = Object.keys({ ...launch.volumes, ...mounts });
+  const volumes = Object.fromEntries(
+    Object.entries(launch.volumes ?? {}).map(([mountPath, volume]) => [
+      mountPath,
+      join(host.attemptsDirectory, volumeFiles(volume)),
+    ]),
+  );
+  const { config, user, writableCopies } = await host.images.use(image, {
+    directory,
+    uid,
+    mountPaths,
+    volumes,
+  });
+  const args = commandOf(config, command, entrypoint);
+  if (args.length === 0) {
+    throw new MusterError('INVALID_ARGUMENT', 'the image has no default command', {
+      suggestion: 'specify a command: muster run --image IMAGE -- COMMAND',
+    });
+  }
+  const copied = writableCopies.copied.map(
+    ([copy, mountPath]) => [join(host.visibleDirectory, name, copy), mountPath] as const,
+  );
+  const writable = [...copied.map(([, mountPath]) => mountPath), ...mountPaths];
+  const { WorkingDir: workingDirectory = '', StopSignal: stopSignal } = config.config ?? {};
+  return {
+    root: join(host.visibleDirectory, imagesDirectory, image, rootDirectory),
+    user,
+    writableCopies: { ...writableCopies, copied },
+    // Use the image's home directory if the attempt can write to it.
+    ...(writable.some((mountPath) => isWithin(user.home, mountPath)) && { home: user.home }),
+    directory: workingDirectory === '' ? '/work' : workingDirectory,
+    command: args,
+    env: environmentOf(config),
+    stopSignal: stopSignalOf(stopSignal),
+  };
+}

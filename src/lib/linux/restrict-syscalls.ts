@@ -1,0 +1,99 @@
+/** A seccomp filter that a Muster subprocess applies to itself before it handles untrusted data. */
+import { ptr } from 'bun:ffi';
+import { openCLibrary } from '../system/libc.ts';
+
+/** System call numbers from the kernel's tables, and `AUDIT_ARCH_*` from linux/audit.h. */
+const architectures = {
+  x64: {
+    audit: 0xc000003e,
+    seccomp: 317,
+    clone: 56,
+    socket: 41,
+    // execve, execveat, kill, ptrace, process_vm_readv, process_vm_writev, chroot, pivot_root, mount,
+    // unshare, setns, fork, vfork
+    denied: [59, 322, 62, 101, 310, 311, 161, 155, 165, 272, 308, 57, 58],
+  },
+  arm64: {
+    audit: 0xc00000b7,
+    seccomp: 277,
+    clone: 220,
+    socket: 198,
+    // The same order. This architecture has no fork and no vfork.
+    denied: [221, 281, 129, 117, 270, 271, 51, 41, 40, 97, 268],
+  },
+} as const;
+
+/**
+ * The same on all architectures: pidfd_send_signal, io_uring, the new mount API, pidfd_open and clone3.
+ * A filter cannot read the flags of clone3, and ENOSYS makes the C library use clone instead.
+ */
+const unimplemented = [424, 425, 426, 427, 428, 429, 430, 431, 432, 433, 434, 435];
+
+const load = 0x20;
+const jumpIfEqual = 0x15;
+const jumpIfAtLeast = 0x35;
+const jumpIfSet = 0x45;
+const finish = 0x06;
+const allow = 0x7fff0000;
+const eperm = 0x50001;
+const enosys = 0x50026;
+const x32Bit = 0x40000000;
+const cloneThread = 0x10000;
+const setNoNewPrivileges = 38;
+const setModeFilter = 1;
+const allThreads = 1;
+
+type Instruction = readonly [code: number, ifTrue: number, ifFalse: number, operand: number];
+
+/**
+ * Returns a function that installs the filter, and that still works after chroot(2). No thread of this
+ * process can then start a program or a process, trace another process or leave the root directory, so
+ * killing the process ends everything that it did. It has no effect on a kernel without seccomp.
+ */
+export function prepareSyscallFilter({
+  allowsSockets,
+}: {
+  readonly allowsSockets: boolean;
+}): () => void {
+  if (process.arch !== 'x64' && process.arch !== 'arm64') return () => {};
+  const { audit, seccomp, clone, socket, denied } = architectures[process.arch];
+  const refuse = (numbers: readonly number[], result: number) =>
+    numbers.flatMap((number): Instruction[] => [
+      [jumpIfEqual, 0, 1, number],
+      [finish, 0, 0, result],
+    ]);
+  // The operands of `load` are offsets in struct seccomp_data.
+  const program: readonly Instruction[] = [
+    [load, 0, 0, 4],
+    [jumpIfEqual, 0, 2, audit],
+    [load, 0, 0, 0],
+    [jumpIfAtLeast, 0, 1, x32Bit],
+    [finish, 0, 0, enosys],
+    ...refuse(allowsSockets ? denied : [...denied, socket], eperm),
+    ...refuse(unimplemented, enosys),
+    [jumpIfEqual, 0, 3, clone],
+    [load, 0, 0, 16],
+    [jumpIfSet, 1, 0, cloneThread],
+    [finish, 0, 0, eperm],
+    [finish, 0, 0, allow],
+  ];
+  // One buffer holds struct sock_fprog, followed by the instructions to which it points.
+  const headerBytes = 16;
+  const bytes = Buffer.from(new ArrayBuffer(headerBytes + 8 * program.length));
+  for (const [index, [code, ifTrue, ifFalse, operand]] of program.entries()) {
+    const at = headerBytes + 8 * index;
+    bytes.writeUInt16LE(code, at);
+    bytes.set([ifTrue, ifFalse], at + 2);
+    bytes.writeUInt32LE(operand, at + 4);
+  }
+  bytes.writeUInt16LE(program.length, 0);
+  bytes.writeBigUInt64LE(BigInt(ptr(bytes) + headerBytes), 8);
+  const { prctl, syscall } = openCLibrary({
+    prctl: { args: ['int', 'u64', 'u64', 'u64', 'u64'], returns: 'int' },
+    syscall: { args: ['u64', 'u64', 'u64', 'ptr'], returns: 'int' },
+  });
+  return () => {
+    prctl(setNoNewPrivileges, 1, 0, 0, 0);
+    syscall(seccomp, setModeFilter, allThreads, bytes);
+  };
+}
