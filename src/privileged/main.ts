@@ -5,12 +5,12 @@
  */
 
 import { once } from 'node:events';
-import { existsSync } from 'node:fs';
-import { chmod, chown, rm } from 'node:fs/promises';
 import { createServer } from 'node:net';
+import { basename, dirname } from 'node:path';
 import { ownHome, readArguments } from '../daemon/config.ts';
 import { AttemptNetworks } from '../drivers/network/network-namespaces.ts';
 import { serveNetworkSockets } from '../drivers/network/socket-server.ts';
+import { Directory } from '../lib/linux/directory.ts';
 import { createSystemClock, pause } from '../lib/system/clock.ts';
 import { logUncaughtErrors, returnIdleMemory } from '../lib/system/current-process.ts';
 import { readProcessStat } from '../lib/system/process-table.ts';
@@ -31,7 +31,7 @@ export async function runPrivileged([daemonPid, ...flags]: readonly string[]): P
   const home = ownHome();
   const args = readArguments(flags);
   // The data directory was deleted while the supervisor was waiting to restart this process.
-  if (!existsSync(runDirectory(home))) return;
+  if (!Directory.exists(runDirectory(home))) return;
   const daemonStartTicks = readProcessStat(Number(daemonPid))?.startTicks;
   const isDaemonAlive = () => {
     const stat = readProcessStat(Number(daemonPid));
@@ -55,12 +55,13 @@ export async function runPrivileged([daemonPid, ...flags]: readonly string[]): P
   });
   server.maxConnections = 2;
   const path = privilegedSocketPath(home);
-  await rm(path, { force: true });
+  using run = Directory.open(dirname(path));
+  await run.remove(basename(path));
   const umask = process.umask(0o177);
   await once(server.listen(path), 'listening');
   process.umask(umask);
-  await chown(path, 0, serviceUids.daemon);
-  await chmod(path, 0o660);
+  await run.chown(basename(path), 0, serviceUids.daemon);
+  await run.chmod(basename(path), 0o660);
 
   const sockets = serveNetworkSockets(home, new AttemptNetworks(home));
   // After a crash, a gateway without a daemon needs time to connect again.

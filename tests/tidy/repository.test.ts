@@ -15,6 +15,7 @@ import { importCycles } from './import-cycles.ts';
 import { featureDependencies, importRules } from './import-rules.ts';
 import { lateAwaits } from './late-awaits.ts';
 import { lockFile } from './lock-file.ts';
+import { privilegedPaths } from './privileged-paths.ts';
 import { retiredTerms } from './retired-terms.ts';
 import { rootEntries } from './root-entries.ts';
 import { type Finding, repositoryFiles, type SourceFile } from './source.ts';
@@ -31,6 +32,7 @@ const rules: Readonly<Record<string, Rule>> = {
   'features depend on each other in the declared order': featureDependencies,
   'imports form no cycles': importCycles,
   'the wall clock is read only in the allowed files': wallClock,
+  'privileged code makes no path-based file system calls': privilegedPaths,
   'untrusted directories are deleted with removeTree': untrustedTrees,
   'every server limits its connections': boundedServers,
   'the environment cannot disable TLS verification of nodes': checkedPeers,

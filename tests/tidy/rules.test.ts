@@ -13,6 +13,7 @@ import { importCycles } from './import-cycles.ts';
 import { featureDependencies, importRules } from './import-rules.ts';
 import { lateAwaits } from './late-awaits.ts';
 import { lockFile } from './lock-file.ts';
+import { privilegedPaths } from './privileged-paths.ts';
 import { rootEntries } from './root-entries.ts';
 import { example, type Finding, root } from './source.ts';
 import { fileModes, leaks, leftoverMarks, lineLength } from './text-files.ts';
@@ -266,6 +267,42 @@ test('recursive rm of an untrusted directory is reported', () => {
   const paths = ['src/drivers/process/volumes.ts', 'src/drivers/container/engine.ts'];
   const found = locations(untrustedTrees(paths.map((path) => example(path, code))));
   assert.deepEqual(found, ['src/drivers/process/volumes.ts:2']);
+});
+
+describe('the rule for paths in privileged code', () => {
+  const path = 'src/drivers/process/x.ts';
+  const lines = (...code: readonly string[]) =>
+    privilegedPaths([example(path, code.join('\n'))], {}).map(({ line }) => line);
+  const imports = "import { closeSync, readFile as load, type Stats } from 'node:fs';";
+
+  test('reports path-based calls, however they are imported', () => {
+    assert.deepEqual(lines(imports, 'load(path);', 'paths.map(load);'), [2, 3]);
+    assert.deepEqual(
+      lines("import * as fs from 'node:fs';", "await import('fs/promises');"),
+      [1, 2],
+    );
+    assert.deepEqual(
+      lines('Bun.write(path, text);', "import { x } from './confined/x.ts';"),
+      [1, 2],
+    );
+  });
+
+  test('allows descriptors and kernel files, but no path through a process', () => {
+    assert.deepEqual(
+      lines(imports, 'closeSync(fd);', "load('/proc/1/status');", 'other.load(path);'),
+      [],
+    );
+    const through = ["'/proc/1/root/x'", "'/proc/1/fd/3/x'", "'/proc/' + path"];
+    assert.deepEqual(lines(imports, ...through.map((name) => `load(${name});`)), [2, 3, 4]);
+  });
+
+  test('skips confined code and exempt files, and reports stale exemptions', () => {
+    const files = [path, 'src/tasks/files/confined/x.ts'].map((name) =>
+      example(name, `${imports} load(a);`),
+    );
+    const exemptions = { [path]: 'needed', 'src/drivers/gone.ts': 'stale' };
+    assert.deepEqual(locations(privilegedPaths(files, exemptions)), ['src/drivers/gone.ts:1']);
+  });
 });
 
 test('unknown entries in the root directory are reported', () => {

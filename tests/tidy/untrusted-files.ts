@@ -5,7 +5,7 @@ import { type Finding, matchesByLine, type SourceFile } from './source.ts';
 const blobStore = /\/blob-store\./;
 
 /** Exempt files: they delete only directories written by the daemon or by its own commands. */
-const exempt = /\/(engine|self-test)\.ts$/;
+const exempt = /\/engine\.ts$/;
 
 /**
  * Finds recursive `rm` calls on untrusted directories. They can take minutes on a deeply nested

@@ -1,6 +1,5 @@
 /** The driver for isolation level 3, which runs attempts in Docker or Podman containers. */
 import { createHash } from 'node:crypto';
-import { stat } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
@@ -29,7 +28,7 @@ import type {
 } from '../ports.ts';
 import { type LaunchRecord, readTerminalCommand } from '../process/launch-script.ts';
 import { discardOldestOutput, largestLogBytes, logBytes } from '../process/oldest-output.ts';
-import { giveWorkTo } from '../process/prepare-directory.ts';
+import { giveWorkTo, statDevice } from '../process/prepare-directory.ts';
 import { leaseEnd, writeLease } from '../process/runner.ts';
 import { removeSecrets, writeSecrets } from '../process/secret-files.ts';
 import { exitReport, outputReason } from '../process/settle-attempt.ts';
@@ -266,7 +265,7 @@ export class ContainerDriver implements Driver {
         engine: engine.program,
         networkName: this.#host.networkName,
         mounts,
-        deviceGroups: await groupsOf(launch.devices),
+        deviceGroups: groupsOf(launch.devices),
         ...(secretsFolder !== undefined && { secretsFolder }),
       };
       await engine.request(createArguments(launch, place, config));
@@ -702,9 +701,8 @@ async function fillVolume(
 }
 
 /** Returns the non-root groups that own these devices. */
-async function groupsOf(devices: readonly string[] = []): Promise<readonly number[]> {
-  const found = devices.map(async (path) => (await stat(path).catch(() => undefined))?.gid ?? 0);
-  return [...new Set(await Promise.all(found))].filter((gid) => gid !== 0);
+function groupsOf(devices: readonly string[] = []): readonly number[] {
+  return [...new Set(devices.map((path) => statDevice(path)?.gid ?? 0))].filter((gid) => gid !== 0);
 }
 
 /**

@@ -1,6 +1,5 @@
 /** Detects the host's container engine and tracks its availability. */
-import { existsSync } from 'node:fs';
-import { mkdir } from 'node:fs/promises';
+import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { directoryLabel } from './create-arguments.ts';
@@ -81,7 +80,7 @@ export class EngineHost {
 
   async #use(engine: Engine): Promise<void> {
     const { directory, clock } = this.#deps;
-    await mkdir(directory, { recursive: true, mode: 0o700 });
+    (await Directory.create(directory, 0o700))[Symbol.dispose]();
     this.#network = await findNetwork(engine);
     await removeOrphans(engine);
     this.#images = new EngineImages(engine, directory, clock);
@@ -124,6 +123,6 @@ async function removeOrphans(engine: Engine): Promise<void> {
     .catch(() => '');
   for (const line of listed.split('\n')) {
     const [name = '', directory = ''] = line.split('\t');
-    if (name !== '' && directory !== '' && !existsSync(directory)) await engine.remove(name);
+    if (name !== '' && directory !== '' && !Directory.exists(directory)) await engine.remove(name);
   }
 }

@@ -5,7 +5,7 @@
  */
 
 import { execFile } from 'node:child_process';
-import { appendFile, closeSync, constants } from 'node:fs';
+import { closeSync, constants, write } from 'node:fs';
 import { basename, dirname } from 'node:path';
 import { clearInterval, setInterval } from 'node:timers';
 import { promisify } from 'node:util';
@@ -22,7 +22,7 @@ import {
 } from './output-protocol.ts';
 
 const run = promisify(execFile);
-const append = promisify(appendFile);
+const writeSome = promisify(write);
 
 /**
  * Poll interval for an ended attempt whose pipes are still open, which means that a process evaded
@@ -177,7 +177,7 @@ async function copy(stream: CopiedStream): Promise<boolean> {
       if (done) return true;
       stream.readBytes += value.length;
       stream.isWriting = true;
-      await append(file, value);
+      for (let at = 0; at < value.length; ) at += (await writeSome(file, value, at)).bytesWritten;
       stream.isWriting = false;
     }
   } catch {

@@ -2,8 +2,8 @@
  * Sets up an attempt directory: its permissions, start script, sandbox options and image mounts.
  */
 import { execFile } from 'node:child_process';
-import { lchown, stat } from 'node:fs/promises';
-import { basename, join } from 'node:path';
+import type { Stats } from 'node:fs';
+import { basename, dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
 import type { AttemptGroup } from '../../lib/linux/cgroups.ts';
@@ -192,9 +192,10 @@ async function openDevices(
   visibleDirectory: string,
 ): Promise<readonly (readonly [string, string])[]> {
   const { mknod } = host.programs;
-  const uid = host.uidBase === undefined ? undefined : (await stat(launch.directory)).gid;
+  using attempt = Directory.open(launch.directory);
+  const uid = host.uidBase === undefined ? undefined : attempt.stat()?.gid;
   const opened = (launch.devices ?? []).map(async (path): Promise<[string, string]> => {
-    const found = await stat(path).catch(() => undefined);
+    const found = statDevice(path);
     const isOpen = found === undefined || (found.mode & 0o006) === 0o006;
     if (isOpen || !found.isCharacterDevice() || !mknod || !uid || record.isolationLevel < 2)
       return [path, path];
@@ -203,14 +204,20 @@ async function openDevices(
     try {
       const { major, minor } = numbersOf(found.rdev);
       await run(mknod, ['-m', '600', own, 'c', String(major), String(minor)]);
-      await lchown(own, uid, uid);
+      await attempt.chown(name, uid, uid);
       return [join(visibleDirectory, name), path];
     } catch {
       // mknod may be forbidden in a container. Access then depends on the device's group.
       return [path, path];
     }
   });
-  return Promise.all(opened);
+  return await Promise.all(opened);
+}
+
+/** Returns the metadata of a host device, or undefined if it does not exist. */
+export function statDevice(path: string): Stats | undefined {
+  using parent = Directory.find(dirname(path));
+  return parent?.stat(basename(path));
 }
 
 /** Splits a device number into major and minor, as the inverse of makedev(3). */

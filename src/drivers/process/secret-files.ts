@@ -81,8 +81,7 @@ export async function removeOrphanedSecrets(): Promise<void> {
     // Any user can create an entry with this prefix.
     if (!found?.isDirectory() || found.uid !== process.getuid?.()) continue;
     const path = String((await memory?.read(`${name}/${attemptFile}`, pathBytesMax))?.bytes ?? '');
-    using attempt = Directory.find(path);
-    if (path !== '' && !attempt) await removeSecrets(join(memoryDirectory, name));
+    if (path !== '' && !Directory.exists(path)) await removeSecrets(join(memoryDirectory, name));
   }
 }
 

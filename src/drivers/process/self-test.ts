@@ -4,8 +4,8 @@
  */
 
 import { randomUUID } from 'node:crypto';
-import { mkdir, readFile, rm } from 'node:fs/promises';
-import { join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
+import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Driver, DriverCapabilities, DriverEvents, DriverExit, Launch } from '../ports.ts';
 import { driverDirectoryName } from './host.ts';
@@ -155,13 +155,15 @@ async function runProbe(
     driver.signal(key, 'SIGKILL').catch(() => undefined);
   });
   try {
-    await mkdir(join(directory, 'work'), { recursive: true, mode: 0o700 });
+    using files = await Directory.create(directory, 0o700);
+    await files.makeDirectory('work', 0o700);
     await driver.launchUnchecked(launch, {
       started: () => undefined,
       exited: (_key, exit) => exited.resolve(exit),
     });
     const exit = await exited.promise;
-    const read = (name: string) => readFile(join(directory, name), 'utf8').catch(() => '');
+    const read = async (name: string) =>
+      String((await files.read(name, launch.outputBytes))?.bytes ?? '');
     return { exit, stdout: await read('stdout'), stderr: await read('stderr') };
   } catch (error) {
     return { exit: notStarted(level, String(error)), stdout: '', stderr: '' };
@@ -169,7 +171,8 @@ async function runProbe(
     cancelDeadline();
     // After a timeout the probe may still be writing here. A failed removal must not prevent
     // startup.
-    await rm(directory, { recursive: true, force: true }).catch(() => undefined);
+    using parent = Directory.find(dirname(directory));
+    await parent?.removeTree(basename(directory)).catch(() => undefined);
   }
 }
 

@@ -70,6 +70,11 @@ export class Directory implements Disposable {
     return unlessFailed(() => Directory.open(path));
   }
 
+  /** Whether a trusted path exists. Unlike `find`, it needs no free descriptor. */
+  static exists(path: string): boolean {
+    return fs.existsSync(path);
+  }
+
   /** Like `open`, but first creates the directory and its parents if they are missing. */
   static async create(path: string, mode: number): Promise<Directory> {
     await promises.mkdir(path, { recursive: true, mode });

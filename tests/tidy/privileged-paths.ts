@@ -1,0 +1,86 @@
+/**
+ * Keeps path-based file system calls out of privileged code. A task or an image can put a symbolic link
+ * or a FIFO anywhere in a path that it influences, so that code uses `Directory` instead.
+ */
+import { type Finding, isTest, lineAt, matchesByLine, type SourceFile } from './source.ts';
+
+const privileged = /^src\/(tasks\/files|drivers|privileged)\/.*\.ts$/;
+/** Code in a directory of this name runs only in a confined process. */
+const confined = /\/confined\//;
+
+/** Files that may use paths, each with the reason. The rule reports entries that are not needed. */
+export const pathExemptions: Readonly<Record<string, string>> = {
+  'src/tasks/files/blob-store.ts': 'only the daemon writes to the store, and names are hashes',
+  'src/drivers/process/host.ts': "creates the driver's own directory and checks its ancestors",
+  'src/drivers/process/programs.ts': 'searches system directories for executables',
+  'src/drivers/process/uid-range.ts': "claims under /run, and the driver's own directory",
+  'src/drivers/sandbox/system-view.ts': "copies parts of /etc into the driver's own directory",
+  'src/drivers/network/network-namespaces.ts': 'port records in a private directory',
+  'src/drivers/container/engine.ts': "builds a test container in the driver's own directory",
+  'src/drivers/images/registry-login.ts':
+    "reads Docker's settings in the home directory of the node's owner",
+  'src/drivers/network/socket-server.ts': 'creates sockets in directories that only root can write',
+  'src/privileged/approved-shares.ts': "resolves a path that the machine's owner passes to the CLI",
+  'src/privileged/backup.ts': "writes to a path that the machine's owner passes to the CLI",
+  'src/privileged/startup/data-directory.ts':
+    'sets up the data directory before the daemon drops root',
+  'src/privileged/startup/public-program.ts':
+    "copies Muster's own code to a directory that root owns",
+  'src/privileged/startup/supervisor.ts':
+    'keeps one record in a directory that only root can write',
+  'src/drivers/pty/libc.ts': 'opens terminal devices, after checking that they are on devpts',
+  'src/drivers/pty/run-command.ts': 'opens files that the driver names, in its own directory',
+};
+
+/** Exports of `node:fs` that take no path. */
+const pathless =
+  /^(constants|(close|read|readv|write|writev|f(stat|chmod|chown|truncate|sync))(Sync)?)$/;
+
+/**
+ * A literal first argument that names a kernel file. It must not continue through a link to a process's
+ * root, working directory or open files.
+ */
+const kernelPath =
+  /^\(\s*(['`])\/(?:proc|sys)\/(?![^'`]*\b(?:root|cwd|fd\/[^/'`]+\/))[^'`]*\1\s*[,)]/;
+
+const advice =
+  'use Directory (src/lib/linux/directory.ts), or move the code into a confined process';
+
+/** Finds path-based calls in privileged code, and exemptions that are no longer needed. */
+export function privilegedPaths(
+  files: readonly SourceFile[],
+  exemptions = pathExemptions,
+): readonly Finding[] {
+  const findings = files
+    .filter(({ path }) => privileged.test(path) && !isTest(path) && !confined.test(path))
+    .flatMap(pathCalls);
+  const stale = Object.keys(exemptions)
+    .filter((path) => !findings.some((finding) => finding.path === path))
+    .map((path) => ({ path, line: 1, message: 'remove this file from pathExemptions' }));
+  return [...findings.filter(({ path }) => !Object.hasOwn(exemptions, path)), ...stale];
+}
+
+function pathCalls({ path, text }: SourceFile): readonly Finding[] {
+  const namedImport = /^import (type )?\{([^}]*)\} from '(?:node:)?fs(?:\/promises)?';/gm;
+  const blank = (match: string) => match.replace(/[^\n]/g, ' ');
+  const code = text
+    .replace(namedImport, blank)
+    .replace(/\/\*\*[^]*?\*\/|(?<=^|\s)\/\/ .*/gm, blank);
+  const names = [...text.matchAll(namedImport)]
+    .flatMap(([, isType, list = '']) => (isType ? [] : list.split(',')))
+    .map((entry) => entry.trim().split(' as '))
+    .filter(([name = '']) => name !== '' && !name.startsWith('type ') && !pathless.test(name))
+    .map((entry) => entry.at(-1));
+  const uses = names.flatMap((name) =>
+    [...code.matchAll(new RegExp(`(?<![\\w#]|[^.]\\.)${name}\\b`, 'g'))]
+      .filter((use) => !kernelPath.test(code.slice(use.index + use[0].length)))
+      .map((use) => [use[0], lineAt(code, use.index)] as const),
+  );
+  const otherRoutes =
+    /['"](?:node:)?fs(?:\/promises)?['"]|Bun\.write\b|Bun\.file\((?:['`]|join\()|from '[^']*\/confined\//g;
+  return [...uses, ...matchesByLine(code, otherRoutes)].map(([found, line]) => ({
+    path,
+    line,
+    message: `${found}: ${advice}`,
+  }));
+}
