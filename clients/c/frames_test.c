@@ -61,7 +61,7 @@ int main(int count, char **arguments) {
   uint64_t number = 0;
   pid_t pid;
   ether_gpu_info_t gpu;
-  ether_resources_t needs = {64, 0, 0, 60};
+  ether_resources_t needs = {.memory_mb = 64, .timeout_sec = 60};
   ether_lease_t no_expiry = {0}, persistent = {.persist = 1}, replicated = {.replicas = 2}, on_gpu = {.gpu = 1};
 
 #define CHECK(sent, response, passed) (pid = expect(conn, sent, response), check(sent, pid, passed))

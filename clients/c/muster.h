@@ -62,6 +62,7 @@ typedef struct {
   int persist;      /* nonzero: the region survives a reboot of its node */
   int replicas;     /* 2: replicate on two nodes, to survive the loss of one */
   int gpu;          /* nonzero: allocate on the NVIDIA GPU with the most free memory */
+  int allow_untrusted; /* nonzero: also use untrusted nodes, unless the region is replicated */
 } ether_lease_t;
 /* Like ether_rmalloc, but the region outlives the connection. Requires authentication. */
 uint64_t ether_rmalloc_for(ether_conn_t *conn, uint64_t size, const ether_lease_t *lease);
@@ -82,6 +83,7 @@ typedef struct {
   int cpu_cores;
   int gpu_count;
   int timeout_sec;
+  int allow_untrusted; /* nonzero: the process may run on an untrusted node */
 } ether_resources_t;
 
 typedef enum {
@@ -489,7 +491,7 @@ static uint64_t ether_alloc(ether_conn_t *conn, uint64_t size, const ether_lease
     head[12] = lease->seconds == 0 ? 2 : 1;
     head[13] = lease->persist != 0;
     head[14] = lease->replicas > 255 ? 255 : lease->replicas > 1 ? (unsigned char)lease->replicas : 0;
-    head[15] = lease->gpu != 0;
+    head[15] = (lease->gpu ? 1 : 0) | (lease->allow_untrusted ? 2 : 0);
   }
   return ether_request(conn, 0x10, &handle, head, sizeof head, NULL, 0, NULL, 0) < 0 ? 0 : handle;
 }
@@ -564,12 +566,13 @@ int ether_radd(ether_conn_t *conn, uint64_t handle, uint64_t offset, int64_t num
 }
 
 uint64_t ether_rspawn(ether_conn_t *conn, const char *command, char *const argv[], const ether_resources_t *resources) {
-  static const ether_resources_t none = {0, 0, 0, 0};
+  static const ether_resources_t none = {0, 0, 0, 0, 0};
   const ether_resources_t *options = resources == NULL ? &none : resources;
   unsigned char head[16];
   ether_put(head, options->memory_mb, 4);
   ether_put(head + 4, (uint64_t)options->cpu_cores, 4);
-  ether_put(head + 8, (uint64_t)options->gpu_count, 4);
+  ether_put(head + 8, options->allow_untrusted ? 2 : 0, 2);
+  ether_put(head + 10, (unsigned)options->gpu_count > 0xffff ? 0xffff : (uint64_t)options->gpu_count, 2);
   ether_put(head + 12, (uint64_t)options->timeout_sec, 4);
   char *args = (char *)malloc(ETHER_ARGUMENTS_MAX);
   size_t length = 0;

@@ -4,6 +4,7 @@ package muster
 
 import (
 	"bufio"
+	"crypto/sha256"
 	"crypto/tls"
 	"encoding/binary"
 	"encoding/pem"
@@ -80,6 +81,8 @@ type access struct {
 	Port   int    `json:"port"`
 	Ticket string `json:"ticket"`
 	CA     string `json:"ca_pem"`
+	// Pin is the SHA-256 hash of the certificate of an untrusted node, which the CA does not certify as a server.
+	Pin string `json:"certificate_sha256"`
 }
 
 func (a access) address() string { return net.JoinHostPort(a.Host, strconv.Itoa(a.Port)) }
@@ -111,6 +114,14 @@ func dial(to access, timeout time.Duration) (*connection, error) {
 	tlsConfig, err := tlsConfigFor(block.Bytes)
 	if err != nil {
 		return nil, err
+	}
+	if to.Pin != "" {
+		tlsConfig.VerifyConnection = func(state tls.ConnectionState) error {
+			if fmt.Sprintf("%x", sha256.Sum256(state.PeerCertificates[0].Raw)) != to.Pin {
+				return errors.New("the memory server presented an unexpected certificate")
+			}
+			return nil
+		}
 	}
 	dialer := &net.Dialer{Timeout: connectTimeout}
 	if timeout < connectTimeout {

@@ -67,6 +67,8 @@ type Region struct {
 	Persist bool
 	// GPU allocates the region in the memory of an NVIDIA GPU.
 	GPU bool
+	// AllowUntrusted also uses untrusted nodes, which can read and change the region. It has no effect with replicas.
+	AllowUntrusted bool
 	// Replicas is the number of nodes that hold the region: 1 (the default) or 2, which requires Lease or Keep.
 	Replicas int
 	Label    string
@@ -107,6 +109,9 @@ func (c *Cluster) Alloc(size uint64, region Region) (Handle, error) {
 	}
 	if region.GPU {
 		query["gpu"] = true
+	}
+	if region.AllowUntrusted && region.Replicas <= 1 {
+		query["allow_untrusted"] = true
 	}
 	connection, address, err := c.memory.open(query)
 	if err != nil {

@@ -39,10 +39,14 @@ const badges: Readonly<Record<string, readonly [level: Level, sign: string]>> = 
   disabled: ['off', '○'],
 };
 
-/** A node's state, with a note if it is draining or not lending. */
+/** A node's state, with a note if it is untrusted, draining or not lending. */
 export function NodeState({ node }: { readonly node: NodeView }) {
   const isNotLending = node.state === 'online' && node.lending?.is_open === false;
-  const notes = [node.draining && 'draining', isNotLending && 'not lending'].filter(Boolean);
+  const notes = [
+    !node.trusted && 'untrusted',
+    node.draining && 'draining',
+    isNotLending && 'not lending',
+  ].filter(Boolean);
   return <State state={node.state} {...(notes.length > 0 && { note: notes.join(', ') })} />;
 }
 

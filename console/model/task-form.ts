@@ -23,6 +23,7 @@ export interface TaskForm {
   readonly placement: string;
   readonly node: string;
   readonly hasNetwork: boolean;
+  readonly allowUntrusted: boolean;
   /** Show a browser notification when the task ends. */
   readonly shouldNotify: boolean;
   /** Environment variables, one `NAME=value` per line. */
@@ -51,6 +52,7 @@ export const emptyForm: TaskForm = {
   placement: '',
   node: '',
   hasNetwork: false,
+  allowUntrusted: false,
   shouldNotify: false,
   variables: '',
   results: '',
@@ -143,6 +145,7 @@ export function specOf(form: TaskForm): SpecResult {
       ...(priority !== undefined && priority !== 'normal' && { priority }),
       ...(placement !== undefined && { placement }),
       ...(form.hasNetwork && { network: true }),
+      ...(form.allowUntrusted && { allow_untrusted: true }),
       ...(notifyChannels.length > 0 && { notify: notifyChannels }),
     },
   };
@@ -167,6 +170,7 @@ export function formOf(spec: TaskSpec): TaskForm {
     priority = 'normal',
     placement = '',
     network: hasNetwork = false,
+    allow_untrusted: allowUntrusted = false,
     notify = [],
     stdin: _stdin,
     start_at: _startAt,
@@ -201,6 +205,7 @@ export function formOf(spec: TaskSpec): TaskForm {
     placement,
     node,
     hasNetwork,
+    allowUntrusted,
     shouldNotify: channels.length < notify.length,
     variables: variables
       .filter(([, value]) => !value.includes('\n'))

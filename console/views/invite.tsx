@@ -1,4 +1,5 @@
 /** The "Add node" button and its dialog. */
+
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import type { JoinCodeView } from '../../src/client/client.ts';
@@ -7,6 +8,7 @@ import { useAction } from '../api/use-action.ts';
 import { Dialog, DialogButton } from '../components/dialog.tsx';
 import { ErrorMessage, Loading } from '../components/feedback.tsx';
 import { CopyText } from '../components/share.tsx';
+import { TrustField, trustedAdmission } from './node-trust.tsx';
 
 /** A button that shows the command to run on a new machine. */
 export function AddNodeButton({ isPrimary = false }: { readonly isPrimary?: boolean }) {
@@ -20,14 +22,22 @@ export function AddNodeButton({ isPrimary = false }: { readonly isPrimary?: bool
 /** Creates a join code and shows the commands that use it. */
 function AddNodeDialog({ onClose }: { readonly onClose: () => void }) {
   const code = useSignal<JoinCodeView | null>(null);
-  const { error, run } = useAction();
+  const { error, isBusy, run } = useAction();
+  const admission = useSignal(trustedAdmission);
+  const { untrusted } = admission.value;
   useEffect(() => {
+    const previous = code.value;
+    if (isBusy || error !== null || previous?.trusted === !untrusted) return;
+    code.value = null;
     void run(async () => {
-      code.value = await request('POST /join/codes', {});
+      // The previous code would admit a machine with the other trust. Revoking it fails if it was used.
+      if (previous) await request('DELETE /join/codes/:id', { id: previous.id }).catch(() => null);
+      code.value = await request('POST /join/codes', { untrusted });
     });
-  }, []);
+  }, [untrusted, isBusy]);
   return (
     <Dialog title="Add node" done="Close" onClose={onClose}>
+      <TrustField admission={admission} />
       <ErrorMessage error={error} />
       {code.value === null && error === null ? <Loading /> : null}
       {code.value === null ? null : (
@@ -35,8 +45,10 @@ function AddNodeDialog({ onClose }: { readonly onClose: () => void }) {
           <JoinCommands code={code.value} />
           <p class="muted">
             This single-use join code expires at{' '}
-            {new Date(code.value.expires_at).toLocaleTimeString()}. Local users of the new node can
-            submit tasks and manage their own.
+            {new Date(code.value.expires_at).toLocaleTimeString()}.{' '}
+            {code.value.trusted
+              ? 'Local users of the new node can submit tasks and manage their own.'
+              : 'Local users of the new node have no access to the cluster.'}
           </p>
         </>
       )}

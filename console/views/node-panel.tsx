@@ -1,4 +1,5 @@
 /** The detail panel of a node. */
+
 import { useSignal } from '@preact/signals';
 import type {
   GpuView,
@@ -30,6 +31,7 @@ import {
 import { userText } from './fleet-row.ts';
 import { groupHref } from './groups.tsx';
 import { NodeLending } from './node-lending.tsx';
+import { ChangeTrust } from './node-trust.tsx';
 import { titleOf } from './task-columns.tsx';
 
 /** A node's actions, GPUs, tasks, charts, lending and system information. */
@@ -104,6 +106,7 @@ function machineFacts(node: NodeDetailView): readonly (readonly [string, string]
         ? null
         : `${metrics.muster.cpu_percent.toFixed(1)} % of a core, ${size(metrics.muster.memory_bytes)}`,
     ],
+    ['Trust', node.trusted ? 'trusted' : 'untrusted: runs only work that allows it'],
     ['Roles', node.roles.join(', ')],
     ['Drivers', node.drivers.join(', ')],
     ['Tags', node.tags.join(' ')],
@@ -219,7 +222,7 @@ function NodeGpus({ gpus }: { readonly gpus: readonly GpuView[] }) {
   );
 }
 
-/** The buttons to drain, rename and remove a node, and to open a shell on it. */
+/** The buttons to drain, trust, rename and remove a node, and to open a shell on it. */
 function NodeActions({
   node,
   onChanged,
@@ -244,6 +247,9 @@ function NodeActions({
             : 'No new tasks will be scheduled on this node. Running tasks continue. You can undrain it at any time.'}
         </p>
       </ConfirmButton>
+      <DialogButton label={node.trusted ? 'Untrust…' : 'Trust…'} onClosed={onChanged}>
+        {(onClose) => <ChangeTrust {...{ node, onClose }} />}
+      </DialogButton>
       <DialogButton label="Rename…" onClosed={onChanged}>
         {(onClose) => <Rename {...{ node, onClose }} />}
       </DialogButton>

@@ -8,7 +8,6 @@ import { search } from '../api/location.ts';
 import { Sparkline } from '../components/chart.tsx';
 import { Confirm } from '../components/dialog.tsx';
 import { Empty, LoadingOrError } from '../components/feedback.tsx';
-import { SelectField } from '../components/form.tsx';
 import { ListBar } from '../components/list-bar.tsx';
 import { NodeState } from '../components/state.tsx';
 import { type Column, isNarrow, Table } from '../components/table.tsx';
@@ -19,7 +18,7 @@ import { type FleetRow, fleetFields, fleetRows } from './fleet-row.ts';
 import { AddNodeButton } from './invite.tsx';
 import { NodeCards } from './node-cards.tsx';
 import { NodePanel } from './node-panel.tsx';
-import { type LocalRoleOption, localRoleOptions } from './settings/role-options.ts';
+import { AdmissionFields, trustedAdmission } from './node-trust.tsx';
 
 /** The node list, pending join requests and the button that adds a node. */
 export function Nodes({ nodeId }: { readonly nodeId: string | undefined }) {
@@ -137,7 +136,7 @@ function DecisionDialog({
   readonly onClose: () => void;
 }) {
   const isApproval = verb === 'approve';
-  const localRole = useSignal<LocalRoleOption>('submitter');
+  const admission = useSignal(trustedAdmission);
   return (
     <Confirm
       title={`${isApproval ? 'Approve' : 'Deny'} ${sanitise(request.name)}?`}
@@ -147,7 +146,7 @@ function DecisionDialog({
         const { id, digits } = request;
         if (!isApproval) return void (await apiRequest('POST /nodes/requests/:id/deny', { id }));
         const digitsField = digits === null ? {} : { digits };
-        const input = { id, local_role: localRole.value, ...digitsField };
+        const input = { id, ...admission.value, ...digitsField };
         await apiRequest('POST /nodes/requests/:id/approve', input);
       }}
     >
@@ -157,11 +156,7 @@ function DecisionDialog({
             Check that the machine shows the same verification digits:{' '}
             <b class="digits">{request.digits}</b>. It will join as a worker node.
           </p>
-          <SelectField
-            label="Local role (for users of the node’s CLI)"
-            value={localRole}
-            options={localRoleOptions}
-          />
+          <AdmissionFields admission={admission} />
         </>
       ) : (
         <p>The machine can send a new request.</p>

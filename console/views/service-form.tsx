@@ -1,4 +1,5 @@
 /** The form that deploys a service. */
+
 import { signal } from '@preact/signals';
 import { request, unwrapForm } from '../api/api.ts';
 import { closePanel } from '../api/keyboard.ts';
@@ -12,12 +13,14 @@ import {
   serviceTemplates,
 } from '../model/service-templates.ts';
 import { emptyForm, specOf } from '../model/task-form.ts';
+import { AllowUntrusted } from './node-trust.tsx';
 
 /**
  * The form's values. They are module state so that they survive navigation until the service is
  * deployed.
  */
 const draft = signal(emptyService);
+const allowUntrusted = signal(false);
 const field = (key: keyof typeof emptyService) => bindField(draft, key);
 
 /** The optional fields: form key, API field name, label and hint. */
@@ -56,10 +59,12 @@ async function deploy(): Promise<void> {
     ...(Object.keys(ports).length > 0 && { ports }),
     ...(secrets !== '' && { secrets: secretsOf(secrets) }),
     ...(volume !== '' && { volumes: { [name]: volume } }),
+    ...(allowUntrusted.value && { allow_untrusted: true }),
     ...(health !== '' && { health: { http: health } }),
   };
   await request('POST /services', { name, replicas: Number(replicas), spec });
   draft.value = emptyService;
+  allowUntrusted.value = false;
   selectedTemplate.value = null;
   navigate(`/services/${name}`);
 }
@@ -102,6 +107,12 @@ export function DeployPanel() {
             pattern="\d+"
           />
         </div>
+        <AllowUntrusted
+          isOn={allowUntrusted.value}
+          onChange={(isOn) => {
+            allowUntrusted.value = isOn;
+          }}
+        />
       </Form>
     </Panel>
   );

@@ -1,4 +1,5 @@
 /** The form that submits a task or a job array. */
+
 import { signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import type { TaskSpec, TaskView } from '../../src/client/client.ts';
@@ -20,6 +21,7 @@ import { Panel } from '../components/panel.tsx';
 import { sanitise, size } from '../model/format.ts';
 import { emptyForm, formOf, specOf, type TaskForm, taskCountOf } from '../model/task-form.ts';
 import { groupHref } from './groups.tsx';
+import { AllowUntrusted } from './node-trust.tsx';
 
 /** The main text fields: form key, API field name, label and placeholder. */
 const fields = [
@@ -125,6 +127,10 @@ export function SubmitPanel() {
           label="Allow network access"
           isOn={form.hasNetwork}
           onChange={(hasNetwork) => set({ hasNetwork })}
+        />
+        <AllowUntrusted
+          isOn={form.allowUntrusted}
+          onChange={(allowUntrusted) => set({ allowUntrusted })}
         />
         {canNotify ? (
           <Checkbox

@@ -18,6 +18,7 @@ const nas = {
   name: 'nas',
   state: 'online',
   draining: false,
+  trusted: true,
   roles: ['worker'],
   address: '192.168.1.10',
   version: '0.1.0',

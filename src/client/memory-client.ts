@@ -86,13 +86,13 @@ export class MemoryClient {
     responseTimeoutMs = answerMsDefault,
     responseBytesMax = payloadBytesMax,
   ): Promise<MemoryClient> {
-    const { host, port, node_id: nodeId, ca_pem: ca, ticket } = access;
+    const { host, port, node_id: nodeId, ca_pem: ca, ticket, certificate_sha256: pin } = access;
     const target = `${access.node} (${host}:${port})`;
     const socket = connect({
       host,
       port,
       ca,
-      rejectUnauthorized: true,
+      rejectUnauthorized: pin === undefined,
       // Identify the node by ID rather than host name, because addresses change.
       checkServerIdentity: (_, certificate) => {
         const peer = readPeerCertificate(certificate);
@@ -106,6 +106,16 @@ export class MemoryClient {
     } catch (error) {
       socket.destroy();
       throw networkFailure(error, target);
+    }
+    if (pin !== undefined && certificateSha256(socket) !== pin) {
+      socket.destroy();
+      throw new MusterError(
+        'UNAUTHENTICATED',
+        `the server at ${target} presented an unexpected certificate`,
+        {
+          suggestion: 'try again; the node may have just renewed its certificate',
+        },
+      );
     }
     socket.setNoDelay(true);
     const client = new MemoryClient(socket, target, { responseTimeoutMs, responseBytesMax });
@@ -209,6 +219,10 @@ export class MemoryClient {
     if (command === commands.ERROR) pending?.reject(decodeError(response.payload));
     else pending?.resolve(response);
   }
+}
+
+function certificateSha256(socket: TLSSocket): string | undefined {
+  return socket.getPeerX509Certificate()?.fingerprint256.replaceAll(':', '').toLowerCase();
 }
 
 function connectionClosed(): MusterError {

@@ -55,6 +55,8 @@ export interface AllocateOptions {
   readonly node?: string;
   /** Allocate in the memory of an NVIDIA GPU. */
   readonly gpu?: boolean;
+  /** Also use untrusted nodes, which can read and change the region. Has no effect with replicas. */
+  readonly allowUntrusted?: boolean;
 }
 
 /**
@@ -95,12 +97,14 @@ export class RemoteMemory {
       label = '',
       node,
       gpu,
+      allowUntrusted,
     }: AllocateOptions = {},
   ): Promise<{ readonly handle: string; readonly node: string }> {
     const access = await this.#find({
       size_bytes: sizeBytes,
       ...(node !== undefined && { node }),
       ...(gpu && { gpu }),
+      ...(allowUntrusted && replicas === 1 && { allow_untrusted: true }),
     });
     const lease = keep ? leases.untilFreed : leases.connection;
     // Pass a zero duration on unchecked, because the node rejects it with a descriptive error.
@@ -227,8 +231,12 @@ export class RemoteMemory {
   ): Promise<MemoryClientResponse> {
     if (command !== commands.ALLOC)
       return await this.#request(command, handleText(handle), payload);
-    const { size = 0, isOnGpu = false } = decodeAllocation(payload) ?? {};
-    const access = await this.#find({ size_bytes: size, gpu: isOnGpu });
+    const { size = 0, isOnGpu = false, allowUntrusted, replicas } = decodeAllocation(payload) ?? {};
+    const access = await this.#find({
+      size_bytes: size,
+      gpu: isOnGpu,
+      ...(allowUntrusted && replicas === 1 && { allow_untrusted: true }),
+    });
     const response = await (await this.#open(access)).request(command, undefined, payload);
     this.#locations.set(handleText(response.handle), serverKey(access));
     return response;

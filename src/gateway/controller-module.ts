@@ -51,6 +51,9 @@ export function gatewayModule(
     addEndpoints: (endpoints) => endpoints.add(certificateEndpoints, certificates.endpoints),
     linkHandlers: { certify_service: (request) => serviceCertificates.certify(request) },
     onRegister: () => [{ message_type: 'custom_certificates', data: certificates.forGateways }],
+    // A node that has become trusted needs the certificates. The link withholds them from the others.
+    onMemberChanged: ({ id }) =>
+      links.get(id)?.send({ message_type: 'custom_certificates', data: certificates.forGateways }),
   };
   return { ...module, certificates, gateways };
 }

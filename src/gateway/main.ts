@@ -160,9 +160,19 @@ class RunningGateway {
       this.#ended.resolve();
       return;
     }
-    if (place.port === null) await listenHttp(gateway, place.host, takesOver !== null);
+    if (!routes.is_tunnel_only) await this.#listenForClients(gateway, place, takesOver !== null);
     this.#gateway = gateway;
     this.#listenAddress = place;
+    this.#send({ kind: 'listening', port: gateway.port });
+  }
+
+  /** Opens the listeners that only a trusted node has: plain HTTP and mDNS. Never rejects. */
+  async #listenForClients(
+    gateway: Gateway,
+    place: GatewayListenAddress,
+    isShared: boolean,
+  ): Promise<void> {
+    if (place.port === null) await listenHttp(gateway, place.host, isShared);
     this.#mdns = new MdnsResponder({
       clock: createSystemClock(),
       bind: place.host,
@@ -170,12 +180,18 @@ class RunningGateway {
       isService: (name) => gateway.replicas.has(name),
     });
     await this.#mdns.start();
-    this.#send({ kind: 'listening', port: gateway.port });
   }
 
   #updateRoutes(routes: ServiceRoutes): void {
+    const wasTunnelOnly = this.#routes?.is_tunnel_only === true;
     this.#routes = routes;
     this.#gateway?.setRoutes(routes);
+    if (routes.is_tunnel_only) {
+      this.#mdns?.stop();
+      this.#mdns = null;
+    } else if (wasTunnelOnly && this.#gateway !== null && this.#listenAddress !== null) {
+      void this.#listenForClients(this.#gateway, this.#listenAddress, false);
+    }
     this.#mdns?.probe([...new Set(routes.services.map(({ name }) => name))]);
   }
 

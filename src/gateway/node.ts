@@ -118,6 +118,7 @@ export class NodeGateway {
   /** Updates the routes, and starts or retires the gateway as needed. */
   setRoutes(routes: ServiceRoutes): void {
     this.#routes = routes;
+    if (routes.is_tunnel_only) this.setCustomCertificates({ certificates: [] });
     void this.#enqueue(async () => {
       if (this.#current !== null) this.#current.send({ kind: 'routes', routes });
       if (routes.services.length === 0 && !routes.links?.length) this.#retire();

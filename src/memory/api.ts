@@ -63,6 +63,10 @@ export const memory = defineEndpoints('memory', {
           description: 'free memory required',
         }),
         node: Type.String({ maxLength: 64, description: 'consider only this node' }),
+        allow_untrusted: Type.Boolean({
+          description:
+            'also consider untrusted nodes, which can read and change the region but not replicate it',
+        }),
         gpu: Type.Boolean({
           description: 'allocate in the memory of an NVIDIA GPU that passed its self-test',
         }),

@@ -157,7 +157,10 @@ class RunningMemory {
         break;
       case 'credentials':
         this.#memoryServer?.useCredentials(message.credentials);
-        this.#regions?.replicas?.removed(message.credentials.removedNodes ?? []);
+        this.#regions?.replicas?.removed([
+          ...(message.credentials.removedNodes ?? []),
+          ...(message.credentials.untrustedNodes ?? []),
+        ]);
         break;
       case 'answer':
         this.#pending.get(message.id)?.(message.answer);

@@ -1,5 +1,6 @@
 /** Node module that supervises the memory servers for RAM and GPU memory. */
 
+import { createHash, X509Certificate } from 'node:crypto';
 import type { MetricsSampler } from '../cluster/inventory/node/metrics-sampler.ts';
 import type { Lending } from '../cluster/lending/node.ts';
 import { toHex } from '../lib/bytes.ts';
@@ -86,7 +87,16 @@ export function memoryModule(
         if (port === 0) throw notLent();
         const ticket = memory.ticketFor(principal);
         const holding = handle === undefined ? {} : { holding: await memory.roleOf(handle) };
-        return { port, ticket, lent_bytes: use.lentBytes, used_bytes: use.usedBytes, ...holding };
+        const { raw } = new X509Certificate(credentials().certificatePem);
+        const pin = createHash('sha256').update(raw).digest('hex');
+        return {
+          port,
+          ticket,
+          certificate_sha256: pin,
+          lent_bytes: use.lentBytes,
+          used_bytes: use.usedBytes,
+          ...holding,
+        };
       },
       region_list_request: ({ is_gpu: isGpu = false }) => listRegions(isGpu ? vram : ram),
     },

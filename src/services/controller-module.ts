@@ -1,7 +1,9 @@
 /** Controller module for services: the reconciler, its endpoints and the routes sent to nodes. */
 
 import type { Gateways } from '../gateway/controller/reports.ts';
+import { tunnelRoutes } from '../gateway/model/routes.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
+import type { OutgoingMessage } from '../platform/link/model/messages.ts';
 import type { Queue } from '../tasks/controller/queue.ts';
 import type { TaskOperations } from '../tasks/controller/tasks.ts';
 import { services as serviceEndpoints } from './api.ts';
@@ -29,9 +31,22 @@ export function servicesModule(
     random,
     wake: () => later().queue.wake(),
     addressOf: (nodeId) => later().queue.addressOf(nodeId),
-    publishRoutes: (data) =>
-      later().queue.links.broadcast({ message_type: 'service_routes', data }),
+    publishRoutes: () => later().queue.links.nodeIds.forEach(sendRoutes),
   });
+
+  function routesFor(nodeId: string): OutgoingMessage[] {
+    const { routes } = services;
+    if (routes === null) return [];
+    const isUntrusted = later().queue.dispatcher.node(nodeId)?.isUntrusted !== false;
+    return [
+      { message_type: 'service_routes', data: isUntrusted ? tunnelRoutes(routes, nodeId) : routes },
+    ];
+  }
+
+  function sendRoutes(nodeId: string): void {
+    for (const message of routesFor(nodeId)) later().queue.links.get(nodeId)?.send(message);
+  }
+
   const module: ControllerModule = {
     start: () => services.start(),
     addEndpoints(endpoints) {
@@ -44,10 +59,8 @@ export function servicesModule(
       });
       endpoints.add(serviceEndpoints, operations.endpoints);
     },
-    onRegister() {
-      const { routes } = services;
-      return routes === null ? [] : [{ message_type: 'service_routes', data: routes }];
-    },
+    onRegister: routesFor,
+    onMemberChanged: ({ id }) => sendRoutes(id),
   };
   return { ...module, services };
 }

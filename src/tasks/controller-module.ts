@@ -171,6 +171,7 @@ export function tasksModule(context: Context, { accounts, taskCreators, ...deps 
   const operations = {
     tasks,
     files: new FileOperations({
+      dispatcher: queue.dispatcher,
       blobs,
       uploads,
       identities,

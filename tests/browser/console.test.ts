@@ -25,6 +25,16 @@ test('a sign-in link opens the Fleet page, which lists every node', async () => 
     .getByRole('dialog')
     .getByText(/install\.sh.* muster1-/)
     .waitFor();
+  await page.getByRole('dialog').getByLabel('Trust').selectOption('untrusted');
+  await page.getByText('have no access to the cluster').waitFor();
+  // The dialog has revoked its first code. The other trusted code was printed by `muster up`.
+  const codes: { trusted: boolean }[] = JSON.parse(
+    await muster.muster('nodes', 'invites', '--format', 'json'),
+  );
+  assert.deepEqual(
+    codes.map(({ trusted }) => trusted),
+    [false, true],
+  );
   await page.getByRole('button', { name: 'Close' }).click();
   assert.equal(await page.title(), 'Fleet · Muster');
 });
@@ -212,8 +222,16 @@ test('approves a join request, and the new node serves the console', async () =>
   await otherTab.close();
 });
 
-test('removes a node after its name is typed', async () => {
+test('makes a node untrusted and explains the effects', async () => {
   await page.getByRole('row').nth(2).getByRole('link').click();
+  await page.getByRole('button', { name: 'Untrust…' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Untrust', exact: true }).click();
+  await page.getByText('cannot take back').waitFor();
+  await page.getByRole('button', { name: 'Done' }).click();
+  await page.getByRole('button', { name: 'Trust…', exact: true }).waitFor();
+});
+
+test('removes a node after its name is typed', async () => {
   await page.getByRole('heading', { name: 'Last 15 minutes' }).waitFor();
   const otherTab = await page.context().newPage();
   await otherTab.goto(page.url());

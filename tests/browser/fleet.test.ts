@@ -105,6 +105,7 @@ test('on a phone, more node cards load as the user scrolls', async () => {
       joinedAt: 0,
       removedAt: null,
       draining: false,
+      trusted: true,
       localRole: 'submitter',
     });
   }

@@ -65,17 +65,18 @@ class Client:
         replicas: int = 1,
         label: str = "",
         node: Optional[str] = None,
+        allow_untrusted: bool = False,
     ) -> int:
         """Allocates a zero-filled region of ``size`` bytes and returns its handle.
 
         The region is placed on ``node``, or by default on the node with the most free memory. ``gpu`` allocates
-        it on an NVIDIA GPU.
+        it on an NVIDIA GPU. ``allow_untrusted`` also uses untrusted nodes, unless the region is replicated.
 
         By default the region is freed when this client closes. With ``seconds`` it is freed after that time, and
         with ``keep`` only by ``rfree``. ``persist`` makes it survive a reboot of its node, and ``replicas=2`` the
         loss of a node; both require ``seconds`` or ``keep``.
         """
-        return self._memory.allocate(size, seconds, keep, persist, gpu, replicas, label, node)
+        return self._memory.allocate(size, seconds, keep, persist, gpu, replicas, label, node, allow_untrusted)
 
     def rrealloc(
         self, handle: int, size: int, *, seconds: Optional[float] = None, keep: Optional[bool] = None
@@ -129,7 +130,7 @@ class Client:
     ) -> Job:
         """Starts a process on a node with enough free resources.
 
-        ``spec`` holds additional task fields; see docs/guides/tasks.md.
+        ``spec`` holds additional task fields, such as ``allow_untrusted=True``; see docs/guides/tasks.md.
         """
         if isinstance(command, str):
             suggestion = 'pass the program and its arguments separately: ["uname", "-a"], or ["sh", "-c", "…"]'

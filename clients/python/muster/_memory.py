@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import hashlib
 import math
 import os
 import socket
+import ssl
 import struct
 import time
 from dataclasses import dataclass
@@ -104,6 +106,19 @@ class _Server:
             self._retry_at = self._failed_at + min(_BACKOFF_SECONDS_MAX, pause)
 
 
+def _start_tls(plain: socket.socket, access: dict[str, Any]) -> ssl.SSLSocket:
+    """Verifies the server by its CA or, for an untrusted node, by the hash that the controller returned."""
+    context = tls_context_for(access["ca_pem"])
+    pin = access.get("certificate_sha256")
+    if pin is not None:
+        context.verify_mode = ssl.CERT_NONE
+    secure = context.wrap_socket(plain)
+    if pin is not None and hashlib.sha256(secure.getpeercert(True) or b"").hexdigest() != pin:
+        secure.close()
+        raise ssl.SSLError("the memory server presented an unexpected certificate")
+    return secure
+
+
 class _Connection:
     """A connection to a memory server. Not thread-safe."""
 
@@ -113,7 +128,7 @@ class _Connection:
         plain = socket.create_connection(server.address, min(timeout, _CONNECT_SECONDS))
         try:
             plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self._socket = tls_context_for(access["ca_pem"]).wrap_socket(plain)
+            self._socket = _start_tls(plain, access)
             self._socket.settimeout(timeout)
             self.request(_AUTH, 0, access["ticket"].encode())
         except BaseException:
@@ -182,11 +197,13 @@ class Memory:
         replicas: int,
         label: str,
         node: Optional[str],
+        allow_untrusted: bool = False,
     ) -> int:
         # The node validates the replica count.
         copies = min(replicas, 255) if replicas > 1 else 0
         lease = _pack(">QIB?Bx", size, *_lease(seconds, keep), persist, copies)
-        connection = self._open(_without_none(size_bytes=size, node=node, gpu=gpu or None))
+        untrusted = (allow_untrusted and replicas <= 1) or None
+        connection = self._open(_without_none(size_bytes=size, node=node, gpu=gpu or None, allow_untrusted=untrusted))
         handle, _ = self._exchange(connection, _ALLOC, 0, lease, label.encode())
         self._addresses[handle] = connection.server.address
         return handle

@@ -140,11 +140,13 @@ pub struct Region {
     pub replicas: u8,
     /// Allocates on the NVIDIA GPU with the most free memory. Not allowed with `Lease::Connection`.
     pub gpu: bool,
+    /// Also uses untrusted nodes, which can read and change the region. Has no effect with 2 replicas.
+    pub allow_untrusted: bool,
 }
 
 impl From<Lease> for Region {
     fn from(lease: Lease) -> Region {
-        Region { lease, persist: false, replicas: 1, gpu: false }
+        Region { lease, persist: false, replicas: 1, gpu: false, allow_untrusted: false }
     }
 }
 
@@ -155,6 +157,8 @@ pub struct Resources {
     pub cpus: u32,
     pub gpus: u32,
     pub seconds: u32,
+    /// Lets the process run on an untrusted node.
+    pub allow_untrusted: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -230,7 +234,8 @@ impl Machine {
 
     /// Allocates a zero-filled region of `size` bytes.
     pub fn alloc(&mut self, size: u64, options: impl Into<Region>) -> Result<Handle> {
-        let Region { lease, persist, replicas, gpu } = options.into();
+        let Region { lease, persist, replicas, gpu, allow_untrusted } = options.into();
+        let flags = u8::from(gpu) | (u8::from(allow_untrusted) << 1);
         let (seconds, kind) = match lease {
             Lease::Connection => (0, 0),
             Lease::Time(time) => (time.as_secs().clamp(1, u32::MAX.into()) as u32, 1),
@@ -239,7 +244,7 @@ impl Machine {
         let payload = [
             &size.to_be_bytes()[..],
             &seconds.to_be_bytes(),
-            &[kind, persist.into(), if replicas > 1 { replicas } else { 0 }, gpu.into()],
+            &[kind, persist.into(), if replicas > 1 { replicas } else { 0 }, flags],
         ];
         Ok(Handle(self.request(command::ALLOC, 0, &payload)?.0))
     }
@@ -305,7 +310,8 @@ impl Machine {
 
     /// Starts a process on a node with enough free resources. The process outlives the connection.
     pub fn spawn(&mut self, command: &[&str], resources: Resources) -> Result<Handle> {
-        let numbers = [resources.memory_mb, resources.cpus, resources.gpus, resources.seconds].map(u32::to_be_bytes);
+        let flags_and_gpus = (u32::from(resources.allow_untrusted) << 17) | resources.gpus.min(0xffff);
+        let numbers = [resources.memory_mb, resources.cpus, flags_and_gpus, resources.seconds].map(u32::to_be_bytes);
         let words: String = command.iter().flat_map(|word| [word, "\0"]).collect();
         Ok(Handle(self.request(command::SPAWN, 0, &[&numbers.concat(), words.as_bytes()])?.0))
     }

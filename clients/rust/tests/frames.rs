@@ -72,7 +72,7 @@ fn every_call() {
     check!("PING 7", empty_ok, machine.ping(), Ok(()));
     check!("AUTH 7", empty_ok, machine.sign_in("mk1_a_b_c"), Ok(()));
     check!("ALLOC 7: 2048 bytes, no expiry", empty_ok, machine.alloc(2048, Lease::UntilFreed), Ok(REGION));
-    let persistent = Region { lease: Lease::UntilFreed, persist: true, replicas: 1, gpu: false };
+    let persistent = Region { persist: true, ..Lease::UntilFreed.into() };
     let replicated = Region { persist: false, replicas: 2, ..persistent };
     check!("ALLOC 7: 2048 bytes, persistent", empty_ok, machine.alloc(2048, persistent), Ok(REGION));
     check!("ALLOC 7: 2048 bytes, 2 replicas", empty_ok, machine.alloc(2048, replicated), Ok(REGION));

@@ -10,11 +10,12 @@ import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
 import { QrCode } from '../../components/share.tsx';
 import { ago, until } from '../../model/format.ts';
 import { JoinCommands } from '../invite.tsx';
-import { type LocalRoleOption, localRoleOptions } from './role-options.ts';
+import { AdmissionFields, trustedAdmission } from '../node-trust.tsx';
 
 const columns: readonly PlainColumn<ActiveJoinCodeView>[] = [
   { title: 'Code', cell: ({ id }) => <code>{id}</code> },
   { title: 'Roles', cell: ({ roles }) => roles.join(', ') },
+  { title: 'Trust', cell: ({ trusted }) => (trusted ? 'trusted' : 'untrusted') },
   { title: 'Local role', cell: ({ local_role: role }) => role },
   { title: 'Created', cell: (code) => ago(code.created_at, Date.now()) },
   { title: 'Expires', cell: (code) => until(code.expires_at, Date.now()) },
@@ -75,7 +76,7 @@ const rolesOf = { both: ['worker', 'memory'], worker: ['worker'], memory: ['memo
 function NewJoinCode({ onClose }: { readonly onClose: () => void }) {
   const lifetime = useSignal<(typeof lifetimes)[number][0]>('10');
   const kind = useSignal<(typeof kinds)[number][0]>('both');
-  const localRole = useSignal<LocalRoleOption>('submitter');
+  const admission = useSignal(trustedAdmission);
   const created = useSignal<JoinCodeView | null>(null);
   if (created.value !== null) {
     return (
@@ -99,17 +100,13 @@ function NewJoinCode({ onClose }: { readonly onClose: () => void }) {
         const input = {
           ttl_ms: Number(lifetime.value) * 60_000,
           roles: rolesOf[kind.value],
-          local_role: localRole.value,
+          ...admission.value,
         };
         created.value = await request('POST /join/codes', input);
       }}
     >
       <SelectField label="Node roles" value={kind} options={kinds} />
-      <SelectField
-        label="Local role (for users of the node’s CLI)"
-        value={localRole}
-        options={localRoleOptions}
-      />
+      <AdmissionFields admission={admission} />
       <SelectField label="Valid for" value={lifetime} options={lifetimes} />
     </Confirm>
   );

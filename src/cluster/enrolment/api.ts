@@ -1,4 +1,5 @@
 /** API schemas and endpoints for join codes and join requests. */
+
 import { nullable, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -9,8 +10,17 @@ import {
   refTo,
 } from '../../platform/http/api/endpoint.ts';
 import { nodeRoles } from '../identity/model/node-roles.ts';
+import { defaultLocalRoleFor } from '../identity/model/trust.ts';
 import { LocalRole, localRoleField } from '../nodes/api.ts';
 import { JoinAnswer, JoinOffer, JoinProgress } from './model/join-messages.ts';
+
+const trusted = Type.Boolean({ description: 'whether the machine joins as a trusted node' });
+const untrusted = Type.Optional(
+  Type.Boolean({
+    description:
+      'admit a borrowed machine, which gets no secrets or certificates and runs only work that allows it; default false',
+  }),
+);
 
 export const JoinCode = namedObject('JoinCode', {
   id: Type.String({ description: 'used to revoke the code; not secret' }),
@@ -21,6 +31,7 @@ export const JoinCode = namedObject('JoinCode', {
     description: 'shell command that installs Muster and then joins',
   }),
   local_role: LocalRole,
+  trusted,
 });
 export type JoinCodeView = Wire<typeof JoinCode>;
 
@@ -31,6 +42,7 @@ export const ActiveJoinCode = namedObject('ActiveJoinCode', {
   expires_at: Time,
   roles: Texts,
   local_role: LocalRole,
+  trusted,
 });
 export type ActiveJoinCodeView = Wire<typeof ActiveJoinCode>;
 
@@ -69,10 +81,15 @@ export const joining = defineEndpoints('nodes', {
         Type.Array(Type.Enum([...nodeRoles]), { minItems: 1, uniqueItems: true }),
       ),
       local_role: Type.Optional(localRoleField),
+      untrusted,
     },
     output: refTo(JoinCode),
     creates: true,
-    audit: () => ({ action: 'join_code.create', subject: 'join code' }),
+    audit: (input) => ({
+      action: 'join_code.create',
+      subject: 'join code',
+      ...(input.untrusted && { details: 'untrusted' }),
+    }),
   }),
   invitations: endpoint({
     route: 'GET /join/codes',
@@ -102,6 +119,7 @@ export const joining = defineEndpoints('nodes', {
     input: {
       id: Id,
       local_role: Type.Optional(localRoleField),
+      untrusted,
       digits: Type.Optional(
         Type.String({
           pattern: '^[0-9]{6}$',
@@ -110,10 +128,14 @@ export const joining = defineEndpoints('nodes', {
       ),
     },
     output: refTo(JoinRequest),
-    audit: ({ id, local_role: role = 'submitter' }) => ({
+    audit: ({
+      id,
+      untrusted: isUntrusted = false,
+      local_role: role = defaultLocalRoleFor(isUntrusted),
+    }) => ({
       action: 'node.approve',
       subject: id,
-      details: `local role: ${role}`,
+      details: `local role: ${role}${isUntrusted ? ', untrusted' : ''}`,
     }),
   }),
   deny: endpoint({

@@ -16,8 +16,8 @@ interface IdentityDeps {
   readonly certificate: NodeCertificate;
   /** Null if the controller runs on another machine. */
   controller(): LocalControllerHandle | null;
-  /** Called when the list of removed nodes has changed. */
-  onNodesRemoved(): void;
+  /** Called when the list of removed or untrusted nodes has changed. */
+  onPeersChanged(): void;
   stopDaemon(): void;
 }
 
@@ -39,7 +39,8 @@ export function identityModule(context: NodeContext, deps: IdentityDeps) {
     ...info
   }: DataOf<'cluster_info'>): Promise<void> {
     if (name !== undefined) await applyName(name);
-    await applyRemovedNodes(info.removed_nodes);
+    await applyRestrictedNodes('removed_nodes', info.removed_nodes);
+    await applyRestrictedNodes('untrusted_nodes', info.untrusted_nodes);
     if (controller()) return;
     // Leave the CAs to `certificate.follow` below, because the node must have a certificate from
     // one of the new CAs before it switches to them.
@@ -56,10 +57,13 @@ export function identityModule(context: NodeContext, deps: IdentityDeps) {
    * Stores the list of removed nodes. This node's servers then reject those nodes and close their
    * open connections.
    */
-  async function applyRemovedNodes(ids: readonly string[] | undefined): Promise<void> {
-    if (ids === undefined || isDeepStrictEqual(ids, membership().removed_nodes ?? [])) return;
-    await changeMembership((current) => ({ ...current, removed_nodes: [...ids] }));
-    deps.onNodesRemoved();
+  async function applyRestrictedNodes(
+    list: 'removed_nodes' | 'untrusted_nodes',
+    ids: readonly string[] | undefined,
+  ): Promise<void> {
+    if (ids === undefined || isDeepStrictEqual(ids, membership()[list] ?? [])) return;
+    await changeMembership((current) => ({ ...current, [list]: [...ids] }));
+    deps.onPeersChanged();
   }
 
   async function applyName(name: string): Promise<void> {

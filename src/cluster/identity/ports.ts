@@ -41,12 +41,19 @@ export interface TlsCredentials {
   readonly caPem: string;
   /** Ids of removed nodes. Their certificates may still verify, but must not be accepted. */
   readonly removedNodes?: readonly string[];
+  /** Ids of untrusted nodes. A node that has lost trust may still have a certificate for servers. */
+  readonly untrustedNodes?: readonly string[];
 }
 
 /** The subject of a node or service certificate. */
 export interface CertificateSubject {
   /** Null for a service certificate, which cannot authenticate as a node. */
   readonly nodeId: string | null;
+  /**
+   * Omits the `serverAuth` key usage. Clients accept any server certificate of the cluster, so this
+   * is what keeps them from sending API keys and passwords to an untrusted node.
+   */
+  readonly isClientOnly?: boolean;
   /** The certificate's DNS name is `<name>.<domain>`. */
   readonly name: string;
   /** Additional DNS names. Names that the CA may not certify are omitted. */

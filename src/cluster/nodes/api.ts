@@ -44,6 +44,9 @@ export const Node = namedObject('Node', {
   state: Type.Enum([...nodeStates]),
   cause: Type.String({ description: 'reason for the current state' }),
   draining: Type.Boolean({ description: 'whether the node is excluded from new placements' }),
+  trusted: Type.Boolean({
+    description: 'set by an admin; an untrusted node runs only work with `allow_untrusted`',
+  }),
   /** Null until the node has reported it. The same applies to the other self-reported fields. */
   lending: nullable(lending),
   roles: Texts,
@@ -169,8 +172,22 @@ export const LocalRoleOf = named(
 export type LocalRoleView = Wire<typeof LocalRoleOf>;
 
 export const localRoleField = Type.Enum([...localRoles], {
-  description: 'cluster role of CLI users on the node; default for a new node: submitter',
+  description:
+    'cluster role of CLI users on the node; default for a new node: submitter, or none if it is untrusted',
 });
+
+/** The result of a change of trust. */
+export const NodeTrust = namedObject('NodeTrust', {
+  node: Type.String(),
+  trusted: Type.Boolean(),
+  local_role: LocalRole,
+  tasks_stopped: Type.Integer({
+    minimum: 0,
+    description: 'attempts that may no longer run on the node',
+  }),
+  notes: Type.Array(Type.String(), { description: 'effects of the change, and next steps' }),
+});
+export type NodeTrustView = Wire<typeof NodeTrust>;
 
 export const nodeFilter = {
   state: Type.Optional(Type.Enum([...nodeStates])),
@@ -283,6 +300,16 @@ export const nodes = defineEndpoints('nodes', {
       subject: id,
       details: role,
     }),
+  }),
+  setTrust: endpoint({
+    route: 'POST /nodes/:id/trust',
+    summary: 'Make a node trusted or untrusted',
+    description:
+      'A node that becomes untrusted loses its local role, and work that requires trust is stopped and rescheduled.',
+    role: 'admin',
+    input: { id: Id, trusted: Type.Boolean() },
+    output: refTo(NodeTrust),
+    audit: ({ id, trusted }) => ({ action: trusted ? 'node.trust' : 'node.untrust', subject: id }),
   }),
   lend: endpoint({
     route: 'POST /nodes/:id/lending',

@@ -44,6 +44,7 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
       gossip_key: key,
       other_gossip_keys: others,
       removed_nodes: enrolment.revocations.removedNodeIds(),
+      untrusted_nodes: enrolment.untrustedNodeIds(),
       ...ca.facts,
     };
   }
@@ -64,8 +65,9 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
       endpoints.add(nodeEndpoints, nodeOperations({ ...deps, clock, metrics, links })),
     onRegister: (nodeId) => [clusterInfoFor(nodeId)],
     onMemberChanged(node) {
-      const previousName = queue.dispatcher.node(node.id)?.name;
+      const { name: previousName, isUntrusted = false } = queue.dispatcher.node(node.id) ?? {};
       queue.memberChanged(node);
+      if (isUntrusted !== (node.isUntrusted ?? false)) broadcastClusterInfo();
       if (previousName !== node.name) links.get(node.id)?.send(clusterInfoFor(node.id));
       if (node.state !== 'removed') return;
       metrics.forget(node.id);

@@ -27,7 +27,7 @@ test('no second renewal is requested for names that a pending renewal covers', a
     identity,
     clock: new ManualClock(),
     log: { debug() {}, info() {}, warn: raise, error: raise },
-    place: { hostName: 'nas', domain: () => null, certifiable: () => ['192.168.1.5'] },
+    localAddresses: { hostName: 'nas', domain: () => null, certifiable: () => ['192.168.1.5'] },
     makeRequest: createCertificateRequest,
     ports: { https: 1, link: 2, gossip: 3 },
     membership: () => membership,

@@ -13,7 +13,12 @@ import {
   MemberRenewed,
 } from '../enrolment/model/join-messages.ts';
 import { cleanNodeName } from '../identity/model/node-id.ts';
-import { certificatesOf, isSignedBy, validityOf } from '../identity/node/membership.ts';
+import {
+  certificatesOf,
+  isClientOnly,
+  isSignedBy,
+  validityOf,
+} from '../identity/node/membership.ts';
 import { trustedCas } from './model/ca-rotation.ts';
 import { caPermitsName, isValidAt, lanNames, renewalDue } from './model/certificates.ts';
 
@@ -53,8 +58,8 @@ interface CertificateCallbacks {
 }
 
 /**
- * This node's certificate. It is renewed before it expires, and when the CA, name or addresses
- * change.
+ * This node's certificate. It is renewed before it expires, and when the CA, name, addresses or
+ * trust change.
  */
 export class NodeCertificate {
   readonly #context: NodeContext;
@@ -99,7 +104,8 @@ export class NodeCertificate {
     // while a CA rotation requires keeping the current certificate (see `follow`).
     const canRenew =
       this.#callbacks.controller() !== null || this.#callbacks.link()?.isConnected === true;
-    if (!canRenew || this.#isHeld) {
+    // The controller cannot verify the addresses of an untrusted node, and no client uses them.
+    if (!canRenew || this.#isHeld || this.#isUntrusted()) {
       this.#addressKey = '';
       return;
     }
@@ -188,7 +194,7 @@ export class NodeCertificate {
   async #renewIfDue(): Promise<void> {
     const { membership, clock } = this.#context;
     const isDue = renewalDue(validityOf(membership().certificate_pem), clock.wallNow());
-    if (isDue || this.#isSignedByOldCa() || this.#hasOutdatedName()) await this.#renew();
+    if (isDue || this.#isOutdated()) await this.#renew();
   }
 
   async #renew(): Promise<void> {
@@ -237,7 +243,19 @@ export class NodeCertificate {
   #isUrgent(): boolean {
     const { membership, clock } = this.#context;
     const isValid = isValidAt(validityOf(membership().certificate_pem), clock.wallNow());
-    return !isValid || this.#isSignedByOldCa() || this.#hasOutdatedName();
+    return !isValid || this.#isOutdated();
+  }
+
+  /** Returns true if the certificate no longer matches the CA, or the node's name or trust. */
+  #isOutdated(): boolean {
+    const certificate = new X509Certificate(this.#context.membership().certificate_pem);
+    const hasOutdatedTrust = isClientOnly(certificate) !== this.#isUntrusted();
+    return hasOutdatedTrust || this.#isSignedByOldCa() || this.#hasOutdatedName();
+  }
+
+  #isUntrusted(): boolean {
+    const { untrusted_nodes: ids = [], node } = this.#context.membership();
+    return ids.includes(node.id);
   }
 
   /** Returns true if the certificate was not signed by the current CA. */

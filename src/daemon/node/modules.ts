@@ -74,7 +74,7 @@ export function createNodeModules(context: NodeContext, deps: NodeModulesDeps) {
     gossip: gossip.gossip,
     certificate: pki.certificate,
     controller: () => controller()?.instance ?? null,
-    onNodesRemoved: () => notifyWorker(false),
+    onPeersChanged: () => notifyWorker(false),
     stopDaemon,
   });
   const workerRole: NodeModule = {

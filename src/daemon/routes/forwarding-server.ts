@@ -61,7 +61,10 @@ export function createForwardingServer(options: ForwardingServerOptions): ApiSer
         .add(members, memberOperations(options))
         .add(network, networkOperations(options)),
       ownLog: new LocalLogOperations(options.nodeLog),
-      fleet: new KnownFleet(options),
+      fleet: new KnownFleet({
+        ...options,
+        untrustedNodes: () => options.credentials().untrustedNodes ?? [],
+      }),
       console: options.console,
       authorities: () => options.authorities(),
       stopping: stopping.signal,

@@ -64,7 +64,7 @@ export interface TestCluster {
   /** Creates an API key with the role. */
   key(role: ApiRole): Promise<string>;
   /** Enrols a new node. */
-  join(name: string, localRole?: LocalRole): Promise<TestMember>;
+  join(name: string, localRole?: LocalRole, isUntrusted?: boolean): Promise<TestMember>;
   stop(): Promise<void>;
 }
 
@@ -167,7 +167,8 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
       const name = `${role}-${randomBytes(4).toString('hex')}`;
       return (await keys.create({ name, role, expiresInMs: null }, audit)).key;
     },
-    join: (name, localRole) => joined({ enrolment, authority }, name, localRole),
+    join: (name, localRole, isUntrusted = false) =>
+      joined({ enrolment, authority }, name, localRole, isUntrusted),
     stop: async () => {
       await apiServer.stop();
       await controller.close();
@@ -222,10 +223,11 @@ async function joined(
   controller: { enrolment: Enrolment; authority: Authority },
   name: string,
   localRole: LocalRole | undefined,
+  isUntrusted: boolean,
 ): Promise<TestMember> {
   const addresses = ['127.0.0.1:7443'];
   const { code } = await controller.enrolment.createJoinCode(
-    { addresses, ...(localRole && { localRole }) },
+    { addresses, isUntrusted, ...(localRole && { localRole }) },
     audit,
   );
   const decoded = decodeJoinCode(code);

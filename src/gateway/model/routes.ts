@@ -1,4 +1,4 @@
-/** The gateway's routing table and load balancing. The controller sends the table to every node. */
+/** The gateway's routing table and load balancing. The controller sends the table to every trusted node. */
 
 import { type Static, Type } from '../../lib/schema.ts';
 import { platformLimits } from '../../platform/limits.ts';
@@ -63,8 +63,29 @@ export const ServiceRoutes = Type.Object({
   links: Type.Optional(
     Type.Array(LinkRoute, { maxItems: gatewayLimits.servicesMax * taskLimits.portsPerTaskMax }),
   ),
+  /** The node is untrusted, so its gateway serves only tunnels from the gateways of trusted nodes. */
+  is_tunnel_only: Type.Optional(Type.Boolean()),
 });
 export type ServiceRoutes = Static<typeof ServiceRoutes>;
+
+/** The table for an untrusted node: no public routes, and only the replicas that run on that node. */
+export function tunnelRoutes(
+  { services, links = [] }: ServiceRoutes,
+  nodeId: string,
+): ServiceRoutes {
+  const local = [...services, ...links].flatMap(({ name, replicas }) =>
+    replicas.filter((replica) => replica.node_id === nodeId).map((replica) => ({ name, replica })),
+  );
+  const routes = [...Map.groupBy(local, ({ name }) => name)].flatMap(([name, entries]) =>
+    // One route for each port keeps every route within the limit on replicas.
+    [...Map.groupBy(entries, ({ replica }) => replica.port)].map(([port, same]) => ({
+      name,
+      port,
+      replicas: [...new Map(same.map(({ replica }) => [replica.id, replica])).values()],
+    })),
+  );
+  return { services: [], links: routes, is_tunnel_only: true };
+}
 
 /** A gateway's load-balancing state for one replica. */
 export interface ReplicaLoad {

@@ -103,12 +103,13 @@ export class Gateway {
   readonly #linked: LinkedPorts;
   #cancelSweep: (() => void) | null = null;
   #onDrained: (() => void) | null = null;
+  #isTunnelOnly = false;
 
   constructor(deps: GatewayDeps) {
     this.#deps = deps;
     this.#credentials = deps.credentials;
     this.#nodeContext = contextOf(deps.credentials);
-    this.#tunnels = new Tunnels(deps.credentials);
+    this.#tunnels = new Tunnels(deps.credentials, deps.clock);
     const { clock, nodeId: ownNodeId, loopback } = deps;
     const connections = new ReplicaConnections({
       clock,
@@ -194,6 +195,13 @@ export class Gateway {
   }
 
   setRoutes(routes: ServiceRoutes): void {
+    const isLosingTrust = routes.is_tunnel_only === true && !this.#isTunnelOnly;
+    this.#isTunnelOnly = routes.is_tunnel_only === true;
+    if (isLosingTrust) {
+      this.#plainServer?.close();
+      this.#plainServer = null;
+      for (const client of this.#clients.values()) client.retire();
+    }
     this.replicas.setRoutes(routes);
     this.#published.setPorts(routes.services.flatMap(({ port }) => port ?? []));
     this.accessLog.pruneServices((name) => this.replicas.has(name));
@@ -394,7 +402,8 @@ export class Gateway {
       void this.#tunnels.serve(socket, this.replicas);
       return;
     }
-    if (socket.alpnProtocol === 'h2') {
+    if (this.#isTunnelOnly) socket.destroy();
+    else if (socket.alpnProtocol === 'h2') {
       void this.#serveHttp2(socket).catch(() => socket.destroy());
     } else this.#serveHttp1(socket);
   }

@@ -1,9 +1,20 @@
 /** Mutual TLS tunnels between gateways, through which a gateway reaches replicas on other nodes. */
+
 import type { Socket } from 'node:net';
 import { connect, type TLSSocket } from 'node:tls';
-import { isSignedBy, pemsIn } from '../../cluster/identity/node/membership.ts';
+import {
+  isClientOnly,
+  isSignedBy,
+  pemsIn,
+  validityOf,
+} from '../../cluster/identity/node/membership.ts';
 import type { TlsCredentials } from '../../cluster/identity/ports.ts';
-import { checkNodeIdentity, readPeerCertificate } from '../../cluster/pki/model/certificates.ts';
+import {
+  checkNodeIdentity,
+  isValidAt,
+  readPeerCertificate,
+} from '../../cluster/pki/model/certificates.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
 import { gatewayLimits } from '../limits.ts';
 import type { ServiceReplica } from '../model/routes.ts';
 import { opened } from './connection-pool.ts';
@@ -20,12 +31,18 @@ const connectedLine = '+\n';
 /** Size limit for the first line of a tunnel. It is longer than any replica id. */
 const lineBytesMax = 80;
 
-/** The tunnels of one gateway. A tunnel is closed when the peer node leaves the cluster. */
+/**
+ * The tunnels of one gateway. A tunnel may lead to any member, but only a trusted node may open one.
+ * A tunnel is closed as soon as its peer no longer qualifies.
+ */
 export class Tunnels {
   readonly #open = new Set<TLSSocket>();
+  readonly #incoming = new WeakSet<TLSSocket>();
+  readonly #clock: Clock;
   #credentials: TlsCredentials;
 
-  constructor(credentials: TlsCredentials) {
+  constructor(credentials: TlsCredentials, clock: Clock) {
+    this.#clock = clock;
     this.#credentials = credentials;
   }
 
@@ -36,8 +53,8 @@ export class Tunnels {
     const cas = pemsIn(credentials.caPem);
     for (const socket of this.#open) {
       const certificate = socket.getPeerX509Certificate();
-      const isUntrusted = isOtherCa && certificate !== undefined && !isSignedBy(certificate, cas);
-      if (isUntrusted || !this.#isMember(socket)) socket.destroy();
+      const isOfOldCa = isOtherCa && certificate !== undefined && !isSignedBy(certificate, cas);
+      if (isOfOldCa || !this.#isAllowed(socket)) socket.destroy();
     }
   }
 
@@ -45,19 +62,21 @@ export class Tunnels {
    * Opens a tunnel to a replica. Rejects if its gateway or the replica cannot be reached in time.
    */
   async open(replica: ServiceReplica, timeoutMs: number): Promise<Socket> {
-    const socket = await openTunnel(replica, this.#credentials, timeoutMs);
+    const socket = await openTunnel(replica, this.#credentials, timeoutMs, this.#clock);
     if (this.#admit(socket)) return socket;
     throw new Error("the replica's node is no longer a cluster member");
   }
 
   /** Serves an incoming tunnel. */
   async serve(socket: TLSSocket, replicas: LoadBalancer): Promise<void> {
-    if (this.#admit(socket)) await serveTunnel(socket, replicas);
+    this.#incoming.add(socket);
+    if (!socket.authorized) socket.destroy();
+    else if (this.#admit(socket)) await serveTunnel(socket, replicas);
   }
 
-  /** Tracks the tunnel if the peer is a cluster member. Otherwise closes it and returns false. */
+  /** Tracks the tunnel if its verified peer is allowed. Otherwise closes it and returns false. */
   #admit(socket: TLSSocket): boolean {
-    if (!socket.authorized || !this.#isMember(socket)) {
+    if (!this.#isAllowed(socket)) {
       socket.destroy();
       return false;
     }
@@ -66,16 +85,38 @@ export class Tunnels {
     return true;
   }
 
-  #isMember(socket: TLSSocket): boolean {
+  #isAllowed(socket: TLSSocket): boolean {
     const peer = readPeerCertificate(socket.getPeerCertificate());
-    return peer.ok && this.#credentials.removedNodes?.includes(peer.value.nodeId) !== true;
+    const { removedNodes = [], untrustedNodes = [] } = this.#credentials;
+    if (!peer.ok || removedNodes.includes(peer.value.nodeId)) return false;
+    if (!this.#incoming.has(socket)) return true;
+    // The certificate covers a node that joined while this node was disconnected from the controller.
+    const certificate = socket.getPeerX509Certificate();
+    return (
+      certificate !== undefined &&
+      !isClientOnly(certificate) &&
+      !untrustedNodes.includes(peer.value.nodeId)
+    );
   }
+}
+
+/**
+ * Whether the server is the given node. TLS rejects the client-only certificate of an untrusted node,
+ * so the issuer and validity of such a certificate are verified here.
+ */
+function isNode(socket: TLSSocket, nodeId: string, caPem: string, wallMs: number): boolean {
+  if (checkNodeIdentity(nodeId)('', socket.getPeerCertificate()) !== undefined) return false;
+  if (socket.authorized) return true;
+  const certificate = socket.getPeerX509Certificate();
+  if (certificate === undefined || !isSignedBy(certificate, pemsIn(caPem))) return false;
+  return isValidAt(validityOf(certificate.toString()), wallMs);
 }
 
 async function openTunnel(
   { id, node_id: nodeId, gateway = '' }: ServiceReplica,
   { keyPem, certificatePem, caPem }: TlsCredentials,
   timeoutMs: number,
+  clock: Clock,
 ): Promise<TLSSocket> {
   const [, host = '', port] = /^\[?(.+?)\]?:(\d+)$/.exec(gateway) ?? [];
   const socket = connect({
@@ -86,11 +127,16 @@ async function openTunnel(
     ca: caPem,
     minVersion: 'TLSv1.3',
     ALPNProtocols: [tunnelProtocol],
-    rejectUnauthorized: true,
+    // `isNode` verifies the server before any data is sent.
+    rejectUnauthorized: false,
     checkServerIdentity: checkNodeIdentity(nodeId),
   });
   socket.setNoDelay(true);
   await opened(socket, 'secureConnect', timeoutMs);
+  if (!isNode(socket, nodeId, caPem, clock.wallNow())) {
+    socket.destroy();
+    throw new Error(`the gateway at ${gateway} has no valid certificate for node ${nodeId}`);
+  }
   socket.write(`${id}\n`);
   const reply = await firstLine(socket, timeoutMs);
   if (reply?.line !== connectedLine) {

@@ -35,8 +35,12 @@ export async function testCertificates() {
       certificates.set(service, known);
       return known;
     },
-    async node() {
-      const { nodeId, keyPem, certificate } = await testNode(authority, ['127.0.0.1']);
+    async node(isClientOnly = false) {
+      const { nodeId, keyPem, certificate: full } = await testNode(authority, ['127.0.0.1']);
+      const subject = { nodeId, name: 'borrowed', addresses: [], isClientOnly };
+      const certificate = isClientOnly
+        ? await authority.issue((await createCertificateRequest(keyPem)).pem, subject)
+        : full;
       return { nodeId, credentials: { keyPem, certificatePem: certificate.pem, caPem } };
     },
   };
@@ -48,8 +52,8 @@ export async function testGateways(test: TestContext, clock: Clock = createSyste
   const { caPem, certificateFor, node } = await testCertificates();
   return {
     caPem,
-    async gateway() {
-      const { nodeId, credentials } = await node();
+    async gateway(isUntrusted = false) {
+      const { nodeId, credentials } = await node(isUntrusted);
       const refused: string[] = [];
       const gateway = new Gateway({
         clock,

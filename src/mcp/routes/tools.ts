@@ -92,7 +92,8 @@ const listNodes = readOnlyTool({
   title: 'List nodes',
   description:
     'Lists nodes with their state, total and reserved resources, load and automatically detected tags. ' +
-    '`cause` explains why a node is not online.',
+    '`cause` explains why a node is not online. A node with `trusted: false` runs only tasks with ' +
+    '`allow_untrusted`.',
   tag: 'nodes',
   input: Type.Object({ state: Type.Optional(Type.Enum([...nodeStates])), ...pageFields }, closed),
   run: async ({ callEndpoint: ask }, query) => {
@@ -270,6 +271,7 @@ const {
   requirements,
   isolation,
   network,
+  allow_untrusted,
   timeout_ms,
   max_retries,
 } = TaskSpec.properties;
@@ -286,6 +288,7 @@ const RunInput = Type.Object(
     requirements,
     isolation,
     network,
+    allow_untrusted,
     timeout_ms,
     max_retries,
     wait_seconds: waitField,

@@ -18,6 +18,7 @@ export async function allocate(
     readonly persist?: true;
     readonly replicas?: number;
     readonly gpu?: true;
+    readonly allowUntrusted?: true;
   },
 ): Promise<void> {
   const { lease: leaseMs, ...others } = options;

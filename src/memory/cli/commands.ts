@@ -26,6 +26,7 @@ export function define(program: MusterCommand, run: Run): void {
     .option('--label <text>', 'label shown by `muster mem list`')
     .option('--node <node>', 'allocate on this node')
     .number('--replicas <count>', 'number of nodes that hold a copy (default: 1)', range)
+    .option('--allow-untrusted', 'also use untrusted nodes, unless the region is replicated')
     .option('--gpu', 'allocate in NVIDIA GPU memory')
     .option('--persist', 'keep an encrypted copy on disk, so that the region survives a reboot')
     .action(run(async () => (await actions()).allocate));

@@ -2,6 +2,7 @@
  * The controller's side of remote memory: authenticates callers, locates regions, places new
  * regions and backups, and issues access tickets.
  */
+
 import type { Call } from '../../accounts/controller/audit.ts';
 import { type Identities, roleOfAnyOwner } from '../../accounts/controller/identities.ts';
 import { hasRole, scopesAllow } from '../../accounts/model/roles.ts';
@@ -15,8 +16,10 @@ import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { DataOf, LinkResponse } from '../../platform/link/model/messages.ts';
+import { requiresTrust } from '../../platform/link/model/untrusted.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
 import type { DispatcherView } from '../../tasks/controller/reconciler.ts';
+import { isTrustedFor } from '../../tasks/model/placement/trust.ts';
 import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
 import type { memory as endpoints, MemoryAccessView } from '../api.ts';
 import { memoryLimits } from '../limits.ts';
@@ -80,8 +83,12 @@ export class Memory {
     at: string,
   ): LinkResponse<'auth_request'> {
     const { identities, members } = this.#deps;
+    // An untrusted node admits clients only by ticket, and must not be able to test API keys.
+    if (this.#deps.record(at)?.isUntrusted && name === undefined)
+      throw requiresTrust('auth_request');
     const primary = name?.startsWith(replicaPrefix) ? name.slice(replicaPrefix.length) : '';
-    if (name !== undefined && this.#deps.record(primary)?.state === 'active') return { name };
+    const source = this.#deps.record(primary);
+    if (name !== undefined && source?.state === 'active' && !source.isUntrusted) return { name };
     if (name !== undefined && hasRole(roleOfAnyOwner(name, identities, members()), 'submitter'))
       return { name };
     const identity = key === undefined ? undefined : identities.findByKey(key);
@@ -120,7 +127,9 @@ export class Memory {
     is_gpu: isGpu = false,
   }: DataOf<'memory_route_request'>) {
     const region = handle ?? (node === 0 ? null : digitsOf(node));
-    const { host, access } = await this.find(region, size, null, '', isGpu);
+    const { node: found, host, access } = await this.find(region, size, null, '', { isGpu });
+    // The client would send its API key to this address.
+    if (found.isUntrusted) throw untrustedNode(found);
     return { address: `${host.includes(':') ? `[${host}]` : host}:${access.port}` };
   }
 
@@ -137,10 +146,13 @@ export class Memory {
     const { memory_inputs: inputs = {}, memory_outputs: outputs } = task?.spec ?? {};
     const isNamed =
       handle === undefined ? outputs !== undefined : Object.values(inputs).includes(handle);
-    if (task?.nodeId !== nodeId || task.attempt !== attempt || !isNamed)
+    const isRunning = task?.nodeId === nodeId && task.attempt === attempt;
+    if (!isRunning || !isNamed || !isTrustedFor(this.#deps.record(nodeId) ?? {}, task.spec))
       throw new MusterError('PERMISSION_DENIED', 'the attempt is not running on this node');
     const principal = `${task.owner}\n${handle ?? ''}`;
-    return this.#accessTo(await this.find(handle ?? null, size, null, principal, isOnGpu(handle)));
+    return this.#accessTo(
+      await this.find(handle ?? null, size, null, principal, { isGpu: isOnGpu(handle) }),
+    );
   }
 
   /** Selects a node for the backup of a region, and grants the region's primary access to it. */
@@ -185,12 +197,15 @@ export class Memory {
     return this.#nodes().find(({ id }) => id.startsWith(handle.slice(0, 4)))?.id;
   }
 
-  /** Returns the online nodes that can hold regions. */
-  #nodes(): readonly NodeStatus[] {
-    return addressableNodes(this.#deps.queue.nodes()).filter(({ state }) => state === 'online');
+  /** Returns the online nodes that can hold new regions. */
+  #nodes(allowUntrusted = false): readonly NodeStatus[] {
+    return addressableNodes(this.#deps.queue.nodes()).filter(
+      ({ state, isUntrusted }) => state === 'online' && (allowUntrusted || !isUntrusted),
+    );
   }
 
-  #accessTo({ node, host, access: { port, ticket } }: Found): MemoryAccessView {
+  #accessTo({ node, host, access }: Found): MemoryAccessView {
+    const { port, ticket, certificate_sha256: pin } = access;
     return {
       node: node.name,
       node_id: node.id,
@@ -198,6 +213,7 @@ export class Memory {
       port,
       ticket,
       ca_pem: this.#deps.caPem(),
+      ...(node.isUntrusted && pin !== undefined && { certificate_sha256: pin }),
     };
   }
 
@@ -205,13 +221,17 @@ export class Memory {
    * Finds the node for a region and obtains a ticket from it.
    * @param handle A handle or its prefix. Null to place a new region of `size` bytes.
    * @param principal The account that will access the region.
+   * @param allowUntrusted Whether a new region may be placed on an untrusted node.
    */
   async find(
     handle: string | null,
     size: number,
     only: NodeStatus | null,
     principal: string,
-    isGpu: boolean,
+    {
+      isGpu,
+      allowUntrusted = false,
+    }: { readonly isGpu: boolean; readonly allowUntrusted?: boolean | undefined },
   ): Promise<Found> {
     if (handle !== null && this.#deps.replicas.get(handle) !== null)
       return await this.#findPrimary(handle, principal);
@@ -222,7 +242,8 @@ export class Memory {
       const home = named.find(({ id }) => id.startsWith(handle.slice(0, 4)));
       return await this.#findAt(home, query);
     }
-    const nodes = this.#nodes().filter(isCandidate);
+    if (only?.isUntrusted && !allowUntrusted) throw untrustedNode(only);
+    const nodes = this.#nodes(allowUntrusted).filter(isCandidate);
     const [best] = await this.#byFreeCapacity(
       mostFree(nodes, isGpu ? freeGpuBytes : freeBytes),
       query,
@@ -306,7 +327,7 @@ export class Memory {
     principal: string,
     handle: string,
   ): Promise<Found | null> {
-    if (node.state !== 'online') return null;
+    if (node.state !== 'online' || node.isUntrusted) return null;
     const { promise, resolve } = Promise.withResolvers<null>();
     const cancel = this.#deps.clock.after(nodeTimeoutMs, () => resolve(null));
     return await Promise.race([this.#query(node, { principal, handle }), promise]).finally(cancel);
@@ -368,12 +389,16 @@ export class Memory {
         });
         return (await Promise.all(responses)).flat().filter((each) => each.lent_bytes > 0);
       },
-      open: async ({ handle, size_bytes: size = 0, node: name, gpu = false }, { caller }) => {
+      open: async (input, { caller }) => {
+        const { handle, size_bytes: size = 0, node: name, gpu = false } = input;
         const region = handle?.toLowerCase() ?? null;
         const only = name === undefined ? null : findNode(queue, name);
         const { actor } = caller.principal;
         const isGpu = handle === undefined ? gpu : isOnGpu(handle);
-        const found = await this.find(region, size, only, actor, isGpu);
+        const found = await this.find(region, size, only, actor, {
+          isGpu,
+          allowUntrusted: input.allow_untrusted,
+        });
         this.#admit(actor, found.node.id);
         return this.#accessTo(found);
       },
@@ -453,6 +478,14 @@ function regionLost(nodes: readonly NodeStatus[], isConfirmed: boolean): MusterE
   });
 }
 
+function untrustedNode({ name }: NodeStatus): MusterError {
+  return new MusterError('PERMISSION_DENIED', `node ${name} is untrusted`, {
+    details: 'an untrusted node holds only regions that allow it and are not replicated',
+    suggestion:
+      'allocate with --allow-untrusted (allow_untrusted in the API), or choose another node',
+  });
+}
+
 function notPrimary(): MusterError {
   return new MusterError('PERMISSION_DENIED', 'this node is not the primary of the region');
 }
@@ -479,7 +512,9 @@ function noCapacity(size: number, best: Found | undefined, isGpu: boolean): Must
   const most = best && `${best.node.name} lends ${formatSize(best.access.lent_bytes)} in total`;
   const [what, setting] = isGpu ? ['GPU memory', 'memory.lend_gpu'] : ['memory', 'memory.lend'];
   return new MusterError('RESOURCE_EXHAUSTED', `no node lends ${formatSize(size)} of ${what}`, {
-    details: most ?? `no online node lends ${what}`,
+    details:
+      most ??
+      `no online node lends ${what}, apart from any untrusted nodes (see --allow-untrusted)`,
     suggestion: `free regions (see muster mem list), or raise ${setting} in a node's muster.toml`,
   });
 }

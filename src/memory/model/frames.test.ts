@@ -320,3 +320,24 @@ test('truncated payloads and invalid handles are rejected', () => {
     undefined,
   ]);
 });
+
+test('ALLOC and SPAWN carry the flag that allows untrusted nodes', () => {
+  const allocation = encodeAllocation({
+    size: 1,
+    lease: 2,
+    seconds: 0,
+    label: '',
+    allowUntrusted: true,
+  });
+  assert.deepEqual([allocation[15], decodeAllocation(allocation)?.allowUntrusted], [2, true]);
+  const spawn = {
+    memoryMb: 0,
+    cpuCores: 0,
+    gpuCount: 3,
+    timeoutSeconds: 0,
+    command: ['a'],
+    allowUntrusted: true,
+  };
+  assert.deepEqual([...encodeSpawn(spawn).subarray(8, 12)], [0, 2, 0, 3]);
+  assert.deepEqual(decodeSpawn(encodeSpawn(spawn)), spawn);
+});

@@ -194,7 +194,12 @@ export interface Allocation {
   readonly replicas?: number;
   /** ALLOC only: whether the region is in GPU memory. */
   readonly isOnGpu?: boolean;
+  /** ALLOC only: whether the request may be forwarded to an untrusted node. */
+  readonly allowUntrusted?: boolean;
 }
+/** The bits of the flags byte in ALLOC. SPAWN uses the same bit for untrusted nodes. */
+const gpuFlag = 1;
+const untrustedFlag = 2;
 export const allocationBytes = 16;
 export const replicasMax = 2;
 
@@ -208,7 +213,7 @@ export function encodeAllocation(allocation: Allocation): Uint8Array {
     view.setUint8(13, isPersistent ? 1 : 0);
     // A single replica is encoded as 0, as it was before replication existed.
     view.setUint8(14, replicas === 1 ? 0 : replicas);
-    view.setUint8(15, isOnGpu ? 1 : 0);
+    view.setUint8(15, (isOnGpu ? gpuFlag : 0) | (allocation.allowUntrusted ? untrustedFlag : 0));
   });
 }
 
@@ -217,7 +222,9 @@ export function decodeAllocation(payload: Uint8Array): Allocation | null {
   if (payload.length < allocationBytes) return null;
   const view = viewOf(payload);
   const replicas = Math.max(1, view.getUint8(14));
-  if (view.getUint8(13) > 1 || replicas > replicasMax || view.getUint8(15) > 1) return null;
+  const flags = view.getUint8(15);
+  if (view.getUint8(13) > 1 || replicas > replicasMax || flags > (gpuFlag | untrustedFlag))
+    return null;
   return {
     size: readUint64(view, 0),
     seconds: view.getUint32(8),
@@ -225,7 +232,8 @@ export function decodeAllocation(payload: Uint8Array): Allocation | null {
     label: decodeText(payload.subarray(allocationBytes)),
     isPersistent: view.getUint8(13) === 1,
     replicas,
-    isOnGpu: view.getUint8(15) === 1,
+    isOnGpu: (flags & gpuFlag) !== 0,
+    ...((flags & untrustedFlag) !== 0 && { allowUntrusted: true }),
   };
 }
 
@@ -373,6 +381,8 @@ export interface Spawn {
   readonly cpuCores: number;
   readonly gpuCount: number;
   readonly timeoutSeconds: number;
+  /** Whether the process may run on an untrusted node. */
+  readonly allowUntrusted?: boolean;
   /** The executable and its arguments. */
   readonly command: readonly string[];
 }
@@ -382,17 +392,21 @@ export function encodeSpawn(spawn: Spawn): Uint8Array {
   return withTail(16, command.map((argument) => `${argument}\0`).join(''), (view) => {
     const numbers = [memoryMb, cpuCores, gpuCount, timeoutSeconds];
     for (const [index, number] of numbers.entries()) view.setUint32(index * 4, number);
+    view.setUint16(8, spawn.allowUntrusted ? untrustedFlag : 0);
   });
 }
 
-/** Returns null if the command is missing or its last argument is not NUL-terminated. */
+/** Returns null if a flag is unknown, the command is missing or its last argument is not NUL-terminated. */
 export function decodeSpawn(payload: Uint8Array): Spawn | null {
   if (payload.length < 18 || payload.at(-1) !== 0) return null;
   const view = viewOf(payload);
+  const flags = view.getUint16(8);
+  if ((flags & ~untrustedFlag) !== 0) return null;
   return {
+    ...(flags !== 0 && { allowUntrusted: true }),
     memoryMb: view.getUint32(0),
     cpuCores: view.getUint32(4),
-    gpuCount: view.getUint32(8),
+    gpuCount: view.getUint16(10),
     timeoutSeconds: view.getUint32(12),
     command: decodeText(payload.subarray(16, -1)).split('\0'),
   };

@@ -11,6 +11,12 @@ export const memoryAccessFields = {
   port: Type.Integer(),
   ticket: Type.String({ description: 'credential for the AUTH command; valid for one minute' }),
   ca_pem: Type.String({ description: 'the CA that signed the certificate of the node' }),
+  certificate_sha256: Type.Optional(
+    Type.String({
+      description:
+        'set for an untrusted node, whose certificate TLS clients reject: verify this hash of its DER form instead of the CA',
+    }),
+  ),
 };
 const MemoryAccessResponse = Type.Object(memoryAccessFields);
 
@@ -32,6 +38,8 @@ export const memoryMessages = defineMessages({
       port: Type.Integer({ minimum: 1, maximum: 65_535 }),
       /** Credential for the AUTH command, valid for one minute. */
       ticket: Type.String({ maxLength: 256 }),
+      /** SHA-256 of the server's certificate (DER). Clients pin it if the node is untrusted. */
+      certificate_sha256: Type.Optional(Type.String({ pattern: '^[0-9a-f]{64}$' })),
       lent_bytes: Count,
       used_bytes: Count,
       /**

@@ -41,7 +41,7 @@ const freedMax = 4096;
 const none = 0xffffffff;
 
 /** The requested properties of a region. */
-type RegionRequest = Omit<Allocation, 'label' | 'isOnGpu'>;
+type RegionRequest = Omit<Allocation, 'label' | 'isOnGpu' | 'allowUntrusted'>;
 
 /** The replication state of a region that is, or will be, on two nodes. */
 interface Replicated {

@@ -211,7 +211,7 @@ export class Replication {
     this.#becomePrimary(handle, 0);
   }
 
-  /** Disconnects backups on removed nodes, so that they get no more data and are replaced. */
+  /** Disconnects backups on removed or untrusted nodes, so that they get no more data and are replaced. */
   removed(nodeIds: readonly string[]): void {
     this.#removedNodes = nodeIds;
     for (const { backup } of this.#primaries.values())

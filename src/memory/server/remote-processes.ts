@@ -139,6 +139,7 @@ async function spawn(client: MusterClient, payload: Uint8Array): Promise<Forward
     // Disable retries, because the client waits for this process to exit and does not expect a
     // second run.
     max_retries: 0,
+    ...(spec.allowUntrusted && { allow_untrusted: true }),
     ...(timeoutSeconds > 0 && { timeout_ms: timeoutSeconds * 1000 }),
   });
   return { handle: handleOfTask(task.id), payload: new TextEncoder().encode(task.id) };

@@ -39,9 +39,14 @@ export class Authenticator {
     this.#deps = deps;
   }
 
-  /** For public routes: returns a caller that has only a source address. */
+  /**
+   * For public routes: returns a caller that has only a source address.
+   * @throws PERMISSION_DENIED if an untrusted node forwarded the request, which may be a sign-in.
+   */
   anonymous(request: IncomingMessage): Caller {
-    return { principal: null, source: this.#openSource(request) };
+    const forwarder = this.#openForwarder(request);
+    if (forwarder?.isUntrusted) throw untrustedForwarder(forwarder);
+    return { principal: null, source: this.#source(request, forwarder) };
   }
 
   /**
@@ -56,10 +61,12 @@ export class Authenticator {
     if (!(request.socket instanceof TLSSocket)) return local;
     const { headers } = request;
     const key = keyOf(headers);
-    if (key !== undefined) return this.#byKey(request, key);
-    const forwarder = this.#forwarder(request);
-    const source = this.#source(request, forwarder);
     const session = sessionOf(headers.cookie);
+    const forwarder = this.#forwarder(request);
+    if (forwarder?.isUntrusted && (key ?? session) !== undefined)
+      throw untrustedForwarder(forwarder);
+    const source = this.#source(request, forwarder);
+    if (key !== undefined) return this.#byKey(source, key);
     const found = session === undefined ? undefined : this.#deps.identities.findBySession(session);
     if (found !== undefined) {
       requireSameOrigin(request);
@@ -78,8 +85,7 @@ export class Authenticator {
     return { principal: this.#byCertificate(request), source };
   }
 
-  #byKey(request: IncomingMessage, key: string): Caller {
-    const source = this.#source(request, this.#forwarder(request));
+  #byKey(source: string, key: string): Caller {
     const found = this.#deps.identities.findByKey(key);
     if (found !== undefined) {
       const { name, keyId, role, user, scopes } = found;
@@ -104,18 +110,24 @@ export class Authenticator {
    * Returns the source address for a public route. An invalid client certificate is not an error
    * here, but the forwarded address is then ignored.
    */
-  #openSource(request: IncomingMessage): string {
+  #openForwarder(request: IncomingMessage): NodeRecord | null {
     try {
-      return this.#source(request, this.#forwarder(request));
+      return this.#forwarder(request);
     } catch {
-      return addressOf(request);
+      return null;
     }
   }
 
   #byCertificate(request: IncomingMessage): Principal | null {
     const node = this.#deps.peers.of(request.socket, this.#deps.clock.wallNow());
     if (node === null) return null;
-    return { kind: 'node', actor: `node:${node.name}`, role: null, nodeId: node.id };
+    return {
+      kind: 'node',
+      actor: `node:${node.name}`,
+      role: null,
+      nodeId: node.id,
+      ...(node.isUntrusted && { isUntrusted: true }),
+    };
   }
 
   #source(request: IncomingMessage, forwarder: NodeRecord | null): string {
@@ -127,6 +139,18 @@ export class Authenticator {
       ['local', 'group'].includes(claimed) || isIP(claimed) !== 0 ? claimed : 'unknown';
     return `${original} via ${forwarder.name}`;
   }
+}
+
+/** Only a client that ignores the node's certificate gets this far, so its user must be warned. */
+function untrustedForwarder({ name }: NodeRecord): MusterError {
+  return new MusterError(
+    'PERMISSION_DENIED',
+    `node ${name} is untrusted and cannot forward credentials`,
+    {
+      suggestion:
+        'connect to a trusted node, and replace any API key or password that you sent to this one',
+    },
+  );
 }
 
 function forwardedPrincipal(forwarder: NodeRecord, headers: IncomingHttpHeaders): Principal | null {

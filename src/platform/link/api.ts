@@ -72,14 +72,26 @@ export function handle<From>(
 
 /** Converts a handler's result to an `ack` or `error` message. Never rejects. */
 async function toResponse(id: string, result: Promise<unknown>): Promise<OutgoingMessage> {
-  const about = { original_message_id: id };
   try {
-    return { message_type: 'ack', reply_to: id, data: { ...about, result: await result } };
+    return {
+      message_type: 'ack',
+      reply_to: id,
+      data: { original_message_id: id, result: await result },
+    };
   } catch (error) {
-    const { code, message, details: detail, suggestion: hint } = toMusterError(error);
-    const more = { ...(detail !== undefined && { detail }), ...(hint !== undefined && { hint }) };
-    return { message_type: 'error', reply_to: id, data: { ...about, code, message, ...more } };
+    return errorResponse(id, error);
   }
+}
+
+/** The `error` message that rejects the request with this id. */
+export function errorResponse(id: string, error: unknown): OutgoingMessage {
+  const { code, message, details: detail, suggestion: hint } = toMusterError(error);
+  const more = { ...(detail !== undefined && { detail }), ...(hint !== undefined && { hint }) };
+  return {
+    message_type: 'error',
+    reply_to: id,
+    data: { original_message_id: id, code, message, ...more },
+  };
 }
 
 interface PendingRequest {

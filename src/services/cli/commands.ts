@@ -49,6 +49,9 @@ export function define(program: MusterCommand, run: Run): void {
     ],
   );
   defineService(update);
+  update
+    .optionsGroup('Placement:')
+    .option('--no-allow-untrusted', 'use only trusted nodes from now on');
   update.remoteAction(
     run(async () => (await actions()).updateService),
     '--env-from',

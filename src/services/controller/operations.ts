@@ -448,7 +448,9 @@ function mergedSpec(spec: TaskSpec, change: Partial<TaskSpec>): TaskSpec {
  */
 function urlOf({ name, spec }: ServiceRecord, tasks: DispatcherView): string | null {
   if (publicPortNames(spec).length === 0) return null;
-  const ports = [...tasks.nodes()].flatMap(({ registration }) => registration?.gateway_port ?? []);
+  const ports = [...tasks.nodes()]
+    .filter(({ isUntrusted }) => !isUntrusted)
+    .flatMap(({ registration }) => registration?.gateway_port ?? []);
   if (ports.length === 0) return null;
   const port = Math.min(...ports);
   return `https://${name}.local${port === 443 ? '' : `:${port}`}`;

@@ -2,6 +2,7 @@
  * The service reconciler: stores services, starts and stops their replicas, and publishes gateway
  * routes.
  */
+
 import { isDeepStrictEqual } from 'node:util';
 import type {
   LinkRoute,
@@ -27,6 +28,7 @@ import type {
 } from '../../tasks/controller/reconciler.ts';
 import { describeExit } from '../../tasks/model/outcome.ts';
 import { pinned, pinOf } from '../../tasks/model/placement/selector.ts';
+import { isTrustedFor } from '../../tasks/model/placement/trust.ts';
 import { isPrivatePort, linkedPortName, publicPortNames } from '../../tasks/model/port-spec.ts';
 import type { ActiveTask } from '../../tasks/model/scheduler/active-task.ts';
 import type { QueueSlotBudget } from '../../tasks/model/scheduler/active-tasks.ts';
@@ -60,7 +62,7 @@ export interface ServicesDeps {
   /** The address at which other nodes reach this node, or undefined if it is unknown. */
   addressOf(nodeId: string): string | undefined;
   /** Sends the routing table to the nodes. Called whenever the table changes. */
-  publishRoutes(routes: ServiceRoutes): void;
+  publishRoutes(): void;
 }
 
 /**
@@ -290,7 +292,7 @@ export class Services implements Reconciler {
     const next = { services: routes, ...(links.length > 0 && { links }) };
     if (isDeepStrictEqual(next, this.#routes)) return;
     this.#routes = next;
-    this.#deps.publishRoutes(this.#routes);
+    this.#deps.publishRoutes();
   }
 
   /**
@@ -305,6 +307,7 @@ export class Services implements Reconciler {
     const { id, attempt, nodeId, cancelReason } = task.record;
     const port = portName === undefined ? undefined : task.readiness?.ports[portName];
     if (port === undefined || nodeId === null || cancelReason !== null) return [];
+    if (!isTrustedFor(tasks.node(nodeId) ?? {}, task.record.spec)) return [];
     const host = this.#deps.addressOf(nodeId);
     const gatewayPort = tasks.node(nodeId)?.registration?.gateway_port;
     const isReached = host !== undefined && gatewayPort !== undefined;

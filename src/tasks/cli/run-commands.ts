@@ -211,6 +211,10 @@ export function definePlacementFlags(command: MusterCommand): void {
       'pack tasks onto few nodes, or spread them out',
       placement.enum,
     )
+    .option(
+      '--allow-untrusted',
+      'also use untrusted nodes, unless the work has secrets, volumes or links',
+    )
     .option('--queue-if-unsatisfiable', 'queue the task even if no current node can run it');
 }
 

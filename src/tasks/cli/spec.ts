@@ -72,6 +72,7 @@ export interface RunOptions {
   readonly keepOrder?: boolean;
   readonly failFast?: boolean;
   readonly queueIfUnsatisfiable?: boolean;
+  readonly allowUntrusted?: boolean;
 }
 
 /** Returns the fields that are not undefined, or undefined if there are none. */
@@ -300,6 +301,7 @@ export function taskSpec(
     on_oom: options.onOom,
     on_disconnect: options.onDisconnect,
     replace_after_ms: options.replaceAfter,
+    allow_untrusted: options.allowUntrusted,
     queue_if_unsatisfiable: options.queueIfUnsatisfiable,
   };
   return { command: [...command], ...definedFields(fields) };

@@ -2,6 +2,7 @@
  * Controller operations on task files: inputs, outputs, files retained on nodes, and standard
  * input.
  */
+
 import type { Readable } from 'node:stream';
 import type { Call } from '../../accounts/controller/audit.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
@@ -17,9 +18,12 @@ import type { Links } from '../../platform/link/controller/links.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { files as endpoints } from '../api/files.ts';
 import type { RetainedFileList } from '../model/outcome.ts';
+import { isTrustedFor } from '../model/placement/trust.ts';
 import type { TaskRecord } from '../model/records.ts';
 import type { BlobContent, BlobStored, Blobs } from '../ports/blobs.ts';
+import { isAttemptOf } from './attempt-access.ts';
 import type { Logs } from './logs/logs.ts';
+import type { DispatcherView } from './reconciler.ts';
 import { type Retention, sizeOfFiles } from './retention.ts';
 import type { StdinSpool } from './stdin-spool.ts';
 import type { TaskOperations } from './tasks.ts';
@@ -44,6 +48,7 @@ export interface FileOperationsDeps {
   readonly stdin: StdinSpool;
   readonly tasks: TaskOperations;
   readonly retention: Retention;
+  readonly dispatcher: Pick<DispatcherView, 'node' | 'task'>;
   readonly links: Links;
   readonly logs: Logs;
   /** Limits concurrent downloads of retained files from each node. */
@@ -71,7 +76,9 @@ export class FileOperations {
   };
 
   /** Resolves with the blob's size in bytes. Rejects with NOT_FOUND. */
-  async blobSize({ principal }: AuthenticatedCaller, sha256: string): Promise<number> {
+  async blobSize(caller: AuthenticatedCaller, sha256: string): Promise<number> {
+    const { principal } = caller;
+    if (!this.#mayRead(caller, sha256)) throw noSuchBlob(sha256);
     const sizeBytes = await this.#deps.uploads.stat(sha256);
     if (sizeBytes === undefined) throw noSuchBlob(sha256);
     if (principal.kind !== 'node') this.#deps.uploads.expect(principal.actor, sha256);
@@ -79,10 +86,22 @@ export class FileOperations {
   }
 
   /** Rejects with NOT_FOUND. */
-  async openBlob(sha256: string): Promise<BlobContent> {
-    const content = await this.#deps.blobs.get(sha256);
+  async openBlob(caller: AuthenticatedCaller, sha256: string): Promise<BlobContent> {
+    const content = this.#mayRead(caller, sha256) ? await this.#deps.blobs.get(sha256) : undefined;
     if (content === undefined) throw noSuchBlob(sha256);
     return content;
+  }
+
+  /** For an untrusted node, only the inputs of its current attempts exist. */
+  #mayRead({ principal }: AuthenticatedCaller, sha256: string): boolean {
+    if (principal.kind !== 'node' || !principal.isUntrusted) return true;
+    const { dispatcher } = this.#deps;
+    return [...(dispatcher.node(principal.nodeId)?.tasks.keys() ?? [])]
+      .flatMap((id) => dispatcher.task(id)?.spec ?? [])
+      .some(
+        (spec) =>
+          isTrustedFor(principal, spec) && spec.inputs?.some((input) => input.sha256 === sha256),
+      );
   }
 
   /**
@@ -100,7 +119,8 @@ export class FileOperations {
     if (principal.kind === 'node') {
       const task = await this.#deps.tasks.find(taskId ?? '').catch(() => undefined);
       const owner = task?.nodeId === principal.nodeId ? task.owner : principal.actor;
-      const isQuotaEnforced = this.#deps.identities.roleOfOwner(owner) !== 'admin';
+      const isQuotaEnforced =
+        principal.isUntrusted === true || this.#deps.identities.roleOfOwner(owner) !== 'admin';
       return await uploads.store({ account: owner, isQuotaEnforced }, sha256, content);
     }
     const stored = await uploads.store(senderOf(caller), sha256, content);
@@ -116,7 +136,7 @@ export class FileOperations {
   ): Promise<BlobContent> {
     const task = await this.#deps.tasks.find(taskId, caller);
     const output = task.outcome?.outputs?.find((file) => file.path === path);
-    if (output !== undefined) return await this.openBlob(output.sha256);
+    if (output !== undefined) return await this.openBlob(caller, output.sha256);
     throw new MusterError('NOT_FOUND', 'the task has no such output file', {
       details: JSON.stringify(path.slice(0, 200)),
       suggestion: `list its outputs with \`muster tasks show ${task.id}\``,
@@ -197,9 +217,9 @@ export class FileOperations {
     attempt: number,
     signal: AbortSignal,
   ): Promise<AsyncGenerator<Buffer>> {
-    const nodeId = requireNode(caller);
+    requireNode(caller);
     const task = await this.#deps.tasks.find(taskId);
-    if (task.nodeId !== nodeId || task.attempt !== attempt) {
+    if (!isAttemptOf(caller, task, attempt)) {
       throw new MusterError('PERMISSION_DENIED', 'the attempt is not running on this node');
     }
     return this.#deps.stdin.read(task.id, signal);

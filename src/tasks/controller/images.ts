@@ -1,4 +1,5 @@
 /** Relays container images between nodes when no registry provides them. */
+
 import { hasRole } from '../../accounts/model/roles.ts';
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import { parseImageName } from '../../drivers/images/model/reference.ts';
@@ -10,6 +11,7 @@ import { taskLimits } from '../limits.ts';
 import type { TaskRecord } from '../model/records.ts';
 import type { NodeStatus } from '../model/scheduler/fleet-node.ts';
 import { inputOfImage } from '../model/spec.ts';
+import { isAttemptOf } from './attempt-access.ts';
 import type { Logs } from './logs/logs.ts';
 import type { Queue } from './queue.ts';
 import type { DispatcherView } from './reconciler.ts';
@@ -65,7 +67,7 @@ export class Images {
     const task = await this.#deps.tasks.find(taskId);
     const { image: name, inputs = [] } = task.spec;
     const isFile = name !== undefined && inputs.some(({ path }) => path === inputOfImage(name));
-    if (task.nodeId !== nodeId || task.attempt !== attempt || name === undefined || isFile) {
+    if (!isAttemptOf(caller, task, attempt) || name === undefined || isFile) {
       throw new MusterError(
         'PERMISSION_DENIED',
         'this node is not running an attempt that needs this image',
@@ -127,7 +129,7 @@ export class Images {
   /**
    * How far a node is trusted to resolve a tag for this task; lower is better. The submitter's own
    * node comes first, then the controller's, then nodes whose local users are operators. Infinity
-   * means untrusted.
+   * means that the node may not resolve it. The control link refuses to query untrusted nodes at all.
    */
   #rank({ id, name }: NodeStatus, { owner }: TaskRecord): number {
     const [ownerNode] = owner.startsWith('node:') ? owner.slice('node:'.length).split('/') : [];

@@ -1,6 +1,7 @@
 /** Combines a node's stored record with the scheduler's live state. */
 
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
+import { effectiveRoles } from '../../cluster/identity/model/trust.ts';
 import type { Liveness } from '../../cluster/nodes/model/liveness.ts';
 import { noResources } from '../model/placement/candidate.ts';
 import type { FleetNode, NodeStatus } from '../model/scheduler/fleet-node.ts';
@@ -21,9 +22,10 @@ export function nodeStatus(
     cause,
     draining: record.draining,
     lending: live?.lending ?? null,
-    roles: record.roles,
+    isUntrusted: record.isUntrusted ?? false,
+    roles: effectiveRoles(record),
     address,
-    gatewayPort: registration?.gateway_port ?? null,
+    gatewayPort: record.isUntrusted ? null : (registration?.gateway_port ?? null),
     version: registration?.device_info.version ?? null,
     profile: registration && {
       platform: registration.device_info.platform,

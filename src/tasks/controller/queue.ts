@@ -29,6 +29,7 @@ import { CommitLoop, type Turn } from '../../platform/store/controller/commit-lo
 import type { Paged, Store, TaskFilter, TaskPage, Write } from '../../platform/store/ports.ts';
 import { priorityOf } from '../model/placement/demand.ts';
 import { type Explanation, impossibleTask } from '../model/placement/explanation.ts';
+import { trustNeedOf } from '../model/placement/trust.ts';
 import {
   type AttemptRecord,
   completingAttempt,
@@ -134,6 +135,7 @@ export class Queue {
       boot: deps.boot ?? '',
       onDropped: deps.onDropped,
       nameOf: (nodeId) => this.#members.get(nodeId)?.name,
+      isUntrusted: (nodeId) => this.#members.get(nodeId)?.isUntrusted === true,
     });
     this.#emitEvents = deps.onEvents ?? (() => {});
     this.#onError = deps.failed ?? raise;
@@ -324,6 +326,13 @@ export class Queue {
     });
   }
 
+  /** The number of attempts on the node that may not run on an untrusted node. */
+  countRequiringTrust(nodeId: string): number {
+    const ids = [...(this.#dispatcher.node(nodeId)?.tasks.keys() ?? [])];
+    const specs = ids.flatMap((id) => this.#dispatcher.task(id)?.spec ?? []);
+    return specs.filter((spec) => trustNeedOf(spec) !== null).length;
+  }
+
   /** The address at which other nodes reach this node, or undefined if it is unknown. */
   addressOf(nodeId: string): string | undefined {
     const { registration } = this.#dispatcher.node(nodeId) ?? {};
@@ -467,7 +476,9 @@ export class Queue {
     const news = this.#dispatcher.takeNodeChanges();
     const isMeasured = input.type === 'message' && isMeasurement(input.message);
     if (news.length > 0 || !isMeasured) this.#fleetVersion += 1;
-    if (news.length > 0 || input.type === 'member') this.#isFleetChanged = true;
+    // A registration can change the port of a node's gateway, which the routes contain.
+    if (news.length > 0 || input.type === 'member' || input.type === 'register')
+      this.#isFleetChanged = true;
     this.#emitEvents(news.flatMap(nodeEvents));
   }
 

@@ -400,6 +400,10 @@ export const TaskSpec = Type.Object(
       }),
       on_disconnect: Type.Enum(['reschedule', 'exclusive', 'wait']),
       replace_after_ms: Type.Integer({ minimum: 1000, maximum: taskLimits.timeoutMsMax }),
+      allow_untrusted: Type.Boolean({
+        description:
+          'allow untrusted nodes, which can read the task and forge its results; has no effect with secrets, volumes or links',
+      }),
       queue_if_unsatisfiable: Type.Boolean({
         description: 'queue the task even if no known node could ever run it',
       }),

@@ -153,7 +153,7 @@ export function blobRoutes(app: App, files: FileOperations): void {
       },
     },
     async (request, reply) => {
-      const blob = await files.openBlob(request.params.sha256);
+      const blob = await files.openBlob(authenticatedCaller(request.caller), request.params.sha256);
       abortOnPermissionLoss(reply);
       return reply.header('content-length', blob.sizeBytes).type(octetStreamType).send(blob.stream);
     },

@@ -14,6 +14,7 @@ fn main() -> muster::Result<()> {
         persist: true,
         replicas: 1,
         gpu: false,
+        allow_untrusted: false,
     };
     let twice = Region { persist: false, replicas: 2, ..persistent };
     let on_gpu = Region { persist: false, gpu: true, ..persistent };

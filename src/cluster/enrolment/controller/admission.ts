@@ -85,6 +85,8 @@ export function sha256(data: Uint8Array): Uint8Array {
 export interface Grant {
   readonly roles: readonly NodeRole[];
   readonly localRole: LocalRole;
+  /** Also applies to a node that rejoins, so that joining again can lower trust but never raise it. */
+  readonly isUntrusted?: boolean;
 }
 
 /** A certificate signing request, signed with the requesting member's identity key. */
@@ -161,7 +163,9 @@ export class Admission {
     const others = this.#registry.active().filter((node) => node.id !== nodeId);
     const name = known?.name ?? this.freeName(application.name, nodeId);
     const addresses = unclaimedAddresses(application.addresses, others);
-    const subject = { nodeId, name, addresses };
+    const isUntrusted = known?.isUntrusted === true || grant.isUntrusted === true;
+    const isLosingTrust = isUntrusted && known !== undefined && !known.isUntrusted;
+    const subject = { nodeId, name, addresses, isClientOnly: isUntrusted };
     const issued = await this.#deps.authority.issue(application.certificateRequest, subject);
     const node: NodeRecord = {
       ...known,
@@ -178,7 +182,8 @@ export class Admission {
       joinedAt: known?.joinedAt ?? now,
       removedAt: null,
       draining: known?.draining ?? false,
-      localRole: known?.localRole ?? grant.localRole,
+      localRole: isLosingTrust ? 'none' : (known?.localRole ?? grant.localRole),
+      ...(isUntrusted && { isUntrusted }),
     };
     await this.#registry.commit(node, audit);
     return this.#membership(node, issued.pem);
@@ -220,7 +225,8 @@ export class Admission {
     const node = await this.checkRenewal(nodeId, request);
     const others = this.#registry.active().filter((other) => other.id !== nodeId);
     const accepted = unclaimedAddresses(addresses, others);
-    const subject = { nodeId, name: node.name, addresses: accepted, names };
+    const isClientOnly = node.isUntrusted === true;
+    const subject = { nodeId, name: node.name, addresses: accepted, names, isClientOnly };
     const issued = await this.#deps.authority.issue(request.csr_pem, subject);
     const renewed: NodeRecord = {
       ...node,

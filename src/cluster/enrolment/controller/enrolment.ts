@@ -1,15 +1,13 @@
 /** The controller's entry point for enrolling, renewing, renaming and removing nodes. */
+
 import { fromHex, toHex } from '../../../lib/bytes.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { Mutex } from '../../../lib/mutex.ts';
 import { type AuditedCommit, commitWith } from '../../../platform/store/controller/collection.ts';
 import type { Write } from '../../../platform/store/ports.ts';
 import { cleanNodeName } from '../../identity/model/node-id.ts';
-import {
-  defaultLocalRole,
-  defaultRoles,
-  type NodeRecord,
-} from '../../identity/model/node-record.ts';
+import { defaultRoles, type NodeRecord } from '../../identity/model/node-record.ts';
+import { checkTrustAllows, defaultLocalRoleFor } from '../../identity/model/trust.ts';
 import { clusterLimits } from '../../limits.ts';
 import {
   type PeerCertificate,
@@ -189,7 +187,9 @@ export class Enrolment {
   ): Promise<NodeRecord> {
     return this.#exclusive.run(async () => {
       const application = this.#requests.approvable(requestId);
-      const fullGrant = { roles: defaultRoles, localRole: defaultLocalRole, ...grant };
+      const localRole = defaultLocalRoleFor(grant.isUntrusted === true);
+      const fullGrant = { roles: defaultRoles, localRole, ...grant };
+      checkTrustAllows(grant.isUntrusted, fullGrant);
       const membership = await this.#admission.admit(application, fullGrant, audit);
       this.#requests.approve(requestId, membership);
       return this.#member(application.nodeId);
@@ -345,11 +345,13 @@ export class Enrolment {
   /**
    * Applies the name from the node's own configuration, with a numeric suffix if it is taken.
    * Previous names of other nodes count as taken, because tasks may still refer to them.
+   * An untrusted node cannot choose a name, because selectors and ownership refer to names.
    */
   async applyConfiguredName(nodeId: string, requestedName: string): Promise<void> {
     const name = cleanNodeName(requestedName);
     await this.#exclusive.run(async () => {
       const node = this.#member(nodeId);
+      if (node.isUntrusted) return;
       const free = this.#admission.freeName(name, nodeId);
       const isNumbered =
         node.name.startsWith(`${name}-`) && /^\d+$/.test(node.name.slice(name.length + 1));
@@ -362,9 +364,7 @@ export class Enrolment {
   removeNode(nodeId: string, audit: AuditedCommit): Promise<void> {
     return this.#exclusive.run(async () => {
       const node = this.#member(nodeId);
-      // Check the list of controllers instead of the node's roles. A join code may have granted the
-      // controller role to a node that does not run a controller.
-      if (this.#deps.facts().controllers.some(({ node_id: id }) => id === nodeId)) {
+      if (this.#isController(nodeId)) {
         throw new MusterError('CONFLICT', 'the controller cannot be removed', {
           details: 'this node is the only controller and holds the cluster state',
           suggestion:
@@ -373,6 +373,32 @@ export class Enrolment {
       }
       await this.#registry.revoke(node, this.#deps.clock.wallNow(), audit);
     });
+  }
+
+  /**
+   * Changes the trust in a node. A node that loses trust also loses its local role. Rejects with
+   * NOT_FOUND, or CONFLICT for a controller.
+   */
+  setTrust(nodeId: string, isTrusted: boolean, audit: AuditedCommit): Promise<NodeRecord> {
+    const change = (): Partial<NodeRecord> => {
+      if (isTrusted) return { isUntrusted: false };
+      if (!this.#isController(nodeId)) return { isUntrusted: true, localRole: 'none' };
+      throw new MusterError('CONFLICT', 'the controller cannot be untrusted', {
+        details: 'this node holds the cluster state, the secrets and the CA key',
+        suggestion: 'move the controller to another machine with muster backup and muster restore',
+      });
+    };
+    return this.updateNode(nodeId, change, audit);
+  }
+
+  /** Returns the ids of the members that are untrusted. */
+  untrustedNodeIds(): string[] {
+    return this.#registry.active().flatMap(({ id, isUntrusted }) => (isUntrusted ? [id] : []));
+  }
+
+  /** Checks the actual controllers. A join code may have granted a role that the node does not run. */
+  #isController(nodeId: string): boolean {
+    return this.#deps.facts().controllers.some(({ node_id: id }) => id === nodeId);
   }
 
   #renamed(node: NodeRecord, name: string): Partial<NodeRecord> {

@@ -6,7 +6,8 @@ import { type AuditedCommit, commitWith } from '../../../platform/store/controll
 import type { Write } from '../../../platform/store/ports.ts';
 import type { AuditRecord } from '../../../tasks/model/records.ts';
 import { nodeIdOfKey } from '../../identity/model/node-id.ts';
-import { defaultLocalRole, defaultRoles } from '../../identity/model/node-record.ts';
+import { defaultRoles } from '../../identity/model/node-record.ts';
+import { checkTrustAllows, defaultLocalRoleFor } from '../../identity/model/trust.ts';
 import { clusterLimits } from '../../limits.ts';
 import {
   caFingerprintBytes,
@@ -59,6 +60,8 @@ export class JoinCodes {
     const ttlMs = options.ttlMs ?? joinCodeMsDefault;
     checkOptions(options.addresses, ttlMs);
     if (options.roles?.includes('controller')) throw secondController();
+    const { isUntrusted = false } = options;
+    checkTrustAllows(isUntrusted, options);
     const now = this.#deps.clock.wallNow();
     const { usable, expired } = await this.#partition(now);
     if (usable.length >= clusterLimits.joinCodesMax) {
@@ -85,7 +88,8 @@ export class JoinCodes {
       wrongTries: 0,
       usedBy: null,
       roles: options.roles ?? defaultRoles,
-      localRole: options.localRole ?? defaultLocalRole,
+      localRole: options.localRole ?? defaultLocalRoleFor(isUntrusted),
+      ...(isUntrusted && { isUntrusted }),
       ...(options.maker && { maker: options.maker }),
     };
     await audit.commit(this.#deps.store, [

@@ -12,7 +12,7 @@ import { isoTime } from '../../../lib/wall-time.ts';
 import { type Caller, creatorOfCaller } from '../../../platform/http/api/caller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
 import type { ControllerView } from '../../api.ts';
-import { defaultLocalRole } from '../../identity/model/node-record.ts';
+import { defaultLocalRoleFor } from '../../identity/model/trust.ts';
 import type { ActiveJoinCodeView, joining as endpoints, JoinRequestView } from '../api.ts';
 import type { JoinCodeRecord } from '../model/join-code.ts';
 import type {
@@ -52,13 +52,15 @@ export function joiningOperations({
   };
   return {
     async invite(input, { caller, commit }) {
-      const { ttl_ms: ttlMs, roles, local_role: localRole = defaultLocalRole } = input;
+      const { ttl_ms: ttlMs, roles, untrusted: isUntrusted = false } = input;
+      const { local_role: localRole = defaultLocalRoleFor(isUntrusted) } = input;
       const addresses = controllers().map(({ https }) => https);
       const options = {
         addresses: addresses.slice(0, codeAddressesMax),
         ...(ttlMs !== undefined && { ttlMs }),
         ...(roles !== undefined && { roles }),
         localRole,
+        isUntrusted,
         maker: creatorOfCaller(caller),
       };
       const created = await enrolment.createJoinCode(options, commit);
@@ -69,6 +71,7 @@ export function joiningOperations({
         command: `muster join ${created.code}`,
         install_command: buildInstallCommand(`https://${addresses[0]}`, created.id, created.code),
         local_role: localRole,
+        trusted: !isUntrusted,
       };
     },
     /** Newest first. */
@@ -80,10 +83,11 @@ export function joiningOperations({
      * Approves a join request. If `digits` is given, it must match the request's verification
      * digits.
      */
-    async approve({ id, digits, local_role: localRole = defaultLocalRole }, { commit }) {
+    async approve({ id, digits, untrusted: isUntrusted = false, ...input }, { commit }) {
+      const { local_role: localRole = defaultLocalRoleFor(isUntrusted) } = input;
       const request = requestOf(id);
       if (digits !== undefined && digits !== request.digits) throw digitsMismatchError(request);
-      const node = await enrolment.approve(id, commit, { localRole });
+      const node = await enrolment.approve(id, commit, { localRole, isUntrusted });
       return { ...requestView(request), name: node.name, state: 'approved' };
     },
     async deny({ id }, { commit }) {
@@ -101,6 +105,7 @@ function openJoinCodeView(record: JoinCodeRecord): ActiveJoinCodeView {
     expires_at: isoTime(record.expiresAt),
     roles: record.roles,
     local_role: record.localRole,
+    trusted: record.isUntrusted !== true,
   };
 }
 

@@ -141,6 +141,8 @@ export interface JoinCodeRecord {
   /** Roles granted to the joining node. */
   readonly roles: readonly NodeRole[];
   readonly localRole: LocalRole;
+  /** Whether the joining node is untrusted. Absent means false. */
+  readonly isUntrusted?: boolean;
   /** The creator. Absent if the code was created locally on a controller. */
   readonly maker?: Creator;
 }

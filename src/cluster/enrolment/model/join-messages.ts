@@ -156,6 +156,8 @@ export const ClusterFacts = Type.Object({
   removed_nodes: Type.Optional(
     Type.Array(text(64), { maxItems: clusterLimits.removedNodesSentMax }),
   ),
+  /** Ids of untrusted nodes, which get no tunnels to replicas and no copies of memory regions. */
+  untrusted_nodes: Type.Optional(Type.Array(text(64), { maxItems: clusterLimits.nodesMax })),
 });
 export type ClusterFacts = Static<typeof ClusterFacts>;
 

@@ -5,7 +5,7 @@ import type { LocalRole, NodeRole } from './node-roles.ts';
 
 /** Default roles of a joining node. */
 export const defaultRoles: readonly NodeRole[] = ['worker', 'memory'];
-/** Default local role of a joining node. */
+/** Default local role of a trusted node. */
 export const defaultLocalRole: LocalRole = 'submitter';
 
 /** A node in the store (collection `nodes`, keyed by id). Times are in Unix ms. */
@@ -42,6 +42,8 @@ export interface NodeRecord {
   /** A draining node accepts no new work, but its running work continues. */
   readonly draining: boolean;
   readonly localRole: LocalRole;
+  /** Set only by an admin, never from a node's own reports. Absent means that the node is trusted. */
+  readonly isUntrusted?: boolean;
   /** User-assigned labels. Absent if there are none. */
   readonly labels?: Readonly<Record<string, string>>;
 }

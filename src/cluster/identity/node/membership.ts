@@ -64,13 +64,13 @@ export function credentialsOf(
   membership: JoinAnswer,
 ): TlsCredentials {
   const cas = trustedCas(membership);
-  const { removed_nodes: removedNodes = [] } = membership;
+  const { removed_nodes: removedNodes = [], untrusted_nodes: untrustedNodes = [] } = membership;
   const { own, links } = certificatesOf(membership.certificate_pem);
   const [first = '', last = first] = own;
   // If no previous CA is trusted, stop sending the cross-certificates that chain to one. The
   // previous CA then stops working for all clients at the same time.
   if (cas.length === 1) {
-    return { keyPem, certificatePem: last, caPem: cas.join('\n'), removedNodes };
+    return { keyPem, certificatePem: last, caPem: cas.join('\n'), removedNodes, untrustedNodes };
   }
   const known = namesIn(first);
   const names = namesIn(last).filter((name) => !known.includes(name));
@@ -79,6 +79,7 @@ export function credentialsOf(
     certificatePem: [first, ...links].join(''),
     caPem: cas.join('\n'),
     removedNodes,
+    untrustedNodes,
     ...(names.length > 0 && { named: { certificatePem: last, names } }),
   };
 }
@@ -104,6 +105,14 @@ export function pemsIn(text: string): readonly string[] {
 /** Whether one of the CAs, given in PEM, signed the certificate. */
 export function isSignedBy(certificate: X509Certificate, cas: readonly string[]): boolean {
   return cas.some((pem) => certificate.verify(new X509Certificate(pem).publicKey));
+}
+
+/** The object identifier of the extended key usage `serverAuth` (RFC 5280, 4.2.1.12). */
+const serverAuth = '1.3.6.1.5.5.7.3.1';
+
+/** Whether the certificate was issued to an untrusted node, so that TLS clients reject it. */
+export function isClientOnly(certificate: X509Certificate): boolean {
+  return !certificate.keyUsage.includes(serverAuth);
 }
 
 function namesIn(pem: string): readonly string[] {

@@ -1,8 +1,8 @@
 /** Handlers for `muster nodes`. */
 import { localRoles, localRoleText } from '../../../accounts/model/roles.ts';
 import { type Cli, listing, showing } from '../../../cli/cli.ts';
-import { canPrompt, confirm } from '../../../cli/prompt.ts';
-import { fromNow, viewOf } from '../../../cli/render/column.ts';
+import { canPrompt, confirm, promptLine } from '../../../cli/prompt.ts';
+import { fromNow, viewOf, yesNo } from '../../../cli/render/column.ts';
 import { renderJsonLine } from '../../../cli/render/json.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
@@ -10,9 +10,9 @@ import { MusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
 import { platformLimits } from '../../../platform/limits.ts';
 import type { ActiveJoinCodeView, JoinCodeView, JoinRequestView } from '../../enrolment/api.ts';
-import { defaultLocalRole } from '../../identity/model/node-record.ts';
 import type { LocalRole, NodeRole } from '../../identity/model/node-roles.ts';
-import type { LocalRoleView, NodeView } from '../api.ts';
+import { defaultLocalRoleFor } from '../../identity/model/trust.ts';
+import type { LocalRoleView, NodeTrustView, NodeView } from '../api.ts';
 import type { NodeState } from '../model/liveness.ts';
 import { digitsText, joinRequestView, machineView, nodeListView, nodeView } from './views.ts';
 
@@ -67,19 +67,22 @@ function shownText(nodes: readonly NodeView[]): string {
 export async function inviteNode(
   cli: Cli,
   _: Arguments,
-  options: { ttl?: number; role?: readonly NodeRole[]; localRole?: LocalRole },
+  options: { ttl?: number; role?: readonly NodeRole[]; localRole?: LocalRole; untrusted?: boolean },
 ): Promise<void> {
-  const { ttl, role, localRole } = options;
+  const { ttl, role, localRole, untrusted } = options;
   const code = await cli.request('POST /join/codes', {
     ttl_ms: ttl,
     roles: role,
     local_role: localRole,
+    untrusted,
   });
   await cli.showOne(joinCodeView, code);
   if (cli.format !== 'table' || cli.quiet) return;
   await cli.note(
     'run COMMAND on the new machine, or INSTALL COMMAND if Muster is not installed there',
   );
+  if (code.trusted)
+    await cli.note('the machine will be trusted with secrets; for a borrowed one, use --untrusted');
 }
 
 /** Finds a join request by ID or name, or the only pending one if `selected` is absent. */
@@ -108,16 +111,20 @@ async function findRequest(client: MusterClient, selected?: string): Promise<Joi
 export async function approveRequest(
   cli: Cli,
   [selected]: Arguments,
-  options: { digits?: string; yes?: boolean; localRole?: LocalRole },
+  options: { digits?: string; yes?: boolean; localRole?: LocalRole; untrusted?: boolean },
 ): Promise<number> {
   const client = await cli.client();
   const request = await findRequest(client, selected);
   const digits = options.digits?.replaceAll(/\s/g, '');
-  const localRole = options.localRole ?? defaultLocalRole;
-  if (digits === undefined && !options.yes) {
-    const machine = `${printable(request.name)} at ${printable(request.address)}`;
+  const isConfirmed = digits !== undefined || options.yes === true;
+  const machine = `${printable(request.name)} at ${printable(request.address)}`;
+  const untrusted =
+    options.untrusted ?? (!isConfirmed && canPrompt(cli) && (await promptIsBorrowed(machine)));
+  const localRole = options.localRole ?? defaultLocalRoleFor(untrusted);
+  if (!isConfirmed) {
     const question =
       `${machine} should show the verification digits ${digitsText(request.digits)}. ` +
+      `It will join as ${untrusted ? 'an untrusted' : 'a trusted'} node. ` +
       `Its local users will be able to ${localRoleText[localRole]} (--local-role). Approve?`;
     // If the user cannot be prompted, require the request to be named. The only pending request is
     // not necessarily the one that the user expects.
@@ -128,9 +135,16 @@ export async function approveRequest(
     id: request.id,
     ...(digits !== undefined && { digits }),
     local_role: localRole,
+    untrusted,
   });
   await cli.showOne(joinRequestView, approved);
   return 0;
+}
+
+/** An empty answer selects trusted. Any answer that is not a clear yes selects untrusted. */
+async function promptIsBorrowed(machine: string): Promise<boolean> {
+  const question = `Do you trust ${machine} with secrets and certificates? Answer no for a borrowed machine. [Y/n] `;
+  return !/^(y|yes|)$/i.test(await promptLine(question));
 }
 
 function requestNotNamed({ id, name, digits }: JoinRequestView): MusterError {
@@ -153,6 +167,14 @@ export const setDraining =
   (enabled: boolean) =>
   async (cli: Cli, [id = '']: Arguments): Promise<void> => {
     await showChanged(cli, await cli.request('POST /nodes/:id/drain', { id, enabled }));
+  };
+
+export const setTrust =
+  (trusted: boolean) =>
+  async (cli: Cli, [id = '']: Arguments): Promise<void> => {
+    const result = await cli.request('POST /nodes/:id/trust', { id, trusted });
+    await cli.showOne(trustView, result);
+    for (const note of result.notes) await cli.note(printable(note));
   };
 
 export async function labelNode(cli: Cli, [name = '', ...labels]: Arguments): Promise<void> {
@@ -210,6 +232,7 @@ const joinCodeView = viewOf<JoinCodeView>('code', {
   id: [],
   code: {},
   command: {},
+  trusted: { as: yesNo },
   local_role: localRole,
   install_command: { title: 'install command' },
   expires_at: { title: 'expires', as: fromNow },
@@ -217,10 +240,19 @@ const joinCodeView = viewOf<JoinCodeView>('code', {
 
 const localRoleView = viewOf<LocalRoleView>('node', { node: {}, local_role: localRole });
 
+const trustView = viewOf<NodeTrustView>('node', {
+  node: {},
+  trusted: { as: yesNo },
+  local_role: localRole,
+  tasks_stopped: {},
+  notes: [],
+});
+
 const openJoinCodeView = viewOf<ActiveJoinCodeView>('id', {
   id: {},
   roles: { value: (code) => code.roles.join(' ') },
   local_role: {},
+  trusted: { as: yesNo },
   created_at: {},
   expires_at: { title: 'expires', as: fromNow },
 });

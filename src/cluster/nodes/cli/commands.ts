@@ -45,6 +45,14 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster nodes undrain laptop', 'undo muster nodes drain'],
   ]).remoteAction(run(async () => (await actions()).setDraining(false)));
 
+  leaf(nodes, 'trust <node>', 'let a node run any work and receive secrets and certificates', [
+    ['muster nodes trust laptop', 'undo --untrusted or muster nodes untrust'],
+  ]).remoteAction(run(async () => (await actions()).setTrust(true)));
+
+  leaf(nodes, 'untrust <node>', 'treat a node as borrowed; work that requires trust moves off it', [
+    ['muster nodes untrust laptop', 'from now on, it runs only work with --allow-untrusted'],
+  ]).remoteAction(run(async () => (await actions()).setTrust(false)));
+
   leaf(nodes, 'label <node> <labels...>', 'set or remove node labels, for use in node selectors', [
     ['muster nodes label nas rack=2 ssd=yes', 'then: muster run --on rack=2 -- COMMAND'],
     ['muster nodes label nas ssd=', 'an empty value removes the label'],
@@ -71,9 +79,12 @@ export function define(program: MusterCommand, run: Run): void {
 
 function localRoleOption(): Option {
   const description =
-    'role of the node’s local users (default: submitter, limited to their own tasks)';
+    'role of the node’s local users (default: submitter, limited to their own tasks; none with --untrusted)';
   return choiceOption('--local-role <role>', description, [...localRoles]);
 }
+
+const untrustedHelp =
+  'admit a borrowed machine: it gets no secrets or certificates, and runs only work with --allow-untrusted';
 
 /** Defines the commands for join codes and join requests. */
 function defineJoining(nodes: MusterCommand, run: Run): void {
@@ -82,6 +93,7 @@ function defineJoining(nodes: MusterCommand, run: Run): void {
   leaf(nodes, 'invite', 'create a single-use join code', [
     ['muster nodes invite', 'print the command for the new machine; valid for 10 minutes'],
     ['muster nodes invite --ttl 1h --role worker', 'valid for an hour, for a worker-only node'],
+    ['muster nodes invite --untrusted', 'for a borrowed machine'],
     ['muster nodes invite --quiet', 'print only the code'],
   ])
     .duration('--ttl <duration>', 'how long the code is valid (default: 10m)', {
@@ -90,6 +102,7 @@ function defineJoining(nodes: MusterCommand, run: Run): void {
     })
     .choices('--role <role>', 'roles of the new node (default: worker and memory)', newRoleNames)
     .addOption(localRoleOption())
+    .option('--untrusted', untrustedHelp)
     .remoteAction(run(async () => (await actions()).inviteNode));
 
   leaf(nodes, 'invites', 'list active join codes', [
@@ -111,6 +124,7 @@ function defineJoining(nodes: MusterCommand, run: Run): void {
     ['muster nodes approve nas --local-role admin', 'make its local users cluster admins'],
   ])
     .addOption(localRoleOption())
+    .option('--untrusted', untrustedHelp)
     .option('--digits <digits>', 'the six verification digits shown on the joining machine')
     .option('-y, --yes', 'skip the confirmation prompt')
     .remoteAction(run(async () => (await actions()).approveRequest));

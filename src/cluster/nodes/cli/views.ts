@@ -33,7 +33,11 @@ const stateField = {
 };
 
 function stateText(node: NodeView): string {
-  const notes = [node.draining && 'draining', isNotLending(node) && 'not lending'];
+  const notes = [
+    !node.trusted && 'untrusted',
+    node.draining && 'draining',
+    isNotLending(node) && 'not lending',
+  ];
   return [node.state, ...notes].filter((note) => note !== false).join(', ');
 }
 
@@ -77,6 +81,7 @@ const nodeFields: Fields<NodeView> = {
   state: stateField,
   cause: { title: 'reason' },
   draining: { as: yesNo },
+  trusted: { as: yesNo },
   lending: [
     {
       key: 'lent',

@@ -1,4 +1,5 @@
 /** Controller handlers for the node endpoints, and the API views of nodes. */
+
 import type { Audit, Call } from '../../../accounts/controller/audit.ts';
 import type { Identities } from '../../../accounts/controller/identities.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
@@ -15,6 +16,7 @@ import type { NodeStatus } from '../../../tasks/model/scheduler/fleet-node.ts';
 import type { Enrolment } from '../../enrolment/controller/enrolment.ts';
 import { cleanNodeName } from '../../identity/model/node-id.ts';
 import type { NodeRecord } from '../../identity/model/node-record.ts';
+import { checkTrustAllows, trustNotes, untrustNotes } from '../../identity/model/trust.ts';
 import {
   downsampleStepMs,
   type HistoryPart,
@@ -28,6 +30,7 @@ import {
   type HistoryView,
   lendingView,
   type NodeMetricsView,
+  type NodeTrustView,
   type NodeView,
   type TrendView,
 } from '../api.ts';
@@ -120,15 +123,21 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
       return nodeView(find(id));
     },
     async rename({ id: nameOrId, name }, { commit }) {
-      const { id } = find(nameOrId);
-      const configuredName = queue.dispatcher.node(id)?.registration?.name;
+      const { id, isUntrusted } = find(nameOrId);
+      const configuredName = isUntrusted
+        ? undefined
+        : queue.dispatcher.node(id)?.registration?.name;
       if (configuredName !== undefined && cleanNodeName(configuredName) !== name)
         throw configuredNameError(configuredName);
       await enrolment.renameNode(id, name, commit);
       return nodeView(find(id));
     },
     async setLocalRole({ id, local_role: localRole }, { commit }) {
-      const node = await enrolment.updateNode(find(id).id, () => ({ localRole }), commit);
+      const change = ({ isUntrusted }: NodeRecord) => {
+        checkTrustAllows(isUntrusted, { localRole });
+        return { localRole };
+      };
+      const node = await enrolment.updateNode(find(id).id, change, commit);
       return { node: node.name, local_role: node.localRole };
     },
     /**
@@ -140,12 +149,26 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
       const requested = { change, actor, source: caller.source };
       return lendingView(await links.request(find(id).id, 'lending_request', requested));
     },
+    setTrust: ({ id, trusted }, { commit }) => setTrust(deps, find(id).id, trusted, commit),
     async remove({ id: nameOrId }, { commit }) {
       const node = find(nameOrId);
       await enrolment.removeNode(node.id, withCredentialRevocation(identities, node.id, commit));
       return nodeView({ ...node, state: 'removed', cause: 'removed from the cluster' });
     },
   };
+}
+
+async function setTrust(
+  { queue, enrolment, identities }: NodeOperationsDeps,
+  nodeId: string,
+  trusted: boolean,
+  commit: AuditedCommit,
+): Promise<NodeTrustView> {
+  const stopped = trusted ? 0 : queue.countRequiringTrust(nodeId);
+  const audited = trusted ? commit : withCredentialRevocation(identities, nodeId, commit);
+  const node = await enrolment.setTrust(nodeId, trusted, audited);
+  const notes = trusted ? trustNotes(node) : untrustNotes(node.name, stopped);
+  return { node: node.name, trusted, local_role: node.localRole, tasks_stopped: stopped, notes };
 }
 
 /** Applies `KEY=VALUE` changes to the labels. Throws CONFLICT above the limit. */
@@ -296,6 +319,7 @@ export function nodeView(node: NodeStatus): NodeView {
     state: node.state,
     cause: node.cause,
     draining: node.draining,
+    trusted: !node.isUntrusted,
     lending: node.lending && lendingView(node.lending),
     roles: node.roles,
     address: node.address,

@@ -28,6 +28,8 @@ export interface KnownFleetDeps {
   readonly clock: Clock;
   /** Returns this node's id and name. */
   self(): { readonly id: string; readonly name: string };
+  /** Returns the ids of the nodes that the controller last reported as untrusted. */
+  untrustedNodes?(): readonly string[];
   /** Returns the gossip members. */
   members(): readonly MemberView[];
   /** Returns the nodes discovered by beacon on the local networks. */
@@ -87,7 +89,10 @@ export class KnownFleet {
     }
     const localDevice = this.#localDevice(found.get(this.#deps.self().id));
     if (localDevice !== null) found.set(localDevice.id, localDevice);
-    return [...found.values()].toSorted((a, b) => compareNames(a.name, b.name));
+    const untrusted = new Set(this.#deps.untrustedNodes?.());
+    return [...found.values()]
+      .map((device) => ({ ...device, trusted: !untrusted.has(device.id) }))
+      .toSorted((a, b) => compareNames(a.name, b.name));
   }
 
   #localDevice(known: DeviceView = { ...unknown, ...this.#deps.self() }): DeviceView | null {
@@ -116,6 +121,7 @@ const unknown: DeviceView = {
   state: 'online',
   cause: 'beacon received',
   draining: false,
+  trusted: true,
   lending: null,
   roles: [],
   address: null,

@@ -97,7 +97,7 @@ async function issueCertificate(
       new x509.BasicConstraintsExtension(false, undefined, true),
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
       new x509.ExtendedKeyUsageExtension([
-        x509.ExtendedKeyUsage.serverAuth,
+        ...(subject.isClientOnly ? [] : [x509.ExtendedKeyUsage.serverAuth]),
         ...(subject.nodeId === null ? [] : [x509.ExtendedKeyUsage.clientAuth]),
       ]),
       new x509.SubjectAlternativeNameExtension(alternativeNames(subject, domain, certificatePem)),

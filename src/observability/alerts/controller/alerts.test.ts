@@ -27,6 +27,7 @@ function machine(name: string): NodeStatus {
     state: 'online',
     cause: 'control link is open',
     draining: false,
+    isUntrusted: false,
     lending: null,
     roles: ['worker'],
     address: null,

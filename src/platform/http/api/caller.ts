@@ -53,6 +53,7 @@ export type Principal =
       readonly actor: string;
       readonly role: null;
       readonly nodeId: string;
+      readonly isUntrusted?: boolean;
     };
 
 export interface Caller {

@@ -2,6 +2,7 @@
  * The controller's registry of open control links, and of the HTTPS connections (callbacks) that it
  * has requested nodes to open back to it.
  */
+
 import { randomUUID } from 'node:crypto';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -16,6 +17,7 @@ import {
   messageDefinitions,
   type OutgoingMessage,
 } from '../model/messages.ts';
+import { acceptedFromUntrusted, requiresTrust, sentToUntrusted } from '../model/untrusted.ts';
 
 /** How long a node may take to connect back to the controller after being requested to. */
 const callbackTimeoutMs = 10_000;
@@ -44,15 +46,19 @@ export class Links {
   readonly #clock: Clock;
   readonly #nameOf: (nodeId: string) => string | undefined;
   readonly #requests: PendingLinkRequests;
+  readonly #isUntrusted: (nodeId: string) => boolean;
 
   /** @param boot Distinguishes the request ids of this run of the controller from earlier ones. */
   constructor(deps: {
     readonly clock: Clock;
     readonly boot: string;
     nameOf(nodeId: string): string | undefined;
+    /** If absent, every node is trusted. */
+    readonly isUntrusted?: (nodeId: string) => boolean;
     readonly onDropped?: ((dropped: DroppedEntries) => void) | undefined;
   }) {
     this.#clock = deps.clock;
+    this.#isUntrusted = deps.isUntrusted ?? (() => false);
     this.#nameOf = (nodeId) => deps.nameOf(nodeId);
     this.#requests = new PendingLinkRequests(
       (ms, run) => deps.clock.after(ms, run),
@@ -63,6 +69,16 @@ export class Links {
 
   get(nodeId: string): LinkSession | undefined {
     return this.#sessions.get(nodeId);
+  }
+
+  /** Whether the node is trusted enough to receive this type of message. */
+  maySend(nodeId: string, kind: MessageType): boolean {
+    return sentToUntrusted.has(kind) || !this.#isUntrusted(nodeId);
+  }
+
+  /** Whether the node is trusted enough to send this type of message. */
+  mayAccept(nodeId: string, kind: MessageType): boolean {
+    return acceptedFromUntrusted.has(kind) || !this.#isUntrusted(nodeId);
   }
 
   /** The ids of the connected nodes. */
@@ -115,8 +131,9 @@ export class Links {
     this.forget(nodeId, session.id);
   }
 
-  /** Sends a message. Throws UNAVAILABLE if the node is not connected. */
+  /** Sends a message. Throws UNAVAILABLE if the node is not connected, or PERMISSION_DENIED. */
   sendTo(nodeId: string, draft: OutgoingMessage): void {
+    if (!this.maySend(nodeId, draft.message_type)) throw requiresTrust(draft.message_type);
     const session = this.#sessions.get(nodeId);
     if (session === undefined) throw this.#notConnected(nodeId, draft.message_type);
     session.send(draft);

@@ -9,7 +9,7 @@ import type { LineConnection, LineHandlers, LineListener } from '../../../lib/po
 import type { Queue } from '../../../tasks/controller/queue.ts';
 import { taskLimits } from '../../../tasks/limits.ts';
 import { platformLimits } from '../../limits.ts';
-import { handle, isLinkRequest, type LinkHandlers } from '../api.ts';
+import { errorResponse, handle, isLinkRequest, type LinkHandlers } from '../api.ts';
 import { type Decoded, decodeLine, type LinkEnvelope } from '../model/line-codec.ts';
 import {
   type DataOf,
@@ -18,6 +18,7 @@ import {
   type OutgoingMessage,
   versionMismatch,
 } from '../model/messages.ts';
+import { requiresTrust } from '../model/untrusted.ts';
 import type { LinkSession } from './links.ts';
 
 /** A peer must register within this time. */
@@ -165,6 +166,10 @@ export class LinkServer {
       (this.#deps.queue.links.get(peerNodeId) ?? session).send(outgoing);
     };
     return (message) => {
+      if (!this.#deps.queue.links.mayAccept(peerNodeId, message.message_type)) {
+        session.send(errorResponse(message.message_id, requiresTrust(message.message_type)));
+        return true;
+      }
       const isRequest = isLinkRequest(message.message_type);
       if (isRequest && openCount >= platformLimits.linkPendingRequestsMax) {
         reject(message);
@@ -214,6 +219,8 @@ export class LinkServer {
    * messages that it missed are resent when it registers again.
    */
   #send(connection: LineConnection, outgoing: OutgoingMessage): void {
+    // Every outgoing message passes through here, including broadcasts.
+    if (!this.#deps.queue.links.maySend(connection.peerNodeId, outgoing.message_type)) return;
     if (connection.backlogBytes > platformLimits.linkBacklogBytesMax) {
       this.counters.slow_peer += 1;
       return connection.close();

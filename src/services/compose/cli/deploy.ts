@@ -23,7 +23,11 @@ export async function deployCompose(
   cli: Cli,
   path: string,
   names: readonly string[],
-  { detach = false, adopt = false }: { readonly detach?: boolean; readonly adopt?: boolean },
+  {
+    detach = false,
+    adopt = false,
+    allowUntrusted = false,
+  }: { readonly detach?: boolean; readonly adopt?: boolean; readonly allowUntrusted?: boolean },
 ): Promise<number> {
   const directory = dirname(resolve(path));
   const text = (await readFileArgument(path)).toString();
@@ -35,7 +39,10 @@ export async function deployCompose(
   const project = await projectOf(file.name, directory, env);
   const services = [];
   for (const service of selected) {
-    const spec = await specOf(cli, service, directory);
+    const spec = {
+      ...(await specOf(cli, service, directory)),
+      ...(allowUntrusted && { allow_untrusted: true }),
+    };
     services.push({ name: service.name, spec, ...replicaCountFields(service.replicas) });
   }
   const secrets = await readSecrets(file, selected, { directory, env });

@@ -17,6 +17,8 @@ export interface Candidate {
   /** Whether its control link is up and its last heartbeat is recent. */
   readonly online: boolean;
   readonly draining: boolean;
+  /** Set by an admin. Default false. */
+  readonly isUntrusted?: boolean;
   /**
    * Why the node's owner is not lending it to the cluster right now, or null if it accepts tasks.
    */

@@ -6,6 +6,7 @@ import { taskLimits } from '../../limits.ts';
 import { isolationLevels, priorities, type TaskSpec } from '../spec.ts';
 import type { GpuDemand, Resources } from './resources.ts';
 import { type NodeSelector, parseNodeSelector } from './selector.ts';
+import { type TrustNeed, trustNeedOf } from './trust.ts';
 
 /** Default memory reservation of a task: enough for a small interpreter. */
 export const defaultMemoryBytes = 64 * 2 ** 20;
@@ -47,6 +48,8 @@ export interface Demand {
   readonly isolationLevels: readonly number[] | null;
   /** Whether the task listens on a port below 1024, which requires its own network namespace. */
   readonly hasSystemPort: boolean;
+  /** Null if the task may run on an untrusted node. */
+  readonly trustNeed: TrustNeed | null;
 }
 
 const systemPorts = 1024;
@@ -111,6 +114,7 @@ export function demandOf(spec: TaskSpec, group: string | null = null, account = 
     tags: spec.requirements?.tags ?? none,
     isolationLevels: levelsOf(spec),
     hasSystemPort: spec.ports !== undefined && hasSystemPort(spec.ports),
+    trustNeed: trustNeedOf(spec),
   };
 }
 
@@ -178,6 +182,7 @@ export function demandKey(demand: Demand, priority: number): string {
     demand.isPacked,
     demand.isolationLevels?.join(),
     demand.hasSystemPort,
+    demand.trustNeed,
     demand.platform,
     demand.architecture,
     ...tags,

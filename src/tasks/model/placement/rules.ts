@@ -57,6 +57,18 @@ export const rules: readonly Rule[] = [
     },
   },
   {
+    name: 'trust',
+    isPermanent: true,
+    passes: ({ isUntrusted }, { trustNeed }) => isUntrusted !== true || trustNeed === null,
+    describe: ({ isUntrusted }, { trustNeed }) => {
+      if (isUntrusted !== true) return 'the node is trusted';
+      if (trustNeed === null) return 'the node is untrusted, and the task allows that';
+      if (trustNeed === 'default')
+        return 'the node is untrusted: use --allow-untrusted, or muster nodes trust';
+      return `the node is untrusted, and work with ${trustNeed} runs only on trusted nodes`;
+    },
+  },
+  {
     name: 'driver',
     isPermanent: true,
     passes: (node, demand) => node.drivers.has(demand.driver),
@@ -227,5 +239,5 @@ export const rules: readonly Rule[] = [
 
 /** The rules that can be evaluated for a node that has not registered yet. */
 export const unregisteredNodeRules = rules.filter(
-  ({ name }) => name === 'node' || name === 'online',
+  ({ name }) => name === 'node' || name === 'trust' || name === 'online',
 );

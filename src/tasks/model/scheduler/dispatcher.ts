@@ -7,7 +7,9 @@
  * change it. Only messages from a node's newest control link are accepted. Resources are reserved
  * from the assignment until the attempt ends. If a node stops responding, an attempt with
  * `on_disconnect: exclusive` is replaced only after the node's lease has expired.
+ * An attempt that requires trust is not current on an untrusted node.
  */
+
 import type { GossipVerdict, NodeChange } from '../../../cluster/nodes/model/liveness.ts';
 import type {
   DataOf,
@@ -18,6 +20,7 @@ import type { AttemptOutcome } from '../outcome.ts';
 import { type Demand, demandOf } from '../placement/demand.ts';
 import type { Explanation } from '../placement/explanation.ts';
 import { couldEverFit, explain, nodesFor, place } from '../placement/place.ts';
+import { isTrustedFor } from '../placement/trust.ts';
 import { VolumeLocations } from '../placement/volume-locations.ts';
 import type { TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
@@ -199,7 +202,10 @@ export class Dispatcher {
     const nodes = [...this.#fleet.values()];
     // Only the names and labels of an unregistered node are known.
     const mayYetFit = nodes.some(
-      (node) => !node.hasRegistered && demand.where?.missing(node, false) === undefined,
+      (node) =>
+        !node.hasRegistered &&
+        isTrustedFor(node, spec) &&
+        demand.where?.missing(node, false) === undefined,
     );
     return mayYetFit ? null : explain(nodes, demand);
   }
@@ -255,9 +261,7 @@ export class Dispatcher {
       case 'ended':
         return this.#tasks.ended(input.id, input.state, input.name);
       case 'member':
-        this.#fleet.add(at, input.member, true);
-        this.#isPlacementDue = true;
-        return;
+        return this.#member(at, input.member);
       case 'remove':
         return this.#remove(at, input.nodeId);
       case 'register':
@@ -408,6 +412,12 @@ export class Dispatcher {
     this.#fleet.sweepBefore(at.nowMs);
   }
 
+  #member(at: Moment, member: Member): void {
+    const node = this.#fleet.add(at, member, true);
+    this.#isPlacementDue = true;
+    if (node.isUntrusted) this.#sweep(at);
+  }
+
   /**
    * Removes a node. Its attempts are marked lost immediately, except those with `on_disconnect:
    * exclusive`, which are marked lost when the node's lease expires.
@@ -466,7 +476,9 @@ export class Dispatcher {
     const task = this.#tasks.get(ref.task_id);
     const isCurrent =
       task?.isPlaced && task.record.nodeId === nodeId && task.record.attempt === ref.attempt;
-    return isCurrent ? task : undefined;
+    return isCurrent && isTrustedFor(this.#fleet.get(nodeId) ?? {}, task.record.spec)
+      ? task
+      : undefined;
   }
 
   #message(at: Moment, nodeId: string, session: number, message: LinkMessage): void {
@@ -605,9 +617,23 @@ export class Dispatcher {
     }
   }
 
+  /**
+   * Takes an attempt away from a node that has lost trust. The node may be disconnected, so an
+   * `exclusive` attempt is replaced only after its lease has expired.
+   */
+  #evict(at: Moment, node: FleetNode, task: ActiveTask): void {
+    this.#send(node, cancelDraft(task.ref, 'SIGKILL', true));
+    const expiredMs = node.trustedLeaseUntilMs + this.#timing.exclusiveMarginMs;
+    if (task.record.spec.on_disconnect === 'exclusive' && at.nowMs < expiredMs) {
+      return this.#fleet.sweepBefore(expiredMs);
+    }
+    this.#endAttempt(at, task, 'lost', `node ${node.name} is no longer trusted`, null);
+  }
+
   #sweepTask(at: Moment, node: FleetNode, taskId: string, sentMs: number | null): void {
     const task = this.#tasks.get(taskId);
     if (!task) return;
+    if (!isTrustedFor(node, task.record.spec)) return this.#evict(at, node, task);
     const lostAtMs = lossMs(node, task.record, this.#timing);
     if (lostAtMs <= at.nowMs) {
       this.#send(node, cancelDraft(task.ref, 'SIGKILL', true));

@@ -35,6 +35,7 @@ export interface NodeStatus {
   readonly cause: string;
   /** Whether the node accepts no new tasks. Running tasks continue. */
   readonly draining: boolean;
+  readonly isUntrusted: boolean;
   /** The node's lending state, or null if it has not reported one. */
   readonly lending: LendingState | null;
   /** `controller`, `worker`, `gateway`, `memory`. */
@@ -102,6 +103,7 @@ export interface Member {
   readonly id: string;
   readonly name: string;
   readonly draining: boolean;
+  readonly isUntrusted?: boolean;
   /** If absent, the node is a worker. */
   readonly roles?: readonly string[];
   readonly labels?: Readonly<Record<string, string>>;
@@ -133,6 +135,9 @@ export class FleetNode implements RankedNode, LivenessFacts {
   labels: ReadonlySet<string> = new Set();
   #isOnline = false;
   draining: boolean;
+  isUntrusted: boolean;
+  /** The end of the lease that the node held when it lost trust. Later heartbeats do not extend it. */
+  trustedLeaseUntilMs: number;
   removed = false;
   #wasLastAttemptLost = false;
   /** Null if the node has not reported its lending state. */
@@ -227,6 +232,8 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.leaseMs = timing.leaseMs;
     this.silentMs = timing.silentMs;
     this.leaseUntilMs = nowMs + timing.reconnectMs;
+    this.isUntrusted = member.isUntrusted ?? false;
+    this.trustedLeaseUntilMs = this.leaseUntilMs;
   }
 
   get online(): boolean {
@@ -268,6 +275,8 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.name = member.name;
     this.labels = labelsOf(member);
     this.draining = member.draining;
+    if (!this.isUntrusted) this.trustedLeaseUntilMs = this.leaseUntilMs;
+    this.isUntrusted = member.isUntrusted ?? false;
     if (this.removed) {
       this.publishedState = 'joining';
       // The gossip verdict was about the previous membership.

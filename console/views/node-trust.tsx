@@ -1,0 +1,109 @@
+/** Form controls and dialogs for the trust in a node. */
+import { type Signal, useSignal } from '@preact/signals';
+import type { NodeView } from '../../src/client/client.ts';
+import { request } from '../api/api.ts';
+import { Confirm, Dialog } from '../components/dialog.tsx';
+import { bindField, Checkbox, SelectField } from '../components/form.tsx';
+import { sanitise } from '../model/format.ts';
+import { type LocalRoleOption, localRoleOptions } from './settings/role-options.ts';
+
+/** What an admin grants to a joining machine. The fields match those of the API. */
+export interface Admission {
+  readonly untrusted: boolean;
+  readonly local_role: LocalRoleOption;
+}
+
+export const trustedAdmission: Admission = { untrusted: false, local_role: 'submitter' };
+const untrustedAdmission: Admission = { untrusted: true, local_role: 'none' };
+
+const trustOptions = [
+  ['trusted', 'trusted: runs any work and receives secrets'],
+  ['untrusted', 'untrusted (borrowed): runs only work that allows it'],
+] as const;
+
+/** Selects the trust in a joining machine, and resets its local role to the matching default. */
+export function TrustField({ admission }: { readonly admission: Signal<Admission> }) {
+  const value = {
+    get value() {
+      return admission.value.untrusted ? 'untrusted' : 'trusted';
+    },
+    set value(trust: 'trusted' | 'untrusted') {
+      admission.value = trust === 'trusted' ? trustedAdmission : untrustedAdmission;
+    },
+  };
+  return <SelectField label="Trust" value={value} options={trustOptions} />;
+}
+
+/** Selects the trust and the local role of a joining machine. */
+export function AdmissionFields({ admission }: { readonly admission: Signal<Admission> }) {
+  const options = localRoleOptions.filter(
+    ([role]) => !admission.value.untrusted || (role !== 'operator' && role !== 'admin'),
+  );
+  return (
+    <>
+      <TrustField admission={admission} />
+      <SelectField
+        label="Local role (for users of the node’s CLI)"
+        value={bindField(admission, 'local_role')}
+        options={options}
+      />
+    </>
+  );
+}
+
+/** The checkbox with which a task or service opts in to untrusted nodes. */
+export function AllowUntrusted(props: {
+  readonly isOn: boolean;
+  readonly onChange: (isOn: boolean) => void;
+}) {
+  return (
+    <Checkbox
+      label="Allow untrusted nodes (not used for work with secrets, volumes or links)"
+      {...props}
+    />
+  );
+}
+
+/** Confirms a change of trust, and then shows its effects. */
+export function ChangeTrust({
+  node,
+  onClose,
+}: {
+  readonly node: NodeView;
+  readonly onClose: () => void;
+}) {
+  const notes = useSignal<readonly string[] | null>(null);
+  // The node's row changes while the result is shown.
+  const { value: trusted } = useSignal(!node.trusted);
+  const name = sanitise(node.name);
+  if (notes.value !== null) {
+    return (
+      <Dialog
+        title={`${name} is now ${trusted ? 'trusted' : 'untrusted'}`}
+        done="Done"
+        onClose={onClose}
+      >
+        {notes.value.map((note) => (
+          <p key={note}>{sanitise(note)}</p>
+        ))}
+      </Dialog>
+    );
+  }
+  const action = trusted ? 'Trust' : 'Untrust';
+  return (
+    <Confirm
+      title={`${action} ${name}?`}
+      action={action}
+      onClose={() => (notes.value === null ? onClose() : undefined)}
+      onConfirm={async () => {
+        notes.value = (await request('POST /nodes/:id/trust', { id: node.id, trusted })).notes;
+      }}
+    >
+      <p>
+        {trusted
+          ? 'The node will run any work, receive secrets and certificates, and act as a gateway.'
+          : 'Work that requires trust is stopped on this node and rescheduled. The node gets no more secrets or certificates, stops acting as a gateway and loses its local role.'}
+      </p>
+    </Confirm>
+  );
+}

@@ -1,0 +1,68 @@
+/** The roles that an untrusted node may have, and what a change of trust means for a cluster. */
+import { MusterError } from '../../../lib/errors.ts';
+import { defaultLocalRole, type NodeRecord } from './node-record.ts';
+import type { LocalRole, NodeRole } from './node-roles.ts';
+
+/** The roles that give a node the cluster's state or the keys of its services. */
+const trustedRoles: readonly NodeRole[] = ['controller', 'gateway'];
+
+/** The roles in effect. The record keeps all of them, so that they return if trust is restored. */
+export function effectiveRoles({ roles, isUntrusted }: NodeRecord): readonly NodeRole[] {
+  return isUntrusted ? roles.filter((role) => !trustedRoles.includes(role)) : roles;
+}
+
+/** The local role of a new node if the admin chooses none. */
+export function defaultLocalRoleFor(isUntrusted: boolean): LocalRole {
+  return isUntrusted ? 'none' : defaultLocalRole;
+}
+
+/** Throws INVALID_ARGUMENT if an untrusted node would get a role that requires trust. */
+export function checkTrustAllows(
+  isUntrusted: boolean | undefined,
+  {
+    roles = [],
+    localRole,
+  }: { readonly roles?: readonly NodeRole[]; readonly localRole?: LocalRole },
+): void {
+  if (!isUntrusted) return;
+  const role = roles.find((one) => trustedRoles.includes(one));
+  if (role !== undefined) {
+    throw new MusterError('INVALID_ARGUMENT', `an untrusted node cannot have the ${role} role`, {
+      suggestion: 'choose the worker or memory role, or invite the machine as trusted',
+    });
+  }
+  if (localRole === 'operator' || localRole === 'admin') {
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      `an untrusted node cannot have the local role ${localRole}`,
+      {
+        details: 'the node could use that role to read the secrets of other users',
+        suggestion: 'choose none, viewer or submitter, or trust the node: muster nodes trust NODE',
+      },
+    );
+  }
+}
+
+/** What an admin must know after making a node untrusted. Each entry is a complete sentence. */
+export function untrustNotes(name: string, tasksStopped: number): string[] {
+  return [
+    `Tasks and replicas stopped on ${name}: ${tasksStopped}. They are rescheduled on trusted nodes. ` +
+      'Work that allows untrusted nodes and has no secrets, volumes or links keeps running.',
+    `Work that needs a volume on ${name} waits until the node is trusted again. Its memory regions ` +
+      'stay there until they are freed, except that replicated regions move to trusted nodes.',
+    `The local role of ${name} is now none. The API keys, sessions and join codes that its local users ` +
+      'created are revoked.',
+    `Muster cannot take back what ${name} has already received. If the machine may be hostile, replace ` +
+      'the secrets, custom certificates, API keys and passwords that it has seen.',
+    `Clients accept the node and service certificates that ${name} already has for up to 90 days. ` +
+      'To invalidate them now, run `muster ca regen --compromised` and then replace all API keys.',
+  ];
+}
+
+/** What an admin must know after making a node trusted. */
+export function trustNotes({ name, localRole }: NodeRecord): string[] {
+  return [
+    `${name} can now run any work, receive secrets and certificates, and act as a gateway.`,
+    `Its local role is still ${localRole}. To change it, run: muster nodes local-role ${name} ROLE`,
+  ];
+}
