@@ -105,7 +105,6 @@ test('on a phone, more node cards load as the user scrolls', async () => {
       joinedAt: 0,
       removedAt: null,
       draining: false,
-      trusted: true,
       localRole: 'submitter',
     });
   }
