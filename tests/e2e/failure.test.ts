@@ -2,6 +2,7 @@
  * End-to-end tests of recovery from killed daemons and supervisors, lost machines and full disks.
  */
 import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
 import { readdirSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -247,7 +248,8 @@ describe('a worker with a full disk', () => {
 
   test('a task whose inputs do not fit moves to another node without using a retry', async () => {
     const large = join(await bed.sharedDirectory('inputs'), 'large');
-    await writeFile(large, Buffer.alloc(30 * 2 ** 20));
+    // It fits in the node's cache, but not a second time in the working directory.
+    await writeFile(large, randomBytes(13 * 2 ** 20));
     const client = await controller.client();
     // Force the first attempt onto the small node.
     await client.request('POST /nodes/:id/drain', { id: 'controller', enabled: true });
