@@ -3,6 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { installPackages, missingPackages } from '../tests/setup/system-packages.js';
 import { startNode } from './support/node.ts';
+import { record } from './support/results.ts';
 
 const python = join(import.meta.dirname, '../clients/python');
 
@@ -50,6 +51,7 @@ export async function run(): Promise<void> {
       peer ||= rate;
       const times = (rate / peer).toFixed(1);
       console.log(`${name.padEnd(8)} ${Math.round(rate).toLocaleString('en')}/s  ${times} × dask`);
+if (rate !== peer) record(`Throughput of small Python functions, relative to Dask`, rate / peer, '×', { min: 10 });
     }
   } finally {
     await node.stop();

@@ -14,6 +14,7 @@ import { detachedProcesses } from '../src/lib/system/detached-processes.ts';
 import { readProcessStat, readProcessTable } from '../src/lib/system/process-table.ts';
 import { sameUserLauncher } from '../src/lib/system/server-process.ts';
 import { installPackages, missingPackages } from '../tests/setup/system-packages.js';
+import { record } from './support/results.ts';
 
 const execute = promisify(execFile);
 const connections = 64;
@@ -81,6 +82,9 @@ async function compare(proxies: readonly Proxy[]): Promise<void> {
       `${proxy.name.padEnd(24)} ${Math.round(rate).toLocaleString('en').padStart(8)} requests/s` +
         `  ${(rate / peer).toFixed(2)} of HAProxy  ${(micros * 1000).toFixed(1)} µs CPU each  p50 ${p50}  p99 ${p99}`,
     );
+if (!proxy.name.startsWith('muster')) continue;
+const isLocal = proxy.name === 'muster';
+record(`Gateway throughput with TLS and a ${isLocal ? 'local' : 'remote'} replica, relative to HAProxy`, rate / peer, '×', { min: isLocal ? 0.8 : 0.5 });
   }
 }
 

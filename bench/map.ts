@@ -4,8 +4,9 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { subprocessArguments } from '../src/lib/subprocess.ts';
-import { spread } from './support/median.ts';
+import { median, spread } from './support/median.ts';
 import { startNode } from './support/node.ts';
+import { record } from './support/results.ts';
 
 const tasks = 1000;
 const concurrency = 2;
@@ -42,6 +43,7 @@ export async function run(): Promise<void> {
       return peerMs / ms;
     });
     console.log(`${spread(ratios)} × as fast as GNU parallel, median of ${rounds} rounds`);
+record('`muster map` throughput for 1,000 runs of `true`, relative to GNU parallel', median(ratios), '×', { min: 1 });
   } finally {
     await node.stop();
     rmSync(directory, { recursive: true });

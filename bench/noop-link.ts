@@ -6,10 +6,11 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { createThrowawayAuthority } from '../tests/support/throwaway-authority.ts';
 import { bareQueue } from './support/bare-queue.ts';
-import { spread } from './support/median.ts';
+import { median, spread } from './support/median.ts';
 import { measureNoop } from './support/noop-controller.ts';
 import { nodePeer, peerModules } from './support/peers.ts';
 import { startPostgres } from './support/postgres.ts';
+import { record } from './support/results.ts';
 
 /** Number of jobs for the upper bound: bare SQLite, TLS and JSON. */
 const bareJobs = 20_000;
@@ -36,6 +37,7 @@ export async function run(): Promise<void> {
     );
   }
   console.log(`${spread(ratios)} of graphile-worker, median of ${rounds} rounds`);
+record('Durable no-op task throughput, relative to Graphile Worker', median(ratios), '×', { min: 1.2 });
 }
 
 async function bare(): Promise<number> {

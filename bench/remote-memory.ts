@@ -24,6 +24,7 @@ import {
 } from '../src/memory/model/frames.ts';
 import { installPackages, missingPackages } from '../tests/setup/system-packages.js';
 import { type BenchNode, cpuMilliseconds, startNode } from './support/node.ts';
+import { record } from './support/results.ts';
 
 const execute = promisify(execFile);
 const seconds = 2;
@@ -154,6 +155,10 @@ async function compare(
         `  client ${(clientMicros / tookMicros).toFixed(2)} of a core` +
         (inFlight === 1 ? `  p50 ${p50}, p99 ${p99.toFixed()} µs` : ''),
     );
+if (name.startsWith('muster') && operation === 'read') {
+const shape = `${bytes.toLocaleString('en')} bytes, ${connections} × ${inFlight} requests in flight`;
+record(`Remote memory read throughput (${shape}${name.slice('muster'.length)}), relative to Redis`, rate / peer, '×', name.includes('replicas') ? undefined : { min: 1 });
+}
   }
 }
 

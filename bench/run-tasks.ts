@@ -5,8 +5,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { MusterClient } from '../src/client/client.ts';
 import type { TaskSpec } from '../src/tasks/model/spec.ts';
-import { spread } from './support/median.ts';
+import { median, spread } from './support/median.ts';
 import { startNode } from './support/node.ts';
+import { record } from './support/results.ts';
 
 const bind = '127.0.0.71';
 /** Number of concurrent processes, for both Muster and the baselines. */
@@ -84,6 +85,7 @@ async function compare(
     console.log(`/bin/true, ${isolation}: ${rate.toFixed(0)}/s; ${name}: ${peer.toFixed(0)}/s`);
   }
   console.log(`/bin/true, ${isolation}: ${spread(ratios)} of the peer, median of ${rounds} rounds`);
+record(`\`/bin/true\` throughput with isolation \`${isolation}\`, relative to ${name}`, median(ratios), '×', isolation === 'sandbox' ? { min: 0.85 } : undefined);
 }
 
 /** Returns the processes per second of a plain spawn loop, `concurrency` at a time. */
@@ -148,6 +150,7 @@ async function latency(client: MusterClient, spec: TaskSpec): Promise<void> {
   console.log(
     `submit → process running, ${(spec.isolation ?? '').padEnd(8)}         p50 ${percentile(0.5)} ms, p99 ${percentile(0.99)} ms`,
   );
+record(`Time from submission to process start with isolation \`${spec.isolation}\`, p50`, median(times), 'ms', { max: spec.isolation === 'none' ? 3 : 6 });
 }
 
 if (import.meta.main) await run();

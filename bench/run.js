@@ -1,11 +1,12 @@
 /**
  * `npm run bench [NAME…]`: lists the benchmarks, or runs the named ones (`all` runs every one). A
  * benchmark is a file bench/NAME.ts that exports a `run` function, which prints its results. The
- * list shows the first sentence of that function's doc comment.
+ * list shows the first sentence of that function's doc comment. `--save` updates bench/RESULTS.md.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { saveResults } from './support/results.ts';
 
 const self = fileURLToPath(import.meta.url);
 const directory = dirname(self);
@@ -13,15 +14,16 @@ const directory = dirname(self);
 process.exitCode = await main(process.argv.slice(2));
 
 /**
- * @param {readonly string[]} names
+ * @param {readonly string[]} args
  * @returns {Promise<number>} exit code
  */
-async function main(names) {
+async function main(args) {
+  const names = args.filter((name) => name !== '--save');
   const benches = list();
   const unknown = names.find((name) => name !== 'all' && !benches.has(name));
   if (unknown !== undefined) console.error(`Unknown benchmark "${unknown}".\n`);
   if (unknown !== undefined || names.length === 0) {
-    console.log('Usage: npm run bench NAME… | all\n');
+    console.log('Usage: npm run bench -- [--save] NAME… | all\n');
     for (const [name, description] of benches) console.log(`  ${name.padEnd(16)} ${description}`);
     return unknown === undefined ? 0 : 2;
   }
@@ -30,6 +32,7 @@ async function main(names) {
     /** @type {{ run: () => Promise<void> }} */
     const bench = await import(`./${name}.ts`);
     await bench.run();
+    if (args.includes('--save')) saveResults(name);
   }
   return 0;
 }

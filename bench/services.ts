@@ -1,12 +1,14 @@
 /** Benchmark of deploying many services. */
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
-import { readdirSync, readFileSync, rmSync } from 'node:fs';
+import { readdirSync, rmSync } from 'node:fs';
 import { request } from 'node:https';
 import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { musterCommand } from '../tests/support/muster-program.ts';
 import { cpuMilliseconds, startNode } from './support/node.ts';
+import { pssMegabytes } from './support/memory.ts';
+import { record } from './support/results.ts';
 
 const count = 100;
 /** Time for a process to release memory after a busy period. */
@@ -30,6 +32,7 @@ export async function run(): Promise<void> {
     await Promise.all(names.map((name) => waitUntilServing(port, name)));
     const seconds = ((performance.now() - startMs) / 1000).toFixed(1);
     console.log(`${count} services deployed and responding: ${seconds} s`);
+record(`Time until ${count} newly deployed services all respond`, Number(seconds), 's', { max: 30 });
 
     await delay(settleMs);
     const pid = gatewayOf(home);
@@ -37,6 +40,7 @@ export async function run(): Promise<void> {
     await delay(windowMs);
     const share = (100 * (cpuMilliseconds(pid) - before)) / windowMs;
     console.log(`idle gateway: ${pssMegabytes(pid)} MB, ${share.toFixed(2)} % of a core`);
+record(`Idle gateway memory with ${count} services`, pssMegabytes(pid), 'MB', { max: 40 });
   } finally {
     const [program, ...entry] = musterCommand;
     const env = { ...process.env, MUSTER_HOME: home };
@@ -73,9 +77,4 @@ function gatewayOf(home: string): number {
 /**
  * Returns the proportional set size (PSS), which includes a share of pages such as the executable.
  */
-function pssMegabytes(pid: number): number {
-  const text = readFileSync(`/proc/${pid}/smaps_rollup`, 'latin1');
-  return Math.round((Number(/^Pss:\s+(\d+)/m.exec(text)?.[1]) * 1024) / 1e6);
-}
-
 if (import.meta.main) await run();

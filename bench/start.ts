@@ -7,6 +7,14 @@ import { subprocessArguments } from '../src/lib/subprocess.ts';
 import { median } from './support/median.ts';
 import { startNode } from './support/node.ts';
 import { nodePeer } from './support/peers.ts';
+import { record } from './support/results.ts';
+
+const goals: Readonly<Record<string, { max: number }>> = {
+'muster --version': { max: 0.6 },
+'muster nodes list': { max: 1 },
+'muster run -- true': { max: 1.5 },
+'muster run -d -- true': { max: 1.3 },
+};
 
 const rounds = 25;
 
@@ -40,6 +48,7 @@ export async function run(): Promise<void> {
     for (const { name, ms } of medians) {
       const ratio = (ms / (medians[0]?.ms ?? 1)).toFixed(2);
       console.log(`${name.padEnd(30)} ${ms.toFixed(1).padStart(7)} ms  ${ratio} ×`);
+if (name in goals) record(`Run time of \`${name}\`, relative to an empty Node.js 24 program`, Number(ratio), '×', goals[name]);
     }
   } finally {
     await node.stop();

@@ -5,9 +5,10 @@ import { fileURLToPath } from 'node:url';
 import type { TaskSpec } from '../src/tasks/model/spec.ts';
 import { createThrowawayAuthority } from '../tests/support/throwaway-authority.ts';
 import { applyLoad, type LoadFigures } from './support/https-load.ts';
-import { spread } from './support/median.ts';
+import { median, spread } from './support/median.ts';
 import { cpuMilliseconds, startNode } from './support/node.ts';
 import { nodePeer } from './support/peers.ts';
+import { record } from './support/results.ts';
 
 const clients = 50;
 const batchSize = 100;
@@ -53,6 +54,7 @@ export async function run(): Promise<void> {
       if (round > 0) ratios.push(result.requestsPerSecond / peer.requestsPerSecond);
     }
     console.log(`${spread(ratios)} of bare node:https, median of ${rounds} rounds`);
+record('Durable submission throughput with 50 clients, relative to bare `node:https`', median(ratios), '×');
     await submit(muster, `1 client, batches of ${batchSize}`, 1, batchSize);
   } finally {
     await bare.stop();

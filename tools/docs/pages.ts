@@ -1,4 +1,5 @@
 /** The list of files that `npm run docs` generates. */
+import { renderResults } from '../../bench/support/results.ts';
 import { commandsPage } from './commands-page.ts';
 import { composePage } from './compose-page.ts';
 import { configPage } from './config-page.ts';
@@ -22,6 +23,7 @@ export const generatedPages: readonly GeneratedPage[] = [
   { path: 'docs/reference/commands.md', generate: commandsPage },
   { path: 'docs/reference/compose.md', generate: composePage },
   { path: 'docs/reference/config.md', generate: configPage },
+  { path: 'bench/RESULTS.md', generate: renderResults },
   { path: 'docs/reference/limits.md', generate: limitsPage },
   { path: 'docs/reference/metrics.md', generate: metricsPage },
   { path: 'docs/reference/states.md', generate: statesPage },
