@@ -51,7 +51,10 @@ export async function run(): Promise<void> {
       peer ||= rate;
       const times = (rate / peer).toFixed(1);
       console.log(`${name.padEnd(8)} ${Math.round(rate).toLocaleString('en')}/s  ${times} × dask`);
-if (rate !== peer) record(`Throughput of small Python functions, relative to Dask`, rate / peer, '×', { min: 10 });
+      if (rate !== peer)
+        record(`Throughput of small Python functions, relative to Dask`, rate / peer, '×', {
+          min: 10,
+        });
     }
   } finally {
     await node.stop();

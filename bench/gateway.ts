@@ -82,9 +82,14 @@ async function compare(proxies: readonly Proxy[]): Promise<void> {
       `${proxy.name.padEnd(24)} ${Math.round(rate).toLocaleString('en').padStart(8)} requests/s` +
         `  ${(rate / peer).toFixed(2)} of HAProxy  ${(micros * 1000).toFixed(1)} µs CPU each  p50 ${p50}  p99 ${p99}`,
     );
-if (!proxy.name.startsWith('muster')) continue;
-const isLocal = proxy.name === 'muster';
-record(`Gateway throughput with TLS and a ${isLocal ? 'local' : 'remote'} replica, relative to HAProxy`, rate / peer, '×', { min: isLocal ? 0.8 : 0.5 });
+    if (!proxy.name.startsWith('muster')) continue;
+    const isLocal = proxy.name === 'muster';
+    record(
+      `Gateway throughput with TLS and a ${isLocal ? 'local' : 'remote'} replica, relative to HAProxy`,
+      rate / peer,
+      '×',
+      { min: isLocal ? 0.8 : 0.5 },
+    );
   }
 }
 

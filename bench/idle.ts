@@ -2,7 +2,9 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
+import { descendants, readProcessTable } from '../src/lib/system/process-table.ts';
 import { createThrowawayAuthority } from '../tests/support/throwaway-authority.ts';
+import { pssMegabytes } from './support/memory.ts';
 import {
   type BenchNode,
   cpuMilliseconds,
@@ -11,8 +13,6 @@ import {
   writtenBytes,
 } from './support/node.ts';
 import { nodePeer } from './support/peers.ts';
-import { descendants, readProcessTable } from '../src/lib/system/process-table.ts';
-import { pssMegabytes } from './support/memory.ts';
 import { record } from './support/results.ts';
 
 /** JavaScriptCore keeps collecting garbage for up to a minute after a burst of work. */
@@ -39,7 +39,9 @@ export async function run(): Promise<void> {
   const first = await controller.client.waitTask(id, 30_000);
   const joined = ((performance.now() - joinMs) / 1000).toFixed(2);
   console.log(`join to first task ${first.state} on the new node: ${joined} s`);
-record('Time from joining to the first completed task on a new node', Number(joined), 's', { max: 5 });
+  record('Time from joining to the first completed task on a new node', Number(joined), 's', {
+    max: 5,
+  });
   await fillHistory(controller);
   await Promise.all([
     idle('bare Node TLS server, same wake-up rate', bare),
@@ -82,10 +84,14 @@ async function idle(label: string, { pid = 0 }: ChildProcess): Promise<void> {
     `${label}: ${megabytes} MB resident (peak ${peak}), ${share} % of a core, ` +
       `${written} bytes written in 30 s`,
   );
-if (label.startsWith('bare')) return;
-const all = [pid, ...descendants(await readProcessTable(), pid)];
-record(`Memory of an idle ${label} with all of its processes (PSS)`, all.map(pssMegabytes).reduce((sum, each) => sum + each), 'MB');
-record(`CPU time of an idle ${label} daemon`, Number(share), '% of a core', { max: 0.5 });
+  if (label.startsWith('bare')) return;
+  const all = [pid, ...descendants(await readProcessTable(), pid)];
+  record(
+    `Memory of an idle ${label} with all of its processes (PSS)`,
+    all.map(pssMegabytes).reduce((sum, each) => sum + each),
+    'MB',
+  );
+  record(`CPU time of an idle ${label} daemon`, Number(share), '% of a core', { max: 0.5 });
 }
 
 if (import.meta.main) await run();

@@ -43,7 +43,12 @@ export async function run(): Promise<void> {
       return peerMs / ms;
     });
     console.log(`${spread(ratios)} × as fast as GNU parallel, median of ${rounds} rounds`);
-record('`muster map` throughput for 1,000 runs of `true`, relative to GNU parallel', median(ratios), '×', { min: 1 });
+    record(
+      '`muster map` throughput for 1,000 runs of `true`, relative to GNU parallel',
+      median(ratios),
+      '×',
+      { min: 1 },
+    );
   } finally {
     await node.stop();
     rmSync(directory, { recursive: true });

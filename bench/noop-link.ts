@@ -37,7 +37,9 @@ export async function run(): Promise<void> {
     );
   }
   console.log(`${spread(ratios)} of graphile-worker, median of ${rounds} rounds`);
-record('Durable no-op task throughput, relative to Graphile Worker', median(ratios), '×', { min: 1.2 });
+  record('Durable no-op task throughput, relative to Graphile Worker', median(ratios), '×', {
+    min: 1.2,
+  });
 }
 
 async function bare(): Promise<number> {

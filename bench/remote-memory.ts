@@ -155,10 +155,15 @@ async function compare(
         `  client ${(clientMicros / tookMicros).toFixed(2)} of a core` +
         (inFlight === 1 ? `  p50 ${p50}, p99 ${p99.toFixed()} µs` : ''),
     );
-if (name.startsWith('muster') && operation === 'read') {
-const shape = `${bytes.toLocaleString('en')} bytes, ${connections} × ${inFlight} requests in flight`;
-record(`Remote memory read throughput (${shape}${name.slice('muster'.length)}), relative to Redis`, rate / peer, '×', name.includes('replicas') ? undefined : { min: 1 });
-}
+    if (name.startsWith('muster') && operation === 'read') {
+      const shape = `${bytes.toLocaleString('en')} bytes, ${connections} × ${inFlight} requests in flight`;
+      record(
+        `Remote memory read throughput (${shape}${name.slice('muster'.length)}), relative to Redis`,
+        rate / peer,
+        '×',
+        name.includes('replicas') ? undefined : { min: 1 },
+      );
+    }
   }
 }
 

@@ -85,7 +85,12 @@ async function compare(
     console.log(`/bin/true, ${isolation}: ${rate.toFixed(0)}/s; ${name}: ${peer.toFixed(0)}/s`);
   }
   console.log(`/bin/true, ${isolation}: ${spread(ratios)} of the peer, median of ${rounds} rounds`);
-record(`\`/bin/true\` throughput with isolation \`${isolation}\`, relative to ${name}`, median(ratios), '×', isolation === 'sandbox' ? { min: 0.85 } : undefined);
+  record(
+    `\`/bin/true\` throughput with isolation \`${isolation}\`, relative to ${name}`,
+    median(ratios),
+    '×',
+    isolation === 'sandbox' ? { min: 0.85 } : undefined,
+  );
 }
 
 /** Returns the processes per second of a plain spawn loop, `concurrency` at a time. */
@@ -150,7 +155,12 @@ async function latency(client: MusterClient, spec: TaskSpec): Promise<void> {
   console.log(
     `submit → process running, ${(spec.isolation ?? '').padEnd(8)}         p50 ${percentile(0.5)} ms, p99 ${percentile(0.99)} ms`,
   );
-record(`Time from submission to process start with isolation \`${spec.isolation}\`, p50`, median(times), 'ms', { max: spec.isolation === 'none' ? 3 : 6 });
+  record(
+    `Time from submission to process start with isolation \`${spec.isolation}\`, p50`,
+    median(times),
+    'ms',
+    { max: spec.isolation === 'none' ? 3 : 6 },
+  );
 }
 
 if (import.meta.main) await run();

@@ -6,8 +6,8 @@ import { request } from 'node:https';
 import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { musterCommand } from '../tests/support/muster-program.ts';
-import { cpuMilliseconds, startNode } from './support/node.ts';
 import { pssMegabytes } from './support/memory.ts';
+import { cpuMilliseconds, startNode } from './support/node.ts';
 import { record } from './support/results.ts';
 
 const count = 100;
@@ -32,7 +32,9 @@ export async function run(): Promise<void> {
     await Promise.all(names.map((name) => waitUntilServing(port, name)));
     const seconds = ((performance.now() - startMs) / 1000).toFixed(1);
     console.log(`${count} services deployed and responding: ${seconds} s`);
-record(`Time until ${count} newly deployed services all respond`, Number(seconds), 's', { max: 30 });
+    record(`Time until ${count} newly deployed services all respond`, Number(seconds), 's', {
+      max: 30,
+    });
 
     await delay(settleMs);
     const pid = gatewayOf(home);
@@ -40,7 +42,7 @@ record(`Time until ${count} newly deployed services all respond`, Number(seconds
     await delay(windowMs);
     const share = (100 * (cpuMilliseconds(pid) - before)) / windowMs;
     console.log(`idle gateway: ${pssMegabytes(pid)} MB, ${share.toFixed(2)} % of a core`);
-record(`Idle gateway memory with ${count} services`, pssMegabytes(pid), 'MB', { max: 40 });
+    record(`Idle gateway memory with ${count} services`, pssMegabytes(pid), 'MB', { max: 40 });
   } finally {
     const [program, ...entry] = musterCommand;
     const env = { ...process.env, MUSTER_HOME: home };

@@ -10,10 +10,10 @@ import { nodePeer } from './support/peers.ts';
 import { record } from './support/results.ts';
 
 const goals: Readonly<Record<string, { max: number }>> = {
-'muster --version': { max: 0.6 },
-'muster nodes list': { max: 1 },
-'muster run -- true': { max: 1.5 },
-'muster run -d -- true': { max: 1.3 },
+  'muster --version': { max: 0.6 },
+  'muster nodes list': { max: 1 },
+  'muster run -- true': { max: 1.5 },
+  'muster run -d -- true': { max: 1.3 },
 };
 
 const rounds = 25;
@@ -48,7 +48,13 @@ export async function run(): Promise<void> {
     for (const { name, ms } of medians) {
       const ratio = (ms / (medians[0]?.ms ?? 1)).toFixed(2);
       console.log(`${name.padEnd(30)} ${ms.toFixed(1).padStart(7)} ms  ${ratio} ×`);
-if (name in goals) record(`Run time of \`${name}\`, relative to an empty Node.js 24 program`, Number(ratio), '×', goals[name]);
+      if (name in goals)
+        record(
+          `Run time of \`${name}\`, relative to an empty Node.js 24 program`,
+          Number(ratio),
+          '×',
+          goals[name],
+        );
     }
   } finally {
     await node.stop();

@@ -54,7 +54,11 @@ export async function run(): Promise<void> {
       if (round > 0) ratios.push(result.requestsPerSecond / peer.requestsPerSecond);
     }
     console.log(`${spread(ratios)} of bare node:https, median of ${rounds} rounds`);
-record('Durable submission throughput with 50 clients, relative to bare `node:https`', median(ratios), '×');
+    record(
+      'Durable submission throughput with 50 clients, relative to bare `node:https`',
+      median(ratios),
+      '×',
+    );
     await submit(muster, `1 client, batches of ${batchSize}`, 1, batchSize);
   } finally {
     await bare.stop();

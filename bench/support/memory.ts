@@ -6,4 +6,3 @@ export function pssMegabytes(pid: number): number {
   const text = readFileSync(`/proc/${pid}/smaps_rollup`, 'latin1');
   return Math.round((Number(/^Pss:\s+(\d+)/m.exec(text)?.[1]) * 1024) / 1e6);
 }
-

@@ -31,7 +31,11 @@ export function record(name: string, value: number, unit: Figure['unit'], goal?:
 export function saveResults(benchmark: string): void {
   const figures = collected.splice(0);
   if (figures.length === 0) return;
-  const run = { date: new Date().toISOString().slice(0, 10), cores: availableParallelism(), figures };
+  const run = {
+    date: new Date().toISOString().slice(0, 10),
+    cores: availableParallelism(),
+    figures,
+  };
   writeFileSync(dataUrl, `${JSON.stringify({ ...readRuns(), [benchmark]: run }, null, 2)}\n`);
   writeFileSync(new URL('../RESULTS.md', import.meta.url), renderResults());
 }

@@ -23,7 +23,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { musterCommand } from '../../tests/support/muster-program.ts';
 import { smallDiskSkipReason } from '../../tests/support/small-disk.ts';
 import { until } from '../../tests/support/until.ts';
-import { externalAttemptsDirectory } from '../platform/store/data-directory.ts';
+import { externalAttemptsDirectory } from '../lib/system/task-paths.ts';
 import type { TaskView } from '../tasks/api/tasks.ts';
 import {
   type CliOptions,

@@ -3,9 +3,9 @@ import { resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { musterHome } from '../lib/data-directory.ts';
 import { MusterError } from '../lib/errors.ts';
+import { readConfigFile } from '../platform/config/config-file.ts';
 import { type Config, type ConfigSources, loadConfig } from '../platform/config/model/config.ts';
 import { settings } from '../platform/config/model/settings.ts';
-import { readConfigFile } from '../platform/store/data-directory.ts';
 
 /** Returns the absolute path of the data directory (MUSTER_HOME). Throws INVALID_CONFIG. */
 export function ownHome(): string {

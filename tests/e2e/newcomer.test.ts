@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import type { StatusView } from '../../src/cluster/api.ts';
 import type { NodeView } from '../../src/cluster/nodes/api.ts';
-import { externalAttemptsDirectory } from '../../src/platform/store/data-directory.ts';
+import { externalAttemptsDirectory } from '../../src/lib/system/task-paths.ts';
 import type { TaskView } from '../../src/tasks/api/tasks.ts';
 import { until } from '../support/until.ts';
 import { cloneMuster } from './support/clone.ts';

@@ -21,7 +21,8 @@ function runtimeImports(path: string): readonly string[] {
   const text = readFileSync(join(root, path), 'utf8');
   const { program, module } = parseSync(path, text);
   const statics = program.body.flatMap((node) => {
-    if (node.type === 'ImportDeclaration') return node.importKind === 'type' ? [] : [node.source.value];
+    if (node.type === 'ImportDeclaration')
+      return node.importKind === 'type' ? [] : [node.source.value];
     if (node.type !== 'ExportNamedDeclaration' && node.type !== 'ExportAllDeclaration') return [];
     return node.source && node.exportKind !== 'type' ? [node.source.value] : [];
   });
@@ -37,7 +38,9 @@ function loadable(): ReadonlyMap<string, string> {
   for (const path of importers.keys()) {
     if (!path.endsWith('.ts')) continue;
     for (const specifier of runtimeImports(path)) {
-      const target = specifier.startsWith('.') ? posix.join(posix.dirname(path), specifier) : specifier;
+      const target = specifier.startsWith('.')
+        ? posix.join(posix.dirname(path), specifier)
+        : specifier;
       if (!importers.has(target)) importers.set(target, path);
     }
   }
@@ -52,10 +55,18 @@ test('root loads only the listed files', () => {
   const unlisted = [...loadable()]
     .filter(([path]) => !listed.includes(path))
     .map(([path, importer]) => `${path} (imported by ${importer})`);
-  assert.deepEqual(unlisted, [], `keep this code out of the privileged process, or add it to ${listPath}`);
+  assert.deepEqual(
+    unlisted,
+    [],
+    `keep this code out of the privileged process, or add it to ${listPath}`,
+  );
 });
 
 test('every listed file is still loaded', () => {
   const loaded = loadable();
-  assert.deepEqual(listed.filter((path) => !loaded.has(path)), [], `remove these from ${listPath}`);
+  assert.deepEqual(
+    listed.filter((path) => !loaded.has(path)),
+    [],
+    `remove these from ${listPath}`,
+  );
 });

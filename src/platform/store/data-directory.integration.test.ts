@@ -5,7 +5,8 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { createSmallDisk, smallDiskSkipReason } from '../../../tests/support/small-disk.ts';
-import { freeSpaceForStartup, startupBallast, taskSearchPath } from './data-directory.ts';
+import { taskSearchPath } from '../../lib/system/task-paths.ts';
+import { freeSpaceForStartup, startupBallast } from './data-directory.ts';
 
 test('startup on a full disk deletes the least useful data first, and no more than necessary', {
   skip: smallDiskSkipReason,

@@ -1,23 +1,9 @@
-/**
- * The data directory (MUSTER_HOME): locations of the store, the configuration file and attempts,
- * and disk cleanup at startup.
- */
-import { createHash } from 'node:crypto';
-import {
-  chmod,
-  mkdir,
-  readdir,
-  readFile,
-  realpath,
-  rm,
-  rmdir,
-  stat,
-  statfs,
-} from 'node:fs/promises';
+/** The data directory (MUSTER_HOME): the location of the store, and disk cleanup. */
+import { readdir, rm, rmdir, statfs } from 'node:fs/promises';
 import { dirname, isAbsolute, join } from 'node:path';
-import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { MusterError } from '../../lib/errors.ts';
 import { removeTree } from '../../lib/system/remove-tree.ts';
-import type { ConfigSources } from '../config/model/config.ts';
+import { externalAttemptsDirectory } from '../../lib/system/task-paths.ts';
 import type { Store } from './ports.ts';
 import { Ballast, ballastPath } from './sqlite/ballast.ts';
 import type { SqliteStoreOptions } from './sqlite/store.ts';
@@ -103,69 +89,4 @@ export async function removeState(home: string): Promise<void> {
   }
   // Ignore errors: the directory cannot be removed if it is a mount point.
   await rmdir(home).catch(() => {});
-}
-
-/**
- * Reads the configuration file. The default file is optional; an explicitly named file must exist.
- */
-export async function readConfigFile(
-  home: string,
-  named: string | null,
-): Promise<ConfigSources['file']> {
-  const path = named ?? join(home, 'muster.toml');
-  try {
-    return { path, text: await readFile(path, 'utf8') };
-  } catch (error) {
-    const isMissing = error instanceof Error && 'code' in error && error.code === 'ENOENT';
-    if (isMissing && named === null) return null;
-    throw new MusterError('INVALID_CONFIG', 'the configuration file cannot be read', {
-      details: toMusterError(error).details ?? path,
-      suggestion: 'check the path and its permissions',
-      cause: error,
-    });
-  }
-}
-
-/** The attempts directory to use when task users cannot reach the data directory. */
-export function externalAttemptsDirectory(home: string): string {
-  const name = createHash('sha256').update(home).digest('hex').slice(0, 16);
-  return join('/var/lib/muster-attempts', name);
-}
-
-/**
- * Returns the parent of the attempt directories. Under a root daemon, attempts run as separate
- * uids, which must be able to reach their directories. The data directory is made traversable (its
- * contents stay private), but it cannot be used if it is below a private directory such as /root.
- */
-export async function attemptsRoot(home: string): Promise<string> {
-  const isRoot = process.getuid?.() === 0;
-  if (!isRoot) return join(home, 'attempts');
-  await mkdir(home, { recursive: true, mode: 0o711 });
-  await chmod(home, (await stat(home)).mode | 0o001);
-  if (await isReachable(home)) return join(home, 'attempts');
-  const external = externalAttemptsDirectory(home);
-  await mkdir(external, { recursive: true, mode: 0o711 });
-  return external;
-}
-
-/**
- * Returns the PATH for tasks. Under a root daemon, tasks run as separate uids, so directories that
- * they cannot access are removed, which also keeps those names private.
- */
-export async function taskSearchPath(path: string | undefined): Promise<string> {
-  const defaultPath = '/usr/local/bin:/usr/bin:/bin';
-  if (path === undefined || process.getuid?.() !== 0) return path ?? defaultPath;
-  const directories = [...new Set(path.split(':'))];
-  const areReachable = await Promise.all(
-    directories.map((directory) => realpath(directory).then(isReachable, () => false)),
-  );
-  return directories.filter((_, at) => areReachable[at]).join(':') || defaultPath;
-}
-
-/** Whether all users can traverse the directory and all of its ancestors. */
-async function isReachable(path: string): Promise<boolean> {
-  for (let directory = path; ; directory = dirname(directory)) {
-    if (((await stat(directory)).mode & 0o001) === 0) return false;
-    if (directory === dirname(directory)) return true;
-  }
 }

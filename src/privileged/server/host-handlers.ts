@@ -3,9 +3,9 @@ import { PamAccounts } from '../../accounts/pam/pam-accounts.ts';
 import { readMachineIds } from '../../cluster/identity/read-machine-ids.ts';
 import { reclaimPorts } from '../../drivers/network/reclaim-ports.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { taskSearchPath } from '../../lib/system/task-paths.ts';
 import { type ConfigSources, textOf } from '../../platform/config/model/config.ts';
 import { readSecretSetting } from '../../platform/config/secret-file.ts';
-import { taskSearchPath } from '../../platform/store/data-directory.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
 
 export function hostHandlers(

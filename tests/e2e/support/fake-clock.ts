@@ -1,5 +1,19 @@
 /** Shifts the wall clock of a child process with libfaketime. */
+import { execFile } from 'node:child_process';
 import { glob } from 'node:fs/promises';
+import { promisify } from 'node:util';
+
+const semaphore = 'muster-faketime-semaphore';
+const sharedMemory = 'muster-faketime-memory';
+
+/**
+ * libfaketime creates a semaphore and a shared memory object that only their owner can open, which would
+ * fail once the daemon has dropped root privileges. This script leaves copies that every user can open.
+ */
+const shareScript = `cd /dev/shm &&
+  install -m 666 sem.faketime_sem_$$ copy.$$ && mv copy.$$ sem.${semaphore} &&
+  install -m 666 faketime_shm_$$ copy.$$ && mv copy.$$ ${sharedMemory} &&
+  rm sem.faketime_sem_$$ faketime_shm_$$`;
 
 /**
  * Returns the environment variables that shift the clock by `offset`, such as `+70d`, or undefined
@@ -8,5 +22,9 @@ import { glob } from 'node:fs/promises';
 export async function fakeClock(offset: string): Promise<Record<string, string> | undefined> {
   const [library] = await Array.fromAsync(glob('/usr/lib/*/faketime/libfaketime.so.1'));
   if (library === undefined) return undefined;
-  return { LD_PRELOAD: library, FAKETIME: offset, FAKETIME_DONT_FAKE_MONOTONIC: '1' };
+  const env = { LD_PRELOAD: library, FAKETIME: offset, FAKETIME_DONT_FAKE_MONOTONIC: '1' };
+  await promisify(execFile)('/bin/sh', ['-c', shareScript], {
+    env: { ...env, PATH: '/usr/bin:/bin' },
+  });
+  return { ...env, FAKETIME_SHARED: `/${semaphore} /${sharedMemory}` };
 }
