@@ -71,8 +71,7 @@ export async function openControllerDeps(
     fileRetention: fileRetentionPolicy(config),
     stdinDirectory: join(home, 'stdin'),
     alertChannels: await alertChannels(config, clock, env, host.readSecretSetting),
-    imageByDigest: async (name) =>
-      (await import('../drivers/images/registry.ts')).nameByDigest(name, clock),
+    imageByDigest: async (name) => (name === undefined ? null : await host.nameByDigest(name)),
     lanProbe: {
       domain: localAddresses.domain,
       isNodeAt: async (nodeId, to) =>

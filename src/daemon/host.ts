@@ -35,6 +35,8 @@ export interface Host {
   readonly servers: ServerLauncher;
   /** Deletes the files of all persistent regions. */
   removeRegions(this: void): Promise<void>;
+  /** Pins an image name to its digest, with the registry login of the user that started the node. */
+  nameByDigest(name: string): Promise<string | null>;
   workloads(log: Log): Promise<Workloads>;
   accounts(log: Log): Promise<HostAccounts>;
   close(): void;
@@ -63,6 +65,7 @@ async function remoteHost(home: string, { flags }: DaemonArguments): Promise<Hos
       wake: (pid) => void connection.call('server.wake', { pid }).catch(() => {}),
     },
     removeRegions: () => connection.call('server.removeRegions', {}),
+    nameByDigest: (name) => connection.call('node.nameByDigest', { name }),
     async workloads(log) {
       connection.useLog(log);
       const { remoteWorkloads } = await import('../privileged/client/remote-workloads.ts');
@@ -105,6 +108,8 @@ async function localHost(home: string, { flags, configPath }: DaemonArguments): 
     readSecretSetting: (name) => readSecretSetting(config, name),
     servers: sameUserLauncher(home, process.env['LD_LIBRARY_PATH']),
     removeRegions: () => rm(join(home, 'memory'), { recursive: true, force: true }),
+    nameByDigest: async (name) =>
+      (await import('../drivers/images/registry-client.ts')).nameByDigest(name, clock),
     async workloads(log) {
       const { createWorkloads } = await import('../privileged/workloads.ts');
       return createWorkloads({ home, attemptsDirectory, config, clock, log });

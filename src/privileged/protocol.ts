@@ -115,6 +115,7 @@ export const privilegedOperations = {
   'node.readSecretSetting': operation(
     fields({ name: Type.Enum(['alerts.webhook_secret_file', 'alerts.smtp_password_file']) }),
   ).returns<string | null>(),
+  'node.nameByDigest': operation(fields({ name: Text })).returns<string | null>(),
   /** Kills attempts that hold ports of the node, and returns their names. */
   'node.reclaimPorts': operation(fields({ ports: Type.Array(Port) })).returns<readonly string[]>(),
 

@@ -6,7 +6,7 @@ import { type HelperProcess, startUnprivileged } from '../../lib/system/confined
 import { serviceUids } from '../../lib/system/service-users.ts';
 import { driverLimits } from '../limits.ts';
 import { Digest } from './model/documents.ts';
-import { canonicalImageName, type ImageReference } from './model/reference.ts';
+import { canonicalImageName, type ImageReference, parseImageName } from './model/reference.ts';
 import { invalidResult, RegistryImage, type registryOperations, validResult } from './protocol.ts';
 import { loginOf } from './registry-login.ts';
 
@@ -14,6 +14,8 @@ type RegistryProcess = HelperProcess<typeof registryOperations>;
 
 /** Every attempt resolves its image's tag, so an idle process waits this long for the next attempt. */
 const idleMs = 3000;
+
+const digestTimeoutMs = 5000;
 
 interface SharedProcess {
   readonly helper: RegistryProcess;
@@ -117,4 +119,22 @@ export class RegistryClient {
     );
     return shared;
   }
+}
+
+/**
+ * Pins a name to its current digest: `nginx:1` → `nginx@sha256:…`. Null if there is no such image or the
+ * registry does not respond in time.
+ */
+export async function nameByDigest(name: string | undefined, clock: Clock): Promise<string | null> {
+  const reference = parseImageName(name ?? '');
+  if (name === undefined || reference === undefined) return null;
+  if (reference.digest !== null) return name;
+  const timeout = new AbortController();
+  const cancel = clock.after(digestTimeoutMs, () => timeout.abort());
+  const digest = await new RegistryClient(reference, clock)
+    .resolve(timeout.signal)
+    .catch(() => null);
+  cancel();
+  // The tag follows the last slash. An earlier colon introduces a port.
+  return digest && `${name.replace(/:[^:/]+$/, '')}@${digest}`;
 }

@@ -13,7 +13,8 @@ import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { parseImageName } from './model/reference.ts';
-import { nameByDigest, Repository } from './registry.ts';
+import { Repository } from './registry.ts';
+import { nameByDigest } from './registry-client.ts';
 
 async function listen(t: TestContext, handler: RequestListener): Promise<string> {
   const server = createServer(handler).listen(0, '127.0.0.1');

@@ -3,14 +3,8 @@ import { createHash } from 'node:crypto';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { driverLimits } from '../limits.ts';
-import {
-  type ImageReference,
-  isLoopbackRegistry,
-  parseChallenge,
-  parseImageName,
-} from './model/reference.ts';
+import { type ImageReference, isLoopbackRegistry, parseChallenge } from './model/reference.ts';
 import { busyRegistry, noSuchImage, unreachableRegistry } from './model/registry-errors.ts';
-import { loginOf } from './registry-login.ts';
 
 /** A request is aborted if the registry sends nothing for this long. */
 const idleTimeoutMs = 60_000;
@@ -204,28 +198,6 @@ export class Repository {
  * Short timeout for resolving a tag, because a deployment is waiting and can proceed without the
  * digest.
  */
-const digestTimeoutMs = 5000;
-
-/**
- * Pins a name to its current digest: `nginx:1` → `nginx@sha256:…`. Null if there is no such image
- * or the registry does not respond in time.
- */
-export async function nameByDigest(name: string | undefined, clock: Clock): Promise<string | null> {
-  const reference = parseImageName(name ?? '');
-  if (name === undefined || reference === undefined) return null;
-  if (reference.digest !== null) return name;
-  // Abort the request, or a response that never ends would hold one of this process's limited
-  // connections.
-  const timeout = new AbortController();
-  const cancel = clock.after(digestTimeoutMs, () => timeout.abort());
-  const session = { login: await loginOf(reference) };
-  const digest = await new Repository(reference, clock, session, timeout.signal)
-    .digest()
-    .catch(() => null);
-  cancel();
-  // The tag follows the last slash. An earlier colon introduces a port.
-  return digest && `${name.replace(/:[^:/]+$/, '')}@${digest}`;
-}
 
 async function readBody(response: RegistryResponse): Promise<Buffer> {
   const chunks: Uint8Array[] = [];

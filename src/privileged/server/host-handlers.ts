@@ -1,6 +1,7 @@
 /** The privileged process's handlers for settings, shared directories and host accounts. */
 import { PamAccounts } from '../../accounts/pam/pam-accounts.ts';
 import { readMachineIds } from '../../cluster/identity/read-machine-ids.ts';
+import { nameByDigest } from '../../drivers/images/registry-client.ts';
 import { reclaimPorts } from '../../drivers/network/reclaim-ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { taskSearchPath } from '../../lib/system/task-paths.ts';
@@ -26,6 +27,7 @@ export function hostHandlers(
       taskPath: await taskSearchPath(process.env['PATH']),
     }),
     'node.readSecretSetting': ({ name }) => readSecretSetting(config, name),
+    'node.nameByDigest': ({ name }) => nameByDigest(name, clock),
     'node.reclaimPorts': ({ ports }) =>
       reclaimPorts({ host: textOf(config, 'bind'), ports, attemptsDirectory }, clock),
     'shares.shareable': ({ path }) => workloads.sharedDirectories.shareable(path),
