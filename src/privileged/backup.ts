@@ -21,7 +21,7 @@ export async function backUpAsRoot(
   directory: string,
   create: (directory: string) => Promise<BackupView>,
 ): Promise<BackupView> {
-  const isDivided = (await stat(home)).gid === serviceUids.daemon;
+  const isDivided = (await stat(home).catch(() => undefined))?.gid === serviceUids.daemon;
   if (!isDivided) return await create(directory);
   assertEmpty(directory, await readdir(directory).catch(() => []));
   const staged = join(home, `backup-${randomUUID()}`);
