@@ -2,6 +2,7 @@
  * The worker process for the `noop-link` and `large-group` benchmarks. It uses the production link
  * client and executor, but completes every attempt immediately instead of calling a driver.
  */
+
 import type { TlsCredentials } from '../src/cluster/identity/ports.ts';
 import { createSystemClock } from '../src/lib/system/clock.ts';
 import { createSystemRandom } from '../src/lib/system/random.ts';
@@ -9,6 +10,7 @@ import { LinkEnvelope } from '../src/platform/link/model/line-codec.ts';
 import { LinkClient } from '../src/platform/link/node.ts';
 import { createTlsDialer } from '../src/platform/link/tls/connection.ts';
 import { Executor } from '../src/tasks/model/executor.ts';
+import { defaultPolicy } from '../src/tasks/model/placement/node-policy.ts';
 
 /** The first IPC message from the benchmark. */
 export interface NoopWorker {
@@ -32,6 +34,7 @@ process.once('message', (start: NoopWorker) => {
     whenClosed: 'finish',
     drivers: new Set(['exec']),
     isolationLevels: new Set([0]),
+    policy: defaultPolicy,
   });
   const silent = { debug() {}, info() {}, warn() {}, error() {} };
   const feed = (input: Parameters<Executor['handle']>[1]) => {

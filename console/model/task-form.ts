@@ -23,6 +23,7 @@ export interface TaskForm {
   readonly placement: string;
   readonly node: string;
   readonly hasNetwork: boolean;
+  readonly hasHostNetwork: boolean;
   readonly allowUntrusted: boolean;
   /** Show a browser notification when the task ends. */
   readonly shouldNotify: boolean;
@@ -52,6 +53,7 @@ export const emptyForm: TaskForm = {
   placement: '',
   node: '',
   hasNetwork: false,
+  hasHostNetwork: false,
   allowUntrusted: false,
   shouldNotify: false,
   variables: '',
@@ -145,6 +147,7 @@ export function specOf(form: TaskForm): SpecResult {
       ...(priority !== undefined && priority !== 'normal' && { priority }),
       ...(placement !== undefined && { placement }),
       ...(form.hasNetwork && { network: true }),
+      ...(form.hasHostNetwork && { host_network: true }),
       ...(form.allowUntrusted && { allow_untrusted: true }),
       ...(notifyChannels.length > 0 && { notify: notifyChannels }),
     },
@@ -170,6 +173,7 @@ export function formOf(spec: TaskSpec): TaskForm {
     priority = 'normal',
     placement = '',
     network: hasNetwork = false,
+    host_network: hasHostNetwork = false,
     allow_untrusted: allowUntrusted = false,
     notify = [],
     stdin: _stdin,
@@ -205,6 +209,7 @@ export function formOf(spec: TaskSpec): TaskForm {
     placement,
     node,
     hasNetwork,
+    hasHostNetwork,
     allowUntrusted,
     shouldNotify: channels.length < notify.length,
     variables: variables

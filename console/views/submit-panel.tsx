@@ -128,6 +128,11 @@ export function SubmitPanel() {
           isOn={form.hasNetwork}
           onChange={(hasNetwork) => set({ hasNetwork })}
         />
+        <Checkbox
+          label="Use the host network (operators)"
+          isOn={form.hasHostNetwork}
+          onChange={(hasHostNetwork) => set({ hasHostNetwork })}
+        />
         <AllowUntrusted
           isOn={form.allowUntrusted}
           onChange={(allowUntrusted) => set({ allowUntrusted })}

@@ -10,7 +10,7 @@ import { sessions as sessionEndpoints } from './api/sessions.ts';
 import { users as userEndpoints } from './api/users.ts';
 import { Audit, auditOperations } from './controller/audit.ts';
 import { type HostSigninDeps, HostSignins } from './controller/host-signins.ts';
-import { Identities } from './controller/identities.ts';
+import { Identities, roleOfAnyOwner } from './controller/identities.ts';
 import { keyOperations } from './controller/key-operations.ts';
 import { Keys } from './controller/keys.ts';
 import { sessionOperations } from './controller/session-operations.ts';
@@ -18,6 +18,7 @@ import { Sessions } from './controller/sessions.ts';
 import { SigninOperations } from './controller/signin.ts';
 import { userOperations } from './controller/user-operations.ts';
 import { Users } from './controller/users.ts';
+import { type ApiRole, lesserRole, parseLinkActor } from './model/roles.ts';
 import type { Passwords } from './ports.ts';
 
 export interface AccountsAdapters {
@@ -78,6 +79,18 @@ export function accountsModule(
     }
   }
 
+  /**
+   * Returns the role with which an owner's tasks are placed. Work outlives its owner, and then has
+   * the lowest role that can submit. An expired sign-in link keeps the role of its creator.
+   */
+  function workloadRoleOf(owner: string): ApiRole {
+    const link = parseLinkActor(owner);
+    if (link) return lesserRole(link.role, workloadRoleOf(link.creator));
+    const nodes = owner.startsWith('node:') ? enrolment.listNodes() : [];
+    const members = nodes.filter(({ state }) => state === 'active');
+    return roleOfAnyOwner(owner, identities, members) ?? 'submitter';
+  }
+
   const module: ControllerModule = {
     async start() {
       await keys.start();
@@ -93,5 +106,5 @@ export function accountsModule(
         .add(sessionEndpoints, sessionOperations({ sessions, identities, consoleOrigin }))
         .add(userEndpoints, userOperations({ ...later(), users, sessions, identities })),
   };
-  return { ...module, audit, keys, sessions, users, identities, signin, accountOf };
+  return { ...module, audit, keys, sessions, users, identities, signin, accountOf, workloadRoleOf };
 }

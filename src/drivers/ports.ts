@@ -1,6 +1,7 @@
 /** The driver interface, through which a worker launches, controls and observes attempts. */
 import type { Readable, Writable } from 'node:stream';
 import type { Usage } from '../tasks/model/outcome.ts';
+import type { NetworkFeature, NetworkMode } from './network/model/network-mode.ts';
 import type { Pty, TerminalCommand, TerminalSize } from './pty/ports.ts';
 
 /** An attempt's identity on its node. */
@@ -19,11 +20,8 @@ export interface DriverCapabilities {
   readonly ownUid: boolean;
   /** The mechanism that enforces memory, CPU and process limits. */
   readonly limits: 'cgroup-v2' | 'cgroup-v1' | 'rlimit';
-  /**
-   * Which sandboxed attempts with ports get their own network namespace: all of them, or only those
-   * without outbound access. Absent: none, so they share the host network.
-   */
-  readonly ownNetworks?: 'all' | 'offline';
+  /** What a sandbox can have in its own network namespace. Absent: only a loopback device. */
+  readonly networkFeatures?: readonly NetworkFeature[];
   /** Human-readable reasons for missing levels, e.g. `sandbox: bubblewrap is not installed`. */
   readonly notes: readonly string[];
 }
@@ -124,7 +122,8 @@ export interface Launch {
   readonly terminal?: boolean;
   /** One of the levels in `DriverCapabilities.isolationLevels`. */
   readonly isolationLevel: number;
-  readonly network: boolean;
+  /** The driver never substitutes the host network for another mode. Ignored without a sandbox. */
+  readonly network: NetworkMode;
   /**
    * Port mappings for an attempt with its own network: the port on the node, and the port the
    * program listens on.

@@ -6,6 +6,7 @@
  */
 import type { HostAuthResult } from '../accounts/ports.ts';
 import type { MachineIds } from '../cluster/identity/model/machine-ids.ts';
+import { networkModes } from '../drivers/network/model/network-mode.ts';
 import type {
   AttemptKey,
   DriverCapabilities,
@@ -59,7 +60,7 @@ const launch = fields({
   env: Type.Record(matching('^[A-Za-z_][A-Za-z0-9_]*$'), Text),
   stdin: Flag,
   isolationLevel: Count,
-  network: Flag,
+  network: Type.Enum([...networkModes]),
   outputBytes: Amount,
   leased: Flag,
   ...optional({

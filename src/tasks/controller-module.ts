@@ -33,7 +33,7 @@ import { StdinSpool } from './controller/stdin-spool.ts';
 import { TaskOperations } from './controller/tasks.ts';
 import { Uploads } from './controller/uploads.ts';
 import { taskLimits } from './limits.ts';
-import type { AccountOf } from './model/scheduler/active-tasks.ts';
+import type { OwnerOf } from './model/scheduler/active-task.ts';
 import type { Blobs } from './ports/blobs.ts';
 import type { Schedules } from './schedules/controller.ts';
 
@@ -71,7 +71,7 @@ interface QueueDeps {
   readonly reconcilers: readonly Reconciler[];
   readonly volumes: Volumes;
   readonly users: Users;
-  readonly accountOf: AccountOf;
+  readonly ownerOf: OwnerOf;
   readonly events: Events;
   readonly notifications: TaskNotifications;
   later(): { readonly alerts: Alerts };
@@ -80,7 +80,7 @@ interface QueueDeps {
 /** Runs the scheduler and the commit loop. */
 export function queueModule(context: Context, deps: QueueDeps) {
   const { store, clock, random, boot, log, ownProcess } = context;
-  const { reconcilers, volumes, users, accountOf, events, notifications, later } = deps;
+  const { reconcilers, volumes, users, ownerOf, events, notifications, later } = deps;
   const queue = new Queue({
     store,
     clock,
@@ -88,7 +88,7 @@ export function queueModule(context: Context, deps: QueueDeps) {
     boot,
     reconcilers,
     volumes,
-    accountOf,
+    ownerOf,
     memoryBytes: ownProcess.memoryBytesMax,
     onEvents(all) {
       events.record(all);

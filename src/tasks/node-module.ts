@@ -3,6 +3,7 @@
 import type { MetricsSampler } from '../cluster/inventory/node/metrics-sampler.ts';
 import type { LendingState } from '../cluster/lending/model/rules.ts';
 import type { Lending } from '../cluster/lending/node.ts';
+import { policyOf } from '../cluster/nodes/node/registration.ts';
 import type { AttemptKey } from '../drivers/ports.ts';
 import { parseDuration } from '../lib/duration.ts';
 import { toMusterError } from '../lib/errors.ts';
@@ -52,6 +53,7 @@ export function tasksModule(
       ...lentNow(lending.state),
       drivers: new Set([capabilities.driver]),
       isolationLevels: new Set(allowedLevels(capabilities, config['worker.isolation_min'].text)),
+      policy: policyOf(config, capabilities, membership().node.roles),
       graceMsMax: parseDuration(textOf(config, 'worker.grace_max')),
     }),
     secretsOf: (key) => fetchSecrets(link, key),

@@ -206,7 +206,11 @@ describe('a container image', { skip: missing ?? false }, () => {
     if (!world) return;
     const script = 'until nc db 5432 </dev/null; do sleep 0.1; done; sleep 600';
     const links = { db: 5432 };
-    const attempt = await world.launch(['sh', '-c', script], { ...base, links, network: true });
+    const attempt = await world.launch(['sh', '-c', script], {
+      ...base,
+      links,
+      network: 'outbound',
+    });
     const probe = (command: string) =>
       world.driver.check(attempt.key, ['sh', '-c', command], timeoutMs);
     await attempt.started;
@@ -376,7 +380,7 @@ describe('a container image', { skip: missing ?? false }, () => {
     if (!world) return;
     const ports = [{ host: 23_456, container: 80 }];
     const server = ['httpd', '-f', '-p', '80', '-h', '/www'];
-    const attempt = await world.launch(server, { ...base, network: true, ports });
+    const attempt = await world.launch(server, { ...base, network: 'outbound', ports });
     const ownPorts = new LoopbackPorts(createSystemRandom(), new AttemptNetworks(world.root));
     await until(
       'the server responds',
@@ -395,7 +399,7 @@ describe('a container image', { skip: missing ?? false }, () => {
     const forge = `arping -c 1 ${address}`;
     const neighbour = await world.run(['sh', '-c', `${probe}; ${forge}`], {
       ...base,
-      network: true,
+      network: 'outbound',
     });
     assert.equal(neighbour.stdout, 'nobody\n');
     assert.match(neighbour.stderr, /arping: .*not permitted/);
@@ -539,13 +543,13 @@ test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodma
   // The node can reach the container, but other containers cannot.
   const server = 'hostname -i > address; exec httpd -f -p 80 -h /work';
   const ports = [{ host: 23_457, container: 80 }];
-  const served = await world.launch(['sh', '-c', server], { ...base, network: true, ports });
+  const served = await world.launch(['sh', '-c', server], { ...base, network: 'outbound', ports });
   const ownPorts = new LoopbackPorts(createSystemRandom(), new AttemptNetworks(world.root));
   const responds = async () => (await ownPorts.probe(23_457, timeoutMs, '/address')) === null;
   await until('the server responds', responds);
   const address = readFileSync(join(served.directory, 'work', 'address'), 'utf8').trim();
   const probe = `busybox nc -w 2 ${address} 80 < /dev/null && echo reached || echo nobody`;
-  const neighbour = await world.run(['sh', '-c', probe], { ...base, network: true });
+  const neighbour = await world.run(['sh', '-c', probe], { ...base, network: 'outbound' });
   assert.equal(neighbour.stdout, 'nobody\n');
   await world.driver.signal(served.key, 'SIGKILL');
   await served.exited;

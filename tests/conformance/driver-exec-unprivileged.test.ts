@@ -7,10 +7,16 @@ import test from 'node:test';
 
 /** The conventional uid and gid of the user `nobody` on Linux. */
 const nobody = 65_534;
+/** Also opens /dev/net/tun to all users, as udev does on an ordinary machine, in a private mount. */
+const asNobody = `mount -t tmpfs -o mode=755 tmpfs /dev/net && mknod -m 666 /dev/net/tun c 10 200
+exec setpriv --reuid ${nobody} --regid ${nobody} --clear-groups -- "$@"`;
 /** As in `npm test`, only tests that are isolated from each other run concurrently. */
 const runs = [
   { more: ['--concurrent', '--max-concurrency=4'], files: ['driver-exec.test.ts'] },
-  { more: [], files: ['driver-enter-escape.test.ts'] },
+  {
+    more: [],
+    files: ['driver-enter-escape.test.ts', 'driver-mounts.test.ts', 'driver-outbound.test.ts'],
+  },
   {
     more: [],
     files: ['images/confinement', 'process/volumes'].map(
@@ -20,9 +26,7 @@ const runs = [
   { more: [], files: ['driver-exec-host.test.ts', 'driver-many.test.ts', 'worker.test.ts'] },
   {
     more: [],
-    files: ['free-port', 'loopback-ports'].map(
-      (name) => `../../src/drivers/network/${name}.integration.test.ts`,
-    ),
+    files: ['../../src/drivers/network/loopback-ports.integration.test.ts'],
   },
 ];
 
@@ -49,9 +53,8 @@ for (const { more, files } of runs) {
     for (const path of [...paths, process.execPath]) {
       if (!(await isAccessible(path))) return t.skip(`${path} is not accessible to other users`);
     }
-    const child = spawn(process.execPath, ['test', '--timeout=300000', ...more, ...paths], {
-      uid: nobody,
-      gid: nobody,
+    const command = [process.execPath, 'test', '--timeout=300000', ...more, ...paths];
+    const child = spawn('unshare', ['--mount', 'sh', '-c', asNobody, 'sh', ...command], {
       env: { PATH: process.env['PATH'] ?? '', HOME: '/tmp' },
       stdio: ['ignore', 'pipe', 'pipe'],
     });

@@ -259,7 +259,7 @@ while out >= 0:
     assert.equal(attack.exit.interrupted, false);
     await untilNoneWith(open);
     const env = { PATH: '/usr/bin:/bin', TOKEN: 'secret' };
-    await world.run(['sleep', '0.5'], { isolationLevel: 2, network: true, env });
+    await world.run(['sleep', '0.5'], { isolationLevel: 2, network: 'host', env });
     assert.equal(await readFile(join(open, 'seen'), 'utf8'), '');
   });
 
@@ -319,10 +319,10 @@ export function sandboxTests(subject: DriverSubject): void {
     const script = `import socket; print(socket.create_connection(('127.0.0.1', ${address.port}), 2).recv(9))`;
     const closed = await world.run(['python3', '-c', script], atLevel);
     assert.match(closed.stderr, /ConnectionRefused|unreachable/);
-    const open = await world.run(['python3', '-c', script], { ...atLevel, network: true });
+    const open = await world.run(['python3', '-c', script], { ...atLevel, network: 'host' });
     assert.equal(open.stdout, "b'hello'\n");
     const resolver = ['test', '-e', '/etc/resolv.conf', '-a', '-d', '/etc/ssl/certs'];
-    assert.equal((await world.run(resolver, { ...atLevel, network: true })).exit.exitCode, 0);
+    assert.equal((await world.run(resolver, { ...atLevel, network: 'host' })).exit.exitCode, 0);
   });
 
   test(title('ports used by one attempt are free for the next'), async (t) => {

@@ -47,7 +47,7 @@ async function rig(t: TestContext) {
   const capabilities = await world.start();
   t.after(() => world.end());
   const ports = new LoopbackPorts(createSystemRandom(), new AttemptNetworks(join(root, 'home')));
-  const serve = async (address: string, network = false) => {
+  const serve = async (address: string, network: 'none' | 'outbound' = 'none') => {
     const { http: host = 0 } = await ports.choose({ http: {} });
     const attempt = await world.launch(['python3', '-c', server, address], {
       isolationLevel: 2,
@@ -106,7 +106,8 @@ test('a server on any address is reachable only through its node', options, asyn
 
 test('network access allows outbound connections but no inbound ones', options, async (t) => {
   const { capabilities, ports, serve } = await rig(t);
-  if (capabilities.ownNetworks !== 'all') return t.skip('slirp4netns is not installed');
+  if (!capabilities.networkFeatures?.includes('outbound'))
+    return t.skip('slirp4netns is not installed');
   const run = promisify(execFile);
   await run('ip', ['address', 'add', '198.51.100.7/32', 'dev', 'lo']);
   t.after(() => run('ip', ['address', 'del', '198.51.100.7/32', 'dev', 'lo']));
@@ -115,7 +116,7 @@ test('network access allows outbound connections but no inbound ones', options, 
   await once(other, 'listening');
   // A TCP server's address is always an AddressInfo.
   const { port } = other.address() as AddressInfo;
-  const { host } = await serve('0.0.0.0', true);
+  const { host } = await serve('0.0.0.0', 'outbound');
   assert.equal(await get(ports, host, `/${port}`), 'hello');
   await assertRefused(8080, '198.51.100.7');
 });

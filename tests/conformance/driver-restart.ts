@@ -52,7 +52,7 @@ function launchOf(
     env: { PATH: '/usr/bin:/bin' },
     stdin: false,
     isolationLevel: 0,
-    network: false,
+    network: 'none',
     outputBytes: 1 << 20,
     leased: false,
     ...extra,

@@ -140,7 +140,7 @@ export class DriverWorld {
       env: { PATH: '/usr/local/bin:/usr/bin:/bin' },
       stdin: false,
       isolationLevel: 0,
-      network: false,
+      network: 'none',
       outputBytes: 64 << 20,
       leased: false,
       ...extra,

@@ -1,4 +1,5 @@
 /** Tests the worker with real processes and files, against misbehaving tasks and failing disks. */
+
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { mkdir, readdir, utimes, writeFile } from 'node:fs/promises';
@@ -12,6 +13,7 @@ import { createSystemRandom } from '../../src/lib/system/random.ts';
 import type { RegionFiles } from '../../src/memory/ports.ts';
 import type { DataOf, OutgoingMessage } from '../../src/platform/link/model/messages.ts';
 import { FileAttemptDirectories } from '../../src/tasks/files/attempt-directories.ts';
+import { defaultPolicy } from '../../src/tasks/model/placement/node-policy.ts';
 import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 import { Worker } from '../../src/tasks/node/worker.ts';
 import type { WorkerDeps } from '../../src/tasks/node/worker-deps.ts';
@@ -77,6 +79,7 @@ class Rig {
         whenClosed: 'finish',
         drivers: new Set(['exec']),
         isolationLevels: new Set(isolationLevels),
+        policy: defaultPolicy,
       }),
       register: () => undefined,
       onDiskUnwritable: () => {

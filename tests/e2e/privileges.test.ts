@@ -204,7 +204,7 @@ describe('privilege separation', () => {
       env: {},
       stdin: false,
       isolationLevel: 2,
-      network: false,
+      network: 'none' as const,
       outputBytes: 100,
       leased: false,
     };

@@ -1,4 +1,5 @@
 /** The simulated worker daemon, which wraps the production executor. */
+
 import type {
   DataOf,
   LinkMessage,
@@ -10,6 +11,7 @@ import {
   type ExecutorCommand,
   type ExecutorInput,
 } from '../../src/tasks/model/executor.ts';
+import { defaultPolicy } from '../../src/tasks/model/placement/node-policy.ts';
 import { Host } from './host.ts';
 import type { Directory, Machine } from './machine.ts';
 import { detectionMsMax, type Process } from './process.ts';
@@ -62,6 +64,7 @@ export class Daemon {
       whenClosed: 'finish' as const,
       drivers: new Set(['exec']),
       isolationLevels: new Set([0]),
+      policy: defaultPolicy,
     };
     this.executor = new Executor(lending, timing);
   }

@@ -64,8 +64,12 @@ export const backEdges: readonly BackEdge[] = [
   },
   {
     from: 'platform',
-    reason: 'Registration and heartbeats report hardware, measurements and the state of attempts.',
-    imports: ['cluster/inventory/model/schemas.ts', 'tasks/model/outcome.ts'],
+    reason: 'Registration and heartbeats report hardware, policy, measurements and attempts.',
+    imports: [
+      'cluster/inventory/model/schemas.ts',
+      'cluster/nodes/model/policy.ts',
+      'tasks/model/outcome.ts',
+    ],
   },
   {
     from: 'platform',

@@ -4,7 +4,7 @@
  */
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import type { Step } from '../../platform/store/controller/collection.ts';
-import { type ApiRole, type Creator, isCreatedBy, lesserRole } from '../model/roles.ts';
+import { type ApiRole, type Creator, isCreatedBy, lesserRole, linkActor } from '../model/roles.ts';
 import type { Identity, IdentitySource, KeyIdentity, SessionIdentity } from '../ports.ts';
 import type { HostSignins } from './host-signins.ts';
 import type { Keys } from './keys.ts';
@@ -70,7 +70,9 @@ export class Identities implements IdentitySource {
     const key = kind === 'key' ? this.#keys.findByName(name) : undefined;
     if (key !== undefined) return this.roleOf({ user: key.user ?? null, role: key.role });
     const sessions = kind === 'session' ? this.#sessions.list() : [];
-    const session = sessions.find(({ record }) => record.name === name);
+    const session = sessions.find(
+      ({ record }) => linkActor(record.name, this.roleOf(record) ?? record.role) === owner,
+    );
     return session && this.roleOf(session.record);
   }
 

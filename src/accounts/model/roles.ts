@@ -37,6 +37,25 @@ export function lesserRole(a: ApiRole, b: ApiRole): ApiRole {
 }
 
 /**
+ * Returns the actor of a session that was opened with a sign-in link, such as `session:local`. A
+ * role below admin is part of the name, so that such a session never owns an admin's work.
+ * @param creator The actor that created the link.
+ */
+export function linkActor(creator: string, role: ApiRole): string {
+  return role === 'admin' ? `session:${creator}` : `session:${creator}/${role}`;
+}
+
+/** The inverse of `linkActor`. Null for any other actor. */
+export function parseLinkActor(
+  actor: string,
+): { readonly creator: string; readonly role: ApiRole } | null {
+  if (!actor.startsWith('session:')) return null;
+  const role = apiRoles.find((one) => one !== 'admin' && actor.endsWith(`/${one}`));
+  const end = role === undefined ? undefined : actor.lastIndexOf('/');
+  return { creator: actor.slice('session:'.length, end), role: role ?? 'admin' };
+}
+
+/**
  * The creator of a key, session, sign-in link or join code: an API key, an account, or the node
  * that authenticated a local user. Removing the creator revokes everything that it created.
  */

@@ -1,7 +1,7 @@
 /** Collects host information for `muster doctor`, and probes the TCP ports of other nodes. */
 import { execFile } from 'node:child_process';
 import { constants } from 'node:fs';
-import { access, mkdtemp, readFile, rm, statfs } from 'node:fs/promises';
+import { access, mkdtemp, open, readFile, rm, statfs } from 'node:fs/promises';
 import { request } from 'node:https';
 import { connect } from 'node:net';
 import { arch, platform, release, tmpdir } from 'node:os';
@@ -74,6 +74,7 @@ export async function readMachineFacts(
     programs,
     ...engine,
     sandboxProblem,
+    canOpenTun: await succeeds(open('/dev/net/tun', 'r+').then((file) => file.close())),
     hasCgroups: cgroups,
     gpuDriver: /Kernel Module\s+(?:for \S+\s+)?(\S+)/.exec(driver ?? '')?.[1] ?? null,
     gpuProblems,

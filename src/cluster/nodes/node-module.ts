@@ -9,7 +9,7 @@ import { allowedLevels } from '../../tasks/model/isolation-settings.ts';
 import type { Worker } from '../../tasks/node/worker.ts';
 import type { MetricsSampler } from '../inventory/node/metrics-sampler.ts';
 import type { LendingState } from '../lending/model/rules.ts';
-import { exposureOf, registration } from './node/registration.ts';
+import { exposureOf, policyOf, registration } from './node/registration.ts';
 
 interface StatusDeps {
   readonly worker: Worker;
@@ -35,7 +35,7 @@ export function statusModule(context: NodeContext, adapters: NodeWorkerDeps, dep
       diskBytes,
       driver: capabilities.driver,
       isolationLevels: allowedLevels(capabilities, isolationMin),
-      hasOwnNetworks: capabilities.ownNetworks !== undefined,
+      policy: policyOf(context.config, capabilities, context.membership().node.roles),
       attempts: worker.attempts(),
       gatewayPort: gateway.port,
     });

@@ -90,7 +90,7 @@ export function createControllerModules(
   });
   const { enrolment, controllers } = joining;
   const accounts = accountsModule(context, { ca, enrolment, later: () => ({ queue }) });
-  const { audit, identities, accountOf } = accounts;
+  const { audit, identities, accountOf, workloadRoleOf } = accounts;
 
   const notifier = notificationsModule(context, { events });
   const { notifications } = notifier;
@@ -114,7 +114,7 @@ export function createControllerModules(
     reconcilers: [services.services, arrays.groups, schedules.schedules, notifications],
     volumes: volumes.volumes,
     users: accounts.users,
-    accountOf,
+    ownerOf: (owner) => ({ account: accountOf(owner), role: workloadRoleOf(owner) }),
     events,
     notifications,
     later: () => ({ alerts: alerts.alerts }),

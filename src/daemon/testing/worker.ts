@@ -32,6 +32,11 @@ export const registration: DataOf<'register'> = {
   capabilities: [],
   drivers: ['exec'],
   isolation_levels: [0, 1, 2],
+  policy: {
+    min_role: 'submitter',
+    host_network: 'operators',
+    network_features: ['outbound', 'ports'],
+  },
   attempts: [],
   heartbeat_ms: 5000,
   addresses: [],

@@ -11,7 +11,7 @@ const launch = {
   env: { TOKEN: 'hunter2' },
   stdin: false,
   isolationLevel: 3,
-  network: false,
+  network: 'none' as const,
   outputBytes: 1,
   leased: false,
 };
@@ -61,7 +61,11 @@ test('the image’s shell sets secret variables before it runs the entrypoint', 
 test('the command line has no secrets, and networking is enabled only on request', () => {
   assert.ok(!textOf({}).includes('hunter2'));
   assert.match(textOf({}), / --network none /);
-  assert.ok(!textOf({ network: true }).includes('--network'));
+  assert.match(textOf({ network: 'host' }), / --network host /);
+  assert.ok(!textOf({ network: 'outbound' }).includes('--network'));
   const ports = [{ host: 1234, container: 80 }];
-  assert.ok(!textOf({ network: true, ports }).includes('1234'), 'ports must not be published');
+  assert.ok(
+    !textOf({ network: 'outbound', ports }).includes('1234'),
+    'ports must not be published',
+  );
 });

@@ -84,7 +84,7 @@ export function createArguments(
     ...['--cap-drop', 'NET_RAW'],
     // With any `--ulimit`, Podman discards the limits from its own configuration.
     ...(engine === 'podman' ? [] : ['--ulimit', 'core=0']),
-    ...networkOf(network ? networkName : 'none'),
+    ...networkOf(network === 'outbound' ? networkName : network),
     ...hostsOf(launch.links ?? {}).flatMap(([host, address]) =>
       [host, `${host}.local`].flatMap((each) => ['--add-host', `${each}:${address}`]),
     ),

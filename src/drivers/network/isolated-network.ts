@@ -2,17 +2,23 @@
  * Creates isolated network namespaces for runners, and gives them outbound access through
  * slirp4netns.
  */
-import { spawn } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { closeSync, constants, readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
+import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
+import { Directory } from '../../lib/linux/directory.ts';
 import type { ExecHost, Programs } from '../process/host-types.ts';
 
 /** A network namespace with only a loopback device. It exists as long as it contains a process. */
 export interface EmptyNetwork {
-  /** A command prefix that runs the remaining arguments in the namespace. */
+  /** The placeholder process. */
+  readonly pid: number;
+  /** A command prefix that runs the remaining arguments in the namespace, as this process's user. */
   readonly enter: readonly [string, ...string[]];
   /**
    * Ends the placeholder process. Call it once another process has entered the namespace, or none
@@ -37,20 +43,31 @@ read -r line`;
  * account for a fifth of the sandbox's cost. Uses bwrap because it also brings up the loopback
  * device.
  *
+ * Without root, a new user namespace owns the network namespace. slirp4netns has to be uid 0 there to
+ * confine itself. The runner gets a nested user namespace with its usual ids, so neither it nor a
+ * task has capabilities over the network.
+ *
  * @throws UNAVAILABLE if this process lacks permission or a required program is missing
  */
 export async function makeEmptyNetwork(programs: Programs): Promise<EmptyNetwork> {
-  const { bwrap, nsenter, sh } = programs;
+  const { bwrap, nsenter, sh, unshare } = programs;
   const unavailable = (details: string) =>
     new MusterError('UNAVAILABLE', 'cannot create a network namespace for the sandbox', {
       details,
     });
-  if (!bwrap || !nsenter || !sh) throw unavailable('bwrap, nsenter or sh is not installed');
+  if (!bwrap || !nsenter || !sh || !unshare)
+    throw unavailable('bwrap, nsenter, unshare or sh is not installed');
+  const [uid, gid] = [process.getuid?.(), process.getgid?.()];
+  const owner = uid === 0 ? [] : ['--unshare-user', '--uid', '0', '--gid', '0'];
   const command = [sh, '-c', placeholderScript];
-  const child = spawn(bwrap, ['--unshare-net', '--dev-bind', '/', '/', '--', ...command], {
-    stdio: ['pipe', 'pipe', 'pipe'],
-    env: {},
-  });
+  const child = spawn(
+    bwrap,
+    [...owner, '--unshare-net', '--dev-bind', '/', '/', '--', ...command],
+    {
+      stdio: ['pipe', 'pipe', 'pipe'],
+      env: {},
+    },
+  );
   const problem = text(child.stderr).catch(() => '');
   const ended = once(child, 'exit').then(
     async ([status]) =>
@@ -64,59 +81,88 @@ export async function makeEmptyNetwork(programs: Programs): Promise<EmptyNetwork
   const pid = await Promise.race([reportedPid, ended]);
   if (typeof pid === 'string') throw unavailable(pid);
   child.stderr.destroy();
+  const asUser = [
+    ...['--preserve-credentials', `--user=/proc/${pid}/ns/user`, '--'],
+    ...[unshare, `--map-user=${uid}`, `--map-group=${gid}`],
+  ];
   return {
-    enter: [nsenter, `--net=/proc/${pid}/ns/net`, '--'],
+    pid,
+    enter: [nsenter, `--net=/proc/${pid}/ns/net`, ...(uid === 0 ? [] : asUser), '--'],
     release: () => child.stdin.end(),
   };
 }
 
-/** The runner process whose network namespace is connected. */
-interface NetworkOwner {
-  readonly slot: number;
-  readonly pid: number;
-  readonly ready: Promise<void>;
-  readonly gone: Promise<void>;
-  retire(): void;
+/** The two ends of a pipe, as descriptors. */
+export interface ExitPipe extends Disposable {
+  /** For slirp4netns, which exits when the other end is closed. */
+  readonly reader: number;
+  /** For the runner, which keeps it open until it exits. */
+  readonly writer: number;
 }
 
 /**
- * Gives a runner's network namespace outbound access for the duration of an attempt. slirp4netns
- * makes the connections from user space on the host, so no routes, addresses or firewall rules are
- * needed, and inbound connections are impossible. It runs under the attempt's uid and is killed
- * with the attempt.
+ * Creates the pipe that ends slirp4netns together with its runner, even if the daemon is dead by
+ * then. Disposing of it closes this process's descriptors.
  *
+ * @throws UNAVAILABLE if mkfifo is missing
+ */
+export async function openExitPipe({ programs, attemptsDirectory }: ExecHost): Promise<ExitPipe> {
+  if (!programs.mkfifo) throw noEgress('mkfifo is not installed');
+  const name = `.egress-${randomUUID()}`;
+  using directory = Directory.open(attemptsDirectory);
+  await promisify(execFile)(programs.mkfifo, ['-m', '600', join(attemptsDirectory, name)]);
+  using opened = new DisposableStack();
+  const open = (flags: number) =>
+    opened.adopt(directory.openDescriptor(name, 'FIFO', flags), closeSync);
+  try {
+    const ends = { reader: open(constants.O_RDONLY), writer: open(constants.O_WRONLY) };
+    const owned = opened.move();
+    return { ...ends, [Symbol.dispose]: () => owned.dispose() };
+  } finally {
+    await directory.remove(name).catch(() => undefined);
+  }
+}
+
+/**
+ * Gives a network namespace outbound access. slirp4netns makes the connections from user space on
+ * the host, so no routes, addresses or firewall rules are needed, and inbound connections are
+ * impossible. It rejects connections to the host's loopback addresses.
+ *
+ * @param pid A process in the network namespace and, without root, in the user namespace that owns it.
+ * @param uid The attempt's own uid, if it has one. slirp4netns is then killed with the attempt.
  * @throws UNAVAILABLE if slirp4netns cannot be started
  */
-export async function openEgress({ programs, uidBase = 0 }: ExecHost, runner: NetworkOwner) {
-  const { slirp4netns, setpriv } = programs;
-  const unavailable = (details: string) =>
-    new MusterError('UNAVAILABLE', 'cannot set up outbound network access for the sandbox', {
-      details,
-    });
-  if (!slirp4netns || !setpriv) throw unavailable('slirp4netns or setpriv is not installed');
-  // Wait for the runner, which kills all other processes of its uid when it starts.
-  await runner.ready;
-  const options = ['--configure', '--mtu=65520', '--disable-host-loopback', '--ready-fd=3'];
+export async function openEgress(
+  { slirp4netns, setpriv }: Programs,
+  pid: number,
+  uid: number | undefined,
+  { reader }: ExitPipe,
+): Promise<void> {
+  if (!slirp4netns) throw noEgress('slirp4netns is not installed');
+  if (!setpriv) throw noEgress('setpriv is not installed');
+  const options = ['--configure', '--mtu=65520', '--disable-host-loopback'];
   const isolation = ['--enable-sandbox', '--enable-seccomp'];
-  const user = ['--ruid', String(uidBase + runner.slot), '--'];
-  const command = [...user, slirp4netns, ...options, ...isolation, String(runner.pid), 'tap0'];
-  const child = spawn(setpriv, command, {
-    stdio: ['ignore', 'ignore', 'ignore', 'pipe'],
+  const user = uid === undefined ? [] : ['--ruid', String(uid)];
+  const command = [slirp4netns, ...options, ...isolation, '--ready-fd=3', '--exit-fd=4'];
+  const child = spawn(setpriv, [...user, '--', ...command, String(pid), 'tap0'], {
+    stdio: ['ignore', 'ignore', 'ignore', 'pipe', reader],
     detached: true,
     env: {},
   });
   child.unref();
   const { promise, resolve, reject } = Promise.withResolvers<void>();
-  child.once('error', (error) => reject(unavailable(String(error))));
-  child.once('exit', (status) => reject(unavailable(`slirp4netns exited with status ${status}`)));
+  child.once('error', (error) => reject(noEgress(String(error))));
+  child.once('exit', (status) =>
+    reject(noEgress(`slirp4netns exited with status ${status}; run muster doctor`)),
+  );
   child.stdio[3]?.once('data', () => resolve());
-  void runner.gone.then(() => child.kill('SIGKILL'));
-  try {
-    await promise;
-  } catch (error) {
-    runner.retire();
-    throw error;
-  }
+  await promise;
+}
+
+function noEgress(details: string): MusterError {
+  return new MusterError('UNAVAILABLE', 'cannot set up outbound network access for the sandbox', {
+    details,
+  });
 }
 
 /**

@@ -9,7 +9,7 @@ import {
   readEnvironment,
   readProcessTable,
 } from '../../lib/system/process-table.ts';
-import type { TerminalCommand } from '../pty/ports.ts';
+import type { CommandDescriptor, TerminalCommand } from '../pty/ports.ts';
 import { type Attempt, supervisorPid } from './attempt.ts';
 import { enterFilterFile } from './host.ts';
 import type { ExecHost } from './host-types.ts';
@@ -39,7 +39,7 @@ const defaultShell = '[ -x /bin/bash ] && exec /bin/bash -i\nexec sh -i';
 /**
  * Returns how to run a command with an attempt's user, cgroup, limits and environment. For a
  * sandboxed attempt, the command also joins its namespaces, has no capabilities and is subject to
- * its seccomp filter. `sandboxEntryCommand` describes how a sandbox is entered safely.
+ * its seccomp filter. `sandboxEntry` describes how a sandbox is entered safely.
  *
  * @param command If empty, a shell, or the attempt's own command (see `Launch.terminal`).
  * @throws NOT_FOUND if the attempt's command is not running, or UNSATISFIABLE if a program is
@@ -80,23 +80,16 @@ export async function enterAttempt(
     command: isWhole ? await readTerminalCommand(pid) : command,
     isSandboxed,
   });
-  const entryCommand = isSandboxed
-    ? await sandboxEntryCommand(host, attempt, pid)
-    : userEntryCommand(host, attempt);
-  const text = { kind: 'text', text: inside } as const;
+  const entry = isSandboxed
+    ? await sandboxEntry(host, attempt, pid)
+    : { command: userEntryCommand(host, attempt), descriptors: [] };
   return {
-    argv: [sh, '-c', outside, 'sh', ...entryCommand, '/bin/sh', '-c', 'eval "$(cat <&3)"'],
+    argv: [sh, '-c', outside, 'sh', ...entry.command, '/bin/sh', '-c', 'eval "$(cat <&3)"'],
     env: { PATH: programPath },
     directory: '/',
     ...(isSandboxed && { within: { pid, uid: attempt.facts.uid ?? process.getuid?.() ?? 0 } }),
     ...(isWhole && { isWhole }),
-    descriptors: isSandboxed
-      ? [
-          text,
-          { kind: 'parent-user-namespace', pid },
-          { kind: 'file', path: join(host.attemptsDirectory, enterFilterFile) },
-        ]
-      : [text],
+    descriptors: [{ kind: 'text', text: inside }, ...entry.descriptors],
   };
 }
 
@@ -159,13 +152,15 @@ async function programAndEnvironment(pid: number): Promise<string | undefined> {
 
 /**
  * The programs that enter a sandbox. They expect the script on descriptor 3, the user namespace that owns
- * the sandbox's other namespaces on 4, and the seccomp filter on 5.
+ * the sandbox's other namespaces on 4, and the seccomp filter on 5. Without root, the user namespace that
+ * owns the runner's network namespace is on 6.
  *
  * The task controls its whole file system, including /proc, and can inspect processes in its PID namespace.
  * Every step therefore runs a host executable from the host's file system, and only the last step joins the
  * sandbox's mount and PID namespaces:
  *
- * 1. Switch to the attempt's uid, set no_new_privs, join the owning user namespace and close descriptor 4.
+ * 1. Join the runner's network namespace, switch to the attempt's uid, set no_new_privs, join the owning user
+ *    namespace and close descriptors 4 and 6.
  * 2. bwrap loads the seccomp filter and closes descriptor 5. Only the script and the standard streams remain.
  * 3. nsenter joins the sandbox's namespaces, which replaces its root and working directory. It joins the
  *    task's nested user namespace last, and so loses all capabilities over the others. It closes each
@@ -174,29 +169,38 @@ async function programAndEnvironment(pid: number): Promise<string | undefined> {
  *
  * Do not add a step after the last nsenter: it would be loaded from the task's file system.
  */
-async function sandboxEntryCommand(
+async function sandboxEntry(
   host: ExecHost,
   attempt: Attempt,
   pid: number,
-): Promise<string[]> {
+): Promise<{ command: string[]; descriptors: CommandDescriptor[] }> {
   await rejectRootTask(pid);
   const nsenter = programOf(host, 'nsenter');
   const sh = programOf(host, 'sh');
   const others = await otherNamespaces(pid);
-  // The runner's network namespace is owned by root, so join it before dropping privileges.
-  const isRootOwned = attempt.facts.uid !== undefined && others.includes('net');
-  const network = isRootOwned ? [nsenter, '--target', String(pid), '--net', '--'] : [];
-  const namespaces = others.filter((name) => name !== 'net' || !isRootOwned);
-  return [
+  const descriptors: CommandDescriptor[] = [
+    { kind: 'parent-user-namespace', pid },
+    { kind: 'file', path: join(host.attemptsDirectory, enterFilterFile) },
+  ];
+  // The sandbox has no capabilities over its runner's network namespace, so join that one first.
+  const runner = supervisorPid(attempt, host.bootId) ?? pid;
+  const isOfRunner = (await otherNamespaces(runner)).includes('net');
+  const isRootless = isOfRunner && attempt.facts.uid === undefined;
+  if (isRootless) descriptors.push({ kind: 'parent-user-namespace', pid: runner });
+  const owner = isRootless ? ['--preserve-credentials', '--user=/proc/self/fd/6'] : [];
+  const network = isOfRunner ? [nsenter, '--target', String(runner), '--net', ...owner, '--'] : [];
+  const namespaces = others.filter((name) => name !== 'net' || !isOfRunner);
+  const command = [
     ...network,
     ...asUser(host, attempt),
     ...[nsenter, '--preserve-credentials', '--user=/proc/self/fd/4', '--'],
-    ...[sh, '-c', 'exec 4<&-; exec "$@"', 'sh'],
+    ...[sh, '-c', 'exec 4<&- 6<&-; exec "$@"', 'sh'],
     ...[programOf(host, 'bwrap'), '--ro-bind', '/', '/', '--cap-add', 'ALL'],
     ...['--die-with-parent', '--seccomp', '5', '--'],
     ...[nsenter, '--preserve-credentials', '--target', String(pid), '--mount', '--pid'],
     ...[...namespaces.map((name) => `--${name}`), '--user', '--'],
   ];
+  return { command, descriptors };
 }
 
 /**

@@ -163,13 +163,21 @@ export class ExecDriver implements Driver {
     this.#cgroups = host.cgroups;
     this.#isStopped = false;
     await this.#recoverHostState();
-    const tested = await selfTest(this, host, this.#options.levelMax ?? 2, clock);
+    const { hasOutbound, ...tested } = await selfTest(
+      this,
+      host,
+      this.#options.levelMax ?? 2,
+      clock,
+    );
     if (tested.limits === 'rlimit') this.#cgroups = undefined;
     this.#levels = tested.isolationLevels;
     const ownUid = host.uidBase !== undefined;
-    const hasOwnNetworks = networks !== undefined && host.sandbox?.hasEmptyNetworks === true;
-    const ownNetworks = host.programs.slirp4netns === undefined ? 'offline' : 'all';
-    return { driver: this.name, ownUid, ...(hasOwnNetworks && { ownNetworks }), ...tested };
+    const hasPorts = networks !== undefined && host.sandbox?.hasEmptyNetworks === true;
+    const networkFeatures = [
+      ...(hasOutbound ? (['outbound'] as const) : []),
+      ...(hasPorts ? (['ports'] as const) : []),
+    ];
+    return { driver: this.name, ownUid, networkFeatures, ...tested };
   }
 
   /**

@@ -94,10 +94,11 @@ export async function prepareAttempt(
  * host supports it.
  */
 export function networkOf({ sandbox }: ExecHost, launch: Launch): RunnerNetwork {
-  if (launch.isolationLevel < 2 || !sandbox?.hasEmptyNetworks) return 'host';
-  const needsOwnNetwork = launch.ports !== undefined || launch.links !== undefined;
-  if (needsOwnNetwork) return launch.network ? 'online' : 'own';
-  return launch.network ? 'host' : 'empty';
+  if (launch.isolationLevel < 2 || launch.network === 'host') return 'host';
+  if (launch.network === 'outbound') return 'online';
+  // In a runner on the host network, bwrap creates the empty namespace.
+  if (!sandbox?.hasEmptyNetworks) return 'host';
+  return launch.ports !== undefined || launch.links !== undefined ? 'own' : 'empty';
 }
 
 /**
@@ -166,6 +167,9 @@ export function checkLaunch(host: ExecHost, launch: Launch): void {
     reject('no command specified', launch.directory);
   if (launch.image !== undefined && launch.isolationLevel < 2) {
     reject('an image needs a sandbox', `isolation level ${launch.isolationLevel}`);
+  }
+  if (launch.network === 'host' && (launch.ports ?? launch.links) !== undefined) {
+    reject('port mappings and links need their own network namespace', 'the network is host');
   }
   if (launch.command.some((arg) => arg.includes('\0'))) {
     reject('a command cannot contain a NUL byte', JSON.stringify(launch.command).slice(0, 200));

@@ -8,7 +8,12 @@ import type { UidMeter } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { readUptimeMs } from '../../lib/system/clock.ts';
 import type { ProcessIdentity } from '../../lib/system/process-table.ts';
-import { makeEmptyNetwork, openEgress } from '../network/isolated-network.ts';
+import {
+  type ExitPipe,
+  makeEmptyNetwork,
+  openEgress,
+  openExitPipe,
+} from '../network/isolated-network.ts';
 import type { ExecHost } from './host-types.ts';
 
 /** Receives a runner's events for the attempt that it is executing. */
@@ -289,19 +294,23 @@ export async function startRunner(
   network: RunnerNetwork,
   onGone: (runner: Runner) => void,
 ): Promise<Runner> {
+  using exitPipe = network === 'online' ? await openExitPipe(host) : undefined;
   const namespace = network === 'host' ? undefined : await makeEmptyNetwork(host.programs);
   const release = () => namespace?.release();
   const command = host.runnerCommand(slot);
   let runner: Runner;
   try {
-    const child = startShell(host, namespace ? [...namespace.enter, ...command] : command);
+    const child = startShell(
+      host,
+      namespace ? [...namespace.enter, ...command] : command,
+      exitPipe,
+    );
     runner = new Runner(child, { slot, network }, onGone);
   } catch (error) {
     // The namespace's placeholder process would otherwise keep this process alive.
     release();
     throw error;
   }
-  runner.ready.then(release, release);
   raiseOomScore(runner.pid);
   if (host.uidBase !== undefined && host.cgroups && runner.pid > 0) {
     const uid = host.uidBase + slot;
@@ -313,7 +322,21 @@ export async function startRunner(
       // Continue without the cgroup.
     }
   }
-  if (network === 'online') await openEgress(host, runner);
+  if (!namespace || !exitPipe) {
+    runner.ready.then(release, release);
+    return runner;
+  }
+  try {
+    // Wait for the runner, which kills all other processes of its uid when it starts.
+    await runner.ready;
+    const uid = host.uidBase === undefined ? undefined : host.uidBase + slot;
+    await openEgress(host.programs, namespace.pid, uid, exitPipe);
+  } catch (error) {
+    runner.retire();
+    throw error;
+  } finally {
+    release();
+  }
   return runner;
 }
 
@@ -330,13 +353,18 @@ function raiseOomScore(pid: number): void {
 }
 
 /** Throws if this process has run out of file descriptors. */
-function startShell(host: ExecHost, [program, ...args]: readonly [string, ...string[]]) {
+function startShell(
+  host: ExecHost,
+  [program, ...args]: readonly [string, ...string[]],
+  exitPipe: ExitPipe | undefined,
+) {
   return spawn(program, args, {
     cwd: host.attemptsDirectory,
     // Attempts must not inherit the daemon's environment. None of its descriptors are passed on
     // either.
     env: {},
     detached: true,
-    stdio: ['pipe', 'pipe', 'ignore'],
+    // The start script reuses and closes descriptor 3, so attempts do not inherit the pipe.
+    stdio: ['pipe', 'pipe', 'ignore', ...(exitPipe ? [exitPipe.writer] : [])],
   });
 }

@@ -14,7 +14,7 @@ test('secrets are removed only after their attempt directory is deleted', async 
   const defaults = {
     stdin: false,
     isolationLevel: 2,
-    network: false,
+    network: 'none' as const,
     outputBytes: 1,
     leased: false,
   };

@@ -5,8 +5,10 @@
 
 import { randomUUID } from 'node:crypto';
 import { basename, dirname, join } from 'node:path';
+import { toMusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import type { NetworkMode } from '../network/model/network-mode.ts';
 import type { Driver, DriverCapabilities, DriverEvents, DriverExit, Launch } from '../ports.ts';
 import { driverDirectoryName } from './host.ts';
 import type { ExecHost } from './host-types.ts';
@@ -28,6 +30,8 @@ const memoryEater = `
 whole=${2 * probeMemoryBytes}
 command -v dd && exec dd if=/dev/zero of=/dev/null ibs=4096 obs=$whole count=$((whole / 4096))
 x=0123456789abcdef; while [ \${#x} -lt $whole ]; do x=$x$x; done`;
+const listDevices =
+  'while read -r name rest; do case $name in *:) echo "device $name" ;; esac; done </proc/net/dev';
 /**
  * A script that prints what a sandbox must change: the seccomp mode, no_new_privs, the network
  * devices, the pid, and whether the host path $1 is visible.
@@ -36,7 +40,7 @@ const sandboxProbe = `
 while read -r name value; do
   case $name in Seccomp:|NoNewPrivs:) echo "$name$value" ;; esac
 done </proc/self/status
-while read -r name rest; do case $name in *:) echo "device $name" ;; esac; done </proc/net/dev
+${listDevices}
 [ -e "$1" ] && echo "sees $1"
 echo "pid $$"`;
 const expectedSandboxOutput = 'NoNewPrivs:1\nSeccomp:2\ndevice lo:\npid 2\n';
@@ -51,7 +55,10 @@ interface DriverUnderTest extends Pick<Driver, 'signal'> {
   launchUnchecked(launch: Launch, events: DriverEvents): Promise<void>;
 }
 
-type SelfTestResult = Pick<DriverCapabilities, 'isolationLevels' | 'limits' | 'notes'>;
+type SelfTestResult = Pick<DriverCapabilities, 'isolationLevels' | 'limits' | 'notes'> & {
+  /** Whether a sandbox can have outbound access from its own network namespace. */
+  readonly hasOutbound: boolean;
+};
 
 /** Runs a real command at each isolation level and reports the levels that work. */
 export async function selfTest(
@@ -60,8 +67,7 @@ export async function selfTest(
   levelMax: number,
   clock: Clock,
 ): Promise<SelfTestResult> {
-  const run = (level: number, command: readonly string[], limited: boolean) =>
-    runProbe({ driver, host, clock }, level, command, limited);
+  const run: Run = (...probe) => runProbe({ driver, host, clock }, ...probe);
   const plain = run(0, ['sh', '-c', 'echo muster; exit 7'], false).then(
     ({ exit, stdout, stderr }) =>
       exit.exitCode === 7 && stdout === 'muster\n'
@@ -70,13 +76,15 @@ export async function selfTest(
   );
   const limited = levelMax >= 1 ? testLimits(run, host) : null;
   const sandboxed = levelMax >= 2 && host.sandbox ? testSandbox(run, host) : null;
-  const [plainProblem, limitResult, sandboxProblem] = await Promise.all([
+  const outbound = sandboxed && testOutbound(run);
+  const [plainProblem, limitResult, sandboxProblem, outboundProblem] = await Promise.all([
     plain,
     limited,
     sandboxed,
+    outbound,
   ]);
   if (plainProblem !== null) {
-    return { isolationLevels: [], limits: 'rlimit', notes: [plainProblem] };
+    return { isolationLevels: [], limits: 'rlimit', notes: [plainProblem], hasOutbound: false };
   }
   const hasSandbox = sandboxed !== null && sandboxProblem === null;
   return {
@@ -86,11 +94,18 @@ export async function selfTest(
       ...(levelMax < 2 ? [`levels above ${levelMax} are disabled by the owner`] : host.notes),
       ...(limitResult?.notes ?? []),
       ...(sandboxProblem === null ? [] : [sandboxProblem]),
+      ...(hasSandbox && outboundProblem !== null ? [outboundProblem] : []),
     ],
+    hasOutbound: hasSandbox && outboundProblem === null,
   };
 }
 
-type Run = (level: number, command: readonly string[], limited: boolean) => Promise<Probe>;
+type Run = (
+  level: number,
+  command: readonly string[],
+  limited: boolean,
+  network?: NetworkMode,
+) => Promise<Probe>;
 
 interface LimitResult {
   readonly isEnforced: boolean;
@@ -124,6 +139,12 @@ async function testSandbox(run: Run, host: ExecHost): Promise<string | null> {
   return `sandbox: isolation check failed: ${JSON.stringify(stdout)}`;
 }
 
+async function testOutbound(run: Run): Promise<string | null> {
+  const { exit, stdout, stderr } = await run(2, ['sh', '-c', listDevices], false, 'outbound');
+  if (exit.exitCode === 0 && stdout.includes('device tap0:')) return null;
+  return `network: sandboxes cannot have their own network with outbound access: ${explain(exit, stderr)}`;
+}
+
 function explain({ exitCode, signal, reason }: DriverExit, stderr: string): string {
   return reason ?? (stderr.trim().slice(0, 300) || `exit status ${exitCode ?? signal}`);
 }
@@ -133,6 +154,7 @@ async function runProbe(
   level: number,
   command: readonly string[],
   limited: boolean,
+  network: NetworkMode = 'none',
 ): Promise<Probe> {
   const { driver, host, clock } = deps;
   const key = { taskId: `self-test-${randomUUID()}`, attempt: 1 };
@@ -144,7 +166,7 @@ async function runProbe(
     env: {},
     stdin: false,
     isolationLevel: level,
-    network: false,
+    network,
     ...(limited ? { memoryBytes: probeMemoryBytes } : {}),
     outputBytes: 1 << 20,
     leased: false,
@@ -166,7 +188,8 @@ async function runProbe(
       String((await files.read(name, launch.outputBytes))?.bytes ?? '');
     return { exit, stdout: await read('stdout'), stderr: await read('stderr') };
   } catch (error) {
-    return { exit: notStarted(level, String(error)), stdout: '', stderr: '' };
+    const { message, details } = toMusterError(error);
+    return { exit: notStarted(level, details ?? message), stdout: '', stderr: '' };
   } finally {
     cancelDeadline();
     // After a timeout the probe may still be writing here. A failed removal must not prevent

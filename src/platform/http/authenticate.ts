@@ -1,9 +1,10 @@
 /** Authenticates requests by local socket, API key, session cookie or client certificate. */
+
 import { createServer, type IncomingHttpHeaders, type IncomingMessage } from 'node:http';
 import { isIP, type Socket } from 'node:net';
 import { type Duplex, duplexPair } from 'node:stream';
 import { TLSSocket } from 'node:tls';
-import { apiRoles, lesserRole } from '../../accounts/model/roles.ts';
+import { apiRoles, lesserRole, linkActor } from '../../accounts/model/roles.ts';
 import type { IdentitySource } from '../../accounts/ports.ts';
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import type { PeerCertificate } from '../../cluster/pki/model/certificates.ts';
@@ -72,7 +73,7 @@ export class Authenticator {
       requireSameOrigin(request);
       const principal = {
         kind: 'session',
-        actor: found.name === found.user ? `user:${found.name}` : `session:${found.name}`,
+        actor: found.name === found.user ? `user:${found.name}` : linkActor(found.name, found.role),
         role: found.role,
         user: found.user,
         sessionId: found.sessionId,

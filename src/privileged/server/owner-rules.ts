@@ -3,10 +3,12 @@
  * earlier and with better errors, so a request fails here only if the daemon is faulty or compromised.
  */
 import { basename, dirname, join } from 'node:path';
+import { hostNetworkRefusal, hostNetworkRuleOf } from '../../drivers/network/model/network-mode.ts';
 import type { AttemptKey, Launch } from '../../drivers/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
-import type { Config } from '../../platform/config/model/config.ts';
+import { type Config, textOf } from '../../platform/config/model/config.ts';
 import { allowedLevels } from '../../tasks/model/isolation-settings.ts';
+import { isolationLevels } from '../../tasks/model/spec.ts';
 
 /** The device files of NVIDIA, AMD, Intel and Jetson GPUs, and of WSL. */
 const gpuDevice =
@@ -33,11 +35,19 @@ export function assertOwnDirectory(
 /** Throws PERMISSION_DENIED. The driver itself enforces `worker.isolation_max`. */
 export function assertLaunchAllowed(
   config: Config,
-  { isolationLevel, devices = [] }: Launch,
+  { isolationLevel, network, devices = [] }: Launch,
 ): void {
   const capabilities = { isolationLevels: [isolationLevel], ownUid: true };
   if (allowedLevels(capabilities, config['worker.isolation_min'].text).length === 0)
     throw denied('worker.isolation_min forbids this isolation level', String(isolationLevel));
+  if (network === 'host' || isolationLevel < isolationLevels.sandbox) {
+    // Only the daemon knows the roles of users, and it could claim any role.
+    const refusal = hostNetworkRefusal(
+      hostNetworkRuleOf(textOf(config, 'worker.host_network')),
+      true,
+    );
+    if (refusal !== null) throw denied(refusal, network);
+  }
   const device = devices.find((path) => !gpuDevice.test(path));
   if (device !== undefined) throw denied('the device is not a GPU', device);
 }

@@ -54,7 +54,7 @@ export interface ServiceOperationsDeps {
   readonly queue: {
     readonly dispatcher: DispatcherView;
     nodes(): readonly { readonly id: string; readonly name: string }[];
-    checkSatisfiable(spec: TaskSpec): void;
+    checkSatisfiable(spec: TaskSpec, owner: string): void;
   };
 }
 
@@ -262,7 +262,7 @@ export class ServiceOperations {
     const known = (spec.image === service.spec.image && service.image) || null;
     const image = resolvedImage ?? known;
     if (image === known && isDeepStrictEqual(service.spec, spec)) return service;
-    this.#deps.queue.checkSatisfiable(spec);
+    this.#deps.queue.checkSatisfiable(spec, service.owner);
     return withNewVersion(service, spec, image);
   }
 
@@ -290,7 +290,7 @@ export class ServiceOperations {
     if (queue.nodes().some((node) => node.name === name)) throw namedLikeNode(name);
     const why = reservedNames.get(name);
     if (why !== undefined) throw reservedName(name, why);
-    queue.checkSatisfiable(version.spec);
+    queue.checkSatisfiable(version.spec, owner);
     const about = { id: services.newId(), name, owner, createdAt: clock.wallNow(), replicas: 1 };
     const state = { isStopped: false, isProven: false, earlier: [], failure: null };
     return { ...about, ...state, generation: 1, lastGeneration: 1, ...version };

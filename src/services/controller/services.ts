@@ -191,7 +191,8 @@ export class Services implements Reconciler {
       if (service.isEach || !isExclusive) return member;
       const spec = tasks.task(member.taskId)?.spec ?? service.spec;
       const number = replicaNumberOf(service, spec);
-      const hasEligibleNode = member.state === 'queued' && openNodesFor(spec, tasks).length > 0;
+      const hasEligibleNode =
+        member.state === 'queued' && openNodesFor(spec, service.owner, tasks).length > 0;
       return { ...member, hasEligibleNode, slot: number === undefined ? null : String(number) };
     });
     const places = service.isEach
@@ -346,16 +347,16 @@ export function publishedPortsOf({ ports = {} }: TaskSpec): readonly PublishedPo
 }
 
 /** The nodes on which an each-node service should run, and the nodes that are offline. */
-function placesOf({ spec }: ServiceRecord, tasks: DispatcherView): ReplicaSlots {
-  const here = openNodesFor(spec, tasks);
+function placesOf({ spec, owner }: ServiceRecord, tasks: DispatcherView): ReplicaSlots {
+  const here = openNodesFor(spec, owner, tasks);
   const away = [...tasks.nodes()].filter(({ online, removed }) => !online && !removed);
   return { here: here.map(({ id }) => id), away: away.map(({ id }) => id) };
 }
 
-function openNodesFor(spec: TaskSpec, tasks: DispatcherView) {
+function openNodesFor(spec: TaskSpec, owner: string, tasks: DispatcherView) {
   const isOpen = ({ draining, closedReason }: ReturnType<DispatcherView['nodesFor']>[number]) =>
     !draining && closedReason === null;
-  return tasks.nodesFor(spec).filter(isOpen);
+  return tasks.nodesFor(spec, owner).filter(isOpen);
 }
 
 /** The desired number of replicas. */

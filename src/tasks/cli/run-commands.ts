@@ -261,7 +261,8 @@ export function defineResources(command: MusterCommand): void {
     })
     .number('--pids <n>', 'maximum number of processes and threads', { min: 1, max: 4_194_304 })
     .choice('--isolation <level>', 'isolation level', isolationChoices)
-    .option('--network', 'allow network access from the sandbox')
+    .option('--network', 'allow outbound network access')
+    .option('--host-network', "use the node's network, including its loopback (operators)")
     .repeated(
       '-p, --port <port>',
       'port to listen on: a number, or a name to get a free port in $PORT',

@@ -32,6 +32,7 @@ export interface RunOptions {
   readonly entrypoint?: string;
   readonly isolation?: IsolationName;
   readonly network?: boolean;
+  readonly hostNetwork?: boolean;
   readonly port?: readonly string[];
   readonly env?: readonly string[];
   readonly envFrom?: readonly string[];
@@ -292,6 +293,7 @@ export function taskSpec(
     entrypoint: options.entrypoint === undefined ? undefined : [options.entrypoint],
     isolation: options.isolation,
     network: options.network,
+    host_network: options.hostNetwork,
     placement: options.placement,
     priority: options.priority,
     timeout_ms: options.timeout,

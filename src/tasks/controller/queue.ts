@@ -36,8 +36,8 @@ import {
   newTask,
   type TaskRecord,
 } from '../model/records.ts';
+import type { OwnerOf } from '../model/scheduler/active-task.ts';
 import {
-  type AccountOf,
   checkQueueCapacity,
   type QueueCapacity,
   QueueSlotBudget,
@@ -115,8 +115,8 @@ export class Queue {
     reconcilers?: readonly Reconciler[];
     /** If absent, volumes are not tracked. */
     volumes?: VolumeTracker;
-    /** If absent, each owner is a separate account. */
-    accountOf?: AccountOf;
+    /** If absent, each owner is a submitter with a separate account. */
+    ownerOf?: OwnerOf;
     /** This machine's memory, which determines the queue limits. Default: unlimited. */
     memoryBytes?: number;
     /** Receives cluster events. */
@@ -145,7 +145,7 @@ export class Queue {
     // The sequence number is part of the prefix of a task id. Start it at a random value, so that
     // prefixes do not repeat after a restart.
     this.#sequence = deps.random.uint32() % 2 ** 20;
-    this.#dispatcher = new Dispatcher(deps.timing, deps.volumes?.locations, deps.accountOf);
+    this.#dispatcher = new Dispatcher(deps.timing, deps.volumes?.locations, deps.ownerOf);
     this.#reconcilers = deps.reconcilers ?? [];
     this.#capacity = queueCapacityFor(deps.memoryBytes ?? Number.POSITIVE_INFINITY);
     this.#volumes = deps.volumes ?? null;
@@ -208,7 +208,7 @@ export class Queue {
     ids?: readonly string[],
   ): Promise<readonly TaskRecord[]> {
     checkQueueCapacity(this.#dispatcher, this.#capacity, owner, specs);
-    for (const spec of specs) this.checkSatisfiable(spec);
+    for (const spec of specs) this.checkSatisfiable(spec, owner);
     const given = ids ?? specs.map(() => this.#newId(this.#clock.wallNow()));
     const tasks = resolveDependencyNames(specs, given).map((spec, at) =>
       this.#newTask({ owner, spec }, given[at]),
@@ -444,9 +444,9 @@ export class Queue {
   }
 
   /** Throws UNSATISFIABLE if no node could ever run a task with this spec. */
-  checkSatisfiable(spec: TaskSpec): void {
+  checkSatisfiable(spec: TaskSpec, owner: string): void {
     if (spec.queue_if_unsatisfiable) return;
-    const refusal = this.#dispatcher.explainUnsatisfiable(spec);
+    const refusal = this.#dispatcher.explainUnsatisfiable(spec, owner);
     if (refusal !== null) throw impossibleTask(refusal, spec.requirements?.node);
   }
 

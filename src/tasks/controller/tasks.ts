@@ -201,7 +201,7 @@ export class TaskOperations {
       const spec = request as TaskSpec;
       const specError = checkSpec(spec);
       if (specError !== undefined) throw specError;
-      this.#deps.queue.checkSatisfiable(spec);
+      this.#deps.queue.checkSatisfiable(spec, caller.principal.actor);
       const { queue, clock } = this.#deps;
       return queue.dispatcher.plan(clock.wallNow(), spec, caller.principal.actor);
     },
@@ -339,11 +339,12 @@ export class TaskOperations {
    */
   checkSpecAccess(
     caller: AuthenticatedCaller,
-    { secrets = {}, volumes = {}, links = {}, lifetime, isolation }: TaskSpec,
+    { secrets = {}, volumes = {}, links = {}, lifetime, isolation, host_network: isHost }: TaskSpec,
     holder?: Owned,
     has: (kind: keyof typeof servicesUse, name: string) => boolean = () => false,
   ): void {
     checkIsolationRole(caller, isolation);
+    if (isHost) this.#checkHostNetwork(caller, holder);
     const { queue, identities } = this.#deps;
     const belongsToHolder = (thing: Owned) =>
       holder !== undefined && identities.isSamePerson(holder.owner, thing.owner);
@@ -384,6 +385,26 @@ export class TaskOperations {
         suggestion: 'remove the link, or run this work under your own account',
       });
     }
+  }
+
+  /**
+   * Throws PERMISSION_DENIED if a non-operator requests the host network and no node allows that.
+   * Placement uses the role of the program's owner, so a submitter's key must also not give the host
+   * network to a program of its own user, who may be an operator.
+   */
+  #checkHostNetwork({ principal: { actor, role } }: AuthenticatedCaller, holder?: Owned): void {
+    if (hasRole(role, 'operator')) return;
+    const { queue, identities } = this.#deps;
+    const isAllowedSomewhere = [...queue.dispatcher.nodes()].some(
+      ({ policy }) => policy.host_network === 'everyone',
+    );
+    const holderRole = holder && identities.roleOfOwner(holder.owner);
+    if (isAllowedSomewhere && !hasRole(holderRole ?? null, 'operator')) return;
+    throw new MusterError('PERMISSION_DENIED', 'the host network requires the operator role', {
+      details: `${actor} has the role ${role}`,
+      suggestion:
+        'use --network for outbound access, or ask the owner of a node to set worker.host_network = "everyone"',
+    });
   }
 
   /** Throws PERMISSION_DENIED unless the caller owns every linked service or is an operator. */

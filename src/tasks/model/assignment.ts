@@ -1,4 +1,5 @@
 /** An attempt as the controller assigns it to a node. */
+import type { ApiRole } from '../../accounts/model/roles.ts';
 import type { TaskSpec } from './spec.ts';
 
 /** The worker's record of one assigned attempt. */
@@ -11,6 +12,8 @@ export interface Assignment {
   readonly gpus?: readonly string[];
   /** The owner's account, which selects the caches that the attempt uses. */
   readonly account?: string;
+  /** The owner's role, which the node's policy applies to. Absent means submitter. */
+  readonly role?: ApiRole;
   /** Port numbers by their names in the spec. The node chooses them at start. */
   readonly ports?: Readonly<Record<string, number>>;
 }

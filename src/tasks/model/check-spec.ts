@@ -38,6 +38,7 @@ const checks: readonly ((spec: TaskSpec) => Violation | undefined)[] = [
   checkPublished,
   checkPrivatePorts,
   checkLinks,
+  checkHostNetwork,
   checkEnvironment,
   checkSecrets,
   checkVolumes,
@@ -88,6 +89,17 @@ function checkLinks({ links, ports = {}, isolation }: TaskSpec): Violation | und
     'links',
     `links need a network namespace, which isolation ${isolation} does not provide`,
   );
+}
+
+function checkHostNetwork({
+  host_network: isHost,
+  network,
+  links,
+}: TaskSpec): Violation | undefined {
+  if (!isHost) return undefined;
+  if (network === false) return violation('host_network', 'remove it, or remove `network: false`');
+  if (links === undefined) return undefined;
+  return violation('host_network', 'links need their own network namespace: use --network instead');
 }
 
 function checkPublished({ lifetime, ports }: TaskSpec): Violation | undefined {

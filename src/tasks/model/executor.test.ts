@@ -1,9 +1,11 @@
 /** Tests of how the executor accepts, rejects, launches and reports attempts. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { message, newRecord, success } from '../testing/cluster.ts';
 import { TestWorker } from '../testing/worker.ts';
 import { Executor, type Lending } from './executor.ts';
+import { defaultPolicy } from './placement/node-policy.ts';
 import { assignDraft } from './scheduler/outbox.ts';
 import { defaultTiming } from './timing.ts';
 
@@ -36,7 +38,14 @@ test('the launched assignment contains the spec and its environment', () => {
     { leaseMs: 30_000, account: 'ada' },
   );
   executor.handle(0, { type: 'message', message: message(draft) });
-  const assignment = { taskId: 't', attempt: 3, spec, leaseMs: 30_000, account: 'ada' };
+  const assignment = {
+    taskId: 't',
+    attempt: 3,
+    spec,
+    leaseMs: 30_000,
+    account: 'ada',
+    role: 'submitter',
+  };
   assert.deepEqual(executor.drain()[0], { type: 'launch', assignment });
   assert.deepEqual(executor.drain(), []);
 });
@@ -281,6 +290,7 @@ function lending(overrides: Partial<Lending>): Lending {
     whenClosed: 'finish',
     drivers: new Set(['exec']),
     isolationLevels: new Set([0]),
+    policy: defaultPolicy,
     ...overrides,
   };
 }

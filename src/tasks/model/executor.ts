@@ -12,6 +12,7 @@
  */
 
 import type { CloseAction } from '../../cluster/lending/model/rules.ts';
+import type { NodePolicy } from '../../cluster/nodes/model/policy.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import type { DataOf, LinkMessage, OutgoingMessage } from '../../platform/link/model/messages.ts';
 import type { Assignment } from './assignment.ts';
@@ -26,6 +27,7 @@ import type { AttemptOutcome } from './outcome.ts';
 import { addResources, noResources, subtractResources } from './placement/candidate.ts';
 import { type Demand, demandOf } from './placement/demand.ts';
 import { type GpuReservation, GpuReservations } from './placement/gpu-reservations.ts';
+import { networkRefusal, roleRefusal } from './placement/node-policy.ts';
 import type { Resources } from './placement/resources.ts';
 import type { Signal } from './scheduler/outbox.ts';
 import type { TaskSpec } from './spec.ts';
@@ -70,6 +72,7 @@ interface TrackedAttempt {
 export interface Lending extends CurrentLending {
   readonly drivers: ReadonlySet<string>;
   readonly isolationLevels: ReadonlySet<number>;
+  readonly policy: NodePolicy;
   /** The owner's limit on the grace period between SIGTERM and SIGKILL. Absent means no limit. */
   readonly graceMsMax?: number;
 }
@@ -248,6 +251,7 @@ export class Executor {
       leaseMs: task.lease_ms,
       ...(task.gpus === undefined ? {} : { gpus: task.gpus }),
       ...(task.account === undefined ? {} : { account: task.account }),
+      ...(task.role === undefined ? {} : { role: task.role }),
     };
     const rejected = this.#rejected.get(assignment.taskId);
     if (rejected?.attempt === assignment.attempt) return this.#sendRejection(rejected);
@@ -264,7 +268,8 @@ export class Executor {
   }
 
   #admit(nowMs: number, assignment: Assignment): void {
-    const demand = demandOf(assignment.spec);
+    const { spec, account = '', role = 'submitter' } = assignment;
+    const demand = demandOf(spec, null, { account, role });
     const rejectionReason = this.#rejectionReason(nowMs, demand, assignment);
     if (rejectionReason !== null) return this.#reject(assignment, rejectionReason);
     this.#track(assignment, demand).acceptAtMs = nowMs + this.#timing.resendMs * acceptDelayShare;
@@ -321,7 +326,7 @@ export class Executor {
   #rejectionReason(nowMs: number, demand: Demand, assignment: Assignment): string | null {
     const { spec, gpus = [] } = assignment;
     const { resources, driver, isolationLevels: needed } = demand;
-    const { capacity, closedReason, drivers, isolationLevels } = this.#lending;
+    const { capacity, closedReason, drivers, isolationLevels, policy } = this.#lending;
     if (closedReason !== null) return closedReason;
     const total = addResources(this.#reserved, resources);
     if (total.milliCpus > capacity.milliCpus) return 'not enough free CPUs';
@@ -337,7 +342,7 @@ export class Executor {
     if (spec.on_disconnect === 'exclusive' && this.#leaseUntilMs <= nowMs) {
       return 'the node holds no lease';
     }
-    return null;
+    return roleRefusal(policy, demand.role) ?? networkRefusal(policy, isolationLevels, demand);
   }
 
   /**

@@ -1,4 +1,5 @@
 /** Control link messages for attempts and their output. */
+import { apiRoles } from '../../accounts/model/roles.ts';
 import { Type } from '../../lib/schema.ts';
 import { platformLimits } from '../../platform/limits.ts';
 import {
@@ -44,6 +45,8 @@ export const taskMessages = defineMessages({
         gpus: Type.Optional(Type.Array(text(96), { maxItems: platformLimits.devicesPerNodeMax })),
         /** The owning account, which selects the caches. Unique even if an account name is reused. */
         account: Type.Optional(text(512)),
+        /** The role of the task's owner. Absent means submitter. */
+        role: Type.Optional(Type.Enum([...apiRoles])),
       }),
     },
     isResentOnRegister: true,

@@ -361,7 +361,14 @@ export const TaskSpec = Type.Object(
       isolation: Type.Enum(['none', 'limits', 'sandbox', 'container', 'microvm'], {
         description: 'isolation level; default: the highest that the node supports, up to sandbox',
       }),
-      network: Type.Boolean({ description: 'allow network access in a sandbox; default false' }),
+      network: Type.Boolean({
+        description:
+          'allow outbound network access from the task’s own network namespace; default false',
+      }),
+      host_network: Type.Boolean({
+        description:
+          'run in the node’s network namespace, with access to its loopback addresses; requires the operator role unless the node allows it for everyone',
+      }),
       placement: Type.Enum([...placements], {
         description:
           'pack: the fullest node that fits; spread: the emptiest node, away from other tasks of the same group. ' +

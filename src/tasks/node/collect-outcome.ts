@@ -182,7 +182,7 @@ async function diagnoseFailure(
 ): Promise<string | undefined> {
   if (exitCode === 0) return undefined;
   const { command, inputs = [], image, ports } = spec;
-  const { network = ports !== undefined } = spec;
+  const network = spec.host_network || (spec.network ?? ports !== undefined);
   const files = inputs.map(({ path }) => path);
   // The diagnosis is optional, so its failure must not replace the attempt's result.
   const diagnosis =

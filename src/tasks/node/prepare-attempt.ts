@@ -2,14 +2,16 @@
  * Prepares an attempt on a node: fetches inputs, image and secrets, builds the launch spec and
  * starts it.
  */
+
 import { createHash } from 'node:crypto';
 import { posix } from 'node:path';
 import type { Readable } from 'node:stream';
+import type { NetworkMode } from '../../drivers/network/model/network-mode.ts';
 import type { ImageSource, Launch } from '../../drivers/ports.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
 import { taskLimits } from '../limits.ts';
 import type { Assignment } from '../model/assignment.ts';
-import { inputOfImage, isolationLevels, progressFile, type TaskSpec } from '../model/spec.ts';
+import { inputOfImage, isolationLevels, progressFile } from '../model/spec.ts';
 import { feedStdin } from './feed-stdin.ts';
 import type { WorkerDeps } from './worker-deps.ts';
 
@@ -17,8 +19,7 @@ export interface Preparation {
   readonly assignment: Assignment;
   readonly directory: string;
   readonly isolationLevel: number;
-  /** The attempt has its own network namespace for its ports. */
-  readonly hasOwnNetwork: boolean;
+  readonly network: NetworkMode;
   /** Aborted when the attempt is stopped before its process has started. */
   readonly abort: AbortSignal;
   /** Aborted when the worker stops. */
@@ -241,26 +242,13 @@ function volumesByPath(
   return Object.fromEntries(Object.entries(volumes).map(([name, path]) => [path, name]));
 }
 
-/**
- * Whether a task with ports needs outbound network access. It is the default for images, because
- * Docker and Podman always provide it.
- */
-export function needsEgress({ network, image }: TaskSpec): boolean {
-  return network ?? image !== undefined;
-}
-
-function mayUseNetwork(spec: TaskSpec, isContainer: boolean, hasOwnNetwork: boolean): boolean {
-  if (spec.ports === undefined) return spec.network ?? (spec.links !== undefined && isContainer);
-  // Without its own network namespace, a listener needs the host's network to be reachable.
-  return isContainer || !hasOwnNetwork || needsEgress(spec);
-}
-
 function launchOf(
   { baseEnv, nodeName, gpus }: WorkerDeps,
   preparation: Preparation,
   image: string | undefined,
 ): Launch {
-  const { directory, isolationLevel, hasOwnNetwork } = preparation;
+  const { directory, isolationLevel, network } = preparation;
+  const hasOwnNetwork = network !== 'host';
   const { taskId, attempt, spec, gpus: reserved = [] } = preparation.assignment;
   const access = gpus.access(reserved, isolationLevel >= isolationLevels.sandbox);
   const isContainer = isolationLevel >= isolationLevels.container;
@@ -306,7 +294,7 @@ function launchOf(
     stdin: spec.stdin === 'stream' || spec.terminal === true,
     ...(spec.terminal && { terminal: true }),
     isolationLevel,
-    network: mayUseNetwork(spec, isContainer, hasOwnNetwork),
+    network,
     devices: access.devices,
     ...(spec.volumes && { volumes: volumesByPath(spec.volumes) }),
     ...(spec.caches && { caches: cachesOf(preparation.assignment) }),

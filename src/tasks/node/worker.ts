@@ -15,11 +15,12 @@ import type { Assignment } from '../model/assignment.ts';
 import { type CurrentLending, Executor, type ExecutorCommand } from '../model/executor.ts';
 import type { AttemptOutcome, Readiness } from '../model/outcome.ts';
 import { noResources } from '../model/placement/candidate.ts';
-import { isolationLevels } from '../model/spec.ts';
+import { levelsOf } from '../model/placement/demand.ts';
+import { chooseLevel, chooseNetwork, networkDemandOf } from '../model/placement/node-policy.ts';
 import type { Pauses, UnfinishedAttempt } from '../ports/attempt-directories.ts';
 import { collectOutcome } from './collect-outcome.ts';
 import { HealthWatch, ProgressWatch } from './health-checks.ts';
-import { needsEgress, prepareAttempt } from './prepare-attempt.ts';
+import { prepareAttempt } from './prepare-attempt.ts';
 import type { WorkerDeps } from './worker-deps.ts';
 
 /** The I/O state of an attempt, from its assignment until it is retired. */
@@ -292,8 +293,8 @@ export class Worker {
     const activeAttempts = this.#track(assigned);
     let assignment = assigned;
     try {
-      const isolationLevel = this.#levelOf(assigned);
-      const hasOwnNetwork = this.#hasOwnNetwork(assigned, isolationLevel);
+      const { isolationLevel, network } = this.#isolationOf(assigned);
+      const hasOwnNetwork = network !== 'host';
       const ports = hostPortsOf(assigned, hasOwnNetwork);
       const others = hasOwnNetwork ? this.#portsInUse() : undefined;
       if (ports) assignment = { ...assigned, ports: await this.#deps.ports.choose(ports, others) };
@@ -303,7 +304,7 @@ export class Worker {
         assignment,
         directory: activeAttempts.directory,
         isolationLevel,
-        hasOwnNetwork,
+        network,
         abort: activeAttempts.abort.signal,
         stopping: this.#stopping.signal,
         leaseLeftMs: () => this.#executor?.leaseLeftMs(this.#deps.clock.now(), assignment) ?? 0,
@@ -318,23 +319,14 @@ export class Worker {
     return new Set(all.flatMap(({ assignment: { ports = {} } }) => Object.values(ports)));
   }
 
-  /**
-   * The requested isolation level, or else the best available: up to container for an image,
-   * otherwise up to sandbox.
-   */
-  #levelOf({ spec }: Assignment): number {
-    if (spec.isolation !== undefined) return isolationLevels[spec.isolation];
-    const known = this.#capabilities?.isolationLevels ?? [];
-    const max = spec.image === undefined ? isolationLevels.sandbox : isolationLevels.container;
-    return Math.max(0, ...known.filter((level) => level <= max));
-  }
-
-  #hasOwnNetwork({ spec }: Assignment, isolationLevel: number): boolean {
-    const usesPortsOrLinks = spec.ports !== undefined || spec.links !== undefined;
-    if (!usesPortsOrLinks || isolationLevel < isolationLevels.sandbox) return false;
-    const { ownNetworks } = this.#capabilities ?? {};
-    const isPossible = ownNetworks === 'all' || (ownNetworks === 'offline' && !needsEgress(spec));
-    return isPossible || isolationLevel >= isolationLevels.container;
+  /** The isolation level and the network for which the executor admitted the assignment. */
+  #isolationOf({ spec }: Assignment) {
+    const { isolationLevels = [], networkFeatures = [] } = this.#capabilities ?? {};
+    const isolationLevel = chooseLevel(isolationLevels, levelsOf(spec));
+    return {
+      isolationLevel,
+      network: chooseNetwork(networkDemandOf(spec), isolationLevel, networkFeatures),
+    };
   }
 
   #launchFailed({ taskId, attempt }: Assignment, problem: MusterError): void {

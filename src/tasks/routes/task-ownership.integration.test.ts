@@ -2,10 +2,12 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { test } from 'node:test';
+import type { SigninLinkView } from '../../accounts/api/sessions.ts';
 import type { JoinCodeView } from '../../cluster/enrolment/api.ts';
 import type { NodeView } from '../../cluster/nodes/api.ts';
 import { testForwardingServer } from '../../daemon/testing/cluster.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
+import { TestWorker } from '../../daemon/testing/worker.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
 import type { SecretView } from '../../services/secrets/api.ts';
 import type { TaskView } from '../api/tasks.ts';
@@ -219,4 +221,29 @@ test('a submission fails if its secret is removed while the task is being stored
   const later = await client.call('POST', '/api/v1/secrets', { key: otherKey, json: set });
   const created: SecretView = later.json.data;
   assert.deepEqual(created.used_by, []);
+});
+
+test("a sign-in link's tasks are placed with the link's role, not its creator's", async (t) => {
+  const policy = {
+    min_role: 'admin' as const,
+    host_network: 'operators' as const,
+    network_features: [],
+  };
+  const worker = new TestWorker(cluster, await cluster.join('strict'), { policy });
+  t.after(() => worker.http.close());
+  const headers = { origin: `https://127.0.0.1:${cluster.apiServer.port}` };
+  const json = { command: ['true'], requirements: { node: 'strict' } };
+  for (const [role, expected] of [
+    ['admin', /"state"/],
+    ['submitter', /worker\.min_role/],
+  ] as const) {
+    const link = await client.call('POST', '/api/v1/signin-links', { key: admin, json: { role } });
+    const { url }: SigninLinkView = link.json.data;
+    const session = await client.call('GET', url.slice(url.indexOf('/signin')));
+    const cookie = String(session.headers['set-cookie']).split(';')[0] ?? '';
+    assert.match(
+      (await client.call('POST', '/api/v1/tasks', { cookie, headers, json })).text,
+      expected,
+    );
+  }
 });

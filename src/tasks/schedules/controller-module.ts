@@ -69,7 +69,7 @@ export function scheduleOperations(deps: {
       if (once !== undefined) throw onlyOnce(once);
       await tasks.check(spec);
       tasks.checkSpecAccess(caller, spec);
-      queue.checkSatisfiable(spec);
+      queue.checkSatisfiable(spec, caller.principal.actor);
       checkOwnerQuota('schedules', schedules.all, caller.principal.actor, taskLimits.schedulesMax);
       const state = { overlap, missed, isPaused: false };
       const definition = { owner: caller.principal.actor, createdAt, spec, cron, zone, ...state };

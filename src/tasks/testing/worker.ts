@@ -1,4 +1,5 @@
 /** A test harness for the executor. */
+
 import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
 import type { Assignment } from '../model/assignment.ts';
 import {
@@ -8,6 +9,7 @@ import {
   type ExecutorInput,
 } from '../model/executor.ts';
 import type { AttemptOutcome } from '../model/outcome.ts';
+import { defaultPolicy } from '../model/placement/node-policy.ts';
 import { assignDraft, cancelDraft, type Signal } from '../model/scheduler/outbox.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import { failure, message, newRecord, success } from './cluster.ts';
@@ -25,6 +27,7 @@ export class TestWorker {
       whenClosed: 'finish',
       drivers: new Set(['exec']),
       isolationLevels: new Set([0, 1]),
+      policy: defaultPolicy,
       graceMsMax,
     });
   }

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { closeSync, existsSync, mkdirSync, openSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { chownSync, closeSync, existsSync, mkdirSync, openSync, readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import type { MusterClient } from '../../../src/client/client.ts';
@@ -41,6 +41,8 @@ export interface StartOptions {
   readonly env?: Readonly<Record<string, string>>;
   /** Join code or address. */
   readonly join?: string;
+  /** Runs the daemon as this user, who must own the data directory. Default: root. */
+  readonly uid?: number;
 }
 
 /** A real daemon on a test machine, with helpers for the CLI and the API. */
@@ -68,12 +70,22 @@ export class MusterNode {
   }
 
   /** Starts the daemon without waiting until it is ready. */
-  begin({ args = [], env = {}, join: target }: StartOptions = {}): Start {
+  begin({ args = [], env = {}, join: target, uid }: StartOptions = {}): Start {
     mkdirSync(join(this.home, 'logs'), { recursive: true });
     const log = openSync(this.logPath, 'a');
     const joining = target === undefined ? [] : ['--join'];
+    if (uid !== undefined)
+      for (const path of [dirname(this.logPath), this.logPath]) chownSync(path, uid, uid);
+    const ids = uid === undefined ? [] : [`--reuid=${uid}`, `--regid=${uid}`, '--clear-groups'];
     const daemon = spawn(
-      ...this.machine.command(program, [...entry, '__daemon', ...joining, ...args]),
+      ...this.machine.command('setpriv', [
+        ...ids,
+        program,
+        ...entry,
+        '__daemon',
+        ...joining,
+        ...args,
+      ]),
       {
         env: {
           ...userEnvironment(),

@@ -27,7 +27,8 @@ const healthyFacts: Facts = {
     home: '/var/lib/muster',
     homeProblem: null,
     diskFreeBytes: 2 ** 40,
-    programs: { bwrap: true },
+    programs: { bwrap: true, slirp4netns: true },
+    canOpenTun: true,
     engine: 'docker',
     engineProblem: null,
     sandboxProblem: null,
@@ -136,14 +137,16 @@ test('the sandbox check requires a working bubblewrap', () => {
   assert.deepEqual(details, ['no namespaces']);
 });
 
-test('reports whether services use the host network', () => {
-  const details = (machine: Partial<MachineFacts>) =>
-    findingFor('isolation', { machine }).details.join();
-  const programs = { bwrap: true };
-  assert.match(details({ isRoot: false, programs }), /because Muster does not run as root/);
-  assert.match(details({ isRoot: true, programs }), /with --network .*: dnf install slirp4netns/);
-  const all = { ...programs, slirp4netns: true };
-  assert.match(details({ isRoot: true, programs: all }), /its own network namespace/);
+test('reports what is missing for tasks to get their own network', () => {
+  const text = (machine: Partial<MachineFacts>) =>
+    JSON.stringify(findingFor('task network', { machine }));
+  assert.match(text({}), /"ok".*its own network namespace/);
+  assert.match(
+    text({ isRoot: false }),
+    /with ports use the host network, because Muster does not run as root/,
+  );
+  assert.match(text({ programs: { bwrap: true } }), /"warning".*dnf install slirp4netns/);
+  assert.match(text({ canOpenTun: false }), /"warning".*chmod 666 \/dev\/net\/tun/);
 });
 
 test('an unusable GPU is named, and the suggestion depends on the cause', () => {

@@ -130,6 +130,7 @@ function diagnoseMachine(machine: MachineFacts): readonly Finding[] {
     daemonFinding(machine),
     homeFinding(machine),
     isolationFinding(machine),
+    ...taskNetworkFindings(machine),
     ...gpuFindings(machine),
     containerFinding(machine),
     ...(machine.hostSignin === null ? [] : [signinFinding(machine.hostSignin, machine.isRoot)]),
@@ -191,15 +192,40 @@ function isolationFinding(machine: MachineFacts): Finding {
       ...details,
     ]);
   }
-  return ok('isolation', `sandbox, ${limits}, ${uid}`, [...details, networkOfServices(machine)]);
+  return ok('isolation', `sandbox, ${limits}, ${uid}`, details);
 }
 
-/** Describes whether a service that listens on all addresses can be reached without the gateway. */
-function networkOfServices({ programs, isRoot, installCommand }: MachineFacts): string {
-  if (!isRoot) return 'services use the host network because Muster does not run as root';
-  if (programs.slirp4netns === true) return 'each service has its own network namespace';
-  const fix = `${installCommand} slirp4netns`;
-  return `services with --network use the host network; to isolate them: ${fix}`;
+/** Reports whether sandboxes get their own network namespace, or fall back to the host network. */
+function taskNetworkFindings(machine: MachineFacts): readonly Finding[] {
+  const { programs, sandboxProblem, canOpenTun, isRoot, installCommand } = machine;
+  // `isolationFinding` reports a missing sandbox.
+  if (programs.bwrap !== true || sandboxProblem !== null) return [];
+  const rule = 'the host network requires the operator role, unless worker.host_network is set';
+  const ports = isRoot
+    ? []
+    : ['tasks and services with ports use the host network, because Muster does not run as root'];
+  const warn = (cause: string, fix: string) => [
+    issue('warning', 'task network', `--network uses the host network: ${cause}`, fix, [
+      ...ports,
+      rule,
+    ]),
+  ];
+  if (programs.slirp4netns !== true)
+    return warn('slirp4netns is missing', `install it: ${installCommand} slirp4netns`);
+  if (!canOpenTun) {
+    const sudo = isRoot ? '' : 'sudo ';
+    return warn(
+      '/dev/net/tun cannot be opened',
+      `run ${sudo}modprobe tun && ${sudo}chmod 666 /dev/net/tun; in a container, add --device /dev/net/tun`,
+    );
+  }
+  return [
+    ok(
+      'task network',
+      '--network gives a task its own network namespace',
+      isRoot ? [] : [...ports, rule],
+    ),
+  ];
 }
 
 function gpuFindings({ gpuDriver, gpuProblems, hasNvidiaCard }: MachineFacts): readonly Finding[] {

@@ -41,6 +41,8 @@ export interface MachineFacts {
    * Sysctls that currently block sandboxes. Each is given as `name=value`, with the value to set.
    */
   readonly sandboxSettings: readonly string[];
+  /** Whether this user can open /dev/net/tun, which slirp4netns needs. */
+  readonly canOpenTun: boolean;
   readonly hasCgroups: boolean;
   readonly gpuDriver: string | null;
   /** One message per unusable GPU, with the reason. */

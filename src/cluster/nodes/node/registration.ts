@@ -2,19 +2,21 @@
  * Builds a worker's `register` message, including its allowed isolation levels and automatic tags.
  */
 
+import { apiRoles } from '../../../accounts/model/roles.ts';
+import { hostNetworkRuleOf } from '../../../drivers/network/model/network-mode.ts';
 import type { DriverCapabilities } from '../../../drivers/ports.ts';
 import { version } from '../../../lib/version.ts';
-import { listOf, timingOf } from '../../../platform/config/model/config.ts';
+import { type Config, listOf, textOf, timingOf } from '../../../platform/config/model/config.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../../platform/node/context.ts';
 import { features } from '../../../tasks/model/placement/demand.ts';
 import { isolationLevels } from '../../../tasks/model/spec.ts';
 import type { Gpu, MachineProfile } from '../../inventory/model/schemas.ts';
 import type { LendingState } from '../../lending/model/rules.ts';
+import type { NodePolicy } from '../model/policy.ts';
 
 interface WorkerState {
-  /** Whether attempts get their own network namespace. */
-  readonly hasOwnNetworks: boolean;
+  readonly policy: NodePolicy;
   readonly lending: LendingState;
   readonly measured: DataOf<'metrics'>;
   /** Free disk space at startup, used when there is no current measurement. */
@@ -64,13 +66,34 @@ export function registration(
     // Put configured tags first, so that they survive when the list is cut to the schema's limit.
     capabilities: [...new Set([...listOf(config, 'worker.tags'), ...tags])].slice(0, tagsMax),
     drivers: [runs.driver],
-    features: features.filter((name) => name !== 'links' || runs.hasOwnNetworks),
+    features: features.filter(
+      (name) => name !== 'links' || runs.policy.network_features.includes('ports'),
+    ),
     isolation_levels: [...runs.isolationLevels],
+    policy: runs.policy,
     attempts: runs.attempts,
     heartbeat_ms: timingOf(config).heartbeatMs,
     addresses: [...localAddresses.advertised()],
     https_port: ports.https,
     ...(runs.gatewayPort > 0 && { gateway_port: runs.gatewayPort }),
+  };
+}
+
+/**
+ * Returns the owner's rules for tasks. On a controller without separate uids, a task that escaped
+ * its sandbox could read the CA key and become an admin, so by default only admins' tasks run there.
+ * @param roles The node's roles in the cluster.
+ */
+export function policyOf(
+  config: Config,
+  { ownUid, networkFeatures = [] }: Pick<DriverCapabilities, 'ownUid' | 'networkFeatures'>,
+  roles: readonly string[],
+): NodePolicy {
+  const defaultRole = !ownUid && roles.includes('controller') ? 'admin' : 'submitter';
+  return {
+    min_role: apiRoles.find((role) => role === config['worker.min_role'].text) ?? defaultRole,
+    host_network: hostNetworkRuleOf(textOf(config, 'worker.host_network')),
+    network_features: [...networkFeatures],
   };
 }
 

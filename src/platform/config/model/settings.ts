@@ -262,6 +262,19 @@ const table = [
       'lowest isolation level at which this node runs a task; default: `none` as root, otherwise `sandbox` if it is available',
   },
   {
+    key: 'worker.host_network',
+    kind: { oneOf: ['everyone', 'operators', 'forbid'] },
+    default: 'operators',
+    description:
+      'whose tasks may use the network namespace of this machine, with `--host-network` or because the node cannot create a network for them; `forbid` also rejects tasks without a sandbox',
+  },
+  {
+    key: 'worker.min_role',
+    kind: { oneOf: ['submitter', 'operator', 'admin'] },
+    description:
+      'lowest role whose tasks this node runs; default: `admin` on a controller that was started without root, otherwise `submitter`',
+  },
+  {
     key: 'worker.grace_max',
     kind: 'duration',
     default: '1m',

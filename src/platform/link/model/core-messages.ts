@@ -1,6 +1,7 @@
 /** The control link's own messages: registration, heartbeats, acknowledgements and errors. */
 import { Gpus, MachineProfile, Measurement } from '../../../cluster/inventory/model/schemas.ts';
 import { LendingState } from '../../../cluster/lending/model/rules.ts';
+import { NodePolicy } from '../../../cluster/nodes/model/policy.ts';
 import { Type } from '../../../lib/schema.ts';
 import { taskLimits } from '../../../tasks/limits.ts';
 import { Readiness } from '../../../tasks/model/outcome.ts';
@@ -48,6 +49,7 @@ export const coreMessages = defineMessages({
       /** The optional task spec features that this node supports. See `featuresOf`. */
       features: Type.Optional(Type.Array(text(32), { maxItems: 64 })),
       isolation_levels: Type.Array(Type.Integer({ minimum: 0, maximum: 4 }), { maxItems: 5 }),
+      policy: Type.Optional(NodePolicy),
       /**
        * Every attempt that is running or has an unacknowledged result. Unlisted attempts count as lost.
        */

@@ -52,6 +52,7 @@ export function kubernetesObjects(
         ...(spec.requirements?.architecture !== undefined && {
           nodeSelector: { 'kubernetes.io/arch': architectureOf(spec.requirements.architecture) },
         }),
+        ...(spec.host_network && { hostNetwork: true }),
         containers: [containerOf(name, spec, ports)],
         ...ifNotEmpty('volumes', secretVolumesOf(spec)),
       },

@@ -157,7 +157,7 @@ export class GroupOperations {
     const own = structuredClone(submission.spec as TaskSpec);
     const [spec = own] = await tasks.resolveDependencies(caller, [own]);
     rejectUnsupportedSpec(spec);
-    const elements = this.#elementsOf(submission, spec);
+    const elements = this.#elementsOf(submission, spec, caller.principal.actor);
     const group = {
       owner: caller.principal.actor,
       createdAt: clock.wallNow(),
@@ -171,13 +171,14 @@ export class GroupOperations {
     };
     await this.#check({ ...group, id: '' });
     tasks.checkSpecAccess(caller, spec);
-    if (!submission.each_node) queue.checkSatisfiable(spec);
+    if (!submission.each_node) queue.checkSatisfiable(spec, group.owner);
     return group;
   }
 
   #elementsOf(
     { array, items, each_node: isEach }: Submission,
     spec: TaskSpec,
+    owner: string,
   ): Pick<GroupRecord, 'count' | 'first' | 'step' | 'items' | 'listBytes'> {
     if ([array, items, isEach || undefined].filter((one) => one !== undefined).length !== 1) {
       throw invalid(
@@ -204,9 +205,9 @@ export class GroupOperations {
       const listBytes = JSON.stringify(own).length;
       return { count: own.length, first: 1, step: 1, items: own, listBytes };
     }
-    const nodes = this.#deps.queue.dispatcher.nodesFor(spec).map(({ id }) => ({ node: id }));
+    const nodes = this.#deps.queue.dispatcher.nodesFor(spec, owner).map(({ id }) => ({ node: id }));
     if (nodes.length === 0) {
-      this.#deps.queue.checkSatisfiable(spec);
+      this.#deps.queue.checkSatisfiable(spec, owner);
       throw new MusterError('UNSATISFIABLE', 'no online node matches the requirements', {
         suggestion: 'see: muster nodes list',
       });

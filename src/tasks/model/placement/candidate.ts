@@ -1,5 +1,6 @@
 /** The view of a node that placement uses, and arithmetic on resources. */
 
+import type { NodePolicy } from '../../../cluster/nodes/model/policy.ts';
 import type { NodeGpus } from './node-gpus.ts';
 import type { Resources } from './resources.ts';
 import type { VolumeLocations } from './volume-locations.ts';
@@ -39,6 +40,7 @@ export interface Candidate {
   /** The spec fields that the node's version supports. See `features`. */
   readonly features: ReadonlySet<string>;
   readonly isolationLevels: ReadonlySet<number>;
+  readonly policy: NodePolicy;
   /** The locations of all volumes in the cluster. Absent if there are none. */
   readonly volumes?: VolumeLocations;
   /** Directories that the node shares with tasks, read-only. */

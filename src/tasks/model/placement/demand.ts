@@ -2,8 +2,10 @@
  * Converts a task spec to a `Demand`: the resource request and constraints that placement checks.
  */
 
+import type { ApiRole } from '../../../accounts/model/roles.ts';
 import { taskLimits } from '../../limits.ts';
 import { isolationLevels, priorities, type TaskSpec } from '../spec.ts';
+import { networkDemandOf, type PolicyDemand } from './node-policy.ts';
 import type { GpuDemand, Resources } from './resources.ts';
 import { type NodeSelector, parseNodeSelector } from './selector.ts';
 import { type TrustNeed, trustNeedOf } from './trust.ts';
@@ -19,7 +21,7 @@ export const defaultCpus = 1;
 const defaultServiceCpus = 0;
 
 /** A task's resource request and placement constraints. */
-export interface Demand {
+export interface Demand extends PolicyDemand {
   readonly resources: Resources;
   /** Null if the task needs no GPU. */
   readonly gpus: GpuDemand | null;
@@ -44,8 +46,6 @@ export interface Demand {
   readonly platform: string | null;
   readonly architecture: string | null;
   readonly tags: readonly string[];
-  /** Acceptable isolation levels. Null means the node's highest level, up to sandbox. */
-  readonly isolationLevels: readonly number[] | null;
   /** Whether the task listens on a port below 1024, which requires its own network namespace. */
   readonly hasSystemPort: boolean;
   /** Null if the task may run on an untrusted node. */
@@ -68,6 +68,7 @@ export const features = [
   'caches',
   'memory_inputs',
   'memory_outputs',
+  'host_network',
 ] as const;
 export type Feature = (typeof features)[number];
 
@@ -89,8 +90,21 @@ function namesOf(named: object | undefined): readonly string[] {
   return named === undefined ? none : Object.keys(named);
 }
 
-/** Returns the demand of a spec. `account` is the task's owner, which scopes its caches. */
-export function demandOf(spec: TaskSpec, group: string | null = null, account = ''): Demand {
+/** The owner of a task, as the scheduler sees it. */
+export interface TaskOwner {
+  /** Scopes the task's caches and its fair share. */
+  readonly account: string;
+  readonly role: ApiRole;
+}
+
+const unknownOwner: TaskOwner = { account: '', role: 'submitter' };
+
+/** Returns the demand of a spec. */
+export function demandOf(
+  spec: TaskSpec,
+  group: string | null = null,
+  { account, role } = unknownOwner,
+): Demand {
   const { node = null } = spec.requirements ?? {};
   const where = node === null ? null : parseNodeSelector(node);
   return {
@@ -112,7 +126,9 @@ export function demandOf(spec: TaskSpec, group: string | null = null, account = 
     platform: spec.requirements?.platform ?? null,
     architecture: spec.requirements?.architecture ?? null,
     tags: spec.requirements?.tags ?? none,
+    role,
     isolationLevels: levelsOf(spec),
+    network: networkDemandOf(spec),
     hasSystemPort: spec.ports !== undefined && hasSystemPort(spec.ports),
     trustNeed: trustNeedOf(spec),
   };
@@ -182,6 +198,8 @@ export function demandKey(demand: Demand, priority: number): string {
     demand.isPacked,
     demand.isolationLevels?.join(),
     demand.hasSystemPort,
+    demand.role,
+    demand.network && Object.values(demand.network).join(),
     demand.trustNeed,
     demand.platform,
     demand.architecture,

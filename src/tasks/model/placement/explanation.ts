@@ -68,7 +68,10 @@ export function impossibleTask(explanation: Explanation, selector?: string): Mus
   if (missing !== undefined) return missing;
   const { nodes, summary } = explanation;
   const reasons = new Map<string, string[]>();
-  for (const { node, rules } of nodes) {
+  // List the selected nodes first, so that their reasons are never cut off.
+  const isSkipped = ({ rules }: NodeVerdict) =>
+    Number(rules.some(({ rule, pass }) => rule === 'node' && !pass));
+  for (const { node, rules } of nodes.toSorted((a, b) => isSkipped(a) - isSkipped(b))) {
     const blocker = rules.find((rule) => !rule.pass);
     const reason = `${blocker?.rule} – ${blocker?.detail}`;
     reasons.set(reason, [...(reasons.get(reason) ?? []), node]);

@@ -1,4 +1,5 @@
 /** Tests of placement rules, node scoring, explanations and node selectors. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
@@ -7,6 +8,7 @@ import type { TaskSpec } from '../spec.ts';
 import { addResources, type Candidate, noResources, subtractResources } from './candidate.ts';
 import { demandKey, demandOf } from './demand.ts';
 import { NodeGpus } from './node-gpus.ts';
+import { defaultPolicy } from './node-policy.ts';
 import { couldEverFit, explain, place } from './place.ts';
 import type { Resources } from './resources.ts';
 import { rules } from './rules.ts';
@@ -32,6 +34,7 @@ function node(id: string, of: Partial<Candidate> = {}): Candidate {
     drivers: new Set(['exec']),
     features: new Set(),
     isolationLevels: new Set([0, 1, 2]),
+    policy: { ...defaultPolicy, host_network: 'everyone' },
     attemptCount: 0,
     wasLastAttemptLost: false,
     ...of,

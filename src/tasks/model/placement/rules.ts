@@ -3,6 +3,7 @@ import { taskLimits } from '../../limits.ts';
 import { isolationLevels } from '../spec.ts';
 import type { Candidate } from './candidate.ts';
 import type { Demand } from './demand.ts';
+import { networkRefusal, roleRefusal } from './node-policy.ts';
 import type { GpuDemand } from './resources.ts';
 
 /**
@@ -69,6 +70,13 @@ export const rules: readonly Rule[] = [
     },
   },
   {
+    name: 'role',
+    isPermanent: true,
+    passes: ({ policy }, { role }) => roleRefusal(policy, role) === null,
+    describe: ({ policy }, { role }) =>
+      roleRefusal(policy, role) ?? `the node runs tasks of the ${role} role`,
+  },
+  {
     name: 'driver',
     isPermanent: true,
     passes: (node, demand) => node.drivers.has(demand.driver),
@@ -104,13 +112,21 @@ export const rules: readonly Rule[] = [
     // A node that supports links can give each task its own network namespace.
     passes: ({ features, isolationLevels: levels }, demand) =>
       !demand.hasSystemPort ||
-      features.has('links') ||
+      (features.has('links') && !demand.network?.isHost) ||
       (demand.isolationLevels?.includes(isolationLevels.container) === true &&
         levels.has(isolationLevels.container)),
     describe: (_node, { hasSystemPort }) =>
       hasSystemPort
-        ? 'a port below 1024 requires a node that runs as root'
+        ? 'a port below 1024 requires a node that runs as root, and a sandbox cannot use it with --host-network'
         : 'the task uses no port below 1024',
+  },
+  {
+    name: 'network',
+    isPermanent: true,
+    passes: (node, demand) => networkRefusal(node.policy, node.isolationLevels, demand) === null,
+    describe: (node, demand) =>
+      networkRefusal(node.policy, node.isolationLevels, demand) ??
+      'the node allows the requested network access',
   },
   {
     name: 'platform',

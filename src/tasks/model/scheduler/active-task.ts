@@ -1,7 +1,7 @@
 /** The scheduler's in-memory state for one unfinished task. */
 
 import type { Readiness } from '../outcome.ts';
-import { type Demand, demandKey, demandOf } from '../placement/demand.ts';
+import { type Demand, demandKey, demandOf, type TaskOwner } from '../placement/demand.ts';
 import type { TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
 import type { SuspectedCrash } from './fleet-node.ts';
@@ -24,6 +24,12 @@ export function slotsOf(spec: TaskSpec): number {
   const where = spec.requirements?.node ?? '';
   return Math.ceil((JSON.stringify(spec).length + where.length * selectorWeight) / slotLength);
 }
+
+/** Resolves the owner that a task record names. An API key, for example, belongs to its user's account. */
+export type OwnerOf = (owner: string) => TaskOwner;
+
+/** Treats each owner as a submitter with its own account. */
+export const separateOwner: OwnerOf = (account) => ({ account, role: 'submitter' });
 
 /** An unfinished task: its record, and transient state that only the dispatcher needs. */
 export class ActiveTask implements ReadyTask {
@@ -52,19 +58,23 @@ export class ActiveTask implements ReadyTask {
 
   /**
    * @param order See `ReadyTask`.
-   * @param account The account behind the task's owner. They can differ if the owner is an API key.
    */
-  constructor(record: TaskRecord, isStored: boolean, order = 0, account = record.owner) {
+  constructor(
+    record: TaskRecord,
+    isStored: boolean,
+    order = 0,
+    owner = separateOwner(record.owner),
+  ) {
     this.record = record;
     this.order = order;
-    this.account = account;
+    this.account = owner.account;
     const { group } = record;
     // By default, a service's replicas are spread across nodes, and a job array's elements are not.
     // The spec's `placement` overrides that.
     const { placement } = record.spec;
     const isApart = placement === undefined ? group?.index === undefined : placement === 'spread';
     const apart = isApart ? group?.id : null;
-    this.demand = demandOf(record.spec, apart, account);
+    this.demand = demandOf(record.spec, apart, owner);
     this.demandKey = demandKey(this.demand, record.priority);
     this.slotCount = slotsOf(record.spec);
     this.isStored = isStored;

@@ -16,7 +16,7 @@ import type { TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
 import { canTransition, isTerminal, type TaskState } from '../states.ts';
 import type { Moment, Timing } from '../timing.ts';
-import { ActiveTask, slotLength, slotsOf } from './active-task.ts';
+import { ActiveTask, type OwnerOf, slotLength, slotsOf } from './active-task.ts';
 import { type AttemptEnd, afterAttempt, backOffMsMax } from './after-attempt.ts';
 import { Dependents } from './dependencies.ts';
 import type { SuspectedCrash } from './fleet-node.ts';
@@ -59,15 +59,15 @@ export class ActiveTasks {
   readonly #delayed = new DelayedTasks();
   readonly #dependents = new Dependents();
   readonly #groups = new Map<string, Set<ActiveTask>>();
-  readonly #accountOf: AccountOf;
+  readonly #ownerOf: OwnerOf;
   #changedGroups = new Set<string>();
   #count = 0;
   #slots = 0;
 
-  constructor(timing: Timing, outbox: Outbox, accountOf: AccountOf) {
+  constructor(timing: Timing, outbox: Outbox, ownerOf: OwnerOf) {
     this.#timing = timing;
     this.#outbox = outbox;
-    this.#accountOf = accountOf;
+    this.#ownerOf = ownerOf;
   }
 
   get size(): number {
@@ -176,7 +176,7 @@ export class ActiveTasks {
   }
 
   #make(record: TaskRecord, isStored: boolean): ActiveTask {
-    const task = new ActiveTask(record, isStored, this.#count++, this.#accountOf(record.owner));
+    const task = new ActiveTask(record, isStored, this.#count++, this.#ownerOf(record.owner));
     this.#add(task);
     return task;
   }

@@ -24,7 +24,7 @@ test('a task waits while lending is closed and starts when it opens', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   lend(cluster, 'a', atNight);
-  assert.equal(cluster.dispatcher.explainUnsatisfiable({ command: ['true'] }), null);
+  assert.equal(cluster.dispatcher.explainUnsatisfiable({ command: ['true'] }, 'local'), null);
   const id = cluster.add();
   assert.equal(cluster.state(id), 'queued');
   const [verdict] = cluster.dispatcher.explain(cluster.at.wallMs, { command: ['true'] }).nodes;

@@ -132,7 +132,7 @@ test('a task that no node could ever run is rejected with the reasons', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   const refuse = (spec: object) =>
-    cluster.dispatcher.explainUnsatisfiable({ command: ['x'], ...spec });
+    cluster.dispatcher.explainUnsatisfiable({ command: ['x'], ...spec }, 'local');
   assert.equal(refuse({}), null);
   assert.equal(refuse({ resources: { cpus: 4 } }), null);
   assert.match(refuse({ resources: { cpus: 5 } })?.summary ?? '', /^name-a: needs 5 CPUs, /);
@@ -144,7 +144,7 @@ test('no task is rejected while an unregistered node might fit it', () => {
   cluster.join('a');
   cluster.handle({ type: 'member', member: { id: 'b', name: 'b', draining: false } });
   assert.equal(
-    cluster.dispatcher.explainUnsatisfiable({ command: ['x'], resources: { cpus: 99 } }),
+    cluster.dispatcher.explainUnsatisfiable({ command: ['x'], resources: { cpus: 99 } }, 'local'),
     null,
   );
 });
@@ -152,7 +152,7 @@ test('no task is rejected while an unregistered node might fit it', () => {
 test('a task is rejected with a reason if the cluster has no worker', () => {
   const { dispatcher } = new TestCluster();
   assert.equal(
-    dispatcher.explainUnsatisfiable({ command: ['x'] })?.summary,
+    dispatcher.explainUnsatisfiable({ command: ['x'] }, 'local')?.summary,
     'the cluster has no worker yet',
   );
 });

@@ -26,8 +26,8 @@ import type { TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
 import type { TaskState } from '../states.ts';
 import { defaultTiming, type Moment, type Timing } from '../timing.ts';
-import type { ActiveTask, AttemptRef } from './active-task.ts';
-import { type AccountOf, ActiveTasks } from './active-tasks.ts';
+import { type ActiveTask, type AttemptRef, type OwnerOf, separateOwner } from './active-task.ts';
+import { ActiveTasks } from './active-tasks.ts';
 import { type AttemptEnd, lossMs } from './after-attempt.ts';
 import { type AccountLimits, Shares } from './fair-share.ts';
 import { Fleet } from './fleet.ts';
@@ -109,17 +109,16 @@ export class Dispatcher {
   #isPlacementDue = false;
   readonly #shares = new Shares();
   readonly #reservation: Reservation;
-  readonly #accountOf: AccountOf;
+  readonly #ownerOf: OwnerOf;
 
-  /** @param accountOf By default, each owner is its own account. */
   constructor(
     timing: Timing = defaultTiming,
     volumes = new VolumeLocations(),
-    accountOf: AccountOf = (owner) => owner,
+    ownerOf = separateOwner,
   ) {
     this.#timing = timing;
-    this.#accountOf = accountOf;
-    this.#tasks = new ActiveTasks(timing, this.#outbox, accountOf);
+    this.#ownerOf = ownerOf;
+    this.#tasks = new ActiveTasks(timing, this.#outbox, ownerOf);
     this.#reservation = new Reservation((id) => this.#tasks.get(id), this.#shares);
     this.#fleet = new Fleet(timing, volumes, () => {
       this.#isPlacementDue = true;
@@ -196,8 +195,8 @@ export class Dispatcher {
    * Explains why no node could ever run the spec. Returns null if one could, or if a node that has
    * not registered yet might.
    */
-  explainUnsatisfiable(spec: TaskSpec): Explanation | null {
-    const demand = demandOf(spec);
+  explainUnsatisfiable(spec: TaskSpec, owner: string): Explanation | null {
+    const demand = demandOf(spec, null, this.#ownerOf(owner));
     if (couldEverFit(this.#fleet.values(), demand)) return null;
     const nodes = [...this.#fleet.values()];
     // Only the names and labels of an unregistered node are known.
@@ -211,9 +210,9 @@ export class Dispatcher {
   }
 
   /** Returns the online nodes that could run the spec if they were empty. */
-  nodesFor(spec: TaskSpec): readonly Readonly<FleetNode>[] {
+  nodesFor(spec: TaskSpec, owner: string): readonly Readonly<FleetNode>[] {
     const online = [...this.#fleet.values()].filter((node) => node.online && !node.removed);
-    return nodesFor(online, demandOf(spec));
+    return nodesFor(online, demandOf(spec, null, this.#ownerOf(owner)));
   }
 
   /** Explains why a task waits or would wait. `task` has no id if it has not been submitted. */
@@ -222,15 +221,15 @@ export class Dispatcher {
     spec: TaskSpec,
     task: Partial<Pick<TaskRecord, 'id' | 'owner'>> = {},
   ): Explanation {
-    const account = this.#accountOf(task.owner ?? '');
+    const owner = this.#ownerOf(task.owner ?? '');
     const context = {
       nodes: [...this.#fleet.values()],
       reservation: this.#reservation,
-      reachedLimits: this.#shares.reachedLimitsOf(account),
+      reachedLimits: this.#shares.reachedLimitsOf(owner.account),
       taskOf: (id: string) => this.#tasks.get(id),
       wallMs,
     };
-    return whyWaiting(context, demandOf(spec, null, account), task.id);
+    return whyWaiting(context, demandOf(spec, null, owner), task.id);
   }
 
   /**
@@ -246,7 +245,7 @@ export class Dispatcher {
     const open = [...this.#fleet.values()].filter((_, index) => found.nodes[index]?.fits);
     return {
       ...found,
-      node: place(open, demandOf(spec, null, this.#accountOf(owner)))?.name ?? null,
+      node: place(open, demandOf(spec, null, this.#ownerOf(owner)))?.name ?? null,
     };
   }
 
@@ -390,8 +389,11 @@ export class Dispatcher {
     this.#send(node, this.#assignment(task, node));
   }
 
-  #assignment({ record, account }: ActiveTask, { gpus, leaseMs }: FleetNode): OutgoingMessage {
-    return assignDraft(record, { leaseMs, account, gpus: gpus.reservations.of(record.id) });
+  #assignment(
+    { record, account, demand: { role } }: ActiveTask,
+    { gpus, leaseMs }: FleetNode,
+  ): OutgoingMessage {
+    return assignDraft(record, { leaseMs, account, role, gpus: gpus.reservations.of(record.id) });
   }
 
   #send(node: FleetNode, draft: OutgoingMessage): void {

@@ -1,4 +1,5 @@
 /** The dispatcher's state for one node: capacity, reservations, measurements and liveness. */
+
 import type {
   AttemptLoad,
   Gpu,
@@ -14,12 +15,14 @@ import {
   type NodeState,
   nextChangeMs,
 } from '../../../cluster/nodes/model/liveness.ts';
+import type { NodePolicy } from '../../../cluster/nodes/model/policy.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import { taskLimits } from '../../limits.ts';
 import { addResources, noResources, subtractResources } from '../placement/candidate.ts';
 import type { Demand } from '../placement/demand.ts';
 import type { GpuHolder } from '../placement/gpu-reservations.ts';
 import { NodeGpus } from '../placement/node-gpus.ts';
+import { defaultPolicy } from '../placement/node-policy.ts';
 import type { RankedNode } from '../placement/rankings.ts';
 import type { Resources } from '../placement/resources.ts';
 import { freeMemory } from '../placement/rules.ts';
@@ -152,6 +155,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
   drivers: ReadonlySet<string> = new Set();
   features: ReadonlySet<string> = new Set();
   isolationLevels: ReadonlySet<number> = new Set();
+  policy: NodePolicy = defaultPolicy;
   /**
    * The node's latest registration, or null if it has not registered since this controller started.
    */
@@ -310,6 +314,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.drivers = new Set(data.drivers);
     this.features = new Set(data.features);
     this.isolationLevels = new Set(data.isolation_levels);
+    this.policy = data.policy ?? defaultPolicy;
     this.resized();
     this.changed();
   }

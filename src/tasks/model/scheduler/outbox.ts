@@ -1,5 +1,6 @@
 /** Collects the dispatcher's decisions into batches, and builds its messages to nodes. */
 
+import type { ApiRole } from '../../../accounts/model/roles.ts';
 import type { DataOf, OutgoingMessage } from '../../../platform/link/model/messages.ts';
 import type { AttemptRecord, TaskRecord } from '../records.ts';
 import type { ActiveTask, AttemptRef } from './active-task.ts';
@@ -119,10 +120,12 @@ export function assignDraft(
   {
     leaseMs,
     account,
+    role = 'submitter',
     gpus = [],
   }: {
     readonly leaseMs: number;
     readonly account: string;
+    readonly role?: ApiRole;
     /** UUIDs of the GPUs reserved for the attempt. */
     readonly gpus?: readonly string[];
   },
@@ -150,6 +153,7 @@ export function assignDraft(
         lease_ms: leaseMs,
         ...(gpus.length === 0 ? {} : { gpus: [...gpus] }),
         account,
+        role,
       },
     },
   };

@@ -1,0 +1,15 @@
+/** A machine owner's rules for tasks, which a node reports when it registers. */
+import { apiRoles } from '../../../accounts/model/roles.ts';
+import { hostNetworkRules, networkFeatures } from '../../../drivers/network/model/network-mode.ts';
+import { type Static, Type } from '../../../lib/schema.ts';
+
+export const NodePolicy = Type.Object({
+  /** The lowest role whose tasks the node runs. */
+  min_role: Type.Enum([...apiRoles]),
+  host_network: Type.Enum([...hostNetworkRules]),
+  /** Without one of these, a task that needs it falls under the `host_network` rule. */
+  network_features: Type.Array(Type.Enum([...networkFeatures]), {
+    maxItems: networkFeatures.length,
+  }),
+});
+export type NodePolicy = Static<typeof NodePolicy>;

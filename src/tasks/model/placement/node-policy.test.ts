@@ -1,0 +1,77 @@
+/** Tests the choice of a task's network, and that a node enforces its policy without the scheduler. */
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { ApiRole } from '../../../accounts/model/roles.ts';
+import type { NodePolicy } from '../../../cluster/nodes/model/policy.ts';
+import type { NetworkFeature } from '../../../drivers/network/model/network-mode.ts';
+import { message, newRecord } from '../../testing/cluster.ts';
+import { Executor } from '../executor.ts';
+import { assignDraft } from '../scheduler/outbox.ts';
+import type { TaskSpec } from '../spec.ts';
+import { chooseNetwork, defaultPolicy, networkDemandOf } from './node-policy.ts';
+
+const ports = { http: {} };
+
+test('a task gets the host network only on request, or if the node cannot create its network', () => {
+  const nodes: readonly [number, readonly NetworkFeature[]][] = [
+    [2, ['outbound', 'ports']],
+    [2, ['outbound']],
+    [2, ['ports']],
+    [3, []],
+  ];
+  const cases: readonly [Partial<TaskSpec>, string][] = [
+    [{}, 'none none none none'],
+    [{ network: true }, 'outbound outbound host outbound'],
+    [{ ports }, 'none host none outbound'],
+    [{ ports, image: 'nginx' }, 'outbound host host outbound'],
+    [{ ports, image: 'nginx', network: false }, 'none host none outbound'],
+    [{ host_network: true }, 'host host host host'],
+  ];
+  for (const [spec, expected] of cases) {
+    const demand = networkDemandOf({ command: ['x'], ...spec });
+    const modes = nodes.map(([level, features]) => chooseNetwork(demand, level, features));
+    assert.equal(modes.join(' '), expected, JSON.stringify(spec));
+  }
+});
+
+/** Returns the reason with which a node rejects the assignment, or `launch`. */
+function responseTo(policy: Partial<NodePolicy>, role: ApiRole, spec: Partial<TaskSpec>): string {
+  const executor = new Executor({
+    capacity: { milliCpus: 1000, memoryBytes: 2 ** 32 },
+    closedReason: null,
+    whenClosed: 'finish',
+    drivers: new Set(['exec']),
+    isolationLevels: new Set([0, 1, 2]),
+    policy: { ...defaultPolicy, ...policy },
+  });
+  const draft = assignDraft(
+    { ...newRecord('a', spec), attempt: 1 },
+    { leaseMs: 1, account: 'a', role },
+  );
+  executor.handle(0, { type: 'message', message: message(draft) });
+  const [command] = executor.drain();
+  const isRejection = command?.type === 'send' && command.draft.message_type === 'task_rejected';
+  return isRejection ? JSON.stringify(command.draft.data) : String(command?.type);
+}
+
+test('a node rejects an assignment that breaks its policy', () => {
+  const host = { host_network: true };
+  const cases: readonly [...Parameters<typeof responseTo>, RegExp][] = [
+    [{}, 'operator', host, /^launch$/],
+    [{}, 'submitter', host, /requires the operator role/],
+    [{}, 'submitter', { network: true }, /cannot create a network.*requires the operator role/],
+    [{}, 'submitter', { ports }, /cannot create a network/],
+    [{}, 'admin', { links: { db: 5432 } }, /links do not work on the host network/],
+    [{ network_features: ['outbound'] }, 'submitter', { network: true }, /^launch$/],
+    [{ host_network: 'everyone' }, 'submitter', host, /^launch$/],
+    [{ host_network: 'forbid' }, 'admin', host, /forbids the host network/],
+    [{ host_network: 'forbid' }, 'admin', { isolation: 'none' }, /without a sandbox.*forbids/],
+    [{ host_network: 'forbid' }, 'submitter', {}, /^launch$/],
+    [{ min_role: 'admin' }, 'operator', {}, /worker\.min_role/],
+    [{ min_role: 'admin' }, 'admin', {}, /^launch$/],
+  ];
+  for (const [policy, role, spec, expected] of cases) {
+    assert.match(responseTo(policy, role, spec), expected, JSON.stringify([policy, role, spec]));
+  }
+});

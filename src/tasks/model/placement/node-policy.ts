@@ -1,0 +1,117 @@
+/**
+ * A machine owner's rules for tasks, and the choice of isolation level and network that they depend
+ * on. The scheduler applies these functions to avoid a node, and the node applies them again to
+ * each assignment.
+ */
+import { type ApiRole, hasRole } from '../../../accounts/model/roles.ts';
+import type { NodePolicy } from '../../../cluster/nodes/model/policy.ts';
+import {
+  hostNetworkRefusal,
+  type NetworkFeature,
+  type NetworkMode,
+} from '../../../drivers/network/model/network-mode.ts';
+import { isolationLevels, type TaskSpec } from '../spec.ts';
+
+/** Assumed for a node that reports no policy. */
+export const defaultPolicy: NodePolicy = {
+  min_role: 'submitter',
+  host_network: 'operators',
+  network_features: [],
+};
+
+/** The network access that a task requests. */
+export interface NetworkDemand {
+  readonly isHost: boolean;
+  /** Whether the task needs outbound access, by the kind of isolation. */
+  readonly isOutboundInSandbox: boolean;
+  readonly isOutboundInContainer: boolean;
+  readonly hasPorts: boolean;
+  readonly hasLinks: boolean;
+}
+
+/** The part of a task's `Demand` that a policy applies to. */
+export interface PolicyDemand {
+  /** The role of the task's owner. */
+  readonly role: ApiRole;
+  /** Acceptable isolation levels. Null means the node's highest level, up to sandbox. */
+  readonly isolationLevels: readonly number[] | null;
+  /** Null if the task requests no network access. */
+  readonly network: NetworkDemand | null;
+}
+
+/** Returns the network access that a spec requests, or null if it requests none. */
+export function networkDemandOf(spec: TaskSpec): NetworkDemand | null {
+  const { network, host_network: isHost = false, image } = spec;
+  const hasPorts = spec.ports !== undefined;
+  const hasLinks = spec.links !== undefined;
+  if (!network && !isHost && !hasPorts && !hasLinks) return null;
+  return {
+    isHost,
+    // Servers in images expect outbound access, because Docker and Podman always provide it.
+    isOutboundInSandbox: network ?? (hasPorts && image !== undefined),
+    isOutboundInContainer: hasPorts || (network ?? hasLinks),
+    hasPorts,
+    hasLinks,
+  };
+}
+
+/** Returns the level at which a node runs a task: the highest acceptable one that it offers. */
+export function chooseLevel(
+  offered: Iterable<number>,
+  acceptable: readonly number[] | null,
+): number {
+  let best = 0;
+  for (const level of offered) {
+    if (acceptable?.includes(level) ?? level <= isolationLevels.sandbox)
+      best = Math.max(best, level);
+  }
+  return best;
+}
+
+/**
+ * Returns the network in which a node runs a task. If the node cannot create the network that the
+ * task needs, the result is `host`, which `networkRefusal` then has to allow.
+ */
+export function chooseNetwork(
+  demand: NetworkDemand | null,
+  level: number,
+  features: readonly NetworkFeature[],
+): NetworkMode {
+  if (level < isolationLevels.sandbox || demand?.isHost) return 'host';
+  if (demand === null) return 'none';
+  if (level >= isolationLevels.container) return demand.isOutboundInContainer ? 'outbound' : 'none';
+  if ((demand.hasPorts || demand.hasLinks) && !features.includes('ports')) return 'host';
+  if (!demand.isOutboundInSandbox) return 'none';
+  return features.includes('outbound') ? 'outbound' : 'host';
+}
+
+/** Returns why the node does not run tasks of an owner with this role, or null if it does. */
+export function roleRefusal({ min_role: minRole }: NodePolicy, role: ApiRole): string | null {
+  // An owner who has been demoted to viewer keeps the work that they already submitted.
+  if (minRole === 'submitter' || hasRole(role, minRole)) return null;
+  const cause =
+    minRole === 'admin'
+      ? ', which is the default for a controller that was started without root'
+      : '';
+  return `the node runs only tasks of the ${minRole} role${cause}; its owner can set worker.min_role = "submitter"`;
+}
+
+/** Returns why the task may not have the network that it would get on the node, or null if it may. */
+export function networkRefusal(
+  policy: NodePolicy,
+  levels: Iterable<number>,
+  { network, role, isolationLevels: acceptable }: PolicyDemand,
+): string | null {
+  // A node without a sandbox, such as a phone, cannot keep any task off its network. It still runs
+  // tasks that request no network access, unless its owner forbids the host network.
+  if (network === null && policy.host_network !== 'forbid') return null;
+  const level = chooseLevel(levels, acceptable);
+  if (chooseNetwork(network, level, policy.network_features) !== 'host') return null;
+  const cannotCreate = 'the node cannot create a network for the task (run muster doctor on it)';
+  if (network?.hasLinks) return `${cannotCreate}, and links do not work on the host network`;
+  const refusal = hostNetworkRefusal(policy.host_network, hasRole(role, 'operator'));
+  if (refusal === null || network?.isHost) return refusal;
+  const cause =
+    level < isolationLevels.sandbox ? 'the task would run without a sandbox' : cannotCreate;
+  return `${cause}, and ${refusal}`;
+}
