@@ -107,6 +107,37 @@ describe('a container image', { skip: missing ?? false }, () => {
     await engine.stop();
   });
 
+  test('can have nested mounts, but not through a symbolic link', async (t) => {
+    const { world, at: base } = (await start(t)) ?? {};
+    if (!world) return;
+    const volumes = { '/a/x': 'nested-inner', '/a': 'nested-outer', '/work/data': 'nested-work' };
+    await world.run(['sh', '-c', 'touch /a/x/one /work/data/two; ln -s /etc /a/link'], {
+      ...base,
+      volumes,
+    });
+    const separate = { '/i': 'nested-inner', '/w': 'nested-work' };
+    const { stdout } = await world.run(['find', '/i', '/w', '-type', 'f'], {
+      ...base,
+      volumes: separate,
+    });
+    assert.equal(stdout, '/i/one\n/w/two\n');
+    const throughLink = world.run(['true'], {
+      ...base,
+      volumes: { ...volumes, '/a/link': 'nested-link' },
+    });
+    await assert.rejects(throughLink, { details: /"\/a\/link" is a file or a symbolic link/ });
+  });
+
+  test('shares the host network only on request', async (t) => {
+    const { world, at: base } = (await start(t)) ?? {};
+    if (!world) return;
+    const ofHost = (await engine.runInNamespace('readlink', '/proc/self/ns/net')).trim();
+    const namespaceIn = async (network: Launch['network']) =>
+      (await world.run(['readlink', '/proc/self/ns/net'], { ...base, network })).stdout.trim();
+    assert.equal(await namespaceIn('host'), ofHost);
+    assert.notEqual(await namespaceIn('outbound'), ofHost);
+  });
+
   test('is transferred to nodes with or without an engine, and verified by digest', async (t) => {
     const { world, at: base } = (await start(t)) ?? {};
     if (!world) return;

@@ -113,6 +113,71 @@ describe('entering a sandbox', () => {
     });
   }
 
+  test("an image's copies of the entry tools and their libraries are never loaded", async (t) => {
+    const world = await sandboxWorld(t);
+    if (!world) return;
+    const tools = ['nsenter', 'bwrap', 'setpriv'].map((name) => `usr/bin/${name}`);
+    // The tools need these libraries, and the image's shell does not.
+    const libraries = ['libselinux.so.1', 'libcap.so.2', 'libcap-ng.so.0'].map(
+      (name) => `lib/${name}`,
+    );
+    const hostile = '#!/bin/ash\necho "$0" >>/work/ran\n';
+    const launch = await withImage(t, world, {
+      files: Object.fromEntries([...tools, ...libraries].map((path) => [path, 'not an ELF file'])),
+      executables: Object.fromEntries(tools.map((path) => [path, hostile])),
+    });
+    const { key, started } = await world.launch(['sleep', '600'], launch);
+    await started;
+    assert.equal(await world.driver.check(key, ['sh', '-c', '! cat /work/ran'], timeoutMs), null);
+  });
+
+  test("the loader obeys an image's preload list only after all privileges are dropped", async (t) => {
+    const world = await sandboxWorld(t);
+    if (!world) return;
+    const launch = await withImage(t, world, {
+      files: { 'etc/ld.so.preload': '/planted.so\n' },
+      // The loader reports the missing library once per program. Only this shell may be one of them.
+      executables: { 'bin/sh': '#!/bin/ash\n' },
+    });
+    const { key, started } = await world.launch(['sleep', '600'], launch);
+    await started;
+    const command = await world.driver.enter(key, ['true']);
+    const count = ['/bin/sh', '-c', '"$@" 2>&1 | grep -c planted.so; exit 1', 'sh'] as const;
+    const result = await runCommand({ ...command, argv: [...count, ...command.argv] }, timeoutMs);
+    // A statically linked busybox has no loader.
+    assert.match(result ?? '', /status 1: [01]$/);
+  });
+
+  test('a task cannot mount over /proc from inside', async (t) => {
+    const world = await sandboxWorld(t);
+    if (!world) return;
+    const script = `mount --bind /tmp /proc || unshare -rm mount --bind /tmp /proc || umount -l /proc || echo refused`;
+    assert.equal((await world.run(['sh', '-c', script], sandboxed)).stdout, 'refused\n');
+  });
+
+  test('an image cannot redirect /proc or a mount point with a symbolic link', async (t) => {
+    const world = await sandboxWorld(t);
+    if (!world) return;
+    const launch = await withImage(t, world, {
+      files: { 'usr/site/index': 'from the image' },
+      links: { proc: 'work', data: 'proc', 'usr/site/link': '../../proc' },
+    });
+    const nested = { '/usr/site': 'site', '/usr/site/uploads': 'uploads' };
+    const { stdout } = await world.run(['cat', '/usr/site/index', '/proc/self/comm'], {
+      ...launch,
+      volumes: nested,
+    });
+    assert.equal(stdout, 'from the imagecat\n');
+    // The second volume is filled from the image during this launch, and only then contains the link.
+    for (const volumes of [
+      { '/data': 'fresh' },
+      { '/usr/site': 'fresh', '/usr/site/link': 'inner' },
+    ])
+      await assert.rejects(world.run(['true'], { ...launch, volumes }), {
+        details: /symbolic link/,
+      });
+  });
+
   test('an image whose uid wraps around to 0 does not start', async (t) => {
     const world = await sandboxWorld(t);
     if (!world) return;

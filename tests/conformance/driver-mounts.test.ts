@@ -1,52 +1,165 @@
-/** Tests that the exec driver never resolves a mount point through a task's symbolic link. */
+/** Tests nested mounts in a sandbox, and that no mount point is resolved through a symbolic link. */
 import assert from 'node:assert/strict';
-import { symlink } from 'node:fs/promises';
+import { spawn } from 'node:child_process';
+import { chmod, chown, mkdir, mkdtemp, readdir, rm, symlink } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { after, test } from 'node:test';
-import type { Driver, Launch } from '../../src/drivers/ports.ts';
-import { ExecDriver } from '../../src/drivers/process/exec-driver.ts';
-import { createSystemClock } from '../../src/lib/system/clock.ts';
+import { after, type TestContext, test } from 'node:test';
+import type { Launch } from '../../src/drivers/ports.ts';
+import { until } from '../support/until.ts';
+import { execDriver } from './driver-exec.ts';
 import { endSharedWorlds, needsLevel, sharedWorld } from './driver-world.ts';
 
-const silent = () => undefined;
-const log = { debug: silent, info: silent, warn: console.warn, error: console.error };
-const subject = {
-  name: 'exec',
-  create: (attemptsDirectory: string): Driver =>
-    new ExecDriver({ attemptsDirectory, clock: createSystemClock(), log }),
-  supervisorPid: () => Promise.reject(new Error('not needed')),
-  daemonCommand: ['false'] as const,
-};
 const sandboxed = { isolationLevel: 2 };
 
 after(endSharedWorlds);
 
-test('a mount point inside another mount is rejected', async (t) => {
-  const world = await sharedWorld(t, subject);
+/** Creates a host directory with the subdirectory `sub/point`. */
+async function makeShare(t: TestContext): Promise<string> {
+  const share = await mkdtemp(join(tmpdir(), 'muster-share-'));
+  t.after(() => rm(share, { recursive: true, force: true, maxRetries: 5 }));
+  await mkdir(join(share, 'sub', 'point'), { recursive: true });
+  for (const path of ['', 'sub', 'sub/point']) await chmod(join(share, path), 0o755);
+  return share;
+}
+
+test('a mount point can be inside a volume, a cache, a shared directory or /work', async (t) => {
+  const world = await sharedWorld(t, execDriver);
   if (!needsLevel(t, world, 2)) return;
-  const plant = ['sh', '-c', 'ln -s ../proc /a/x && ln -s ../../proc /a/y'];
-  const { exit } = await world.run(plant, { ...sandboxed, volumes: { '/a': 'a' } });
-  assert.equal(exit.exitCode, 0);
-  const cases: readonly Partial<Launch>[] = [
-    { volumes: { '/a': 'a', '/a/x': 'b' } },
-    { volumes: { '/a': 'a' }, mounts: { '/a/x': '/usr' } },
-    { volumes: { '/a/x': 'b' }, mounts: { '/a': '/usr' } },
-    { volumes: { '/tmp/a': 'a', '/var/tmp/a/y': 'b' } },
-    { caches: { '/work/.cache/a': 'a', '/work/.cache/a/x': 'b' } },
-  ];
-  for (const mounts of cases) {
-    const rejection = { code: 'INVALID_ARGUMENT', details: /is inside/ };
-    await assert.rejects(world.run(['true'], { ...sandboxed, ...mounts }), rejection);
+  const share = await makeShare(t);
+  // Inner mounts are listed first, so the driver has to order them.
+  const volumes = {
+    '/a/x/y': 'in-volume',
+    '/a': 'outer',
+    '/a/share/sub/point': 'in-share',
+    '/work/data': 'in-work',
+    '/work/.cache/c/x': 'in-cache',
+  };
+  const nested = { volumes, mounts: { '/a/share': share }, caches: { '/work/.cache/c': 'c' } };
+  const write = 'for path; do echo "$path" >"$path/name"; done; ! touch /a/share/sub/new';
+  const paths = Object.keys(volumes);
+  const { exit, stderr } = await world.run(['sh', '-ec', write, 'sh', ...paths], {
+    ...sandboxed,
+    ...nested,
+  });
+  assert.equal(exit.exitCode, 0, stderr);
+  const separate = Object.fromEntries(Object.values(volumes).map((name, at) => [`/v${at}`, name]));
+  const { stdout } = await world.run(['sh', '-c', 'cat /v?/name'], {
+    ...sandboxed,
+    volumes: separate,
+  });
+  assert.deepEqual(stdout.trimEnd().split('\n'), paths);
+});
+
+test('a link that an earlier task left cannot move a mount over /proc or onto the host', async (t) => {
+  const world = await sharedWorld(t, execDriver);
+  if (!needsLevel(t, world, 2)) return;
+  const share = await makeShare(t);
+  await chmod(share, 0o777);
+  // While bwrap mounts, the host's root directory is at /oldroot.
+  const plant = `ln -s ../proc proc; ln -s /oldroot${share} host; mkdir deep; ln -s ../../proc deep/proc
+    mkdir closed; ln -s ../../proc closed/proc; chmod 0 closed; touch file`;
+  const inCache = { caches: { '/work/.cache/p': 'planted' } };
+  const inVolume = { volumes: { '/a': 'planted' } };
+  for (const [outer, mounts] of [
+    ['/a', inVolume],
+    ['/work/.cache/p', inCache],
+  ] as const) {
+    const planted = await world.run(['sh', '-ec', plant], {
+      ...sandboxed,
+      ...mounts,
+      workdir: outer,
+    });
+    assert.equal(planted.exit.exitCode, 0, planted.stderr);
+    for (const path of ['proc', 'proc/sys', 'host/new', 'deep/proc', 'closed/proc', 'file/x']) {
+      const launch: Partial<Launch> = {
+        ...sandboxed,
+        ...mounts,
+        mounts: { [`${outer}/${path}`]: '/usr' },
+      };
+      await assert.rejects(world.run(['true'], launch), {
+        code: 'INVALID_ARGUMENT',
+        details: /is a file or a symbolic link|is not accessible/,
+      });
+    }
+    await world.run(['chmod', '700', `${outer}/closed`], { ...sandboxed, ...mounts });
+  }
+  assert.deepEqual(await readdir(share), ['sub']);
+});
+
+/** Alternates between a directory and a link at `point`, in the working directory. */
+const swapLink =
+  'echo swapping; while :; do mv point real; ln -s /proc point; rm point; mv real point; done';
+
+test('a running task cannot race the mount points in its volume or cache', async (t) => {
+  const world = await sharedWorld(t, execDriver);
+  if (!needsLevel(t, world, 2)) return;
+  const script = `mkdir /a/point .cache/r/point; (cd /a; ${swapLink}) & cd .cache/r; ${swapLink}`;
+  const caches = { '/work/.cache/r': 'raced' };
+  const racer = await world.launch(['sh', '-c', script], {
+    ...sandboxed,
+    volumes: { '/a': 'raced' },
+    caches,
+  });
+  await until(
+    'the task swaps links',
+    async () => (await racer.stdout()) === 'swapping\nswapping\n',
+  );
+  const inVolume = world.run(['true'], {
+    ...sandboxed,
+    volumes: { '/a': 'raced', '/a/point': 'inner' },
+  });
+  await assert.rejects(inVolume, { message: /the volume raced is still in use/ });
+  // A concurrent attempt gets its own copy of the cache.
+  const inCache = { ...sandboxed, caches, volumes: { '/work/.cache/r/point': 'inner' } };
+  assert.equal((await world.run(['ls', '-A', '.cache/r'], inCache)).stdout, 'point\n');
+  await world.driver.signal(racer.key, 'SIGKILL');
+  await racer.exited;
+});
+
+test('a mount point in a shared directory is rejected if another user could race it', async (t) => {
+  const world = await sharedWorld(t, execDriver);
+  if (!needsLevel(t, world, 2)) return;
+  const share = await makeShare(t);
+  const sub = join(share, 'sub');
+  const mountAt = (path: string) =>
+    world.run(['true'], {
+      ...sandboxed,
+      mounts: { '/s': share },
+      volumes: { [`/s/${path}`]: 'inner' },
+    });
+  await symlink('../proc', join(share, 'link'));
+  for (const path of ['link', 'link/sys', 'missing'])
+    await assert.rejects(mountAt(path), { details: /is missing, or is a file or a symbolic link/ });
+  const replaceable = { details: /another user of the node could replace/ };
+  for (const path of [share, sub]) {
+    await chmod(path, 0o775);
+    await assert.rejects(mountAt('sub/point'), replaceable);
+    await chmod(path, 0o755);
+  }
+  if (process.getuid?.() === 0) {
+    await chown(sub, 12_345, 12_345);
+    await assert.rejects(mountAt('sub/point'), replaceable);
+  }
+  await chmod(sub, 0o777);
+  const racer = spawn('sh', ['-c', swapLink], { cwd: sub, stdio: 'ignore' });
+  try {
+    for (let round = 0; round < 20; round++)
+      await assert.rejects(mountAt('sub/point'), { code: 'INVALID_ARGUMENT' });
+  } finally {
+    racer.kill('SIGKILL');
   }
 });
 
 test('the node rejects reserved and ambiguous mount points without the controller', async (t) => {
-  const world = await sharedWorld(t, subject);
+  const world = await sharedWorld(t, execDriver);
   if (!needsLevel(t, world, 2)) return;
   const cases: readonly Partial<Launch>[] = [
     { volumes: { '/proc': 'b' } },
+    { volumes: { '/work': 'b' } },
     { mounts: { '/x/../proc': '/usr' } },
     { volumes: { '/a\ud800': 'a', '/a\ud801/x': 'b' } },
+    { volumes: { '/tmp/a': 'a', '/var/tmp/a/y': 'b' } },
   ];
   for (const mounts of cases) {
     const run = world.run(['true'], { ...sandboxed, ...mounts });
@@ -55,7 +168,7 @@ test('the node rejects reserved and ambiguous mount points without the controlle
 });
 
 test('a cache is not mounted through a symbolic link in the work directory', async (t) => {
-  const world = await sharedWorld(t, subject);
+  const world = await sharedWorld(t, execDriver);
   if (!needsLevel(t, world, 2)) return;
   const caches = { '/work/.cache/proc': 'c' };
   const { key, directory } = await world.makeDirectory();

@@ -13,6 +13,8 @@ export const pathExemptions: Readonly<Record<string, string>> = {
   'src/tasks/files/blob-store.ts': 'only the daemon writes to the store, and names are hashes',
   'src/drivers/process/host.ts': "creates the driver's own directory and checks its ancestors",
   'src/drivers/process/programs.ts': 'searches system directories for executables',
+  'src/drivers/process/check-mounts.ts':
+    'inspects a path in a shared directory, asynchronously because the file system may hang',
   'src/drivers/process/uid-range.ts': "claims under /run, and the driver's own directory",
   'src/drivers/sandbox/system-view.ts': "copies parts of /etc into the driver's own directory",
   'src/drivers/network/network-namespaces.ts': 'port records in a private directory',

@@ -62,8 +62,10 @@ test('a container does not get a directory whose path any user could replace', a
   await assert.rejects(directories.find(inner, [scratch], true), {
     details: `any user on this machine could replace ${at('scratch/ours')}`,
   });
-  // An unprivileged task gets only what it could read anyway.
-  assert.equal(await directories.find(inner, [scratch], false), inner);
+  // A sandbox with its own uid gets only what it could read anyway.
+  const forSandbox = directories.find(inner, [scratch], false);
+  if (process.getuid?.() === 0) assert.equal(await forSandbox, inner);
+  else await assert.rejects(forSandbox, { code: 'INVALID_ARGUMENT' });
   assert.equal(await directories.find(scratch, [scratch], true), scratch);
   // With the sticky bit, as in /tmp, only an entry's owner can rename it.
   await chmod(scratch, 0o1777);

@@ -62,7 +62,8 @@ export class HostDirectories implements SharedDirectories {
         'a container could write to the file systems mounted below this directory',
       );
     }
-    if (isWhole) await assertNotReplaceable(real);
+    // A sandbox with its own uid gets only what any user could read. Without root, it has the daemon's uid.
+    if (isWhole || process.getuid?.() !== 0) await assertNotReplaceable(real);
     return real;
   }
 
@@ -131,9 +132,9 @@ async function closedAbove(directory: string): Promise<string | undefined> {
 }
 
 /**
- * Rejects a path in which any user could replace a component. The container engine resolves the
- * path again as root, so a swapped directory or symlink could expose protected directories (a
- * TOCTOU race).
+ * Rejects a path in which any user could replace a component. The container engine or bwrap
+ * resolves the path again, so a swapped directory or symlink could expose protected directories
+ * (a TOCTOU race).
  */
 async function assertNotReplaceable(directory: string): Promise<void> {
   let above = await lstat('/');
@@ -146,7 +147,7 @@ async function assertNotReplaceable(directory: string): Promise<void> {
     const isReplaceable = (above.mode & 0o002) !== 0 && !isStickyProtected;
     if (isReplaceable || !found.isDirectory()) {
       throw notShared(directory, `any user on this machine could replace ${path}`, {
-        suggestion: `mount ${dirname(path)} instead, or use --isolation sandbox`,
+        suggestion: `mount ${dirname(path)} instead`,
       });
     }
     above = found;

@@ -26,6 +26,7 @@ import type {
   HeldImage,
   Launch,
 } from '../ports.ts';
+import { checkMountPaths, checkNestedMounts } from '../process/check-mounts.ts';
 import { type LaunchRecord, readTerminalCommand } from '../process/launch-script.ts';
 import { discardOldestOutput, largestLogBytes, logBytes } from '../process/oldest-output.ts';
 import { giveWorkTo, statDevice } from '../process/prepare-directory.ts';
@@ -184,6 +185,7 @@ export class ContainerDriver implements Driver {
     if (image === undefined) {
       throw new MusterError('INVALID_ARGUMENT', 'a container needs an image');
     }
+    checkMountPaths(launch);
     const home = launch.mounts && { HOME: '/work' };
     using attemptDirectory = Directory.open(directory);
     await attemptDirectory.writeFile('environment', environmentFile({ ...home, ...env }), 0o600);
@@ -260,6 +262,10 @@ export class ContainerDriver implements Driver {
       const mounts = Object.entries({ ...volumes, ...caches }).map(([path, volume]) => {
         return [directories.filesOf(volume), path] as const;
       });
+      await checkNestedMounts(
+        launch,
+        Object.fromEntries(mounts.map(([files, path]) => [path, files])),
+      );
       const place = {
         name,
         engine: engine.program,

@@ -15,6 +15,7 @@ import type { InputOf } from '../../lib/rpc/operations.ts';
 import { Slots } from '../../lib/slots.ts';
 import { startConfinedHelper } from '../../lib/system/confined-process.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
+import { enclosingMount } from '../../tasks/model/mount-points.ts';
 import { driverLimits } from '../limits.ts';
 import type { ImageConfig, ImageUser } from './model/documents.ts';
 import {
@@ -65,7 +66,11 @@ export async function prepareAttemptImage(
   clock: Clock,
 ): Promise<AttemptImage> {
   using root = image.openDirectory(rootDirectory);
-  for (const mountPath of mountPaths.filter(isInImage)) await ensureMountPoint(root, mountPath);
+  for (const mountPath of mountPaths.filter(isInImage)) {
+    // A nested mount point is in the outer mount, not in the image.
+    if (enclosingMount(mountPath, mountPaths) === undefined)
+      await ensureMountPoint(root, mountPath);
+  }
   const toFill = await volumesToFill(root, volumes);
   const path = join('staging', basename(directory));
   await image.makeDirectory('staging', 0o711);
@@ -129,6 +134,7 @@ async function volumesToFill(root: Directory, volumes: AttemptRequest['volumes']
   const toFill: { name: string; mountPath: string; target: string }[] = [];
   for (const [mountPath, target] of Object.entries(volumes)) {
     if (!isInImage(mountPath) || toFill.some((other) => other.target === target)) continue;
+    if (!root.stat(mountPath.slice(1))?.isDirectory()) continue;
     if ((await root.list(mountPath.slice(1))).length === 0) continue;
     using volume = Directory.open(dirname(target));
     if ((await volume.list(basename(target))).length === 0)

@@ -1,44 +1,113 @@
-/** Validates an attempt's mount points on the node, before they are passed to bwrap. */
-
+/**
+ * Validates an attempt's mount points on the node, before bwrap or a container engine resolves them.
+ *
+ * Both follow symbolic links, so the path to a mount point inside another mount must contain none, and
+ * must not change between the check and the mount:
+ * - The attempt is the only user of its volumes, caches, /work and /tmp, and it has no process yet.
+ * - A shared directory can change at any time, so only the machine's owner may be able to change the path.
+ */
+import type { Stats } from 'node:fs';
+import { lstat, statfs } from 'node:fs/promises';
+import { join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
-import { checkMountPoints, resolveVarTmp } from '../../tasks/model/mount-points.ts';
+import { checkMountPoints, enclosingMount, resolveVarTmp } from '../../tasks/model/mount-points.ts';
 import type { Launch } from '../ports.ts';
 
 /**
- * Call this before caches are merged into `launch.volumes`. Symbolic links in an image are checked
- * separately, by `ensureMountPoint` in prepare-directory.ts.
+ * Call this before caches are merged into `launch.volumes`.
  *
- * @throws INVALID_ARGUMENT if a mount point is reserved, nested or reached through a symbolic link
+ * @throws INVALID_ARGUMENT if a mount point is reserved or ambiguous
  */
-export async function checkMounts(launch: Launch): Promise<void> {
+export function checkMountPaths(launch: Launch): void {
   const volumes = Object.keys(launch.volumes ?? {});
   const mounts = Object.keys(launch.mounts ?? {});
   const caches = Object.keys(launch.caches ?? {});
   const fault = checkMountPoints({ volumes, mounts, caches, hasImage: launch.image !== undefined });
   if (fault) throw invalidMountPoint(fault.details);
-  for (const path of [...volumes, ...mounts, ...caches].map(resolveVarTmp)) {
-    if (/^\/(?:work|tmp)\//.test(path)) await checkDirectories(launch.directory, path);
-  }
 }
 
 /**
- * /work and /tmp are subdirectories of the attempt directory and can already contain inputs. The attempt has
- * no process yet, so they cannot change between this check and the mount.
+ * Call this after the attempt has opened its volumes and they have been filled from the image. Mount
+ * points in the image itself are checked in images/attempt-image.ts.
+ *
+ * @param volumes Mount point → host directory, for volumes and caches.
+ * @throws INVALID_ARGUMENT if a mount point inside another mount could be redirected
  */
-async function checkDirectories(attemptDirectory: string, mountPoint: string): Promise<void> {
-  using attempt = Directory.open(attemptDirectory);
-  let path = '';
-  for (const name of mountPoint.split('/').slice(1)) {
-    path = `${path}/${name}`;
-    const found = attempt.stat(path.slice(1));
-    // bwrap creates missing directories.
-    if (found === undefined) return;
-    if (found.isDirectory()) continue;
-    throw invalidMountPoint(
-      `cannot mount at ${JSON.stringify(mountPoint)} because ${JSON.stringify(path)} is a file or a symbolic link. Rename that input or choose another mount point`,
-    );
+export async function checkNestedMounts(
+  { directory, mounts: shares = {} }: Pick<Launch, 'directory' | 'mounts'>,
+  volumes: Readonly<Record<string, string>>,
+): Promise<void> {
+  const paths = Object.keys({ ...volumes, ...shares });
+  for (const mountPoint of paths) {
+    const outer = enclosingMount(mountPoint, paths) ?? '';
+    const names = mountPoint.slice(outer.length + 1).split('/');
+    const [volume, share] = [volumes[outer], shares[outer]];
+    const inAttempt = resolveVarTmp(mountPoint);
+    let problem: string | undefined;
+    if (share !== undefined) problem = await sharePathProblem(join(share, ...names));
+    else if (volume !== undefined) problem = privatePathProblem(volume, outer, names);
+    else if (/^\/(?:work|tmp)\//.test(inAttempt))
+      problem = privatePathProblem(directory, '', inAttempt.slice(1).split('/'));
+    if (problem !== undefined)
+      throw invalidMountPoint(`cannot mount at ${JSON.stringify(mountPoint)} because ${problem}`);
   }
+}
+
+/** @param outer Where the attempt sees `directory`. */
+function privatePathProblem(
+  directory: string,
+  outer: string,
+  names: readonly string[],
+): string | undefined {
+  using root = Directory.open(directory);
+  for (let depth = 1; depth <= names.length; depth++) {
+    const path = names.slice(0, depth).join('/');
+    try {
+      root.openDirectory(path)[Symbol.dispose]();
+    } catch (error) {
+      const code = error instanceof Error && 'code' in error ? error.code : undefined;
+      // bwrap and the engines create missing directories.
+      if (code === 'ENOENT') return undefined;
+      // bwrap can search a directory that its owner cannot, so such a directory could hide a link.
+      const what = code === 'EACCES' ? 'not accessible' : 'a file or a symbolic link';
+      return `${JSON.stringify(`${outer}/${path}`)} is ${what}. Remove it or choose another mount point`;
+    }
+  }
+  return undefined;
+}
+
+/** `f_type` of NFS, CIFS, SMB2, FUSE, 9p and Ceph, from statfs(2). Their servers ignore local permissions. */
+const remoteFileSystems = new Set([
+  0x69_69, 0xff_53_4d_42, 0xfe_53_4d_42, 0x65_73_55_46, 0x01_02_19_97, 0x00_c3_64_00,
+]);
+
+/** Walks down from the root, so each path is used only after all its parents have proved stable. */
+async function sharePathProblem(hostPath: string): Promise<string | undefined> {
+  const advice = 'Choose a mount point outside the shared directory';
+  let path = '/';
+  let parent = await lstat(path);
+  for (const name of hostPath.split('/').slice(1)) {
+    const next = join(path, name);
+    const found = await lstat(next).catch(() => undefined);
+    if (!found?.isDirectory()) {
+      return `${next} is missing, or is a file or a symbolic link. A shared directory is read-only, so create the directory on the node first`;
+    }
+    if (!isStable(parent, found))
+      return `another user of the node could replace ${next}. ${advice}`;
+    if (remoteFileSystems.has((await statfs(path)).type))
+      return `${path} is on a network or FUSE file system, where it could be replaced. ${advice}`;
+    [path, parent] = [next, found];
+  }
+  return undefined;
+}
+
+/** Whether only root and this process's user can rename or remove the entry. */
+function isStable(parent: Stats, entry: Stats): boolean {
+  const isTrusted = ({ uid }: Stats) => uid === 0 || uid === process.getuid?.();
+  const isWritableByOthers = (parent.mode & 0o022) !== 0;
+  const isSticky = (parent.mode & 0o1000) !== 0;
+  return isTrusted(parent) && (!isWritableByOthers || (isSticky && isTrusted(entry)));
 }
 
 function invalidMountPoint(details: string): MusterError {

@@ -35,7 +35,7 @@ import {
 } from './attempt.ts';
 import { ownerOf } from './attempt-processes.ts';
 import { AttemptWatch, currentLoad, currentUsage } from './attempt-watch.ts';
-import { checkMounts } from './check-mounts.ts';
+import { checkMountPaths } from './check-mounts.ts';
 import { DiskUsageMonitor } from './disk-usage.ts';
 import { type AttemptEndingDeps, endAttempt } from './end-attempt.ts';
 import { enterAttempt } from './enter-attempt.ts';
@@ -385,7 +385,7 @@ export class ExecDriver implements Driver {
   }
 
   async #prepare(requested: Launch, runner: Runner, events: DriverEvents): Promise<Attempt> {
-    await checkMounts(requested);
+    checkMountPaths(requested);
     const launched = Promise.withResolvers<void>();
     const name = attemptName(requested.key);
     const caches = this.#volumes.claimCaches(requested.caches, name);

@@ -7,12 +7,13 @@ import { threadsByUid } from '../../lib/system/process-table.ts';
 import { driverLimits } from '../limits.ts';
 import type { Launch } from '../ports.ts';
 import { attemptName, isUnclaimed } from './attempt.ts';
+import { checkNestedMounts } from './check-mounts.ts';
 import { diskBytesDefault } from './disk-usage.ts';
 import type { ExecHost } from './host-types.ts';
 import type { LaunchRecord, Rlimits } from './launch-script.ts';
 import type { OutputPipes } from './output-pipes.ts';
 import { closeDirectory, openDirectory, wrappersOf, writeStartFiles } from './prepare-directory.ts';
-import { prepareImage } from './prepare-image.ts';
+import { prepareImage, volumeDirectoriesOf } from './prepare-image.ts';
 import { leaseEnd, type Runner, type RunnerNetwork, writeLease } from './runner.ts';
 import { removeSecrets, writeSecrets } from './secret-files.ts';
 import { StdinStream } from './stdin-stream.ts';
@@ -66,6 +67,7 @@ export async function prepareAttempt(
     if (launch.secrets) secretsFolder = await writeSecrets(launch, uid);
     const name = directoryName(host, directory);
     const image = await prepareImage(host, launch, name, uid);
+    await checkNestedMounts(launch, volumeDirectoriesOf(host, launch));
     const record = {
       ...recordOf(host, launch, runner, group !== undefined, output?.name),
       ...(image && { stopSignal: image.stopSignal }),

@@ -26,12 +26,7 @@ export async function prepareImage(
   const { image, directory, command, entrypoint, mounts } = launch;
   if (image === undefined) return undefined;
   const mountPaths = Object.keys({ ...launch.volumes, ...mounts });
-  const volumes = Object.fromEntries(
-    Object.entries(launch.volumes ?? {}).map(([mountPath, volume]) => [
-      mountPath,
-      join(host.attemptsDirectory, volumeFiles(volume)),
-    ]),
-  );
+  const volumes = volumeDirectoriesOf(host, launch);
   const { config, user, writableCopies } = await host.images.use(image, {
     directory,
     uid,
@@ -60,4 +55,14 @@ export async function prepareImage(
     env: environmentOf(config),
     stopSignal: stopSignalOf(stopSignal),
   };
+}
+
+/** Returns the host directory of each of the launch's volumes, by mount point. */
+export function volumeDirectoriesOf({ attemptsDirectory }: ExecHost, { volumes = {} }: Launch) {
+  return Object.fromEntries(
+    Object.entries(volumes).map(([mountPath, volume]) => [
+      mountPath,
+      join(attemptsDirectory, volumeFiles(volume)),
+    ]),
+  );
 }

@@ -91,9 +91,8 @@ export function bubblewrapArguments(settings: SandboxSettings): string[] {
       mountPath,
     ]),
     ...['--bind', settings.workDirectory, '/work', '--chdir', settings.workdir],
-    // These come last so that no other mount point is resolved inside them. `checkMounts` rejects nesting.
-    ...settings.volumes.flatMap(([directory, mountPath]) => ['--bind', directory, mountPath]),
-    ...settings.mounts.flatMap(([directory, mountPath]) => ['--ro-bind', directory, mountPath]),
+    // These come last, so that none of the mount points above is resolved inside them.
+    ...taskMounts(settings),
     ...(settings.supportsTmpfsSize ? ['--remount-ro', '/dev'] : []),
     ...['--remount-ro', '/'],
     ...['--seccomp', String(settings.seccompFd)],
@@ -101,6 +100,15 @@ export function bubblewrapArguments(settings: SandboxSettings): string[] {
     '--clearenv',
     ...Object.entries(settings.env).flatMap(([name, value]) => ['--setenv', name, value]),
   ];
+}
+
+/** Mounts outer directories before the ones inside them, as `checkNestedMounts` expects. */
+function taskMounts({ volumes, mounts }: SandboxSettings): string[] {
+  const all = [
+    ...volumes.map((volume) => ['--bind', ...volume] as const),
+    ...mounts.map((mount) => ['--ro-bind', ...mount] as const),
+  ];
+  return all.toSorted(([, , a], [, , b]) => a.length - b.length).flat();
 }
 
 function systemMounts(settings: SandboxSettings): string[] {

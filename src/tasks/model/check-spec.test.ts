@@ -71,22 +71,27 @@ test('a volume needs a unique mount point outside the system directories', () =>
   for (const path of ['/usr/share/nginx/html', '/etc/nginx/conf.d', '/opt/x', '/etcetera']) {
     assert.equal(checkSpec({ command: [], image, volumes: { data: path } }), undefined, path);
   }
-  for (const path of ['/', '/etc', '/etc/ld.so.preload', '/tmp', '/run/x', '/proc', '/work/x']) {
+  for (const path of ['/', '/etc', '/etc/ld.so.preload', '/tmp', '/run/x', '/proc', '/work']) {
     assert.ok(checkSpec({ command: [], image, volumes: { data: path } }), path);
   }
-  for (const path of ['/', '/etc', '/usr/x', '/work/x', '/a/../etc', '/a//b', '/a/']) {
+  for (const path of ['/', '/etc', '/usr/x', '/work', '/a/../etc', '/a//b', '/a/']) {
     assert.match(details({ volumes: { a: path } }) ?? '', /the field volumes is not valid/, path);
   }
   assert.match(details({ volumes: { a: '/data', b: '/data' } }) ?? '', /"\/data" is listed twice/);
   assert.match(details({ volumes: { a: '/data' }, isolation: 'none' }) ?? '', /isolation/);
 });
 
-test('a mount point cannot be inside a volume or a shared directory', () => {
+test('mounts can be nested, except in /var/tmp', () => {
   for (const spec of [
     { volumes: { a: '/a', b: '/a/x' } },
     { volumes: { b: '/a/x/y', a: '/a' }, image: 'nginx:1' },
     { volumes: { a: '/a' }, mounts: { '/mnt': '/a/x' } },
     { volumes: { a: '/a/x' }, mounts: { '/mnt': '/a' } },
+    { volumes: { a: '/work/x' } },
+  ]) {
+    assert.equal(details(spec), undefined, JSON.stringify(spec));
+  }
+  for (const spec of [
     { volumes: { a: '/tmp/a', b: '/var/tmp/a/x' } },
     { volumes: { a: '/var/tmp', b: '/tmp/x' } },
     { volumes: { a: '/var', b: '/var/tmp/x' } },

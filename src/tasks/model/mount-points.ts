@@ -2,13 +2,13 @@
  * Rules for the mount points of volumes, caches and shared directories. The controller applies them to a task
  * spec, and the node applies them again before it creates a sandbox.
  *
- * bwrap follows symbolic links when it resolves a mount point. A mount point inside another mount could
- * therefore be redirected to /proc, /etc or /dev by a link that an earlier task left there.
+ * A mount point may be inside another one. Only the node can check that its path is free of symbolic links;
+ * see drivers/process/check-mounts.ts.
  */
 
 /** Directories that a sandbox takes from the host or creates itself. */
 const systemDirectory =
-  /^\/(?:(?:bin|dev|etc|gnu|lib|lib32|lib64|libx32|nix|opt|proc|run|sbin|sys|usr|work)(?:\/|$)|(?:tmp\/?)?$)/;
+  /^\/(?:(?:bin|dev|etc|gnu|lib|lib32|lib64|libx32|nix|opt|proc|run|sbin|sys|usr)(?:\/|$)|(?:tmp|work)?$)/;
 
 /**
  * Paths that cannot be mount points when an image provides the root file system. The list is
@@ -16,7 +16,7 @@ const systemDirectory =
  * directories. /etc/ld.so* is reserved because a file there could inject code into the programs
  * that enter the sandbox.
  */
-const imageSystemDirectory = /^\/(?:(?:dev|proc|run|sys|work)(?:\/|$)|etc(?:\/ld\.so|$)|tmp$|$)/;
+const imageSystemDirectory = /^\/(?:(?:dev|proc|run|sys)(?:\/|$)|etc(?:\/ld\.so|$)|(?:tmp|work)?$)/;
 
 export interface MountPoints {
   readonly volumes: readonly string[];
@@ -51,6 +51,12 @@ export function checkMountPoints(points: MountPoints): MountPointFault | undefin
   return undefined;
 }
 
+/** Returns the innermost of `others` that contains the mount point, if there is one. */
+export function enclosingMount(path: string, others: readonly string[]): string | undefined {
+  const enclosing = others.filter((other) => path.startsWith(`${other}/`));
+  return enclosing.toSorted((a, b) => b.length - a.length)[0];
+}
+
 /** /var/tmp and /tmp are the same directory in a sandbox. Returns the path in its /tmp form. */
 export function resolveVarTmp(path: string): string {
   return path.replace(/^\/var(?=\/tmp(?:\/|$))/, '');
@@ -69,11 +75,13 @@ function syntaxProblem(path: string): string | undefined {
 
 function overlapProblem(path: string, others: readonly string[]): string | undefined {
   if (others.includes(path)) return 'is listed twice';
+  // Which directory /var/tmp refers to depends on the image and on the other mounts.
   const outer = others.find(
     (other) =>
-      path.startsWith(`${other}/`) ||
-      `${resolveVarTmp(path)}/`.startsWith(`${resolveVarTmp(other)}/`),
+      [path, other].some((one) => resolveVarTmp(one) !== one) &&
+      (path.startsWith(`${other}/`) ||
+        `${resolveVarTmp(path)}/`.startsWith(`${resolveVarTmp(other)}/`)),
   );
   if (outer === undefined) return undefined;
-  return `is inside the mount point ${JSON.stringify(outer)}. Nested mounts are not supported: choose separate directories, such as /data and /logs`;
+  return `is inside the mount point ${JSON.stringify(outer)}. Mounts cannot be nested in /var/tmp, which is the same directory as /tmp: choose a directory such as /data`;
 }

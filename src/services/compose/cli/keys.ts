@@ -80,7 +80,7 @@ export const serviceKeys: Readonly<Record<string, Key>> = {
   },
   volumes: {
     description:
-      'named volumes, each used by one service; bind mounts, read-only volumes and nested mounts are rejected',
+      'named volumes, each used by one service; bind mounts and read-only volumes are rejected',
     read: readVolumes,
   },
   secrets: {
