@@ -1,10 +1,11 @@
 /** Tests the CLI against a real daemon, which the CLI itself starts and stops. */
 import assert from 'node:assert/strict';
-import { execFileSync, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import {
   chmod,
+  chown,
   mkdir,
   mkdtemp,
   readdir,
@@ -85,15 +86,13 @@ async function killLeftover(pid: number): Promise<void> {
   if (isAlive()) process.kill(pid, 'SIGKILL');
 }
 
-test('a node stops even if its disk has become read-only', {
+test('a node stops even if it cannot delete its PID file, as on a read-only disk', {
   skip: smallDiskSkipReason,
 }, async (t) => {
   const lock = join(home, 'muster.pid');
-  execFileSync('mount', ['--bind', lock, lock]);
-  t.after(async () => {
-    execFileSync('umount', [lock]);
-    await startNode();
-  });
+  // The data directory is sticky, so the daemon cannot delete a file that belongs to root.
+  await chown(lock, 0, 0);
+  t.after(startNode);
   const { code, stderr } = await muster('down --timeout 20s');
   assert.equal(code, 0, stderr);
   assert.ok(existsSync(lock), 'the PID file could not be deleted');
@@ -359,7 +358,7 @@ test('tasks can read shared directories but write only to caches', async (contex
     (await muster(`run ${place} -- ls`)).stderr,
     /shares none: run muster shares on that node/,
   );
-  assert.equal((await muster(`share ${data} -q`)).stdout, `${data}\n`);
+  assert.equal((await runCli(['share', data, '-q'], { home })).stdout, `${data}\n`);
   const script = 'cat weights; touch new 2>/dev/null; echo $?; echo kept > ~/.cache/x/y';
   const flags = `${place} --workdir /models --cache x`;
   assert.equal((await runCli(command(flags, script), { home })).stdout, 'w1\n');
@@ -419,6 +418,9 @@ test('detached tasks can be waited for, read, retried and cancelled by ID', asyn
   const again = (await muster(`tasks retry ${first}`)).stdout.trim();
   assert.notEqual(again, first);
   const sleeping = (await muster('run -d -- sleep 60')).stdout.trim();
+  await until('the task is running', async () =>
+    (await muster('tasks list --state running -q')).stdout.includes(sleeping),
+  );
   assert.equal((await muster(`tasks cancel ${sleeping}`)).code, 0);
   assert.equal((await muster(`tasks wait ${sleeping} --exit-code --timeout 30s`)).code, 143);
   const { stderr } = await muster(`tasks cancel ${sleeping} nothing`);
