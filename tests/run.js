@@ -2,7 +2,7 @@
  * The entry point of `npm test`. It installs dependencies, runs the stages and prints a report.
  * This file is plain JavaScript for Node 18 or later; the stages run on the same Bun as Muster.
  */
-import { existsSync, mkdtempSync, rmSync } from 'node:fs';
+import { chmodSync, existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -85,6 +85,8 @@ async function main() {
  */
 async function buildTestExecutable(runtime) {
   const directory = mkdtempSync(join(tmpdir(), 'muster-tests-'));
+  // The service users of a root node must be able to run the executable that is built here.
+  chmodSync(directory, 0o711);
   process.once('exit', () => rmSync(directory, { recursive: true, force: true }));
   const program = join(directory, 'muster');
   const options = { cwd: root, env: process.env, minutesMax: 5 };

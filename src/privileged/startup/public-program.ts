@@ -5,7 +5,18 @@
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { readdirSync, type Stats, statSync } from 'node:fs';
-import { chmod, copyFile, mkdir, open, readdir, realpath, rename, rm } from 'node:fs/promises';
+import {
+  chmod,
+  copyFile,
+  link,
+  mkdir,
+  open,
+  readdir,
+  realpath,
+  rm,
+  stat,
+  utimes,
+} from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
@@ -15,6 +26,9 @@ import { isSingleExecutable, programArguments, subprocessArguments } from '../..
 import { findPrivateDirectory } from '../../lib/system/unprivileged-command.ts';
 
 const copiesDirectory = '/var/lib/muster-executables';
+
+/** A generous limit on the time between selecting a copy and running it. */
+const startingMsMax = 10 * 60_000;
 
 type SourceFile = readonly [path: string, stats: Stats];
 
@@ -34,6 +48,8 @@ export async function publicProgram(): Promise<readonly [string, ...string[]]> {
   if (isPublic) return [runtime, ...programArguments(import.meta.url)];
   const path = join(copiesDirectory, fingerprintOf(files), 'muster');
   if (!statSync(path, { throwIfNoEntry: false })) await createCopy(path);
+  // Marks the copy as recently used. This fails on a read-only disk, where nothing is deleted either.
+  await utimes(dirname(path), new Date(), new Date()).catch(() => {});
   return [path];
 }
 
@@ -66,7 +82,7 @@ function fingerprintOf(files: readonly SourceFile[]): string {
 async function createCopy(path: string): Promise<void> {
   const temporary = `${path}.${process.pid}`;
   try {
-    await removeUnusedCopies();
+    await removeUnusedCopies(startingMsMax);
     await mkdir(dirname(path), { recursive: true });
     for (const directory of [copiesDirectory, dirname(path)]) await chmod(directory, 0o755);
     if (isSingleExecutable(import.meta.url)) await copyFile('/proc/self/exe', temporary);
@@ -75,9 +91,9 @@ async function createCopy(path: string): Promise<void> {
       await promisify(execFile)(process.execPath, args);
     }
     await chmod(temporary, 0o755);
-    await rename(temporary, path);
+    // Another node may have created the same copy in the meantime, and may already be running it.
+    await link(temporary, path).catch(() => stat(path));
   } catch (error) {
-    await rm(temporary, { force: true });
     const output = error instanceof Error && 'stdout' in error ? String(error.stdout) : '';
     throw new MusterError('UNAVAILABLE', `cannot create a copy of Muster in ${copiesDirectory}`, {
       details: `only root can read this installation; ${output || String(error)}`,
@@ -85,6 +101,8 @@ async function createCopy(path: string): Promise<void> {
         'free 400 MB of disk space, or move Muster to a directory that all users can read',
       cause: error,
     });
+  } finally {
+    await rm(temporary, { force: true });
   }
 }
 
@@ -95,9 +113,14 @@ function ownPlatform(): Platform {
   return process.execPath.includes('-musl/') ? `${platform}-musl` : platform;
 }
 
-/** Deletes the copies that no process is running. */
-export async function removeUnusedCopies(): Promise<void> {
+/**
+ * Deletes the copies that no process is running.
+ * @param unusedMsMin Keeps copies that were selected more recently, because a node may be about to run them.
+ */
+export async function removeUnusedCopies(unusedMsMin = 0): Promise<void> {
   for (const name of await readdir(copiesDirectory).catch(() => [])) {
+    const found = await stat(join(copiesDirectory, name)).catch(() => undefined);
+    if (found === undefined || Date.now() - found.mtimeMs < unusedMsMin) continue;
     // Opening fails with ETXTBSY while the file runs, and with ENOENT while it is being built.
     const file = await open(join(copiesDirectory, name, 'muster'), 'r+').catch(() => undefined);
     await file?.close();
