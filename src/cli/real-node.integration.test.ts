@@ -1,6 +1,6 @@
 /** Tests the CLI against a real daemon, which the CLI itself starts and stops. */
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import {
@@ -364,7 +364,7 @@ test('tasks can read shared directories but write only to caches', async (contex
   assert.equal((await runCli(command(flags, script), { home })).stdout, 'w1\n');
   const again = await runCli(command('--cache x', 'cat ~/.cache/x/y'), { home });
   assert.equal(again.stdout, 'kept\n');
-  assert.equal((await muster(`unshare ${data}`)).code, 0);
+  assert.equal((await runCli(['unshare', data], { home })).code, 0);
   assert.equal((await muster(`run ${place} -- ls`)).code, 1);
 });
 

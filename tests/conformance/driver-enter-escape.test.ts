@@ -88,6 +88,7 @@ describe('entering a sandbox', () => {
         assert.equal(await world.driver.check(attempt.key, ['true'], timeoutMs), null);
       }
       assert.equal(await attempt.stdout(), 'scanning\n');
+      await world.driver.signal(attempt.key, 'SIGKILL');
     });
   }
 
