@@ -99,7 +99,7 @@ describe('machines and their GPUs', () => {
     const { nodes } = await rig.json<ExplanationView>('why', waiting);
     const rule = nodes[0]?.rules.find(({ rule: name }) => name === 'gpus');
     assert.equal(rule?.pass, false);
-    assert.match(rule?.detail ?? '', /^needs 1 GPU alone: GPU 0 is held by a task/);
+    assert.match(rule?.detail ?? '', /^needs 1 GPU for exclusive use: GPU 0 is held by a task/);
     await cancel(holder);
     await rig.untilTask(waiting, 'has run', ({ state }) => state === 'completed');
   });
@@ -155,7 +155,7 @@ describe('machines and their GPUs', () => {
     assert.match(await rig.expect('status'), /^GPUS +0 of 1 reserved$/m);
     const { exitCode, stderr } = await rig.muster(['run', '--gpus', '2', '--', 'true']);
     assert.equal(exitCode, 1);
-    assert.match(stderr, /gpu-kind – needs 2 GPUs alone; usable GPUs on the node: 1/);
+    assert.match(stderr, /gpu-kind – needs 2 GPUs for exclusive use; usable GPUs on the node: 1/);
     await gpus.setGpus(['3090', '1070']);
     await untilGpus('the GPU is back', ([, gpu]) => gpu?.state === 'ok');
   });

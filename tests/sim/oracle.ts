@@ -107,7 +107,7 @@ export class Oracle {
       if (!this.#cancelRequested.has(task.id)) mismatch('no client cancelled it');
       return;
     }
-    if (task.losses > taskLimits.lostAttemptsMax || task.reason?.startsWith('given up')) {
+    if (task.losses > taskLimits.lostAttemptsMax || task.reason?.startsWith('not retried')) {
       // The last loss is not counted.
       const hasCrashedNodes = task.reason?.includes(
         'stopped responding right after the task started there',

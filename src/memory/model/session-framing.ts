@@ -24,7 +24,7 @@ export function headerProblem(head: Header): string | null {
   const { version, command, flags, size, requestId } = head;
   if (version !== 1 && version !== 2) return `unsupported protocol version ${version}`;
   if (flags !== 0) return 'flags must be 0';
-  if (version === 1 && requestId !== 0) return 'the last field must be 0 in version 1';
+  if (version === 1 && requestId !== 0) return 'the request ID must be 0 in protocol version 1';
   const sizeMax = command === commands.WRITE ? payloadBytesMax : bufferedBytesMax;
   return isSizeFieldArgument(head) || size <= sizeMax
     ? null

@@ -53,7 +53,7 @@ export function loadConfig({ flags, env, file }: ConfigSources): Config {
  */
 export function textOf(config: Config, key: SettingKey): string {
   const { text } = config[key];
-  if (text === null) throw new Error(`${key} has neither value nor default`);
+  if (text === null) throw new Error(`${key} is not set and has no default`);
   return text;
 }
 

@@ -255,7 +255,7 @@ function rejection(
       code: kind.toUpperCase(),
       message: 'the message was rejected',
       detail,
-      hint: 'see the JSON Schema of the link at /api/v1/link-schema.json',
+      hint: 'check that the node and the controller run the same version of Muster',
     },
   };
 }

@@ -39,7 +39,7 @@ interface Key {
   readonly read?: (at: YamlValue, service: ComposeService) => void;
 }
 
-const ignored = (reason: string): Key => ({ description: `ignored:  ${reason}` });
+const ignored = (reason: string): Key => ({ description: `ignored: ${reason}` });
 
 /** All supported service keys. Any other key is rejected. */
 export const serviceKeys: Readonly<Record<string, Key>> = {

@@ -71,7 +71,7 @@ export async function readGroup(
           show(toMusterError(error));
           return null;
         });
-      if (signal?.aborted) throw new MusterError('UNAVAILABLE', 'left');
+      if (signal?.aborted) throw new MusterError('UNAVAILABLE', 'stopped following the job array');
       if (response === null) {
         await delay(retryDelayMs);
         continue;

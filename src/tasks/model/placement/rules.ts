@@ -24,7 +24,7 @@ const mebibytes = (bytes: number) => `${Math.round(bytes / 2 ** 20)} MiB`;
 const gpuRequestText = ({ count, memoryBytes, computeCapability }: GpuDemand) =>
   [
     count === 1 ? '1 GPU' : `${count} GPUs`,
-    ...(memoryBytes === null ? ['alone'] : [`with ${mebibytes(memoryBytes)} free`]),
+    ...(memoryBytes === null ? ['for exclusive use'] : [`with ${mebibytes(memoryBytes)} free`]),
     ...(computeCapability === null ? [] : [`of compute capability ${computeCapability}`]),
   ].join(' ');
 const list = (items: Iterable<string | number>) => [...items].join(', ') || 'none';

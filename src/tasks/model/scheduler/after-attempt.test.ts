@@ -73,7 +73,7 @@ test('too many losses fail the task with a reason', () => {
   const record = { ...newRecord('t'), losses: taskLimits.lostAttemptsMax };
   const next = afterAttempt(record, 'rejected', 'no driver', defaultTiming);
   assert.equal(next.state, 'failed');
-  assert.equal(next.reason, 'given up after 21 lost or rejected attempts: no driver');
+  assert.equal(next.reason, 'not retried after 21 lost or rejected attempts: no driver');
 });
 
 test('a cancelled task is not retried and keeps the cancel reason', () => {

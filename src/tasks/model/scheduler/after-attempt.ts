@@ -42,11 +42,11 @@ export function afterAttempt(
   if (end === 'lost' || end === 'rejected') {
     if (crashedNodes.length >= taskLimits.crashedNodesMax) {
       const names = [...new Set(crashedNodes)].join(', ');
-      const givenUp = `given up: ${names} stopped responding right after the task started there`;
+      const givenUp = `not retried: ${names} stopped responding right after the task started there`;
       return { ...unchanged, state: 'failed', reason: givenUp };
     }
     if (losses >= taskLimits.lostAttemptsMax) {
-      const givenUp = `given up after ${losses + 1} lost or rejected attempts: ${reason}`;
+      const givenUp = `not retried after ${losses + 1} lost or rejected attempts: ${reason}`;
       return { ...unchanged, state: 'failed', reason: givenUp };
     }
     const next = { ...unchanged, losses: losses + 1 };

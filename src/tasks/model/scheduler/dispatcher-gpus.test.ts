@@ -70,7 +70,7 @@ test('the explanation reports unavailable GPUs per node', () => {
   }).nodes;
   const rule = verdict?.rules.find(({ pass }) => !pass);
   assert.equal(rule?.rule, 'gpus');
-  assert.equal(rule?.detail, 'needs 1 GPU alone: GPU 0 is held by a task');
+  assert.equal(rule?.detail, 'needs 1 GPU for exclusive use: GPU 0 is held by a task');
 });
 
 test('a worker rejects conflicting GPU assignments and reports the GPUs in use', () => {

@@ -310,7 +310,7 @@ test('a task fails after two nodes stop responding right after it starts', () =>
   assert.equal(cluster.state(id), 'failed');
   assert.equal(
     cluster.task(id).reason,
-    `given up: ${names} stopped responding right after the task started there`,
+    `not retried: ${names} stopped responding right after the task started there`,
   );
 });
 
@@ -327,7 +327,7 @@ test('a task that crashes its node twice fails, however quickly the node restart
       cluster.register('a', { boot });
     }
     assert.equal(cluster.state(id), 'failed');
-    const reason = 'given up: name-a stopped responding right after the task started there';
+    const reason = 'not retried: name-a stopped responding right after the task started there';
     assert.equal(cluster.task(id).reason, reason);
   }
 });

@@ -212,7 +212,7 @@ test('the 21st lost or rejected attempt fails the task with a reason', () => {
   assert.equal(cluster.task(id).attempt, 21);
   cluster.reject(id, 'never');
   assert.equal(cluster.state(id), 'failed');
-  assert.equal(cluster.task(id).reason, 'given up after 21 lost or rejected attempts: never');
+  assert.equal(cluster.task(id).reason, 'not retried after 21 lost or rejected attempts: never');
 });
 
 test('an assignment that was not accepted is sent again every ten seconds', () => {

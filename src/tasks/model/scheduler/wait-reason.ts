@@ -32,7 +32,7 @@ export function whyWaiting(context: WaitContext, demand: Demand, taskId?: string
     const other = node && reservation.taskFor(node);
     if (!other || other.id === taskId) return verdict;
     const detail = `the node is reserved for ${nameOf(other)}, which has waited longest`;
-    const rule: RuleVerdict = { rule: 'kept', pass: false, detail };
+    const rule: RuleVerdict = { rule: 'reserved', pass: false, detail };
     return { ...verdict, fits: false, rules: [...verdict.rules, rule] };
   });
   if (verdicts.length === 0 || verdicts.some(({ fits }) => fits)) {
@@ -99,7 +99,7 @@ function describeBlocker(
       return nodes.length === 1
         ? `${names} is not accepting tasks: ${nodes[0]?.closedReason}`
         : undefined;
-    case 'kept': {
+    case 'reserved': {
       const task = nodes[0] && context.reservation.taskFor(nodes[0]);
       return task
         ? `${names} is reserved for ${nameOf(task)}, which has waited longest`
