@@ -18,7 +18,8 @@ const subprocesses: Readonly<Record<Subprocess, () => Promise<unknown>>> = {
   __registry: () => import('./drivers/images/registry-helper.ts'),
   __program: async () => {
     const { buildAsProcess } = await import('./install/build-executable.ts');
-    await buildAsProcess(process.argv.slice(3));
+    // oxlint-disable-next-line eslint/no-restricted-properties -- the entry point of the build process
+    await buildAsProcess(process.argv.slice(3), process.env);
   },
   __gateway: async () => (await import('./gateway/main.ts')).runGateway(process.argv[3] ?? ''),
   __memory: async () => {

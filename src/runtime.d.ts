@@ -51,6 +51,8 @@ declare namespace Bun {
     readonly bytecode?: boolean;
     readonly compile?: {
       readonly target: string;
+      /** The runtime to embed. Without it, Bun downloads the target's runtime. */
+      readonly executablePath: string;
       readonly outfile: string;
       readonly assets: readonly string[];
       readonly autoloadDotenv: boolean;
@@ -59,6 +61,10 @@ declare namespace Bun {
   }
   /** Rejects with an AggregateError that lists the build errors. */
   function build(options: BuildOptions): Promise<unknown>;
+  const semver: {
+    /** Compares two versions by Semantic Versioning precedence. */
+    order(one: string, other: string): -1 | 0 | 1;
+  };
   /** Bun's native socket. */
   interface Socket<Data> {
     data: Data;

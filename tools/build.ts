@@ -5,6 +5,8 @@
  *     npm run build                   # executables for all platforms
  *     npm run build -- linux-x64      # the executable for one platform
  *     npm run build -- --package      # no executables; only what the npm package needs
+ *
+ * The executables are signed if MUSTER_SIGNING_KEY_FILE is the path of an Ed25519 private key in PEM format.
  */
 import { spawnSync } from 'node:child_process';
 import { hash } from 'node:crypto';
@@ -12,8 +14,11 @@ import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'no
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { buildExecutable } from '../src/install/build-executable.ts';
-import { MusterError } from '../src/lib/errors.ts';
+import { signExecutable } from '../src/install/signed-file.ts';
+import { publicKeyOf, readSigningKey } from '../src/install/signing-keys.ts';
+import { MusterError, toMusterError } from '../src/lib/errors.ts';
 import { executableFileName, type Platform, platforms } from '../src/lib/executable.ts';
+import { version } from '../src/lib/version.ts';
 import { buildConsole } from './console/build-console.ts';
 
 const { values, positionals } = parseArgs({
@@ -27,6 +32,15 @@ if (unknown.length > 0) {
   );
   process.exit(2);
 }
+
+const keyFile = process.env['MUSTER_SIGNING_KEY_FILE'];
+const signingKey =
+  keyFile === undefined
+    ? undefined
+    : await readSigningKey(keyFile).catch((error: unknown) => {
+        report(toMusterError(error));
+        process.exit(2);
+      });
 
 const root = join(import.meta.dirname, '..');
 const output = join(root, 'dist');
@@ -48,6 +62,11 @@ if (values.package !== true) {
     (platform) => positionals.length === 0 || positionals.includes(platform),
   );
   for (const platform of selected) await build(platform);
+  console.log(
+    signingKey
+      ? `signed with ${publicKeyOf(signingKey)}`
+      : 'not signed, so muster upgrade rejects these executables; set MUSTER_SIGNING_KEY_FILE to sign them',
+  );
   const names = platforms.map(executableFileName).filter((name) => existsSync(join(output, name)));
   const hashOf = (name: string) => hash('sha256', readFileSync(join(output, name)));
   writeFileSync(
@@ -60,12 +79,17 @@ if (values.package !== true) {
 async function build(platform: Platform): Promise<void> {
   const name = executableFileName(platform);
   try {
-    await buildExecutable(platform, join(output, name));
+    await buildExecutable(platform, join(output, name), process.env);
+    if (signingKey) await signExecutable(join(output, name), { platform, version }, signingKey);
     console.log(join('dist', name));
   } catch (error) {
     if (!(error instanceof MusterError)) throw error;
-    console.error([error.message, error.details, error.suggestion].join('\n  '));
+    report(error);
     if (existsSync(join(output, name))) console.error(`  dist/${name} is from an earlier build`);
     process.exitCode = 1;
   }
+}
+
+function report({ message, details, suggestion }: MusterError): void {
+  console.error([message, details, suggestion].join('\n  '));
 }

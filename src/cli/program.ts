@@ -44,7 +44,7 @@ export const files: readonly (readonly [
   ['Cluster:', 'login logout clusters', () => import('../accounts/cli/login-commands.ts')],
   [
     'This machine:',
-    'up join down leave upgrade uninstall lab daemon',
+    'up join down leave upgrade signing-key uninstall lab daemon',
     () => import('../daemon/cli/commands.ts'),
   ],
   [

@@ -5,6 +5,7 @@ import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { restoreBackup } from '../daemon/commands.ts';
+import { ensureLocalBuildKey, localBuildPublicKey } from '../install/signing-keys.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { verifyBackup } from '../platform/store/sqlite/backup.ts';
 import { insert, newTask } from '../platform/store/testing/records.ts';
@@ -23,6 +24,7 @@ async function setUp(context: TestContext, { settings = '', isFromHere = true } 
   await openIdentity(old, isFromHere ? here : elsewhere);
   await writeFile(join(old, 'muster.toml'), settings.replace('DIRECTORY', directory));
   await writeFile(join(old, 'lending.json'), '{"is_on":false}');
+  await ensureLocalBuildKey(old);
   const store = storeAt(context, join(old, 'store.sqlite'));
   await store.open();
   await store.commit([insert(newTask(1))]);
@@ -30,13 +32,21 @@ async function setUp(context: TestContext, { settings = '', isFromHere = true } 
   return { directory, backup, home };
 }
 
+test('the local build key survives backup and restore', async (context) => {
+  const { directory, backup, home } = await setUp(context);
+  await restoreBackup(backup, home);
+  const key = await localBuildPublicKey(home);
+  assert.ok(key);
+  assert.equal(key, await localBuildPublicKey(join(directory, 'old')));
+});
+
 test('restore recovers all controller state, including the lending rules', async (context) => {
   const startedAt = Date.now();
   const { backup, home } = await setUp(context);
   const { createdAt, isMoved } = await restoreBackup(backup, home);
   assert.ok(Date.parse(createdAt) >= startedAt && Date.parse(createdAt) <= Date.now());
   assert.equal(isMoved, false);
-  const names = ['identity', 'lending.json', 'muster.toml', 'store.sqlite'];
+  const names = ['identity', 'lending.json', 'muster.toml', 'secrets', 'store.sqlite'];
   assert.deepEqual((await readdir(home)).toSorted(), names);
   assert.equal(verifyBackup(join(home, 'store.sqlite')).tasks, 1);
   await assert.rejects(restoreBackup(backup, home), { code: 'CONFLICT' });

@@ -24,6 +24,9 @@ import { removeUnusedCopies } from '../privileged/startup/public-program.ts';
 import { ownHome, readArguments, readConfig } from './config.ts';
 import { createNodeDeps } from './node-deps.ts';
 
+export { pinKey, readPinnedKey } from '../install/pinned-key.ts';
+export { hashOf as hashOfFile, verifyExecutable } from '../install/signed-file.ts';
+export { localBuildPublicKey } from '../install/signing-keys.ts';
 export { approveShare } from '../privileged/approved-shares.ts';
 export { backUpAsRoot } from '../privileged/backup.ts';
 

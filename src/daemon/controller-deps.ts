@@ -6,7 +6,7 @@ import { secretsDirectory } from '../cluster/backup.ts';
 import { AuthorityStore } from '../cluster/pki/x509/authority-store.ts';
 import { isPermittedAddress } from '../cluster/pki/x509/name-constraints.ts';
 import { lookUpHost } from '../gateway/mdns-lookup.ts';
-import { ExecutableBuildCache } from '../install/executables.ts';
+import { ExecutableBuildCache, runningSigner } from '../install/executables.ts';
 import { addressText } from '../lib/ip-address.ts';
 import { limits } from '../lib/limits.ts';
 import type { CommandLine } from '../lib/ports/process.ts';
@@ -47,7 +47,7 @@ export async function openControllerDeps(
   const { config, clock, random, log, boot, nodeLog, membership, ports, localAddresses } = context;
   const { env } = process;
   const blobs = new FileBlobs(join(home, 'blobs'), clock, limits.blobsKeepFreeBytes);
-  const programs = new ExecutableBuildCache(join(home, 'programs'), clock, env);
+  const programs = new ExecutableBuildCache({ home, clock, env, signer: await runningSigner() });
   const ownProcess = new NodeProcess();
   const authorities = new AuthorityStore(home, clock, localAddresses.domain);
   const accounts = await host.accounts(log);

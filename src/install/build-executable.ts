@@ -1,32 +1,18 @@
 /** Builds the standalone Muster executable for a platform with Bun's bundler. */
-import { createHash } from 'node:crypto';
-import { createReadStream } from 'node:fs';
-import {
-  appendFile,
-  chmod,
-  mkdir,
-  mkdtemp,
-  readdir,
-  readFile,
-  rename,
-  rm,
-  stat,
-  truncate,
-  writeFile,
-} from 'node:fs/promises';
+import { chmod, mkdir, mkdtemp, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { text } from 'node:stream/consumers';
-import { pipeline } from 'node:stream/promises';
 import { fileURLToPath } from 'node:url';
 import { MusterError, toErrorData, toMusterError } from '../lib/errors.ts';
-import { checksumTrailer, checksumTrailerBytes, type Platform } from '../lib/executable.ts';
+import type { Platform } from '../lib/executable.ts';
 import { isSingleExecutable, moduleAddress } from '../lib/subprocess.ts';
 import { builtConsoleDirectory } from '../web/console-files.ts';
+import { type Environment, runtimeFor } from './runtimes.ts';
+import { markUnsigned } from './signed-file.ts';
 
 /** Entry points that are started by path. All other modules are reached through imports. */
 const entries = ['main', 'platform/store/sqlite/thread', 'memory/persistence/thread'] as const;
 
-/** Bun's compile target for each platform. Bun downloads that runtime from npm and caches it. */
+/** Bun's compile target for each platform. */
 const targets: Readonly<Record<Platform, string>> = {
   'linux-x64': 'bun-linux-x64',
   'linux-arm64': 'bun-linux-arm64',
@@ -38,15 +24,19 @@ const targets: Readonly<Record<Platform, string>> = {
 /**
  * Builds the executable for a platform. It embeds the runtime, the program and the console, plus a
  * plain JavaScript copy of the program so that the executable can itself build for other platforms.
- * The build is reproducible.
+ * The build is reproducible, and the result is unsigned.
  *
  * Call this only in a dedicated process. It changes the working directory, because the bundler's
  * chunk names depend on it.
  *
  * @param path Destination. The file appears there only when it is complete.
- * @throws MusterError UNAVAILABLE if the runtime for the platform cannot be downloaded.
+ * @throws MusterError UNAVAILABLE if the runtime for the platform cannot be downloaded or has the wrong hash.
  */
-export async function buildExecutable(platform: Platform, path: string): Promise<void> {
+export async function buildExecutable(
+  platform: Platform,
+  path: string,
+  env: Environment,
+): Promise<void> {
   const directory = await mkdtemp(join(dirname(path), '.build-'));
   try {
     const program = join(directory, 'program');
@@ -60,8 +50,9 @@ export async function buildExecutable(platform: Platform, path: string): Promise
     // The executable reads this file to learn its own platform, for example to request an upgrade.
     const name = join(directory, 'platform');
     await writeFile(name, platform);
-    await compile(platform, program, [program, console, name], output);
-    await appendChecksum(output);
+    await compile(platform, program, [program, console, name], output, env);
+    // When an executable is the builder, the output inherits its trailers with its runtime.
+    await markUnsigned(output);
     await chmod(output, 0o755);
     await rename(output, path);
   } finally {
@@ -73,10 +64,13 @@ export async function buildExecutable(platform: Platform, path: string): Promise
  * Entry point of the build subprocess that `executables.ts` starts. Writes any error to stdout as
  * JSON.
  */
-export async function buildAsProcess([platform, path = '']: readonly string[]): Promise<void> {
+export async function buildAsProcess(
+  [platform, path = '']: readonly string[],
+  env: Environment,
+): Promise<void> {
   try {
     // The arguments come from `executables.ts`, which passes a valid platform.
-    await buildExecutable(platform as Platform, path);
+    await buildExecutable(platform as Platform, path, env);
   } catch (error) {
     process.stdout.write(JSON.stringify(toErrorData(toMusterError(error))));
     process.exitCode = 1;
@@ -128,9 +122,11 @@ async function compile(
   program: string,
   assets: readonly string[],
   outfile: string,
+  env: Environment,
 ): Promise<void> {
   process.chdir(program);
   try {
+    const executablePath = await runtimeFor(platform, join(dirname(outfile), 'runtime'), env);
     await Bun.build({
       entrypoints: entries.map((name) => join(program, `${name}.js`)),
       root: program,
@@ -140,6 +136,7 @@ async function compile(
       bytecode: true,
       compile: {
         target: targets[platform],
+        executablePath,
         outfile,
         assets,
         // A node reads settings from its data directory, never from the working directory.
@@ -162,16 +159,6 @@ async function compile(
 function reasonOf(error: unknown): string {
   const first: unknown = error instanceof AggregateError ? (error.errors[0] ?? error) : error;
   return first instanceof Error ? first.message : String(first);
-}
-
-async function appendChecksum(path: string): Promise<void> {
-  const end = (await stat(path)).size - checksumTrailerBytes;
-  // When the executable is the builder, the output inherits its runtime and its checksum trailer.
-  const last = await text(createReadStream(path, { start: end }));
-  if (last.startsWith(checksumTrailer('').trimEnd())) await truncate(path, end);
-  const hash = createHash('sha256');
-  await pipeline(createReadStream(path), hash);
-  await appendFile(path, checksumTrailer(hash.digest('hex')));
 }
 
 /**

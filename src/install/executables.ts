@@ -1,12 +1,14 @@
-/** Builds Muster executables on demand and caches them on the controller's disk. */
+/**
+ * Provides the signed executables that a controller serves, and caches them on its disk. The controller
+ * builds them and signs them with its local build key, unless it runs a release that another key signed.
+ * It then mirrors that release.
+ */
 import { spawn } from 'node:child_process';
-import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { createReadStream } from 'node:fs';
-import { copyFile, mkdir, readFile, rm, stat, statfs } from 'node:fs/promises';
+import { copyFile, mkdir, rm, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { pipeline } from 'node:stream/promises';
 import { type ErrorData, fromErrorData, MusterError } from '../lib/errors.ts';
 import { executableFileName, type Platform } from '../lib/executable.ts';
 import { limits } from '../lib/limits.ts';
@@ -14,14 +16,24 @@ import type { Clock } from '../lib/ports/clock.ts';
 import type { ExecutableFile, ExecutableFiles } from '../lib/ports/process.ts';
 import { formatSize } from '../lib/size.ts';
 import { isSingleExecutable, subprocessArguments } from '../lib/subprocess.ts';
+import { version } from '../lib/version.ts';
+import { currentPlatform, type Environment } from './runtimes.ts';
+import { hashOf, signExecutable, signerOf, verifyExecutable } from './signed-file.ts';
+import {
+  ensureLocalBuildKey,
+  localBuildKeyPath,
+  localBuildPublicKey,
+  readSigningKey,
+} from './signing-keys.ts';
+
+/** The path from which the daemon was started may hold a newer version by now. */
+const runningExecutable = '/proc/self/exe';
 
 /**
  * An executable (about 180 MB) that has not been requested for this long is deleted. It can be
  * rebuilt.
  */
 const idleMs = 60 * 60_000;
-
-type Environment = Readonly<Record<string, string | undefined>>;
 
 interface CacheEntry {
   readonly file: Promise<ExecutableFile>;
@@ -34,8 +46,26 @@ interface CacheEntry {
  */
 const proxyVariables = /^(?:https?_proxy|no_proxy)$/i;
 
-/** Builds each executable in a short-lived subprocess and caches it while it is in use. */
+/** Returns the key that signed the running executable, or null if it is unsigned or runs from source. */
+export async function runningSigner(): Promise<string | null> {
+  return isSingleExecutable(import.meta.url) ? await signerOf(runningExecutable) : null;
+}
+
+interface CacheOptions {
+  /** The data directory. This object has exclusive use of `programs` in it, and `stop` deletes that. */
+  readonly home: string;
+  readonly clock: Clock;
+  /** Environment whose proxy variables are passed to the build process. */
+  readonly env: Environment;
+  /** The result of `runningSigner`. */
+  readonly signer: string | null;
+  readonly freeBytesMin?: number;
+}
+
+/** Prepares each executable on demand and caches it while it is in use. */
 export class ExecutableBuildCache implements ExecutableFiles {
+  readonly #home: string;
+  readonly #signer: string | null;
   readonly #directory: string;
   readonly #clock: Clock;
   readonly #proxyEnv: readonly (readonly [string, string | undefined])[];
@@ -48,17 +78,16 @@ export class ExecutableBuildCache implements ExecutableFiles {
    */
   #buildQueue: Promise<unknown> = Promise.resolve();
 
-  /**
-   * @param directory Used exclusively by this object, and deleted by `stop`.
-   * @param env Environment whose proxy variables are passed to the build process.
-   */
-  constructor(
-    directory: string,
-    clock: Clock,
-    env: Environment,
-    freeBytesMin: number = limits.programFreeBytesMin,
-  ) {
-    this.#directory = directory;
+  constructor({
+    home,
+    clock,
+    env,
+    signer,
+    freeBytesMin = limits.programFreeBytesMin,
+  }: CacheOptions) {
+    this.#home = home;
+    this.#signer = signer;
+    this.#directory = join(home, 'programs');
     this.#freeBytesMin = freeBytesMin;
     this.#clock = clock;
     this.#proxyEnv = Object.entries(env).filter(([name]) => proxyVariables.test(name));
@@ -78,9 +107,14 @@ export class ExecutableBuildCache implements ExecutableFiles {
     }
   }
 
-  /** Removes files left behind by a process that was killed. */
+  /**
+   * Removes files left behind by a process that was killed. Also generates the local build key, so that a
+   * backup from before the first build contains it.
+   */
   async start(): Promise<void> {
     await rm(this.#directory, { recursive: true, force: true });
+    // The controller must start on a full disk. The first build tries again and reports the error.
+    if (this.#signer === null) await ensureLocalBuildKey(this.#home).catch(() => {});
   }
 
   /** Aborts builds in progress and deletes all executables. */
@@ -95,13 +129,11 @@ export class ExecutableBuildCache implements ExecutableFiles {
   async #make(platform: Platform): Promise<ExecutableFile> {
     await mkdir(this.#directory, { recursive: true, mode: 0o700 });
     const path = this.#pathOf(platform);
-    const built = this.#buildQueue.then(() => this.#build(platform, path));
+    const built = this.#buildQueue.then(() => this.#prepare(platform, path));
     this.#buildQueue = built.catch(() => {});
     await built;
-    const hash = createHash('sha256');
-    await pipeline(createReadStream(path), hash);
     const { size } = await stat(path);
-    return { sizeBytes: size, sha256: hash.digest('hex'), open: () => createReadStream(path) };
+    return { sizeBytes: size, sha256: await hashOf(path), open: () => createReadStream(path) };
   }
 
   /** Evicts an executable from the cache. Never rejects. */
@@ -116,17 +148,47 @@ export class ExecutableBuildCache implements ExecutableFiles {
     return join(this.#directory, executableFileName(platform));
   }
 
-  /**
-   * Builds in a subprocess, because the daemon would never release the bundler's memory (hundreds
-   * of MB).
-   */
-  async #build(platform: Platform, path: string): Promise<void> {
+  async #prepare(platform: Platform, path: string): Promise<void> {
     this.#stopping.signal.throwIfAborted();
     const { bavail, frsize } = await statfs(this.#directory);
     if (bavail * frsize < this.#freeBytesMin) throw diskFull(platform, this.#freeBytesMin);
-    // For our own platform, copy the running executable. Use /proc because its original path may
-    // hold a newer version by now.
-    if (platform === (await currentPlatform())) return copyFile('/proc/self/exe', path);
+    const isRunning = platform === (await currentPlatform());
+    if (isRunning) await copyFile(runningExecutable, path);
+    if (this.#signer !== null && this.#signer !== (await localBuildPublicKey(this.#home))) {
+      if (!isRunning) await this.#copyRelease(platform, path, this.#signer);
+      return;
+    }
+    await ensureLocalBuildKey(this.#home);
+    const key = await readSigningKey(localBuildKeyPath(this.#home));
+    if (!isRunning) await this.#build(platform, path);
+    await signExecutable(path, { platform, version }, key);
+  }
+
+  /** Copies a file that an admin supplied, and checks that it belongs to the running release. */
+  async #copyRelease(platform: Platform, path: string, key: string): Promise<void> {
+    const source = join(this.#home, 'releases', executableFileName(platform));
+    let problem: string;
+    try {
+      await copyFile(source, path);
+      const signed = await verifyExecutable(path, { key, platform });
+      if (signed.version === version) return;
+      problem = `the file has version ${signed.version}`;
+    } catch (error) {
+      problem = error instanceof Error ? error.message : String(error);
+    }
+    throw new MusterError(
+      'UNAVAILABLE',
+      `the controller has no release of Muster ${version} for ${platform}`,
+      {
+        details: `it runs a signed release, so it cannot build one; ${problem}`,
+        suggestion: `copy ${executableFileName(platform)} of that release to ${source} on the controller, and make it readable`,
+      },
+    );
+  }
+
+  /** Builds in a subprocess, because the daemon would never release the bundler's memory (hundreds of MB). */
+  async #build(platform: Platform, path: string): Promise<void> {
+    this.#stopping.signal.throwIfAborted();
     const child = spawn(
       process.execPath,
       [...subprocessArguments('__program', import.meta.url), platform, path],
@@ -135,7 +197,6 @@ export class ExecutableBuildCache implements ExecutableFiles {
         env: {
           ...Object.fromEntries(this.#proxyEnv),
           TMPDIR: this.#directory,
-          BUN_INSTALL_CACHE_DIR: join(this.#directory, 'runtimes'),
         },
         stdio: ['ignore', 'pipe', 'ignore'],
         signal: this.#stopping.signal,
@@ -151,14 +212,6 @@ export class ExecutableBuildCache implements ExecutableFiles {
       suggestion: 'check that there is enough memory, then try again',
     });
   }
-}
-
-/**
- * Returns the running executable's platform, or undefined if this is not the standalone executable.
- */
-async function currentPlatform(): Promise<string | undefined> {
-  if (!isSingleExecutable(import.meta.url)) return undefined;
-  return await readFile(join(import.meta.dirname, 'platform'), 'utf8');
 }
 
 function diskFull(platform: Platform, freeBytesMin: number): MusterError {

@@ -115,7 +115,7 @@ describe('the install command', () => {
     const output = await paste(buildInstallCommand(node, invitation, code));
     assert.match(
       output,
-      /not installed: .* cannot build Muster for linux-.*npm run build.*\nexit code 1\n$/,
+      /not installed: .* cannot provide Muster for linux-.*npm run build.*\nexit code 1\n$/,
     );
     assert.doesNotMatch(output, /evil/);
   });

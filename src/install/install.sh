@@ -63,8 +63,9 @@ while response=$(get "$program?invitation=$invitation" 1024) && [ "$response" = 
 done
 case $response in
 # The reason is not authenticated, so do not print it.
-  'cannot: '*) stop "$node cannot build Muster for $platform: it needs free disk space and, for other \
-platforms, npm registry access. Or copy muster-$platform from npm run build here, then run: muster join CODE" ;;
+  'cannot: '*) stop "$node cannot provide Muster for $platform: it needs free disk space and, for other \
+platforms, npm registry access or, if it runs a signed release, releases/muster-$platform in its data \
+directory. Or copy muster-$platform from a release or npm run build here, then run: muster join CODE" ;;
 esac
 sha256=${response%% *}
 key=$(printf %s "$code" | hash)
@@ -83,6 +84,7 @@ chmod 755 "$file"
 "$file" --version >/dev/null || stop "cannot run Muster from $directory: set MUSTER_INSTALL_DIR to another directory"
 mv -f "$file" "$directory/muster"
 echo "muster: installed as $directory/muster" >&2
+echo "muster: to see the key that upgrades must be signed with, run: muster signing-key show" >&2
 case :$PATH: in
   *:"$directory":*) ;;
   *) echo "muster: add $directory to PATH to run muster by name" >&2 ;;

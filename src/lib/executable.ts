@@ -21,6 +21,14 @@ export function checksumTrailer(sha256: string): string {
 
 export const checksumTrailerBytes = checksumTrailer('0'.repeat(64)).length;
 
+/** Maximum size of an executable that a machine downloads. `install.sh` has the same limit. */
+export const executableBytesMax = 512 << 20;
+
+/** Returns the path of the file in which the owner of an installed executable pins a signing key. */
+export function pinnedKeyPath(executable: string): string {
+  return `${executable}.pinned-key`;
+}
+
 /** Returns the file name of a platform's executable. */
 export function executableFileName(platform: Platform): string {
   return `muster-${platform}`;

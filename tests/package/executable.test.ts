@@ -3,12 +3,14 @@
  */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { createHash } from 'node:crypto';
+import { createHash, generateKeyPairSync } from 'node:crypto';
 import {
   copyFileSync,
   cpSync,
+  existsSync,
   mkdirSync,
   mkdtempSync,
+  readdirSync,
   readFileSync,
   rmSync,
   symlinkSync,
@@ -18,6 +20,12 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { promisify } from 'node:util';
+import { signExecutable, verifyExecutable } from '../../src/install/signed-file.ts';
+import { localBuildPublicKey, publicKeyOf } from '../../src/install/signing-keys.ts';
+import { forgeries, writeRelease } from '../../src/install/testing/releases.ts';
+import { checksumTrailerBytes } from '../../src/lib/executable.ts';
+import { serviceUids } from '../../src/lib/system/service-users.ts';
+import { version as ownVersion } from '../../src/lib/version.ts';
 import { builtExecutable } from '../support/muster-program.ts';
 import { timeoutMs } from '../support/until.ts';
 
@@ -80,8 +88,36 @@ async function runInSandbox(options: readonly string[], script: string): Promise
   return (await execute('bwrap', args, { timeout: timeoutMs })).stdout;
 }
 
+const newer = join(directory, 'newer');
+const newerSources = join(newer, 'src', 'main.ts');
+
+/** Creates a clone with a higher version. Only this user can read it, because `directory` is private. */
+function createNewerClone(): void {
+  cpSync(join(root, 'src'), join(newer, 'src'), { recursive: true });
+  for (const name of ['node_modules', 'dist']) symlinkSync(join(root, name), join(newer, name));
+  const manifest = readFileSync(join(root, 'package.json'), 'utf8');
+  writeFileSync(
+    join(newer, 'package.json'),
+    manifest.replace(/"version": "[^"]+"/, '"version": "99.0.0"'),
+  );
+}
+
+const releaseKey = generateKeyPairSync('ed25519').privateKey;
+const release = { key: releaseKey, platform: 'linux-x64', version: '99.0.0' } as const;
+
+/** Installs a copy of the executable in its own directory. It is signed with `releaseKey` by default. */
+async function installCopy(name: string, { isSigned = true } = {}) {
+  const path = join(directory, name, 'muster');
+  mkdirSync(dirname(path));
+  copyFileSync(program, path);
+  if (isSigned) await signExecutable(path, { ...release, version: ownVersion }, releaseKey);
+  const env = { ...process.env, ...noEngines, MUSTER_HOME: join(directory, `${name}-home`) };
+  return { path, home: env.MUSTER_HOME, run: (...args: string[]) => execute(path, args, { env }) };
+}
+
 describe('the single executable', () => {
   before(async () => {
+    createNewerClone();
     if (builtExecutable !== undefined) return;
     const entry = join(root, 'src', 'main.ts');
     await execute(process.execPath, [join(root, 'tools', 'console.ts')]);
@@ -101,21 +137,64 @@ describe('the single executable', () => {
     assert.match(output, /^hello\n.*<title>Muster/);
   });
 
-  test('rebuilds an identical executable from itself', async () => {
+  test('rebuilds an identical executable from itself, without its signature', async () => {
     const again = join(directory, 'again');
-    await execute(program, ['__program', 'linux-x64', again], { cwd: '/' });
+    const { path } = await installCopy('builder');
+    await execute(path, ['__program', 'linux-x64', again], { cwd: '/' });
     assert.equal(hashOf(again), hashOf(program));
   });
 
+  test('neither runs nor installs a forged upgrade', async () => {
+    const { path, run } = await installCopy('forged');
+    const installed = hashOf(path);
+    const file = join(directory, 'forgery');
+    for (const [name, { write, error }] of Object.entries(forgeries)) {
+      await write(file, release);
+      await assert.rejects(run('upgrade', '--older', file), { stderr: error }, name);
+      assert.ok(!existsSync(`${file}.ran`), name);
+    }
+    assert.equal(hashOf(path), installed);
+    assert.deepEqual(readdirSync(dirname(path)), ['muster']);
+  });
+
+  test('downgrades only with --older', async () => {
+    const { path, run } = await installCopy('downgraded');
+    const file = join(directory, 'older');
+    for (const version of ['0.0.1', `${ownVersion}-0`]) {
+      await writeRelease(file, { ...release, version });
+      await assert.rejects(run('upgrade', file), { stderr: /older than the installed one/ });
+    }
+    assert.ok(!existsSync(`${file}.ran`));
+    await run('upgrade', '--older', file);
+    assert.ok(existsSync(`${file}.ran`));
+    assert.equal(hashOf(path), hashOf(file));
+  });
+
+  test('rejects every upgrade of an unsigned installation until its owner pins a key', async () => {
+    const { path, run } = await installCopy('unpinned', { isSigned: false });
+    const file = join(directory, 'release');
+    await writeRelease(file, release);
+    await assert.rejects(run('upgrade', file), { stderr: /no signing key is pinned/ });
+    assert.ok(!existsSync(`${file}.ran`));
+    await run('signing-key', 'pin', publicKeyOf(releaseKey));
+    const shown = await run('signing-key', 'show', '--format', 'json');
+    assert.equal(JSON.parse(shown.stdout).pinned_key, publicKeyOf(releaseKey));
+    await run('upgrade', file);
+    assert.equal(hashOf(path), hashOf(file));
+  });
+
+  test('serves its own release unchanged as a controller, and has no key to sign another', async () => {
+    const { home, run } = await installCopy('mirror');
+    await run('up', '--detach', '--bind', first);
+    try {
+      assert.match((await run('upgrade')).stderr, /already up to date/);
+      assert.equal(await localBuildPublicKey(home), null);
+    } finally {
+      await run('down');
+    }
+  });
+
   test('preserves remote memory across an upgrade and a downgrade', async () => {
-    const newer = join(directory, 'newer');
-    cpSync(join(root, 'src'), join(newer, 'src'), { recursive: true });
-    symlinkSync(join(root, 'node_modules'), join(newer, 'node_modules'));
-    const manifest = readFileSync(join(root, 'package.json'), 'utf8');
-    writeFileSync(
-      join(newer, 'package.json'),
-      manifest.replace(/"version": "[^"]+"/, '"version": "99.0.0"'),
-    );
     const script = `
       newer() { "$runtime" "$sources" "$@"; }
       data() { seq 2000000 | head -c 8M; }
@@ -133,13 +212,33 @@ describe('the single executable', () => {
       data | sha256sum
       "$old" mem free "$handle"`;
     const programs = { old: program, runtime: process.execPath };
-    const sources = join(newer, 'src', 'main.ts');
+    const sources = newerSources;
     const home = { MUSTER_HOME: join(directory, 'memory') };
     const env = { ...process.env, ...noEngines, ...programs, sources, ...home };
     const { stdout } = await execute('sh', ['-euc', script], { env, timeout: timeoutMs });
     const [version, ...sums] = stdout.trim().split('\n');
     assert.equal(version, 'muster 99.0.0');
     assert.deepEqual(sums, [sums[2], sums[2], sums[2]]);
+  });
+
+  test('is signed with the local build key when a private clone serves it to an invited machine', async () => {
+    const env = { ...process.env, ...noEngines, MUSTER_HOME: join(directory, 'clone-home') };
+    const clone = (...args: string[]) =>
+      execute(process.execPath, [newerSources, ...args], { env });
+    await clone('up', '--detach', '--bind', first);
+    try {
+      const { id } = JSON.parse((await clone('nodes', 'invite', '--format', 'json')).stdout);
+      const url = `https://${first}:7443/api/v1/join/executables/linux-x64/file?invitation=${id}`;
+      const file = join(directory, 'served');
+      await execute('curl', ['-fsSk', '--noproxy', '*', '-o', file, url]);
+      const key = (await clone('signing-key', 'show', '--quiet')).stdout.trim();
+      assert.equal(
+        (await verifyExecutable(file, { key, platform: 'linux-x64' })).version,
+        '99.0.0',
+      );
+    } finally {
+      await clone('down');
+    }
   });
 
   test('installs on another machine with an invitation command, then upgrades itself', async () => {
@@ -156,16 +255,17 @@ describe('the single executable', () => {
         `export MUSTER_BIND=${second} MUSTER_NAME=next MUSTER_WORKER_ISOLATION_MAX=sandbox
         ${line}
         muster nodes list --format csv
+        cp /usr/local/bin/muster /var/lib/installed
+        muster signing-key show
+        key=$(muster signing-key show --quiet)
+        as_daemon="setpriv --reuid=${serviceUids.daemon} --regid=${serviceUids.daemon} --clear-groups"
+        MUSTER_HOME=/var/lib/muster $as_daemon muster signing-key pin ${publicKeyOf(releaseKey)} 2>&1 && exit 9
         cp /usr/local/bin/muster /usr/local/bin/other
         printf x >>/usr/local/bin/other
+        other signing-key pin ${publicKeyOf(releaseKey)}
+        other upgrade 2>&1 && exit 9
+        other signing-key pin $key
         MUSTER_SERVER=https://${first}:7443 MUSTER_API_KEY=x other upgrade 2>&1 && exit 9
-        cp /usr/local/bin/muster /run/copy
-        printf '\\252' | dd of=/run/copy bs=1 seek=170000000 conv=notrunc 2>/dev/null
-        other upgrade /run/copy 2>&1 && exit 9
-        printf '\\177ELF\\0of another processor' >/run/alien
-        printf '\\nsha256:%s\\n' "$(sha256sum </run/alien | cut -c1-64)" >>/run/alien
-        chmod +x /run/alien
-        other upgrade /run/alien 2>&1 && exit 9
         other upgrade >/dev/null 2>&1 & killed=$!
         until [ -e /usr/local/bin/other.new-$killed ]; do sleep 0.1; done
         kill -9 $killed
@@ -179,10 +279,16 @@ describe('the single executable', () => {
       assert.match(output, /^next,online/m);
       // Any cluster member could respond at that address, so it is not trusted for upgrades.
       assert.match(output, /only be downloaded through the local node/);
-      assert.match(output, /or is corrupt/);
-      assert.match(output, /this machine needs muster-linux-x64/);
-      assert.match(output, /^muster\nother$/m);
-      assert.match(output, new RegExp(`^${hashOf(program)} `, 'm'));
+      const key = (await localBuildPublicKey(env.MUSTER_HOME)) ?? 'missing';
+      assert.match(output, new RegExp(`^pinned.key:? +${key}$`, 'im'));
+      assert.match(output, /cannot change the pinned key/);
+      assert.match(output, /signed with an untrusted key/);
+      assert.match(output, /^muster\nother\nother\.pinned-key$/m);
+      const installed = join(state, 'installed');
+      const signed = await verifyExecutable(installed, { key, platform: 'linux-x64' });
+      const content = readFileSync(program).subarray(0, -checksumTrailerBytes);
+      assert.equal(signed.sha256, createHash('sha256').update(content).digest('hex'));
+      assert.match(output, new RegExp(`^${hashOf(installed)} `, 'm'));
     } finally {
       await execute(program, ['down'], { env });
     }

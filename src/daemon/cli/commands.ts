@@ -27,7 +27,7 @@ export function addDaemonOptions(command: MusterCommand): MusterCommand {
     .option('-d, --detach', 'run in the background and return once the node is ready');
 }
 
-/** Defines `up`, `join`, `down`, `leave`, `upgrade`, `uninstall`, `lab` and `daemon`. */
+/** Defines `up`, `join`, `down`, `leave`, `upgrade`, `signing-key`, `uninstall`, `lab` and `daemon`. */
 export function define(program: MusterCommand, run: Run): void {
   addDaemonOptions(
     leaf(program, 'up', 'start the local node; the first start creates a cluster', [
@@ -94,6 +94,19 @@ function defineProgram(program: MusterCommand, run: Run): void {
   ])
     .option('--older', 'allow a downgrade')
     .action(run(async () => (await import('../../install/cli/upgrade.ts')).upgrade));
+
+  const keys = group(program, 'signing-key', 'show or change the key that verifies upgrades');
+  const keyActions = () => import('../../install/cli/signing-key.ts');
+  leaf(
+    keys,
+    'show',
+    'show this machine’s pinned key and local build key',
+    [['sudo muster signing-key show', 'only a controller has a local build key']],
+    { isDefault: true },
+  ).action(run(async () => (await keyActions()).showSigningKey));
+  leaf(keys, 'pin <key>', 'accept only upgrades that are signed with this public key', [
+    ['sudo muster signing-key pin ed25519:…', 'replace the pinned key'],
+  ]).action(run(async () => (await keyActions()).pinSigningKey));
 
   leaf(program, 'uninstall', 'remove Muster from this machine', [
     ['sudo muster uninstall', 'keep the keys and data for a later reinstall'],

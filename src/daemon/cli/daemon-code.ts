@@ -1,6 +1,8 @@
 /** The parts of the daemon that CLI commands load on demand. */
+
 import type { DiscoveryView, RunningNodeView } from '../../cluster/discovery/api.ts';
 import type { DoctorReport } from '../../cluster/doctor/model/diagnose.ts';
+import type { ExpectedSignature, PinnedKey, SignedFields } from '../../install/model/signature.ts';
 import type { Config } from '../../platform/config/model/config.ts';
 import type { BackupView } from '../api.ts';
 import type { DaemonReport } from '../model/start-report.ts';
@@ -31,6 +33,13 @@ interface CommandsModule {
   ): Promise<BackupView>;
   approveShare(home: string, path: string, isShared: boolean): Promise<void>;
   removeState(home: string): Promise<void>;
+  /** Returns the key that verifies upgrades of an installed executable, or null if none is pinned. */
+  readPinnedKey(executable: string): Promise<PinnedKey | null>;
+  pinKey(executable: string, key: string): Promise<void>;
+  localBuildPublicKey(home: string): Promise<string | null>;
+  /** Verifies an executable without running it. Rejects with INVALID_ARGUMENT. */
+  verifyExecutable(path: string, expected: ExpectedSignature): Promise<SignedFields>;
+  hashOfFile(path: string): Promise<string>;
   discover(
     argv: readonly string[],
     onHeard: (found: DiscoveryView) => void,

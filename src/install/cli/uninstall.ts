@@ -12,6 +12,7 @@ import { caTrustRemovals } from '../../cluster/pki/cli/actions.ts';
 import { down, leave, type Membership, readLocalMembership } from '../../daemon/cli/up-down.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';
+import { pinnedKeyPath } from '../../lib/executable.ts';
 import { printable } from '../../lib/printable.ts';
 import { isSingleExecutable } from '../../lib/subprocess.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
@@ -225,7 +226,10 @@ function executableRemoval(path: string): Removal {
   const { description, remove } = fileRemoval(path);
   return {
     description,
-    remove: async () => void (await Promise.all([remove(), removeUpgradeTemporaries(path)])),
+    remove: async () => {
+      await Promise.all([remove(), removeUpgradeTemporaries(path)]);
+      await rm(pinnedKeyPath(path), { force: true });
+    },
   };
 }
 

@@ -1,12 +1,9 @@
-/** Handler for `muster upgrade`, which replaces a single-file executable. */
+/** Handler for `muster upgrade`, which replaces a single-file executable with a signed one. */
 import { execFile } from 'node:child_process';
-import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
 import { mkdir, open, readdir, readFile, realpath, rename, rm, stat } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import type { Readable } from 'node:stream';
-import { text } from 'node:stream/consumers';
-import { pipeline } from 'node:stream/promises';
 import { promisify } from 'node:util';
 import { type Cli, commandName } from '../../cli/cli.ts';
 import { withInterruptCleanup } from '../../cli/environment.ts';
@@ -14,12 +11,8 @@ import { showTransfer } from '../../cli/progress.ts';
 import { saveOutput, withDiskFullHint } from '../../client/files.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { MusterError } from '../../lib/errors.ts';
-import {
-  checksumTrailer,
-  checksumTrailerBytes,
-  executableFileName,
-  type Platform,
-} from '../../lib/executable.ts';
+import { executableBytesMax, executableFileName, type Platform } from '../../lib/executable.ts';
+import { formatSize } from '../../lib/size.ts';
 import { isSingleExecutable } from '../../lib/subprocess.ts';
 import { version } from '../../lib/version.ts';
 import type { ExecutableView } from '../api.ts';
@@ -28,12 +21,17 @@ import { restartService } from './system-service.ts';
 /** Timeout for `--version`. Even the slowest machines need only a few seconds. */
 const versionMsMax = 60_000;
 
-/** An executable to upgrade to, and a way to read it. */
+/** An executable to upgrade to, and a way to read it. It is untrusted until its signature is verified. */
 interface Candidate {
-  readonly version: string;
   readonly sha256: string;
   readonly sizeBytes: number;
   read(): Promise<Readable>;
+}
+
+/** Returns the real path of this executable. Rejects with UNAVAILABLE in a clone or an npm package. */
+export async function installedExecutable(): Promise<string> {
+  if (!isSingleExecutable(import.meta.url)) throw notSingleFileError();
+  return await realpath(process.execPath);
 }
 
 /**
@@ -44,32 +42,49 @@ export async function upgrade(
   [path]: readonly string[],
   { older: mayBeOlder }: { readonly older?: boolean },
 ): Promise<void> {
-  if (!isSingleExecutable(import.meta.url)) throw notSingleFileError();
-  const executable = await realpath(process.execPath);
+  const executable = await installedExecutable();
+  const { readPinnedKey, verifyExecutable, hashOfFile } = await cli.daemonCode.commands();
+  const pinned = await readPinnedKey(executable);
+  if (pinned === null) throw noPinnedKeyError();
   const candidate = await (path === undefined
     ? candidateFromCluster(cli)
-    : candidateFromFile(resolve(path)));
-  if (candidate.sha256 === (await hashOf(executable))) {
+    : candidateFromFile(cli, resolve(path)));
+  if (candidate.sha256 === (await hashOfFile(executable))) {
     return cli.note(`already up to date: Muster ${version}`);
   }
-  if (isBefore(candidate.version, version) && !mayBeOlder) throw downgradeError(candidate);
-  await withInterruptCleanup(cli.remoteCaller, (signal) =>
-    replace(cli, executable, candidate, signal),
+  if (candidate.sizeBytes > executableBytesMax) throw tooLargeError(candidate);
+  const expected = { key: pinned.key, platform: await localPlatform() };
+  const verify = async (copy: string) => {
+    const { version: signed } = await verifyExecutable(copy, expected);
+    if (Bun.semver.order(signed, version) < 0 && !mayBeOlder) throw downgradeError(signed);
+    return signed;
+  };
+  const installed = await withInterruptCleanup(cli.remoteCaller, (signal) =>
+    replace(cli, executable, { candidate, verify, signal }),
   );
-  await cli.note(`upgraded ${executable} from Muster ${version} to ${candidate.version}`);
+  await cli.note(`upgraded ${executable} from Muster ${version} to ${installed}`);
   if (await restartService(cli)) return cli.note('restarted the local node');
   await cli.note(
     `a running node keeps the old version until restarted: ${commandName()} down && ${commandName()} up -d`,
   );
 }
 
-/** Replaces the executable atomically, after the new one has been test-run and synced to disk. */
+interface Replacement {
+  readonly candidate: Candidate;
+  /** Rejects unless the file may be installed. Returns its version. */
+  readonly verify: (path: string) => Promise<string>;
+  readonly signal: AbortSignal;
+}
+
+/**
+ * Replaces the executable atomically and returns the new version. The candidate is first copied to a private
+ * directory, so the file that is verified is also the file that is test-run and installed.
+ */
 async function replace(
   cli: Cli,
   executable: string,
-  candidate: Candidate,
-  signal: AbortSignal,
-): Promise<void> {
+  { candidate, verify, signal }: Replacement,
+): Promise<string> {
   const { sha256, sizeBytes: size_bytes } = candidate;
   const file = { path: basename(executable), sha256, size_bytes, mode: 0o755 };
   await removeUpgradeTemporaries(executable);
@@ -79,7 +94,8 @@ async function replace(
   const newPath = join(directory, file.path);
   try {
     await saveOutput(() => candidate.read(), file, directory, { onBytes: bar.add, signal });
-    await versionOf(newPath);
+    const newVersion = await verify(newPath);
+    await assertRuns(newPath);
     const written = await open(newPath, 'r');
     try {
       await written.sync();
@@ -88,6 +104,7 @@ async function replace(
     }
     signal.throwIfAborted();
     await rename(newPath, executable);
+    return newVersion;
   } catch (error) {
     throw withDiskFullHint(dirname(executable), error);
   } finally {
@@ -122,12 +139,8 @@ async function candidateFromCluster(cli: Cli): Promise<Candidate> {
   if (!(await cli.isLocal())) throw remoteSourceError();
   const client = await cli.client();
   const platform = await localPlatform();
-  const {
-    version: offered,
-    sha256,
-    size_bytes: sizeBytes,
-  } = await waitForBuild(cli, client, platform);
-  return { version: offered, sha256, sizeBytes, read: () => client.readExecutable(platform) };
+  const { sha256, size_bytes: sizeBytes } = await waitForBuild(cli, client, platform);
+  return { sha256, sizeBytes, read: () => client.readExecutable(platform) };
 }
 
 async function localPlatform(): Promise<Platform> {
@@ -153,7 +166,7 @@ async function waitForBuild(
   }
 }
 
-async function candidateFromFile(path: string): Promise<Candidate> {
+async function candidateFromFile(cli: Cli, path: string): Promise<Candidate> {
   const found = await stat(path).catch(() => undefined);
   if (!found?.isFile()) {
     throw new MusterError('NOT_FOUND', found ? 'not a regular file' : 'file not found', {
@@ -161,68 +174,44 @@ async function candidateFromFile(path: string): Promise<Candidate> {
       suggestion: 'to use the cluster’s version, omit the file: muster upgrade',
     });
   }
-  await verifyChecksum(path, found.size);
-  const offered = await versionOf(path);
-  const sha256 = await hashOf(path);
-  return {
-    version: offered,
-    sha256,
-    sizeBytes: found.size,
-    read: async () => createReadStream(path),
-  };
+  const sha256 = await (await cli.daemonCode.commands()).hashOfFile(path);
+  return { sha256, sizeBytes: found.size, read: async () => createReadStream(path) };
 }
 
-/** Verifies the trailing checksum. Running `--version` would rarely reveal a corrupt byte. */
-async function verifyChecksum(path: string, sizeBytes: number): Promise<void> {
-  const end = sizeBytes - checksumTrailerBytes;
-  const trailer = end > 0 ? await text(createReadStream(path, { start: end })) : '';
-  if (trailer !== '' && trailer === checksumTrailer(await hashOf(path, end))) return;
-  throw new MusterError('INVALID_ARGUMENT', 'the file is not a Muster executable, or is corrupt', {
-    details: `${path} does not end with its own SHA-256`,
-    suggestion: 'download or copy the file again',
-  });
-}
-
-/** Runs the executable to get its version, which also proves that it works on this machine. */
-async function versionOf(path: string): Promise<string> {
-  let stdout: string;
+/** Checks that a verified executable starts on this machine, which may lack a library, for example. */
+async function assertRuns(path: string): Promise<void> {
   try {
     // For another architecture, execFile throws synchronously instead of rejecting.
     const options = { timeout: versionMsMax, killSignal: 'SIGKILL' } as const;
-    ({ stdout } = await promisify(execFile)(path, ['--version'], options));
+    await promisify(execFile)(path, ['--version'], options);
   } catch (error) {
-    throw new MusterError(
-      'INVALID_ARGUMENT',
-      'the file is not a Muster executable for this platform',
-      {
-        details: `the file failed to start: ${error instanceof Error ? error.message : path}`,
-        suggestion: `this machine needs ${executableFileName(await localPlatform())}, made executable with chmod +x`,
-        cause: error,
-      },
-    );
+    throw new MusterError('INVALID_ARGUMENT', 'the new executable does not start on this machine', {
+      details: error instanceof Error ? error.message : path,
+      suggestion: `check that this machine meets the requirements of ${executableFileName(await localPlatform())}`,
+      cause: error,
+    });
   }
-  const [, offered] = /^muster (\d\S*)$/m.exec(stdout) ?? [];
-  if (offered !== undefined) return offered;
-  throw new MusterError('INVALID_ARGUMENT', 'the file is not a Muster executable', {
-    details: path,
+}
+
+function noPinnedKeyError(): MusterError {
+  return new MusterError('INVALID_CONFIG', 'no signing key is pinned on this machine', {
+    details: 'the installed executable is unsigned, so there is no key to verify an upgrade with',
+    suggestion:
+      'get the key from the publisher, or with muster signing-key show on the controller, then run: ' +
+      'muster signing-key pin KEY',
   });
 }
 
-/** Returns the SHA-256 of the first `length` bytes, by default the whole file. */
-async function hashOf(path: string, length = Number.POSITIVE_INFINITY): Promise<string> {
-  const hash = createHash('sha256');
-  await pipeline(createReadStream(path, { end: length - 1 }), hash);
-  return hash.digest('hex');
+function tooLargeError({ sizeBytes }: Candidate): MusterError {
+  return new MusterError('INVALID_ARGUMENT', 'the file is too large to be a Muster executable', {
+    details: `it has ${formatSize(sizeBytes)}; the limit is ${formatSize(executableBytesMax)}`,
+    suggestion: 'upgrade from a release file: muster upgrade ./muster-linux-x64',
+  });
 }
 
-/** Whether `one` is an older version than `other`. */
-function isBefore(one: string, other: string): boolean {
-  return one.localeCompare(other, 'en', { numeric: true }) < 0;
-}
-
-function downgradeError(candidate: Candidate): MusterError {
+function downgradeError(offered: string): MusterError {
   return new MusterError('CONFLICT', 'the new executable is older than the installed one', {
-    details: `offered ${candidate.version}, installed ${version}`,
+    details: `offered ${offered}, installed ${version}`,
     suggestion: 'upgrade the controller first, or downgrade with: muster upgrade --older',
   });
 }

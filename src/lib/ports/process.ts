@@ -13,11 +13,12 @@ export interface ExecutableFile {
   open(): Readable;
 }
 
-/** Provides the executable of the running Muster version for each platform. */
+/** Provides the signed executable of the running Muster version for each platform. */
 export interface ExecutableFiles {
   /**
    * Returns the executable, building it if necessary. A build takes seconds, or minutes if the
-   * runtime must be downloaded first. Rejects with UNAVAILABLE if that download fails.
+   * runtime must be downloaded first. Rejects with UNAVAILABLE if that download fails, or if
+   * the controller mirrors a release and lacks the file.
    */
   get(platform: Platform): Promise<ExecutableFile>;
 }
