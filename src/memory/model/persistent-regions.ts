@@ -43,6 +43,10 @@ interface DirtyChunk {
 class RegionChanges {
   readonly #dirty = new Map<string, DirtyChunk>();
   #last: DirtyChunk | null = null;
+  /** The last entry of the batch that is being written. */
+  #lastWriting: DirtyChunk | null = null;
+  /** The number of queued entries and entries being written, by region key. */
+  readonly #unstored = new Map<number, number>();
   #count = 0;
   /** Called when the queue becomes non-empty. */
   onDue: () => void = () => {};
@@ -56,10 +60,16 @@ class RegionChanges {
     this.#count += 1;
     const id = `${key}/${piece}`;
     if (this.#dirty.has(id)) return;
+    this.#unstored.set(key, (this.#unstored.get(key) ?? 0) + 1);
     const isFirst = this.#last === null;
     this.#last = { key, piece, waiting: [] };
     this.#dirty.set(id, this.#last);
     if (isFirst) this.onDue();
+  }
+
+  /** Whether the region has changes that a crash would undo. */
+  hasUnstored(key: number): boolean {
+    return this.#unstored.size > 0 && this.#unstored.has(key);
   }
 
   /** Moves the region's data chunks to the end of the queue. */
@@ -79,8 +89,9 @@ class RegionChanges {
    * failure.
    */
   whenStored(done: (code: number) => void): void {
-    if (this.#last === null) done(0);
-    else this.#last.waiting.push(done);
+    const last = this.#last ?? this.#lastWriting;
+    if (last === null) done(0);
+    else last.waiting.push(done);
   }
 
   /**
@@ -99,7 +110,18 @@ class RegionChanges {
       this.#dirty.delete(id);
     }
     if (this.#dirty.size === 0) this.#last = null;
+    this.#lastWriting = taken.at(-1) ?? this.#lastWriting;
     return taken;
+  }
+
+  /** Call this when the write of the entries from `take` has succeeded or failed. */
+  finished(taken: readonly DirtyChunk[]): void {
+    if (taken.at(-1) === this.#lastWriting) this.#lastWriting = null;
+    for (const { key } of taken) {
+      const count = (this.#unstored.get(key) ?? 1) - 1;
+      if (count === 0) this.#unstored.delete(key);
+      else this.#unstored.set(key, count);
+    }
   }
 
   /** Fails all waiting callbacks. The changes stay queued. */
@@ -231,6 +253,7 @@ export class PersistentRegions {
   }
 
   #settled(taken: readonly DirtyChunk[], changes: readonly StoredChange[], code: number): void {
+    this.changes.finished(taken);
     for (const { key, piece } of taken) {
       const slot = this.#slotOf(key);
       const persistent = this.#bySlot.get(slot);

@@ -109,6 +109,8 @@ export class SessionState {
   readonly replicated: Handle[] = [];
   /** The last entry of `replicated` has just been allocated. */
   isNewReplicated = false;
+  /** The latest response reveals a change to a persistent region that is not on disk yet. */
+  dependsOnUnstored = false;
   /** The peer's node ID, if the peer is a primary that replicates a region to this node. */
   primary: string | null = null;
   copyGrant: CopyGrant = { since: 0, owner: '' };
@@ -211,6 +213,9 @@ export class SessionState {
     } else if (slot < 0) this.output.respondError(head, slot);
     const isElsewhere = slot < 0 && this.regions.replicas?.hasRemotePrimary(head.handle) === true;
     if (isElsewhere || this.regions.isReplicated(slot)) this.replicated.push(head.handle);
+    const isVisible = slot >= 0 || slot === memoryErrors.NOTFOUND;
+    if (isVisible && this.regions.persistent.changes.hasUnstored(head.handle.key))
+      this.dependsOnUnstored = true;
     return slot;
   }
 

@@ -54,7 +54,8 @@ export function sendRange(
     return;
   }
   // Send data with the header, so that the client does not wake up for the header alone.
-  const isDirect = deviceBuffer === null && !regions.isReplicated(slot);
+  const isDirect =
+    deviceBuffer === null && !regions.isReplicated(slot) && !session.dependsOnUnstored;
   const first = isDirect ? bufferedBytesMax : 0;
   session.output.reserve(headerBytes + first);
   session.output.responses.putHeader(head, commands.OK, length);
@@ -66,6 +67,7 @@ export function sendRange(
     );
   session.output.flush();
   session.replicated.length = 0;
+  session.dependsOnUnstored = false;
   const transfer = { head, offset: offset + first, remainingBytes: length - first };
   session.streamedRead = transfer;
   if (!session.output.hasBackpressure) continueRead(session, transfer);
@@ -92,8 +94,9 @@ export function continueRead(session: SessionState, transfer: Transfer): void {
     const count = Math.min(transfer.remainingBytes, responseBufferBytesMax);
     const chunk = chunkOf(session, slot, transfer.offset, count);
     if (chunk === null) return session.end();
-    if (session.regions.isReplicated(slot))
-      return sendWhenReplicated(session, transfer, copyOf(chunk));
+    const isUnstored = session.regions.persistent.changes.hasUnstored(handle.key);
+    if (isUnstored || session.regions.isReplicated(slot))
+      return sendWhenDurable(session, transfer, copyOf(chunk), isUnstored);
     const taken = session.wire.write(chunk, chunk.length);
     transfer.offset += taken;
     transfer.remainingBytes -= taken;
@@ -102,10 +105,19 @@ export function continueRead(session: SessionState, transfer: Transfer): void {
   if (transfer.remainingBytes === 0) session.streamedRead = null;
 }
 
-/** Holds a chunk until the backup has it, so that no client sees data that a failover could lose. */
-function sendWhenReplicated(session: SessionState, transfer: Transfer, bytes: Uint8Array): void {
+/** Holds a chunk until the disk or the backup has it, so that no client sees data that a crash could lose. */
+function sendWhenDurable(
+  session: SessionState,
+  transfer: Transfer,
+  bytes: Uint8Array,
+  waitsForDisk: boolean,
+): void {
+  const { persistent, replicas } = session.regions;
   session.waitFor<number>(
-    (done) => session.regions.replicas?.whenReplicated(transfer.head.handle, done),
+    (done) =>
+      waitsForDisk
+        ? persistent.changes.whenStored(done)
+        : replicas?.whenReplicated(transfer.head.handle, done),
     (code) => {
       transfer.offset += bytes.length;
       transfer.remainingBytes -= bytes.length;
@@ -234,18 +246,16 @@ export function continueWrite(
   session.input.consume(bytes.length);
   transfer.offset += count;
   transfer.remainingBytes -= count;
-  const { size, version, handle } = transfer.head;
+  const { handle } = transfer.head;
   const isReplicated = session.regions.isReplicated(slot);
-  // Forward each chunk to the backup as it arrives.
-  if (isReplicated) session.regions.changed(slot, transfer.offset - count, count);
+  // Record each chunk as it arrives, because other sessions can already read it.
+  session.regions.changed(slot, transfer.offset - count, count);
   if (transfer.remainingBytes > 0) {
     if (isReplicated) awaitBackup(session, transfer);
     return true;
   }
   session.streamedWrite = null;
-  const length = version === 1 ? size : size - 8;
   if (isReplicated) session.replicated.push(handle);
-  else session.regions.changed(slot, transfer.offset - length, length);
   session.output.respond(transfer.head, empty);
   return true;
 }

@@ -63,6 +63,11 @@ class Client {
     this.session = new MemorySession({ ...node, wire }, name, isOpenToAll);
   }
 
+  /** The number of bytes received since the last call to `responses`. */
+  get receivedBytes(): number {
+    return Buffer.concat(this.#received).length;
+  }
+
   /** Returns the responses received since the last call. */
   responses(): Reply[] {
     const bytes = Buffer.concat(this.#received.splice(0));
@@ -450,11 +455,49 @@ test('changes to a persistent region are acknowledged once stored, and fail if s
   assert.deepEqual([client.send(write, read, write), disk(-1)], [[], [-1, -1, -1]]);
   const none = encodeAllocation({ ...wanted, lease: 0 });
   assert.equal(client.codeOf(commands.ALLOC, noHandle, none), INVALID);
+  // The failed writes are still queued, so a read waits for them.
+  assert.deepEqual([client.send(read), disk(0)], [[], [commands.OK]]);
   assert.equal(client.codeOf(commands.READ, handle, encodeRead(3, 5)), 0);
   assert.deepEqual([submit(commands.FREE, handle), disk(0)], [[], [commands.OK]]);
   const other = encodeFrame({ command: commands.ALLOC }, encodeAllocation(wanted));
   assert.deepEqual([client.send(other), disk(-1)], [[], [-1]]);
   assert.equal(node.regions.count, 0);
+});
+
+test('a read of a persistent region waits until the data that it returns is on disk', () => {
+  const node = newNode();
+  const writer = new Client(node, 'user:anna');
+  const reader = new Client(node, 'user:anna');
+  const startDiskWrite = () => node.regions.persistent.nextToStore(999, 0);
+  const allocation = encodeAllocation({ ...defaults, size: 300_000, lease: 2, isPersistent: true });
+  const [changed = noHandle, other = noHandle] = [0, 1].map(() => {
+    writer.send(encodeFrame({ command: commands.ALLOC }, allocation));
+    startDiskWrite()?.settled(0);
+    return writer.responses()[0]?.head.handle;
+  });
+  const read = (handle: Handle, length: number) =>
+    encodeFrame({ command: commands.READ, handle }, encodeRead(0, length));
+  const write = encodeFrame(
+    { command: commands.WRITE, handle: changed },
+    encodeWrite(0, new Uint8Array(200_000).fill(7)),
+  );
+  // A small read is buffered, and a large one is streamed.
+  for (const length of [1, 100_000]) {
+    // The second half of the write has not arrived yet.
+    writer.send(write.subarray(0, 150_000));
+    const batch = startDiskWrite();
+    assert.equal(reader.send(read(other, length)).length, 1, 'other regions are not delayed');
+    reader.session.received(read(changed, length), 0);
+    assert.ok(reader.receivedBytes <= headerBytes, 'no data is sent before it is on disk');
+    batch?.settled(0);
+    assert.deepEqual(
+      reader.responses().map(({ payload }) => payload.at(-1)),
+      [7],
+    );
+    assert.deepEqual(writer.send(write.subarray(150_000)), []);
+    startDiskWrite()?.settled(0);
+    assert.equal(writer.responses().length, 1);
+  }
 });
 
 test('a request waits while its region is loaded from disk', () => {

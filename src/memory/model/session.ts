@@ -19,6 +19,7 @@
  * - Requests run in order, and responses are sent in the same order.
  * - At most one wait is pending. The socket is paused while the session is waiting or blocked.
  * - A change to a persistent or replicated region is acknowledged only once the disk or the backup has it.
+ *   The same applies to any response that reveals such a change.
  * - All sessions share one response buffer, so a session flushes it before returning to the event loop.
  * - Unconsumed input is copied before `received` returns.
  * - A streamed transfer looks up its region for every chunk, because the region may be freed or resized.
@@ -130,6 +131,7 @@ export class MemorySession {
     const handles = state.replicated.splice(0);
     const isNew = state.isNewReplicated && handles.length === 1;
     state.isNewReplicated = false;
+    state.dependsOnUnstored = false;
     const { persistent, replicas } = state.regions;
     let text = storeFailedText;
     state.waitFor<number>(
@@ -170,7 +172,13 @@ export class MemorySession {
     // Offset of the first response that must be held back, or -1.
     let from = -1;
     while (state.isReady && this.#step()) {
-      const isStored = changes.count === count;
+      if (state.streamedWrite !== null && from < 0) {
+        // A streamed write has no response until its last chunk, which then waits for all of them.
+        ({ count } = changes);
+        state.dependsOnUnstored = false;
+        continue;
+      }
+      const isStored = changes.count === count && !state.dependsOnUnstored;
       if (isStored && state.replicated.length === 0) continue;
       if (from < 0) from = state.output.responses.lastStart;
       if (this.#head !== null || this.#canShareWait(from)) continue;
