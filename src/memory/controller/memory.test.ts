@@ -40,7 +40,9 @@ test('an unresponsive node does not cause its regions to be reported as missing'
     ['online', 'UNAVAILABLE', 'UNAVAILABLE'],
     ['online', 'NOT_FOUND', 'NOT_FOUND'],
     ['suspect', 'INTERNAL', 'UNAVAILABLE'],
-    ['offline', 'INTERNAL', 'NOT_FOUND'],
+    ['offline', 'INTERNAL', 'UNAVAILABLE'],
+    ['left', 'INTERNAL', 'UNAVAILABLE'],
+    ['removed', 'INTERNAL', 'NOT_FOUND'],
   ] as const;
   for (const [state, nodeError, code] of cases) {
     const nodes = [{ id: 'abcd01', name: 'nas', state, address: '10.0.0.2' }];

@@ -258,8 +258,9 @@ export class Memory {
     node: NodeStatus | undefined,
     query: DataOf<'memory_access_request'>,
   ): Promise<Found> {
-    if (node?.state === 'suspect') throw nodeUnresponsive(node);
-    if (node?.state !== 'online' || node.address === null) throw regionNotFound();
+    if (node === undefined || node.state === 'removed') throw regionNotFound();
+    // The node may still have the region: in its memory server, or on disk if it is persistent.
+    if (node.state !== 'online' || node.address === null) throw nodeUnresponsive(node);
     try {
       const access = await this.#deps.links.request(node.id, 'memory_access_request', query);
       return { node, host: node.address, access };
@@ -496,14 +497,14 @@ function digitsOf(node: number): string {
 
 function regionNotFound(): MusterError {
   return new MusterError('NOT_FOUND', 'region not found', {
-    details: 'no online node has a region with this handle',
+    details: 'no node has a region with this handle',
     suggestion: 'list regions: muster mem list',
   });
 }
 
-function nodeUnresponsive({ name }: NodeStatus): MusterError {
+function nodeUnresponsive({ name, state }: NodeStatus): MusterError {
   return new MusterError('UNAVAILABLE', "the region's node is not responding", {
-    details: `node ${name} was online until recently`,
+    details: `node ${name} is ${state}; the region may be available again when the node returns`,
     suggestion: 'retry shortly, or check: muster nodes list',
   });
 }
