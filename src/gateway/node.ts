@@ -12,7 +12,7 @@ import type { Log } from '../lib/ports/log.ts';
 import type { NodeContext } from '../platform/node/context.ts';
 import type { GatewayReport } from './model/access-log.ts';
 import type { CustomCertificates } from './model/custom-certificates.ts';
-import type { ServiceRoutes } from './model/routes.ts';
+import { mergeRoutes, type ServiceRoutes } from './model/routes.ts';
 import type {
   FromGateway,
   GatewayListenAddress,
@@ -116,7 +116,8 @@ export class NodeGateway {
   }
 
   /** Updates the routes, and starts or retires the gateway as needed. */
-  setRoutes(routes: ServiceRoutes): void {
+  setRoutes(received: ServiceRoutes): void {
+    const routes = mergeRoutes(this.#routes, received);
     this.#routes = routes;
     if (routes.is_tunnel_only) this.setCustomCertificates({ certificates: [] });
     void this.#enqueue(async () => {

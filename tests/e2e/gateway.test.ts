@@ -136,3 +136,27 @@ describe('a service behind the gateway', () => {
     assert.doesNotMatch(loadClient.stdout, /bad .*/);
   });
 });
+
+describe('routes after a power failure', () => {
+  let bed: TestBed;
+  useTestBed(async (testBed) => {
+    bed = testBed;
+  });
+
+  test('a node that stays off does not delay the routes of other services', async () => {
+    const [first, nas] = await bed.cluster(['first', 'nas', 'pi']);
+    for (const name of ['nas', 'pi']) {
+      const command = ['--', 'python3', '-c', server, '$PORT'];
+      await first.expect('deploy', `on-${name}`, '--node', name, '--port', 'http', ...command);
+    }
+    await Promise.all([first.powerOff(), nas.powerOff()]);
+    await bed.powerOn(first);
+    await first.up();
+    const curl = ['-sk', '-m', '5', '-H', 'host: on-pi.local', 'https://127.0.0.1/'];
+    const respond = async () => (await first.machine.execute('curl', curl)).stdout;
+    await until('the service responds', async () => (await respond()) === 'hello from pi\n');
+    // The controller is still waiting for the other node to report its replica.
+    const tasks = await first.json<{ node: string; state: string }[]>('tasks', 'list');
+    assert.equal(tasks.find(({ node }) => node === 'nas')?.state, 'running');
+  });
+});

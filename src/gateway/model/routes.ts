@@ -63,6 +63,11 @@ export const ServiceRoutes = Type.Object({
   links: Type.Optional(
     Type.Array(LinkRoute, { maxItems: gatewayLimits.servicesMax * taskLimits.portsPerTaskMax }),
   ),
+  /**
+   * Names of the services whose replicas have not all been reported since the controller started. Their
+   * entries may be incomplete; see `mergeRoutes`.
+   */
+  pending: Type.Optional(Type.Array(Type.String(), { maxItems: gatewayLimits.servicesMax })),
   /** The node is untrusted, so its gateway serves only tunnels from the gateways of trusted nodes. */
   is_tunnel_only: Type.Optional(Type.Boolean()),
 });
@@ -70,7 +75,7 @@ export type ServiceRoutes = Static<typeof ServiceRoutes>;
 
 /** The table for an untrusted node: no public routes, and only the replicas that run on that node. */
 export function tunnelRoutes(
-  { services, links = [] }: ServiceRoutes,
+  { services, links = [], pending }: ServiceRoutes,
   nodeId: string,
 ): ServiceRoutes {
   const local = [...services, ...links].flatMap(({ name, replicas }) =>
@@ -84,7 +89,29 @@ export function tunnelRoutes(
       replicas: [...new Map(same.map(({ replica }) => [replica.id, replica])).values()],
     })),
   );
-  return { services: [], links: routes, is_tunnel_only: true };
+  return { services: [], links: routes, ...(pending && { pending }), is_tunnel_only: true };
+}
+
+/**
+ * Returns the table that a node uses after it has received `next`. Pending services keep their previous
+ * replicas, so a restart of the controller interrupts no traffic.
+ */
+export function mergeRoutes(previous: ServiceRoutes | null, next: ServiceRoutes): ServiceRoutes {
+  const pending = new Set(next.pending);
+  if (pending.size === 0 || !previous || previous.is_tunnel_only !== next.is_tunnel_only)
+    return next;
+  const keyOf = ({ name, port }: { readonly name: string; readonly port?: number }) =>
+    `${name}:${port}`;
+  const keptOf = <Route extends { readonly name: string }>(routes: readonly Route[] = []) =>
+    new Map(routes.filter(({ name }) => pending.has(name)).map((route) => [keyOf(route), route]));
+  const services = keptOf(previous.services);
+  const links = keptOf(previous.links);
+  return {
+    ...next,
+    // Only the new table decides which routes are public.
+    services: next.services.map((route) => services.get(keyOf(route)) ?? route),
+    links: [...(next.links ?? []).filter((route) => !links.has(keyOf(route))), ...links.values()],
+  };
 }
 
 /** A gateway's load-balancing state for one replica. */

@@ -76,13 +76,8 @@ export class Services implements Reconciler {
    * When to reconcile each service even if its tasks have not changed: monotonic ms by group id.
    */
   readonly #due = new Map<string, number>();
-  #routes: ServiceRoutes = { services: [] };
+  #routes: ServiceRoutes | null = null;
   #startedMs = 0;
-  /**
-   * Whether routes are being published. False after startup until nodes have reported their
-   * replicas.
-   */
-  #isRouting = false;
 
   constructor(deps: ServicesDeps) {
     this.#deps = deps;
@@ -102,12 +97,9 @@ export class Services implements Reconciler {
     return this.#services.get(name);
   }
 
-  /**
-   * The routes to send to a node when it connects. After the controller starts, this is null until
-   * the nodes have reported their replicas, so that they keep their cached routes in the meantime.
-   */
+  /** The routes to send to a node when it connects. Null until the first reconciliation. */
   get routes(): ServiceRoutes | null {
-    return this.#isRouting ? this.#routes : null;
+    return this.#routes;
   }
 
   /** Hashes of the input files that services need, which must not be deleted. */
@@ -255,8 +247,9 @@ export class Services implements Reconciler {
   /** Rebuilds the routing table and publishes it if it has changed. */
   #route(at: Moment, tasks: Dispatcher): void {
     const services = this.all.filter(({ spec }) => spec.ports !== undefined);
-    this.#isRouting ||= services.every(({ id }) => this.#hasReplicaReports(at, tasks, id));
-    if (!this.#isRouting) return;
+    const pending = services.flatMap(({ id, name }) =>
+      this.#hasReplicaReports(at, tasks, id) ? [] : [name],
+    );
     let left: number = serviceLimits.routedReplicasMax;
     const routes: ServiceRoute[] = [];
     const links: LinkRoute[] = [];
@@ -290,7 +283,11 @@ export class Services implements Reconciler {
         links.push({ name, port, replicas: replicasAt((it) => linkedPortName(it, port)) });
       }
     }
-    const next = { services: routes, ...(links.length > 0 && { links }) };
+    const next = {
+      services: routes,
+      ...(links.length > 0 && { links }),
+      ...(pending.length > 0 && { pending }),
+    };
     if (isDeepStrictEqual(next, this.#routes)) return;
     this.#routes = next;
     this.#deps.publishRoutes();
