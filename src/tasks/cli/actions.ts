@@ -172,12 +172,12 @@ export async function cancelTasks(
   // With --all, ignore tasks that ended between listing and cancelling.
   const ignored = options.all ? 'CONFLICT' : undefined;
   const work = async (id: string): Promise<TaskEnd> => {
-    const group = await resolveArrayId(client, id);
+    const group = options.all ? null : await resolveArrayId(client, id);
     return group === null
       ? await client.request('POST /tasks/:id/cancel', { id, signal: options.signal })
       : endOfGroup(await client.request('POST /groups/:id/cancel', { id: group }));
   };
-  const { done, failure } = await forEach(selection, work, ignored);
+  const { done, failure } = await forEach(selection, work, { ignored, concurrency: cancelsMax });
   if (done.length > 0 || !failure) await cli.showList(taskEndView, done, 'nothing to cancel');
   if (failure) throw failure;
   return 0;
@@ -203,25 +203,31 @@ export async function retryTasks(cli: Cli, ids: Arguments): Promise<void> {
   if (failure) throw failure;
 }
 
+/** Concurrent cancellations share their commits on the controller. */
+const cancelsMax = 32;
+
 /**
- * Runs `work` for each ID in turn. A failure for one ID does not stop the others.
- * @param ignored An error code that is not reported as a failure.
+ * Runs `work` for each ID, by default in turn. A failure for one ID does not stop the others.
+ * @param options `ignored` is an error code that is not reported as a failure.
  */
 async function forEach(
   ids: Arguments,
   work: (id: string) => Promise<TaskEnd>,
-  ignored?: ErrorCode,
+  { ignored, concurrency = 1 }: { ignored?: ErrorCode | undefined; concurrency?: number } = {},
 ): Promise<{ done: readonly TaskEnd[]; failure: MusterError | undefined }> {
   const done: TaskEnd[] = [];
   const failures = new Map<string, MusterError>();
-  for (const id of ids) {
+  const tryOne = async (id: string): Promise<readonly TaskEnd[]> => {
     try {
-      done.push(await work(id));
+      return [await work(id)];
     } catch (error) {
       if (!(error instanceof MusterError) || error.code === 'UNAVAILABLE') throw error;
       if (error.code !== ignored) failures.set(id, error);
+      return [];
     }
-  }
+  };
+  for (let start = 0; start < ids.length; start += concurrency)
+    done.push(...(await Promise.all(ids.slice(start, start + concurrency).map(tryOne))).flat());
   return { done, failure: combineFailures(failures) };
 }
 
