@@ -74,8 +74,10 @@ export async function createBackup(
     await writeFile(join(partial, manifestName), JSON.stringify(manifest, null, 1), {
       mode: 0o600,
     });
+    await syncAll(partial);
     await rm(directory, { recursive: true, force: true });
     await rename(partial, directory);
+    await syncPath(dirname(directory));
     return manifest.files.map(({ path }) => path);
   } catch (error) {
     await rm(partial, { recursive: true, force: true });

@@ -7,6 +7,7 @@ import { promisify } from 'node:util';
 import { assertEmpty } from '../cluster/backup.ts';
 import type { BackupView } from '../daemon/api.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
+import { syncPath } from '../lib/system/private-files.ts';
 import { removeTree } from '../lib/system/remove-tree.ts';
 import { serviceUids } from '../lib/system/service-users.ts';
 
@@ -34,6 +35,7 @@ export async function backUpAsRoot(
     await mkdir(partial, { mode: 0o700 });
     await copyAsDaemon(staged, partial);
     await rename(partial, directory);
+    await syncPath(dirname(directory));
     return { directory, files };
   } catch (error) {
     await rm(partial, { recursive: true, force: true }).catch(() => {});

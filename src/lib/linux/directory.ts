@@ -167,6 +167,13 @@ export class Directory implements Disposable {
     return { bytes: bytes.subarray(0, bytesRead), stats };
   }
 
+  /** Flushes a regular file and this directory's entries to disk. */
+  async sync(path: RelativePath): Promise<void> {
+    await using file = await this.openFile(path);
+    await using directory = await promises.open(`/proc/self/fd/${this.fd}`, O_RDONLY);
+    await Promise.all([file.sync(), directory.sync()]);
+  }
+
   /** Creates a file for writing, with exactly this mode. Rejects with EEXIST if the name exists. */
   async createFile(path: RelativePath, mode: number): Promise<promises.FileHandle> {
     using entry = this.#entry(path);

@@ -239,6 +239,9 @@ export class FileAttemptDirectories implements AttemptDirectories {
     // Most attempts leave stdout or stderr empty.
     const end =
       size === 0 ? undefined : await attempt?.read(stream, taskLimits.outputTailBytesMax, 'end');
+    // The controller stores only the tail, so the rest must survive a power cut on this node. A failure to
+    // flush it does not fail the attempt.
+    if (size > taskLimits.outputTailBytesMax) await attempt?.sync(stream).catch(() => {});
     return {
       size_bytes: end?.stats.size ?? size,
       tail_base64: end?.bytes.toString('base64') ?? '',

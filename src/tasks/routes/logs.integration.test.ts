@@ -256,7 +256,7 @@ test('if the node is offline, only the tail is returned and the gap is reported'
   assert.equal((JSON.parse(log?.data ?? '{}') as LogEventView).offset, 100_000 - large.length);
   const raw = await client.call('GET', `/api/v1/tasks/${id}/logs`, { key });
   assert.equal(raw.status, 503);
-  assert.match(raw.text, /only the end of the output/);
+  assert.match(raw.text, /only its end/);
   const tail = await client.call('GET', `/api/v1/tasks/${id}/logs?tail_bytes=5`, { key });
   assert.equal(tail.text, 'xxxxx');
   worker.connect();

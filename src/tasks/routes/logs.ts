@@ -202,9 +202,11 @@ class RawLog {
 }
 
 function missingBytes(): MusterError {
-  return new MusterError('UNAVAILABLE', 'the node that holds this output cannot be reached', {
-    details: 'the controller has only the end of the output',
-    suggestion: 'start Muster on that node, or request only the end with tail_bytes=16384',
+  return new MusterError('UNAVAILABLE', 'the start of this output is not available', {
+    details:
+      'the controller has only its end, and the node that ran the task is unreachable or no longer has it',
+    suggestion:
+      'start Muster on that node if it is down, or request only the end with tail_bytes=16384',
   });
 }
 
