@@ -23,6 +23,7 @@ import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
 import type { Platform } from '../../lib/executable.ts';
 import { isSingleExecutable, programArguments, subprocessArguments } from '../../lib/subprocess.ts';
+import { createSystemClock } from '../../lib/system/clock.ts';
 import { findPrivateDirectory } from '../../lib/system/unprivileged-command.ts';
 
 const copiesDirectory = '/var/lib/muster-executables';
@@ -49,7 +50,8 @@ export async function publicProgram(): Promise<readonly [string, ...string[]]> {
   const path = join(copiesDirectory, fingerprintOf(files), 'muster');
   if (!statSync(path, { throwIfNoEntry: false })) await createCopy(path);
   // Marks the copy as recently used. This fails on a read-only disk, where nothing is deleted either.
-  await utimes(dirname(path), new Date(), new Date()).catch(() => {});
+  const now = new Date(createSystemClock().wallNow());
+  await utimes(dirname(path), now, now).catch(() => {});
   return [path];
 }
 
@@ -120,7 +122,8 @@ function ownPlatform(): Platform {
 export async function removeUnusedCopies(unusedMsMin = 0): Promise<void> {
   for (const name of await readdir(copiesDirectory).catch(() => [])) {
     const found = await stat(join(copiesDirectory, name)).catch(() => undefined);
-    if (found === undefined || Date.now() - found.mtimeMs < unusedMsMin) continue;
+    if (found === undefined || createSystemClock().wallNow() - found.mtimeMs < unusedMsMin)
+      continue;
     // Opening fails with ETXTBSY while the file runs, and with ENOENT while it is being built.
     const file = await open(join(copiesDirectory, name, 'muster'), 'r+').catch(() => undefined);
     await file?.close();
