@@ -70,19 +70,30 @@ export async function createBackup(
     verifyBackup(join(partial, storeFileName));
     for (const name of [...copiedDirectories, ...copiedFiles])
       await copyIfExists(join(home, name), join(partial, name));
-    const manifest = await buildManifest(partial, clock.wallNow());
-    await writeFile(join(partial, manifestName), JSON.stringify(manifest, null, 1), {
-      mode: 0o600,
-    });
-    await syncAll(partial);
+    const files = await finishBackup(partial, clock.wallNow());
     await rm(directory, { recursive: true, force: true });
     await rename(partial, directory);
     await syncPath(dirname(directory));
-    return manifest.files.map(({ path }) => path);
+    return files;
   } catch (error) {
     await rm(partial, { recursive: true, force: true });
     throw toMusterError(error);
   }
+}
+
+/** Writes the manifest, and flushes the backup to disk. Returns the paths of its files. */
+export async function finishBackup(directory: string, wallNow: number): Promise<readonly string[]> {
+  const manifest = await buildManifest(directory, wallNow);
+  await writeFile(join(directory, manifestName), JSON.stringify(manifest, null, 1), {
+    mode: 0o600,
+  });
+  await syncAll(directory);
+  return manifest.files.map(({ path }) => path);
+}
+
+/** Whether a path in a backup is part of the daemon's state, as opposed to the owner's configuration. */
+export function isDaemonState(path: string): boolean {
+  return [...copiedDirectories, storeFileName, 'lending.json'].includes(path.split('/')[0] ?? '');
 }
 
 /** Throws CONFLICT unless `names` is empty, so that existing files are never overwritten. */
@@ -98,7 +109,7 @@ async function copyIfExists(from: string, to: string): Promise<void> {
   const found = await stat(from).catch(() => undefined);
   if (!found) return;
   await mkdir(dirname(to), { recursive: true, mode: 0o700 });
-  await cp(from, to, { recursive: true, preserveTimestamps: true });
+  await cp(from, to, { recursive: true, preserveTimestamps: true, dereference: true });
 }
 
 async function buildManifest(directory: string, wallNow: number): Promise<Manifest> {

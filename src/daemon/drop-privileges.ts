@@ -7,6 +7,7 @@ import { mkdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { socketGroupId } from '../drivers/unix-accounts.ts';
 import { nodeSocketPath } from '../lib/data-directory.ts';
+import { forbidTerminalInjection } from '../lib/linux/restrict-syscalls.ts';
 import { longRunningEnvironment } from '../lib/subprocess.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { lockDataDirectory } from '../lib/system/directory-lock.ts';
@@ -70,6 +71,7 @@ export async function dropPrivileges(
   process.chdir('/');
   const env = { ...longRunningEnvironment, ...process.env, MUSTER_HOME: home, HOME: '/', PWD: '/' };
   if (process.execve === undefined) throw new Error('the runtime has no execve');
+  forbidTerminalInjection();
   return process.execve(command[0], command, env);
 }
 

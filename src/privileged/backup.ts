@@ -1,15 +1,21 @@
-/** Lets `muster backup` write to any directory that root can write to, although the daemon cannot. */
-import { execFile } from 'node:child_process';
+/**
+ * Lets `muster backup` write to any directory that root can write to, although the daemon cannot.
+ *
+ * Root trusts a backup when it restores it, so the owner's settings in it never come from the daemon.
+ */
 import { randomUUID } from 'node:crypto';
-import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises';
+import { mkdir, readdir, rename, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { promisify } from 'node:util';
-import { assertEmpty } from '../cluster/backup.ts';
+import { assertEmpty, finishBackup, isDaemonState } from '../cluster/backup.ts';
+import { JsonLendingFile } from '../cluster/lending/rules-file.ts';
 import type { BackupView } from '../daemon/api.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
+import { Directory } from '../lib/linux/directory.ts';
+import { createSystemClock } from '../lib/system/clock.ts';
 import { syncPath } from '../lib/system/private-files.ts';
-import { removeTree } from '../lib/system/remove-tree.ts';
-import { serviceUids } from '../lib/system/service-users.ts';
+import { isDivided, serviceUids } from '../lib/system/service-users.ts';
+import { readConfigFile } from '../platform/config/config-file.ts';
+import { readApprovedShares } from './approved-shares.ts';
 
 /**
  * Has the daemon create the backup in the data directory, and copies it to `directory`. Rejects with
@@ -22,18 +28,25 @@ export async function backUpAsRoot(
   directory: string,
   create: (directory: string) => Promise<BackupView>,
 ): Promise<BackupView> {
-  const isDivided = (await stat(home).catch(() => undefined))?.gid === serviceUids.daemon;
-  if (!isDivided) return await create(directory);
+  if (!(await isDivided(home))) return await create(directory);
   assertEmpty(directory, await readdir(directory).catch(() => []));
-  const staged = join(home, `backup-${randomUUID()}`);
+  using data = Directory.open(home);
+  const staged = `backup-${randomUUID()}`;
   const partial = `${directory}.partial`;
   try {
-    const { files } = await create(staged);
+    const created = await create(join(home, staged));
     await rm(partial, { recursive: true, force: true });
     await mkdir(dirname(partial), { recursive: true });
     // Fail if it exists: under a shared parent, another user could create it first and read the keys.
     await mkdir(partial, { mode: 0o700 });
-    await copyAsDaemon(staged, partial);
+    using source = data.openDirectory(staged);
+    using target = Directory.open(partial);
+    for (const path of created.files.filter(isDaemonState))
+      await copyFromDaemon(source, target, path);
+    const config = await readConfigFile(home, null);
+    if (config) await target.writeFile('muster.toml', config.text, 0o600);
+    await removeUnapprovedShares(partial, await readApprovedShares(home));
+    const files = await finishBackup(partial, createSystemClock().wallNow());
     await rename(partial, directory);
     await syncPath(dirname(directory));
     return { directory, files };
@@ -41,25 +54,34 @@ export async function backUpAsRoot(
     await rm(partial, { recursive: true, force: true }).catch(() => {});
     throw toMusterError(error);
   } finally {
-    await removeTree(staged);
+    await data.removeTreeSafely(staged).catch(() => {});
   }
 }
 
-/**
- * The daemon controls the source, so it is read with the daemon's privileges. A symbolic link in it then
- * cannot add one of root's files to the backup.
- */
-async function copyAsDaemon(source: string, target: string): Promise<void> {
-  const { daemon } = serviceUids;
-  const read = `setpriv --reuid=${daemon} --regid=${daemon} --clear-groups tar -chf - .`;
-  // The pipeline's status is that of the second tar, which fails if the archive is incomplete.
-  const script = `umask 077 && cd "$1" && ${read} | tar -xof - --no-same-permissions -C "$2" && sync -f "$2"`;
-  await promisify(execFile)('sh', ['-c', script, 'sh', source, target]).catch((cause: unknown) => {
-    const details = cause instanceof Error && 'stderr' in cause ? String(cause.stderr).trim() : '';
-    throw new MusterError('STORAGE_FULL', `cannot write the backup to ${dirname(target)}`, {
-      details: details.slice(0, 500),
-      suggestion: 'check that the disk is writable and has enough free space',
-      cause,
-    });
+/** Copies a regular file that the daemon owns, so that a link cannot add one of root's files. */
+async function copyFromDaemon(source: Directory, target: Directory, path: string): Promise<void> {
+  await using original = await source.openFile(path);
+  if ((await original.stat()).uid !== serviceUids.daemon) {
+    throw new MusterError(
+      'PERMISSION_DENIED',
+      'the backup has a file that the daemon does not own',
+      {
+        details: JSON.stringify(path.slice(0, 200)),
+      },
+    );
+  }
+  await target.makeDirectory(dirname(path), 0o700);
+  await using copy = await target.createFile(path, 0o600);
+  const chunks: AsyncIterable<Buffer> = original.createReadStream({ autoClose: false });
+  for await (const chunk of chunks) await copy.writeFile(chunk);
+}
+
+async function removeUnapprovedShares(backup: string, approved: readonly string[]): Promise<void> {
+  const file = new JsonLendingFile(backup);
+  const rules = await file.read();
+  if (rules.directories === undefined) return;
+  await file.write({
+    ...rules,
+    directories: rules.directories.filter((path) => approved.includes(path)),
   });
 }

@@ -1,12 +1,25 @@
 /** End-to-end tests of privilege separation on a node that is started as root. */
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
-import { chmod, copyFile, lstat, mkdir, readdir, stat, writeFile } from 'node:fs/promises';
+import {
+  chmod,
+  chown,
+  copyFile,
+  link,
+  lstat,
+  mkdir,
+  readdir,
+  rm,
+  stat,
+  writeFile,
+} from 'node:fs/promises';
 import { connect } from 'node:net';
-import { join } from 'node:path';
-import { describe, test } from 'node:test';
+import { dirname, join } from 'node:path';
+import { before, describe, test } from 'node:test';
 import { RpcChannel } from '../../src/lib/rpc/channel.ts';
 import { serviceUids } from '../../src/lib/system/service-users.ts';
+import { readApprovedShares } from '../../src/privileged/approved-shares.ts';
+import { backUpAsRoot } from '../../src/privileged/backup.ts';
 import { privilegedSocketPath } from '../../src/privileged/paths.ts';
 import type { PrivilegedOperations } from '../../src/privileged/protocol.ts';
 import { builtExecutable } from '../support/muster-program.ts';
@@ -60,6 +73,26 @@ function privilegedPid({ machine }: MusterNode): number | undefined {
 function runAs(uid: number, { machine }: MusterNode, script: string) {
   const ids = [`--reuid=${uid}`, `--regid=${uid}`, '--clear-groups'];
   return machine.execute('setpriv', [...ids, 'sh', '-c', script]);
+}
+
+/** Freezes the daemon, restarts the privileged process, and connects to it in the daemon's place. */
+async function takeDaemonsPlace(node: MusterNode): Promise<RpcChannel<PrivilegedOperations>> {
+  await node.pause();
+  const pid = privilegedPid(node);
+  assert.ok(pid !== undefined);
+  process.kill(pid, 'SIGKILL');
+  const channel = await until('the privileged process has restarted', async () => {
+    const socket = connect(privilegedSocketPath(node.home));
+    const opened = new RpcChannel<PrivilegedOperations>({
+      input: socket,
+      output: socket,
+      peer: 'it',
+    });
+    await opened.call('files.start', {});
+    return opened;
+  });
+  await channel.call('driver.start', {});
+  return channel;
 }
 
 /** Starts a task that runs until the returned function is called, and then prints `done`. */
@@ -178,21 +211,8 @@ describe('privilege separation', () => {
     const victim = await bed.node('victim');
     const env = { MUSTER_WORKER_ISOLATION_MIN: 'sandbox' };
     await victim.up({ env });
-    // Take the frozen daemon's place when the privileged process restarts.
-    await victim.pause();
     t.after(() => victim.resume());
-    process.kill(privilegedPid(victim) ?? 0, 'SIGKILL');
-    const channel = await until('the privileged process has restarted', async () => {
-      const socket = connect(privilegedSocketPath(victim.home));
-      const opened = new RpcChannel<PrivilegedOperations>({
-        input: socket,
-        output: socket,
-        peer: 'it',
-      });
-      await opened.call('files.start', {});
-      return opened;
-    });
-    await channel.call('driver.start', {});
+    const channel = await takeDaemonsPlace(victim);
     const key = { taskId: 'hostile', attempt: 1 };
     const directory = join(victim.home, 'attempts/active/hostile.1');
     await mkdir(join(directory, 'work'), { recursive: true });
@@ -236,17 +256,149 @@ describe('privilege separation', () => {
     channel.close();
   });
 
-  test("a configuration file that the daemon's user created is rejected", async () => {
-    const planted = await bed.node('planted');
-    await planted.up();
-    await planted.stop();
-    await until('the privileged process has exited', () => privilegedPid(planted) === undefined);
-    await runAs(
-      serviceUids.daemon,
-      planted,
-      `echo 'worker.shell = "on"' >${planted.home}/muster.toml`,
+  test('adopting a finished attempt with a forged claim gives no access as root', async (t) => {
+    const canaries = await bed.sharedDirectory('claim');
+    const supervisor = node.machine.start('sh', ['-c', 'echo $$; sleep 600; :']);
+    const pid = Number(
+      await until(
+        'the root process has started',
+        () => Number(supervisor.stdout) > 0 && supervisor.stdout,
+      ),
     );
-    await assert.rejects(planted.up(), { code: 'INVALID_CONFIG', message: /muster\.toml/ });
+    t.after(() => node.resume());
+    const channel = await takeDaemonsPlace(node);
+    t.after(() => channel.close());
+    const key = { taskId: 'forged', attempt: 1 };
+    const directory = join(node.home, 'attempts/active/forged.1');
+    await mkdir(join(directory, 'work'), { recursive: true });
+    // An unsandboxed command shares its runner's uid. It names a root process and hides the exit status.
+    const script = `cd ../runner; rest=$(cut -d' ' -f3- claim | head -1; tail -n +2 claim)
+      echo "${pid} $(cut -d' ' -f22 /proc/${pid}/stat) $rest" >claim; rm status; mkdir status`;
+    await channel.call('driver.launch', {
+      ...{ key, directory, command: ['sh', '-c', script], env: {}, stdin: false },
+      ...{ isolationLevel: 0, network: 'host', outputBytes: 100, leased: false },
+    });
+    await until('the attempt is adopted', () => channel.call('driver.adopt', { key, directory }));
+    const command = ['touch', join(canaries, 'entered')];
+    await channel.call('driver.check', { key, command, timeoutMs: 10_000 });
+    await channel.call('driver.signal', { key, signal: 'SIGKILL' });
+    assert.deepEqual(await readdir(canaries), []);
+    await node.machine.expect('pgrep', '-P', String(pid), 'sleep');
+  });
+
+  test('the daemon cannot type into the terminal from which root started it', async () => {
+    const status = readFileSync(`/proc/${await node.pid()}/status`, 'latin1');
+    assert.match(status, /^Seccomp:\s+2$/m);
+    const filter = join(import.meta.dirname, '../../src/lib/linux/restrict-syscalls.ts');
+    const inject = 'import fcntl, termios; fcntl.ioctl(0, termios.TIOCSTI, b"x")';
+    const script = `(await import(${JSON.stringify(filter)})).forbidTerminalInjection();
+      process.execve('/usr/bin/env', ['env', 'python3', '-c', ${JSON.stringify(inject)}], process.env)`;
+    const { stderr } = await node.machine.execute(process.execPath, ['-e', script]);
+    assert.match(stderr, /Operation not permitted/);
+  });
+
+  describe("files that the daemon's user has planted", () => {
+    let victim: MusterNode;
+    let canary: string;
+    const attack = async (script: string) => {
+      const { exitCode, stderr } = await runAs(
+        serviceUids.daemon,
+        victim,
+        `cd ${victim.home} && ${script}`,
+      );
+      assert.equal(exitCode, 0, stderr);
+    };
+
+    before(async () => {
+      victim = await bed.node('planted');
+      await victim.up();
+      canary = join(victim.machine.directory, 'canary');
+      await writeFile(canary, 'canary\n', { mode: 0o644 });
+    });
+
+    test('the daemon cannot create the configuration file', async () => {
+      await assert.rejects(attack(`echo 'worker.shell = "on"' >muster.toml`), /Permission denied/);
+    });
+
+    test('a restarted privileged process rejects a configuration file of any other user', async () => {
+      const path = join(victim.home, 'muster.toml');
+      await writeFile(path, 'worker.shell = "on"');
+      // The daemon can obtain files of an attempt's uid.
+      await chown(path, 2_000_000_000, 0);
+      const env = { MUSTER_HOME: victim.home, MUSTER_WORKER_ISOLATION_MAX: 'sandbox' };
+      const restarted = victim.start(['__privileged', '0'], { env });
+      const { stderr } = await restarted.ended;
+      await writeFile(path, '');
+      await chown(path, 0, 0);
+      assert.match(stderr, /muster\.toml must belong to root/);
+    });
+
+    test('a backup has only the shares that the owner approved', async () => {
+      const backup = join(victim.machine.directory, 'backup');
+      await victim.expect('shares', 'create', await bed.sharedDirectory('approved'));
+      await victim.expect('backup', backup);
+      await attack(
+        `cp lending.json lending.old && sed -i 's,"[^"]*/approved","/etc",' lending.json`,
+      );
+      await victim.expect('backup', `${backup}2`);
+      await attack('mv lending.old lending.json');
+      assert.match(readFileSync(join(backup, 'lending.json'), 'utf8'), /approved/);
+      assert.doesNotMatch(readFileSync(join(`${backup}2`, 'lending.json'), 'utf8'), /\/etc/);
+    });
+
+    test("a backup has neither root's files nor the daemon's version of the settings", async () => {
+      const hidden = join(victim.machine.directory, 'private/project');
+      await mkdir(dirname(hidden), { mode: 0o700 });
+      await mkdir(hidden, { mode: 0o755 });
+      await writeFile(join(hidden, 'store.sqlite'), 'canary', { mode: 0o644 });
+      const backUp = (name: string, script: string, files: string[]) =>
+        backUpAsRoot(victim.home, join(victim.machine.directory, name), async (directory) => {
+          await attack(`staged=${directory}; ${script}`);
+          return { directory, files };
+        });
+      await assert.rejects(backUp('linked', `ln -s ${hidden} $staged`, ['store.sqlite']));
+      const script =
+        'mkdir -p $staged/run && echo x | tee $staged/muster.toml $staged/run/shares.json';
+      const { directory, files } = await backUp('forged', script, [
+        'muster.toml',
+        'run/shares.json',
+      ]);
+      assert.deepEqual(files, ['muster.toml']);
+      assert.equal(readFileSync(join(directory, 'muster.toml'), 'utf8'), '');
+    });
+
+    test('doctor does not follow links as root', async () => {
+      await attack(`mv identity/membership.json kept && ln -s ${canary} identity/membership.json`);
+      await victim.muster(['doctor']);
+      await attack('mv kept identity/membership.json');
+      assert.equal((await stat(canary)).mode & 0o777, 0o644);
+    });
+
+    test("a start neither gives away root's files nor approves shares", async () => {
+      await victim.stop();
+      // Root creates what the daemon could obtain from a container, or without fs.protected_hardlinks.
+      await link(canary, join(victim.home, 'identity.old-1'));
+      const lending = join(victim.home, 'lending.json');
+      await writeFile(
+        lending,
+        readFileSync(lending, 'utf8').replace(/"[^"]*\/approved"/, '"/etc"'),
+      );
+      await chown(lending, 0, 0);
+      await victim.up();
+      assert.deepEqual(
+        [(await stat(canary)).uid, (await readApprovedShares(victim.home)).includes('/etc')],
+        [0, false],
+      );
+    });
+
+    test('a start does not open a log file that is a second name for another file', async () => {
+      await victim.stop();
+      await rm(victim.logPath);
+      await link(canary, victim.logPath);
+      await victim.expect('up', '--detach');
+      await victim.expect('down');
+      assert.equal(readFileSync(canary, 'utf8'), 'canary\n');
+    });
   });
 
   test('a node starts from a directory that only root can read, and leaves it private', async () => {

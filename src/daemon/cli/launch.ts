@@ -1,7 +1,7 @@
 /** Starts the daemon as a child process, and declares the daemon code that commands may call. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { constants, mkdir, open, readFile } from 'node:fs/promises';
+import { constants, type FileHandle, mkdir, open, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
@@ -40,8 +40,9 @@ const daemonFlags: Readonly<Record<string, string>> = {
   acceptLoss: '--accept-loss',
 };
 
-/** The daemon can write to the log directory, so root must not follow a link there. */
-const logFlags = constants.O_WRONLY | constants.O_APPEND | constants.O_CREAT | constants.O_NOFOLLOW;
+/** The daemon can write to the log directory, so root must not follow a link or wait for a FIFO there. */
+const safeFlags = constants.O_NOFOLLOW | constants.O_NONBLOCK;
+const logFlags = constants.O_WRONLY | constants.O_APPEND | constants.O_CREAT | safeFlags;
 const readyFd = 3;
 const logTailLines = 5;
 
@@ -73,7 +74,7 @@ export async function startInBackground(
   const directory = join(options.home, 'logs');
   await mkdir(directory, { recursive: true, mode: 0o700 });
   const logPath = join(directory, 'muster.log');
-  await using log = await open(logPath, logFlags, 0o600);
+  await using log = await openLog(logPath);
   const args = [...subprocessArguments('__daemon', import.meta.url), ...options.args];
   const child = spawn(process.execPath, args, {
     stdio: ['ignore', log.fd, log.fd, 'pipe'],
@@ -92,6 +93,16 @@ export async function startInBackground(
   });
   await waitUntilReady(child, logPath, options);
   return { child, logPath };
+}
+
+/** The daemon inherits this descriptor, so a hard link to another file is replaced. */
+async function openLog(path: string): Promise<FileHandle> {
+  const file = await open(path, logFlags, 0o600);
+  const { nlink } = await file.stat();
+  if (nlink === 1 || process.getuid?.() !== 0) return file;
+  await file.close();
+  await rm(path, { force: true });
+  return await open(path, logFlags | constants.O_EXCL, 0o600);
 }
 
 function notStarted(cause: unknown): MusterError {
@@ -151,7 +162,7 @@ async function readReports(
 }
 
 async function notReady(code: ErrorCode, message: string, logPath: string): Promise<never> {
-  const text = await readFile(logPath, 'utf8').catch(() => '');
+  const text = await readFile(logPath, { encoding: 'utf8', flag: safeFlags }).catch(() => '');
   const tail = text.trimEnd().split('\n').slice(-logTailLines).join(' | ');
   throw new MusterError(code, message, {
     details: `${logPath}: ${tail || 'empty'}`,

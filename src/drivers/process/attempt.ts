@@ -98,6 +98,8 @@ export function supervisorPid(attempt: Attempt, bootId: string): number | undefi
   const { runner, adoptedFrom, uid } = attempt.facts;
   if (runner) return runner.isGone ? undefined : runner.pid;
   if (!adoptedFrom || !isAlive(adoptedFrom, bootId)) return undefined;
+  // Under root, an attempt without a uid has been finalised, and its claim could name any process.
+  if (uid === undefined && process.getuid?.() === 0) return undefined;
   // Verify the uid, because a command that shares its runner's uid could have written any pid to
   // the claim.
   if (uid !== undefined && processUid(adoptedFrom.pid) !== uid) return undefined;

@@ -229,6 +229,11 @@ function userEntryCommand(host: ExecHost, attempt: Attempt): string[] {
 
 function asUser(host: ExecHost, { facts: { uid } }: Attempt): string[] {
   const { setpriv } = host.programs;
+  if (uid === undefined && process.getuid?.() === 0)
+    throw new MusterError(
+      'PERMISSION_DENIED',
+      'cannot enter an attempt that has no uid of its own',
+    );
   if (uid === undefined) return setpriv ? [setpriv, '--no-new-privs', '--'] : [];
   const ids = ['--reuid', String(uid), '--regid', String(uid), '--clear-groups'];
   return [programOf(host, 'setpriv'), ...ids, '--no-new-privs', '--'];

@@ -1,4 +1,4 @@
-/** A seccomp filter that a Muster subprocess applies to itself before it handles untrusted data. */
+/** Seccomp filters that a Muster process applies to itself before it handles untrusted data. */
 import { ptr } from 'bun:ffi';
 import { openCLibrary } from '../system/libc.ts';
 
@@ -9,6 +9,7 @@ const architectures = {
     seccomp: 317,
     clone: 56,
     socket: 41,
+    ioctl: 16,
     // execve, execveat, kill, ptrace, process_vm_readv, process_vm_writev, chroot, pivot_root, mount,
     // unshare, setns, fork, vfork
     denied: [59, 322, 62, 101, 310, 311, 161, 155, 165, 272, 308, 57, 58],
@@ -18,6 +19,7 @@ const architectures = {
     seccomp: 277,
     clone: 220,
     socket: 198,
+    ioctl: 29,
     // The same order. This architecture has no fork and no vfork.
     denied: [221, 281, 129, 117, 270, 271, 51, 41, 40, 97, 268],
   },
@@ -39,6 +41,8 @@ const eperm = 0x50001;
 const enosys = 0x50026;
 const x32Bit = 0x40000000;
 const cloneThread = 0x10000;
+/** TIOCSTI and TIOCLINUX, from ioctl_tty(2) and ioctl_console(2). */
+const injectingRequests = [0x5412, 0x541c];
 const setNoNewPrivileges = 38;
 const setModeFilter = 1;
 const allThreads = 1;
@@ -56,12 +60,45 @@ export function prepareSyscallFilter({
   readonly allowsSockets: boolean;
 }): () => void {
   if (process.arch !== 'x64' && process.arch !== 'arm64') return () => {};
-  const { audit, seccomp, clone, socket, denied } = architectures[process.arch];
-  const refuse = (numbers: readonly number[], result: number) =>
-    numbers.flatMap((number): Instruction[] => [
-      [jumpIfEqual, 0, 1, number],
-      [finish, 0, 0, result],
-    ]);
+  const { clone, socket, denied } = architectures[process.arch];
+  return prepareFilter(process.arch, [
+    ...refuse(allowsSockets ? denied : [...denied, socket], eperm),
+    ...refuse(unimplemented, enosys),
+    [jumpIfEqual, 0, 3, clone],
+    [load, 0, 0, 16],
+    [jumpIfSet, 1, 0, cloneThread],
+    [finish, 0, 0, eperm],
+  ]);
+}
+
+/**
+ * Stops this process and its descendants from inserting input into a terminal. A process that drops root
+ * could otherwise type commands into the shell that started it.
+ */
+export function forbidTerminalInjection(): void {
+  if (process.arch !== 'x64' && process.arch !== 'arm64') return;
+  const checks = refuse(injectingRequests, eperm);
+  prepareFilter(process.arch, [
+    [jumpIfEqual, 0, checks.length + 1, architectures[process.arch].ioctl],
+    // The kernel uses only the low 32 bits of the request.
+    [load, 0, 0, 24],
+    ...checks,
+  ])();
+}
+
+function refuse(values: readonly number[], result: number): readonly Instruction[] {
+  return values.flatMap((value): Instruction[] => [
+    [jumpIfEqual, 0, 1, value],
+    [finish, 0, 0, result],
+  ]);
+}
+
+/** @param rules Start with the system call number loaded. A call that passes them is allowed. */
+function prepareFilter(
+  architecture: keyof typeof architectures,
+  rules: readonly Instruction[],
+): () => void {
+  const { audit, seccomp } = architectures[architecture];
   // The operands of `load` are offsets in struct seccomp_data.
   const program: readonly Instruction[] = [
     [load, 0, 0, 4],
@@ -69,12 +106,7 @@ export function prepareSyscallFilter({
     [load, 0, 0, 0],
     [jumpIfAtLeast, 0, 1, x32Bit],
     [finish, 0, 0, enosys],
-    ...refuse(allowsSockets ? denied : [...denied, socket], eperm),
-    ...refuse(unimplemented, enosys),
-    [jumpIfEqual, 0, 3, clone],
-    [load, 0, 0, 16],
-    [jumpIfSet, 1, 0, cloneThread],
-    [finish, 0, 0, eperm],
+    ...rules,
     [finish, 0, 0, allow],
   ];
   // One buffer holds struct sock_fprog, followed by the instructions to which it points.

@@ -1,6 +1,6 @@
 /** Stores secrets in files that only the daemon's user can read. */
 import { randomBytes } from 'node:crypto';
-import { chmod, open, readFile, rename, rm, stat } from 'node:fs/promises';
+import { constants, open, readFile, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { toHex } from '../bytes.ts';
 import type { RandomSource } from '../ports/random.ts';
@@ -34,13 +34,21 @@ export async function writePrivateFile(path: string, text: string): Promise<void
  */
 export async function readPrivateFile(path: string): Promise<string | undefined> {
   try {
-    const { mode } = await stat(path);
-    if ((mode & 0o077) !== 0) await chmod(path, fileMode);
+    await resetMode(path);
     return await readFile(path, 'utf8');
   } catch (error) {
     if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return undefined;
     throw error;
   }
+}
+
+/** Follows no symbolic link, because commands that run as root also read the daemon's files. */
+async function resetMode(path: string): Promise<void> {
+  const flags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
+  // The caller's own read reports any error.
+  await using file = await open(path, flags).catch(() => undefined);
+  const found = await file?.stat();
+  if (found?.isFile() && (found.mode & 0o077) !== 0) await file?.chmod(fileMode);
 }
 
 /** Returns the hex secret stored at `path`, creating it if necessary. */

@@ -2,6 +2,7 @@
  * The unprivileged users of a node that was started as root. They need no entry in /etc/passwd. Each
  * user has a group with the same number.
  */
+import { stat } from 'node:fs/promises';
 
 /**
  * The first of the ids. The range 65520–65533 is left unused by systemd and Debian, and it is
@@ -20,3 +21,9 @@ export const serviceUids = {
   /** Clients of image registries. */
   registry: firstUid + 4,
 } as const;
+
+/** Whether this is a data directory that root shares with the daemon, which can create entries in it. */
+export async function isDivided(directory: string): Promise<boolean> {
+  const found = await stat(directory).catch(() => undefined);
+  return found?.uid === 0 && found.gid === serviceUids.daemon && (found.mode & 0o020) !== 0;
+}

@@ -1,7 +1,8 @@
 /** Reads muster.toml. */
-import { readFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { lstat, readFile } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { isDivided } from '../../lib/system/service-users.ts';
 import type { ConfigSources } from './model/config.ts';
 
 /**
@@ -13,8 +14,10 @@ export async function readConfigFile(
 ): Promise<ConfigSources['file']> {
   const path = named ?? join(home, 'muster.toml');
   try {
+    if (await isDivided(dirname(path))) await assertOwnedByRoot(path);
     return { path, text: await readFile(path, 'utf8') };
   } catch (error) {
+    if (error instanceof MusterError) throw error;
     const isMissing = error instanceof Error && 'code' in error && error.code === 'ENOENT';
     if (isMissing && named === null) return null;
     throw new MusterError('INVALID_CONFIG', 'the configuration file cannot be read', {
@@ -23,4 +26,17 @@ export async function readConfigFile(
       cause: error,
     });
   }
+}
+
+/**
+ * Checks a file in a divided data directory, where the daemon can create files but cannot replace root's.
+ * The daemon can also obtain files of other uids, by running a task. Rejects with INVALID_CONFIG or ENOENT.
+ */
+export async function assertOwnedByRoot(path: string): Promise<void> {
+  const { uid } = await lstat(path);
+  if (uid === 0) return;
+  throw new MusterError('INVALID_CONFIG', `${path} must belong to root`, {
+    details: `its owner is uid ${uid}, so a compromised daemon could have created it`,
+    suggestion: `check its content, then delete it or run: chown -h root ${path}`,
+  });
 }

@@ -1,7 +1,8 @@
 /** The data directory (MUSTER_HOME): the location of the store, and disk cleanup. */
-import { readdir, rm, rmdir, statfs } from 'node:fs/promises';
-import { dirname, isAbsolute, join } from 'node:path';
+import { readdir, rmdir, statfs } from 'node:fs/promises';
+import { basename, dirname, isAbsolute, join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
+import { Directory } from '../../lib/linux/directory.ts';
 import { removeTree } from '../../lib/system/remove-tree.ts';
 import { externalAttemptsDirectory } from '../../lib/system/task-paths.ts';
 import type { Store } from './ports.ts';
@@ -64,7 +65,10 @@ export async function freeSpaceForStartup(
   ]);
   const reserves = [store, join(home, 'start')].map(ballastPath);
   for (const path of [join(home, 'cache'), ...attempts, ...oldLogs, ...reserves]) {
-    if (await isFull(dirname(path))) await rm(path, { recursive: true, force: true });
+    if (!(await isFull(dirname(path)))) continue;
+    // Root also runs this, on trees that the daemon controls.
+    using parent = Directory.open(dirname(path));
+    await parent.removeTreeSafely(basename(path));
   }
 }
 

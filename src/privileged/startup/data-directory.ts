@@ -4,14 +4,28 @@
  * The directory belongs to root, and the daemon's group can write to it. The sticky bit keeps the daemon
  * from renaming or deleting root's entries, so the privileged process can rely on their paths. This also
  * migrates a directory that was written entirely by root: by an earlier version, or by `muster restore`.
+ *
+ * The content of the directory is trusted only before it is divided. Afterwards, root's ownership of a new
+ * entry proves nothing, because the daemon can obtain such files from a container.
  */
-import { execFile } from 'node:child_process';
-import { chmod, chown, lstat, mkdir, readdir, rm, stat, symlink } from 'node:fs/promises';
+import {
+  chmod,
+  chown,
+  lchown,
+  lstat,
+  mkdir,
+  readdir,
+  rm,
+  stat,
+  symlink,
+  writeFile,
+} from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { promisify } from 'node:util';
 import { groupSocketDirectory, groupSocketPath } from '../../lib/data-directory.ts';
-import { MusterError } from '../../lib/errors.ts';
-import { serviceUids } from '../../lib/system/service-users.ts';
+import { MusterError, succeeds } from '../../lib/errors.ts';
+import { Directory } from '../../lib/linux/directory.ts';
+import { isDivided, serviceUids } from '../../lib/system/service-users.ts';
+import { assertOwnedByRoot } from '../../platform/config/config-file.ts';
 import { writeApprovedShares } from '../approved-shares.ts';
 
 const { daemon } = serviceUids;
@@ -37,8 +51,7 @@ const rootDirectories = [
  * @param store Path of the store's database, which may be outside the data directory.
  */
 export async function divideDataDirectory(home: string, store: string): Promise<void> {
-  await chown(home, 0, daemon);
-  await chmod(home, 0o1771);
+  const isTrusted = !(await isDivided(home));
   for (const [name, gid, mode] of rootDirectories) {
     const path = join(home, name);
     await assertNotPlanted(path);
@@ -46,14 +59,18 @@ export async function divideDataDirectory(home: string, store: string): Promise<
     await chown(path, 0, gid);
     await chmod(path, mode);
   }
-  await shareConfigFile(join(home, 'muster.toml'));
-  await adoptSharesOfRoot(home);
+  await reserveConfigFile(join(home, 'muster.toml'), isTrusted);
+  if (isTrusted) await adoptShares(home);
   const logs = join(home, 'logs');
-  await giveTo(daemon, [
+  const entries = [
     ...(await entriesOf(home, (name) => daemonEntries.test(name))),
     ...(await entriesOf(logs, (name) => name.startsWith('muster.log'))),
     ...(await storeEntries(home, store)),
-  ]);
+  ];
+  for (const path of entries) await giveToDaemon(path, isTrusted);
+  // These come last, so that an interrupted migration is resumed at the next start.
+  await chown(home, 0, daemon);
+  await chmod(home, 0o1771);
 }
 
 /** Rejects if a service user owns the path, which a compromised process could have created. */
@@ -66,11 +83,18 @@ export async function assertNotPlanted(path: string): Promise<void> {
   });
 }
 
-/** Lets the daemon read the configuration file, which is part of a backup. */
-async function shareConfigFile(path: string): Promise<void> {
-  const found = await lstat(path).catch(() => undefined);
-  if (!found?.isFile() || (found.mode & 0o004) !== 0) return;
-  await chown(path, found.uid, daemon);
+/**
+ * Creates an empty configuration file if there is none, so that the daemon cannot create one. Lets the
+ * daemon read the file, which is part of a backup.
+ */
+async function reserveConfigFile(path: string, isTrusted: boolean): Promise<void> {
+  // Other users read the file in `muster doctor`, so override the umask.
+  if (await succeeds(writeFile(path, '', { flag: 'wx' }))) await chmod(path, 0o644);
+  if (isTrusted) await lchown(path, 0, 0);
+  await assertOwnedByRoot(path);
+  const found = await lstat(path);
+  if (!found.isFile() || (found.mode & 0o004) !== 0) return;
+  await chown(path, 0, daemon);
   await chmod(path, (found.mode & 0o700) | 0o040);
 }
 
@@ -89,15 +113,14 @@ async function entriesOf(directory: string, isMatch: (name: string) => boolean) 
   return names.filter(isMatch).map((name) => join(directory, name));
 }
 
-/**
- * Changes the owner of each tree that the user does not own yet. chown(1) follows no symbolic links and
- * changes a directory after its content, so an interrupted migration is resumed at the next start.
- */
-export async function giveTo(uid: number, paths: readonly string[]): Promise<void> {
-  const owners = await Promise.all(paths.map(async (path) => (await lstat(path)).uid));
-  const foreign = paths.filter((_, index) => owners[index] !== uid);
-  if (foreign.length === 0) return;
-  await promisify(execFile)('chown', ['-hR', `${uid}:${uid}`, '--', ...foreign]);
+/** Changes the owner of a tree, unless the daemon owns it already. Follows no symbolic links. */
+async function giveToDaemon(path: string, isTrusted: boolean): Promise<void> {
+  using parent = Directory.open(dirname(path));
+  const name = basename(path);
+  if ((parent.stat(name)?.uid ?? daemon) === daemon) return;
+  if (isTrusted) await parent.chownTree(name, daemon);
+  // This skips a hard link to a file outside the tree.
+  else await parent.changeTree(name, () => ({ uid: daemon }));
 }
 
 /** Prepares the location of the socket for members of `socket_group`. */
@@ -110,7 +133,7 @@ export async function prepareGroupSocket(): Promise<void> {
 }
 
 /** Approves the shares in lending rules that root wrote: an earlier version, or `muster restore`. */
-async function adoptSharesOfRoot(home: string): Promise<void> {
+async function adoptShares(home: string): Promise<void> {
   const file = await lstat(join(home, 'lending.json')).catch(() => undefined);
   if (!file?.isFile() || file.uid !== 0) return;
   const { JsonLendingFile } = await import('../../cluster/lending/rules-file.ts');
