@@ -29,8 +29,10 @@ import { type TestBed, useTestBed } from './support/test-bed.ts';
 
 const withMemory = { env: { MUSTER_MEMORY_LEND: '16m' } };
 
-/** Returns the uid and command line of each process that has a listening TCP socket or a UDP socket. */
-function listeners({ machine }: MusterNode): readonly { uid: number; commandLine: string }[] {
+/** Returns each process that has a listening TCP socket or a UDP socket. */
+function listeners({
+  machine,
+}: MusterNode): readonly { pid: number; uid: number; commandLine: string }[] {
   return machine.processes().flatMap(({ pid, commandLine }) => {
     try {
       const rows = (table: string) =>
@@ -48,7 +50,7 @@ function listeners({ machine }: MusterNode): readonly { uid: number; commandLine
       if (!targets.some((target) => sockets.includes(target))) return [];
       const [, ...uids] =
         /^Uid:\s+(\d+)\s+(\d+)\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'latin1')) ?? [];
-      return [{ uid: Math.min(...uids.map(Number)), commandLine }];
+      return [{ pid, uid: Math.min(...uids.map(Number)), commandLine }];
     } catch {
       // The process exited during the scan.
       return [];
@@ -122,17 +124,32 @@ describe('privilege separation', () => {
     const server = ['python3', '-m', 'http.server', '8000'];
     await node.expect('deploy', 'web', '--port', '8000', '--', ...server);
     await node.expect('mem', 'alloc', '1m');
-    const all = await until('the gateway listens', () => {
+    // slirp4netns holds a UDP socket on the host for the task's datagrams, even if they have no route.
+    const sender = `import socket, time
+client = socket.socket(type=socket.SOCK_DGRAM)
+while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
+    const task = await node.submit(['--network'], 'python3', '-c', sender);
+    const all = await until('the gateway and slirp4netns listen', () => {
       const found = listeners(node);
-      return found.some(({ commandLine }) => commandLine.includes('__gateway')) && found;
+      const has = (name: string) => found.some(({ commandLine }) => commandLine.includes(name));
+      return has('__gateway') && has('slirp4netns') && found;
     });
     assert.deepEqual(
       all.filter(({ uid }) => uid === 0),
       [],
     );
     const uidOf = (name: string) => all.find(({ commandLine }) => commandLine.includes(name))?.uid;
-    const { daemon, gateway, memory } = serviceUids;
+    const { daemon, gateway, memory, egress } = serviceUids;
     assert.deepEqual(['__daemon', '__gateway', '__memory'].map(uidOf), [daemon, gateway, memory]);
+    const router = all.find(({ commandLine }) => commandLine.includes('slirp4netns'));
+    const status = readFileSync(`/proc/${router?.pid}/status`, 'latin1');
+    assert.match(status, new RegExp(`^Uid:\\t\\d+(\\t${egress}){3}\\nGid:(\\t${egress}){4}$`, 'm'));
+    // Capabilities in another user namespace do not apply to the host.
+    assert.notEqual(
+      readlinkSync(`/proc/${router?.pid}/ns/user`),
+      readlinkSync('/proc/self/ns/user'),
+    );
+    await node.expect('tasks', 'cancel', task);
     await node.expect('services', 'remove', 'web', '--yes');
   });
 

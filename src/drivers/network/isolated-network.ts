@@ -12,6 +12,7 @@ import { text } from 'node:stream/consumers';
 import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
+import { serviceUids } from '../../lib/system/service-users.ts';
 import type { ExecHost, Programs } from '../process/host-types.ts';
 
 /** A network namespace with only a loopback device. It exists as long as it contains a process. */
@@ -38,6 +39,13 @@ const placeholderScript = `{ echo 0 >/proc/sys/net/ipv4/ip_unprivileged_port_sta
 echo "$$"
 read -r line`;
 
+/** The options of setpriv that switch from root to the user of slirp4netns. */
+const asEgressUser = [
+  `--reuid=${serviceUids.egress}`,
+  `--regid=${serviceUids.egress}`,
+  '--clear-groups',
+];
+
 /**
  * Creates a network namespace that a runner reuses for its attempts. Creating one per attempt would
  * account for a fifth of the sandbox's cost. Uses bwrap because it also brings up the loopback
@@ -47,10 +55,17 @@ read -r line`;
  * confine itself. The runner gets a nested user namespace with its usual ids, so neither it nor a
  * task has capabilities over the network.
  *
+ * With root, a network with outbound access is created in the same way by the egress user, so that
+ * slirp4netns needs no capabilities over the host. The runner does not join that user namespace.
+ *
+ * @param hasEgress Whether `openEgress` will be called for this network.
  * @throws UNAVAILABLE if this process lacks permission or a required program is missing
  */
-export async function makeEmptyNetwork(programs: Programs): Promise<EmptyNetwork> {
-  const { bwrap, nsenter, sh, unshare } = programs;
+export async function makeEmptyNetwork(
+  programs: Programs,
+  { hasEgress = false } = {},
+): Promise<EmptyNetwork> {
+  const { bwrap, nsenter, setpriv, sh, unshare } = programs;
   const unavailable = (details: string) =>
     new MusterError('UNAVAILABLE', 'cannot create a network namespace for the sandbox', {
       details,
@@ -58,11 +73,17 @@ export async function makeEmptyNetwork(programs: Programs): Promise<EmptyNetwork
   if (!bwrap || !nsenter || !sh || !unshare)
     throw unavailable('bwrap, nsenter, unshare or sh is not installed');
   const [uid, gid] = [process.getuid?.(), process.getgid?.()];
-  const owner = uid === 0 ? [] : ['--unshare-user', '--uid', '0', '--gid', '0'];
+  const inUserNamespace = [bwrap, '--unshare-user', '--uid', '0', '--gid', '0'] as const;
+  let creator: readonly [string, ...string[]] = uid === 0 ? [bwrap] : inUserNamespace;
+  if (uid === 0 && hasEgress) {
+    if (!setpriv) throw noEgress('setpriv is not installed');
+    creator = [setpriv, ...asEgressUser, '--', ...inUserNamespace];
+  }
+  const [program, ...options] = creator;
   const command = [sh, '-c', placeholderScript];
   const child = spawn(
-    bwrap,
-    [...owner, '--unshare-net', '--dev-bind', '/', '/', '--', ...command],
+    program,
+    [...options, '--unshare-net', '--dev-bind', '/', '/', '--', ...command],
     {
       stdio: ['pipe', 'pipe', 'pipe'],
       env: {},
@@ -128,23 +149,24 @@ export async function openExitPipe({ programs, attemptsDirectory }: ExecHost): P
  * the host, so no routes, addresses or firewall rules are needed, and inbound connections are
  * impossible. It rejects connections to the host's loopback addresses.
  *
- * @param pid A process in the network namespace and, without root, in the user namespace that owns it.
- * @param uid The attempt's own uid, if it has one. slirp4netns is then killed with the attempt.
+ * @param pid A process in the network namespace and in the user namespace that owns it.
+ * @param uid The attempt's own uid, if it has one. It becomes the real uid of slirp4netns, which is
+ *   then killed with the attempt.
  * @throws UNAVAILABLE if slirp4netns cannot be started
  */
 export async function openEgress(
-  { slirp4netns, setpriv }: Programs,
+  programs: Programs,
   pid: number,
   uid: number | undefined,
   { reader }: ExitPipe,
 ): Promise<void> {
+  const { slirp4netns } = programs;
   if (!slirp4netns) throw noEgress('slirp4netns is not installed');
-  if (!setpriv) throw noEgress('setpriv is not installed');
   const options = ['--configure', '--mtu=65520', '--disable-host-loopback'];
   const isolation = ['--enable-sandbox', '--enable-seccomp'];
-  const user = uid === undefined ? [] : ['--ruid', String(uid)];
   const command = [slirp4netns, ...options, ...isolation, '--ready-fd=3', '--exit-fd=4'];
-  const child = spawn(setpriv, [...user, '--', ...command, String(pid), 'tap0'], {
+  const [program, ...prefix] = withoutRoot(programs, uid);
+  const child = spawn(program, [...prefix, ...command, String(pid), 'tap0'], {
     stdio: ['ignore', 'ignore', 'ignore', 'pipe', reader],
     detached: true,
     env: {},
@@ -157,6 +179,41 @@ export async function openEgress(
   );
   child.stdio[3]?.once('data', () => resolve());
   await promise;
+}
+
+/**
+ * Runs `"$@"` with a /dev/net/tun that every user can open. udev sets that mode on most machines.
+ * Elsewhere, the script replaces the device file in its own mount namespace.
+ */
+const openTunScript = `mount=$1 mknod=$2 setpriv=$3; shift 3
+if [ -w /dev/net/tun ] && ! "$setpriv" ${asEgressUser.join(' ')} -- "$0" -c '[ -w /dev/net/tun ]'; then
+  "$mount" -n -t tmpfs -o mode=755 tmpfs /dev/net && "$mknod" -m 666 /dev/net/tun c 10 200 || exit
+fi
+exec "$setpriv" "$@"`;
+
+/** Returns the command prefix for slirp4netns. With root, it switches to the egress user. */
+function withoutRoot(
+  { mknod = 'mknod', mount = 'mount', setpriv, sh, unshare }: Programs,
+  realUid: number = serviceUids.egress,
+): readonly [string, ...string[]] {
+  if (!setpriv || !sh || !unshare) throw noEgress('setpriv, sh or unshare is not installed');
+  if (process.getuid?.() !== 0) return [setpriv, '--'];
+  const { egress } = serviceUids;
+  const ids = [`--ruid=${realUid}`, `--euid=${egress}`, `--regid=${egress}`, '--clear-groups'];
+  return [
+    unshare,
+    '--mount',
+    '--',
+    sh,
+    '-c',
+    openTunScript,
+    sh,
+    mount,
+    mknod,
+    setpriv,
+    ...ids,
+    '--',
+  ];
 }
 
 function noEgress(details: string): MusterError {

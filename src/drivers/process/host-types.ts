@@ -59,6 +59,7 @@ export const programNames = [
   'env',
   'mkfifo',
   'mknod',
+  'mount',
   'setsid',
   'setpriv',
   'unshare',

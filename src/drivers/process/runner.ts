@@ -294,8 +294,10 @@ export async function startRunner(
   network: RunnerNetwork,
   onGone: (runner: Runner) => void,
 ): Promise<Runner> {
-  using exitPipe = network === 'online' ? await openExitPipe(host) : undefined;
-  const namespace = network === 'host' ? undefined : await makeEmptyNetwork(host.programs);
+  const hasEgress = network === 'online';
+  using exitPipe = hasEgress ? await openExitPipe(host) : undefined;
+  const namespace =
+    network === 'host' ? undefined : await makeEmptyNetwork(host.programs, { hasEgress });
   const release = () => namespace?.release();
   const command = host.runnerCommand(slot);
   let runner: Runner;

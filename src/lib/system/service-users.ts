@@ -20,6 +20,8 @@ export const serviceUids = {
   files: firstUid + 3,
   /** Clients of image registries. */
   registry: firstUid + 4,
+  /** slirp4netns, which gives attempts outbound access. */
+  egress: firstUid + 5,
 } as const;
 
 /** Whether this is a data directory that root shares with the daemon, which can create entries in it. */
