@@ -1,6 +1,5 @@
-/** Tests of the Hypercore routes: forwarding, malformed gRPC messages and CSRF protection. */
+/** Tests of the Hypercore routes: forwarding, malformed gRPC messages and authorisation. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { connect, type IncomingHttpHeaders } from 'node:http2';
 import { after, before, test } from 'node:test';
 import { audit } from '../../../cluster/enrolment/testing/cluster.ts';
@@ -37,22 +36,26 @@ async function call(
   server: ApiServer,
   name: string,
   body: Buffer,
+  apiKey = key,
 ): Promise<readonly [number, number]> {
   const session = connect(`https://127.0.0.1:${server.port}`, { rejectUnauthorized: false });
   const stream = session.request({
     ':method': 'POST',
     ':path': `/cluster.services.api.ClusterService/${name}`,
     'content-type': 'application/grpc',
-    authorization: `Bearer ${key}`,
+    authorization: `Bearer ${apiKey}`,
     te: 'trailers',
   });
-  const trailers = once(stream, 'trailers');
+  const { promise: trailers, resolve, reject } = Promise.withResolvers<IncomingHttpHeaders>();
+  stream.on('trailers', resolve).on('error', reject);
+  // A response without a body may carry its status in the headers.
+  stream.on('response', (headers) => 'grpc-status' in headers && resolve(headers));
   let bytes = 0;
   stream.on('data', (chunk: Buffer) => {
     bytes += chunk.length;
   });
   stream.end(body);
-  const [{ 'grpc-status': status }] = (await trailers) as [IncomingHttpHeaders];
+  const { 'grpc-status': status } = await trailers;
   session.close();
   return [Number(status), bytes];
 }
@@ -83,6 +86,23 @@ test('malformed and compressed gRPC messages are rejected with the matching stat
       [status, 0],
       body.toString('hex'),
     );
+  }
+});
+
+test('a Hypercore client is limited to the role and scopes of its key', async () => {
+  const json = { name: 'scoped', role: 'admin', scopes: ['nodes'] };
+  const created = await client.call('POST', '/api/v1/keys', {
+    key: await cluster.key('admin'),
+    json,
+  });
+  const { key: scoped } = created.json.data as { key: string };
+  const permissionDenied = 7;
+  for (const limited of [await cluster.key('viewer'), scoped]) {
+    for (const server of [cluster.apiServer, forwarding]) {
+      const [status] = await call(server, 'Stop', framed(Buffer.from('\n\u0003web')), limited);
+      assert.equal(status, permissionDenied);
+    }
+    assert.equal((await client.call('GET', '/stop?id=web', { key: limited })).status, 403);
   }
 });
 
