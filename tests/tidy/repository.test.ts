@@ -16,6 +16,7 @@ import { featureDependencies, importRules } from './import-rules.ts';
 import { lateAwaits } from './late-awaits.ts';
 import { lockFile } from './lock-file.ts';
 import { privilegedPaths } from './privileged-paths.ts';
+import { promisedTests } from './promised-tests.ts';
 import { retiredTerms } from './retired-terms.ts';
 import { rootEntries } from './root-entries.ts';
 import { type Finding, repositoryFiles, type SourceFile } from './source.ts';
@@ -47,6 +48,7 @@ const rules: Readonly<Record<string, Rule>> = {
   'every source file starts with a comment': fileHeaders,
   'every directory of src has a README': featureReadmes,
   'links in Markdown files resolve': docLinks,
+  'every security promise names a test that exists': promisedTests,
   'comment lines are within the length limit': lineLength,
   'no file has markers of unfinished work': leftoverMarks,
   'no file contains machine-specific paths or registry hosts': leaks,
