@@ -16,6 +16,18 @@ const sizeDigitsMax = 13;
  * data.
  */
 const metadataBytesMax = 8192;
+const token = "[!#$%&'*+.^_`|~0-9A-Za-z-]+";
+const quotedString = String.raw`"(?:[^"\\]|\\.)*"`;
+/**
+ * The extensions of a chunk, after the first semicolon. With an unterminated quoted string, some parsers
+ * would not end the line where this one does.
+ */
+const extensionLine = new RegExp(`^(?:${token}(?:=(?:${token}|${quotedString}))?(?:;(?!$)|$))+$`);
+/** The start of a trailer field. Fields that affect framing or the connection are not allowed there. */
+const trailerLine = new RegExp(
+  `^(?!(?:content-length|transfer-encoding|(?:proxy-)?connection|upgrade):)${token}:`,
+  'i',
+);
 const cr = 13;
 const lf = 10;
 
@@ -30,8 +42,8 @@ export class BodyReader {
   readonly #isChunked: boolean;
   #digits = 0;
   #metadataBytes = 0;
-  /** Length of the current trailer line. */
-  #lineLength = 0;
+  /** The current trailer line, or the extensions of the current chunk. */
+  #line = '';
   #last = 0;
 
   constructor(framing: Framing) {
@@ -75,12 +87,14 @@ export class BodyReader {
       case 'size':
         return this.#size(byte);
       case 'extension':
-        if (byte === cr) this.#state = 'size-end';
-        return byte === cr || this.#acceptMetadata(byte);
+        if (byte !== cr) return this.#acceptMetadata(byte);
+        this.#state = 'size-end';
+        return extensionLine.test(this.#line);
       case 'size-end':
         this.#state = this.#remaining === 0 ? 'trailer' : 'data';
         this.#digits = 0;
         this.#metadataBytes = 0;
+        this.#line = '';
         return byte === lf;
       case 'data-end':
         if (byte === lf) this.#state = 'size';
@@ -105,17 +119,17 @@ export class BodyReader {
   #trailer(byte: number, last: number): boolean {
     if (last === cr) {
       if (byte !== lf) return false;
-      if (this.#lineLength === 0) this.#state = 'done';
-      this.#lineLength = 0;
+      if (this.#line === '') this.#state = 'done';
+      this.#line = '';
       return true;
     }
-    if (byte === cr) return true;
-    this.#lineLength += 1;
+    if (byte === cr) return this.#line === '' || trailerLine.test(this.#line);
     return this.#acceptMetadata(byte);
   }
 
   #acceptMetadata(byte: number): boolean {
     this.#metadataBytes += 1;
+    this.#line += String.fromCharCode(byte);
     return this.#metadataBytes <= metadataBytesMax && (byte === 9 || (byte >= 32 && byte !== 127));
   }
 }

@@ -75,6 +75,7 @@ const forbidden = /[^\t -~\u0080-\u00FF]/;
 const requestLine =
   /^([!#$%&'*+.^_`|~0-9A-Za-z-]+) ([!-~\u0080-\u00FF]+) HTTP\/1\.([01])(?=\r\n|$)/;
 const statusLine = /^HTTP\/1\.([01]) ([1-5]\d\d)(?: ([^\r\n]*))?(?=\r\n|$)/;
+const nonAscii = /[\u0080-\u00FF]/g;
 const absoluteTarget = /^https?:\/\/([^/?#]*)(.*)$/i;
 /** `Connection` options that do not name additional hop-by-hop headers. */
 const standardConnectionOptions = new Set(['', 'close', 'keep-alive', 'upgrade']);
@@ -113,7 +114,8 @@ export function readRequest(text: string): RequestHead | HeadError {
   }
   return {
     method,
-    target,
+    // Some clients send UTF-8 in the target, which strict servers reject unless it is percent-encoded.
+    target: target.replace(nonAscii, (byte) => `%${byte.charCodeAt(0).toString(16).toUpperCase()}`),
     host,
     supportsChunked: !isHttp10,
     lines: read.lines,

@@ -1,22 +1,16 @@
-/** The multicast DNS messages (RFC 6762) that the gateway reads and sends, encoded with dns-packet. */
-import {
-  type Answer,
-  AUTHORITATIVE_ANSWER,
-  type DecodedPacket,
-  decode,
-  encode,
-  type RecordType,
-} from 'dns-packet';
+/**
+ * The multicast DNS messages (RFC 6762) that the gateway reads and sends. They are encoded with
+ * dns-packet but not decoded with it, because it expands every name and record, which lets one crafted
+ * packet use milliseconds of CPU time.
+ */
+import { type Answer, AUTHORITATIVE_ANSWER, encode, type RecordType } from 'dns-packet';
 
 const headerBytes = 12;
 /** Maximum size of an mDNS message (RFC 6762 §17). */
 const messageBytesMax = 9000;
 /** At most this many questions, and this many records, of a message are decoded. */
 const entriesMax = 64;
-/**
- * Maximum length of a chain of DNS name compression pointers. Real encoders point at labels, not at
- * other pointers, so their chains have length 1.
- */
+/** Maximum number of compression pointers in one name. Real encoders use at most one per label. */
 const pointerChainMax = 16;
 /** Gateways add this TXT record to their responses, to distinguish them from a host that owns the name. */
 const gatewayMarker = 'muster';
@@ -27,17 +21,23 @@ const gatewayMarker = 'muster';
 const ttlSeconds = 60;
 /** The TTL in responses to legacy unicast queries (RFC 6762 §6.7). */
 const legacyTtlSeconds = 10;
-/** dns-packet's name for class IN with the unicast-response bit set (RFC 6762 §5.4). */
-const unicastClass = 'UNKNOWN_32769';
+const classInternet = 1;
+/** In the class of a question, this bit requests a unicast response (RFC 6762 §5.4). */
+const unicastBit = 0x8000;
+const recordTypes = { A: 1, TXT: 16 } as const;
+/** A length byte of at least this value starts a compression pointer. */
+const pointerByte = 0xc0;
+const labelBytesMax = 63;
 
 export interface MdnsQuestion {
   /** In lower case, without a trailing dot. */
   readonly name: string;
-  readonly type: RecordType;
+  readonly type: number;
   /** The sender requests a unicast response. */
   readonly isUnicast: boolean;
 }
 
+/** Contains only names with two labels, such as `web.local`, because no other name can be a service's. */
 export interface MdnsMessage {
   readonly id: number;
   readonly questions: readonly MdnsQuestion[];
@@ -47,72 +47,89 @@ export interface MdnsMessage {
 
 /** Returns undefined for a malformed message. Never throws. */
 export function readMdns(bytes: Uint8Array): MdnsMessage | undefined {
-  const packet = decodeBounded(bytes);
-  if (packet === undefined) return undefined;
-  const { id = 0, questions = [], answers = [], authorities = [], additionals = [] } = packet;
-  if (packet.type === 'query') {
-    const supported = questions.flatMap(({ name, type, class: kind }) => {
-      const isUnicast = String(kind) === unicastClass;
-      return isUnicast || kind === 'IN' ? [{ name: name.toLowerCase(), type, isUnicast }] : [];
-    });
-    return { id, questions: supported, answers: [] };
-  }
-  const names = new Set<string>();
-  const marked = new Set<string>();
-  for (const record of [...answers, ...authorities, ...additionals]) {
-    const name = record.name.toLowerCase();
-    if (record.type === 'A') names.add(name);
-    if (record.type === 'TXT' && String([record.data].flat()[0]) === gatewayMarker)
-      marked.add(name);
-  }
-  return {
-    id,
-    questions: [],
-    answers: [...names].map((name) => ({ name, isGateway: marked.has(name) })),
-  };
-}
-
-/**
- * Decodes a message in linear time. On its own, dns-packet takes quadratic time for a message in which many
- * names refer to one long chain of compression pointers.
- */
-function decodeBounded(bytes: Uint8Array): DecodedPacket | undefined {
   if (bytes.length < headerBytes || bytes.length > messageBytesMax) return undefined;
-  const message = Buffer.from(bytes);
-  if (hasLongPointerChain(message)) return undefined;
-  // Limit how many entries dns-packet decodes, by lowering the counts in the header of this copy.
-  // The records of a query are not needed, so their counts become 0.
-  const questions = message.readUInt16BE(4);
-  const isResponse = message.readUInt8(2) >= 0x80;
-  let recordsLeft = isResponse && questions <= entriesMax ? entriesMax : 0;
-  message.writeUInt16BE(Math.min(questions, entriesMax), 4);
-  for (const offset of [6, 8, 10]) {
-    const count = Math.min(message.readUInt16BE(offset), recordsLeft);
-    message.writeUInt16BE(count, offset);
-    recordsLeft -= count;
-  }
   try {
-    return decode(message);
+    return readMessage(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length));
   } catch {
     return undefined;
   }
 }
 
-/**
- * Returns whether the message has a chain of compression pointers longer than `pointerChainMax`. It
- * tests every offset instead of parsing the message, which is safe because other data does not form
- * long chains by chance.
- */
-function hasLongPointerChain(message: Buffer): boolean {
-  const lengths = new Uint8Array(message.length);
-  for (let at = 0; at + 1 < message.length; at++) {
-    const target = message.readUInt16BE(at) - 0xc000;
-    if (target < 0 || target >= at) continue;
-    const length = (lengths[target] ?? 0) + 1;
-    if (length > pointerChainMax) return true;
-    lengths[at] = length;
+/** Throws if the message is malformed or truncated. */
+function readMessage(message: Buffer): MdnsMessage {
+  const id = message.readUInt16BE(0);
+  const questionCount = message.readUInt16BE(4);
+  const questions: MdnsQuestion[] = [];
+  let at = headerBytes;
+  for (let index = 0; index < Math.min(questionCount, entriesMax); index++) {
+    const name = shortNameAt(message, at);
+    at = endOfName(message, at) + 4;
+    const type = message.readUInt16BE(at - 4);
+    const kind = message.readUInt16BE(at - 2);
+    if (name !== null && (kind & ~unicastBit) === classInternet)
+      questions.push({ name, type, isUnicast: kind >= unicastBit });
   }
-  return false;
+  if (message.readUInt8(2) < 0x80) return { id, questions, answers: [] };
+  return { id, questions: [], answers: questionCount > entriesMax ? [] : readAnswers(message, at) };
+}
+
+function readAnswers(message: Buffer, start: number): MdnsMessage['answers'] {
+  const count = message.readUInt16BE(6) + message.readUInt16BE(8) + message.readUInt16BE(10);
+  const names = new Set<string>();
+  const marked = new Set<string>();
+  let at = start;
+  for (let index = 0; index < Math.min(count, entriesMax); index++) {
+    const name = shortNameAt(message, at);
+    // The name is followed by the type, class, TTL and data length.
+    const fields = endOfName(message, at);
+    const type = message.readUInt16BE(fields);
+    const data = fields + 10;
+    at = data + message.readUInt16BE(data - 2);
+    if (at > message.length) throw new RangeError('truncated record');
+    if (name === null) continue;
+    if (type === recordTypes.A) names.add(name);
+    const isMarker =
+      type === recordTypes.TXT && at > data && labelAt(message, data) === gatewayMarker;
+    if (isMarker) marked.add(name);
+  }
+  return [...names].map((name) => ({ name, isGateway: marked.has(name) }));
+}
+
+/** Returns the offset after a name, without following its compression pointer. */
+function endOfName(message: Buffer, start: number): number {
+  for (let at = start; ; ) {
+    const length = message.readUInt8(at);
+    if (length === 0) return at + 1;
+    if (length >= pointerByte) return at + 2;
+    if (length > labelBytesMax) throw new RangeError('invalid label');
+    at += length + 1;
+  }
+}
+
+/** Returns a name in lower case, or null unless it has exactly two labels. */
+function shortNameAt(message: Buffer, start: number): string | null {
+  const offsets: number[] = [];
+  let pointers = 0;
+  for (let at = start; offsets.length <= 2; ) {
+    const length = message.readUInt8(at);
+    if (length === 0) break;
+    if (length >= pointerByte) {
+      pointers += 1;
+      if (pointers > pointerChainMax) throw new RangeError('too many compression pointers');
+      at = message.readUInt16BE(at) & 0x3fff;
+    } else {
+      if (length > labelBytesMax) throw new RangeError('invalid label');
+      offsets.push(at);
+      at += length + 1;
+    }
+  }
+  if (offsets.length !== 2) return null;
+  return offsets.map((at) => labelAt(message, at).toLowerCase()).join('.');
+}
+
+/** Returns the string whose length byte is at this offset. */
+function labelAt(message: Buffer, at: number): string {
+  return message.toString('latin1', at + 1, at + 1 + message.readUInt8(at));
 }
 
 /** Encodes a query for all records of a name. */
@@ -129,7 +146,7 @@ export function mdnsQuery(name: string): Uint8Array {
 export function mdnsResponse(
   name: string,
   address: string,
-  question?: { readonly id: number; readonly type: RecordType },
+  question?: { readonly id: number; readonly type: number },
 ): Uint8Array {
   const ttl = question ? legacyTtlSeconds : ttlSeconds;
   const additionals: Answer[] = [
@@ -141,7 +158,8 @@ export function mdnsResponse(
     type: 'response',
     id: question?.id ?? 0,
     flags: AUTHORITATIVE_ANSWER,
-    questions: question ? [{ name, type: question.type }] : [],
+    // dns-packet accepts any type number in this form, but its type declarations omit it.
+    questions: question ? [{ name, type: `UNKNOWN_${question.type}` as RecordType }] : [],
     answers: [{ name, ttl, type: 'A', data: address }],
     additionals,
   });

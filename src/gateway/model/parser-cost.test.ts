@@ -1,43 +1,16 @@
 /** Tests that the CPU time of the parsers for unauthenticated input is linear in the size of the input. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { assertLinear, assertNoCostlier } from '../../../tests/support/cpu-cost.ts';
 import { parseChallenge } from '../../drivers/images/model/reference.ts';
 import { canonicalAddress } from '../../lib/ip-address.ts';
+import { BodyReader } from './body-reader.ts';
 import { ClientHelloReader } from './client-hello.ts';
 import { HeadBuffer } from './head-buffer.ts';
 import { HeadError, readRequest, readResponseHead } from './http1.ts';
-import { readMdns } from './mdns.ts';
+import { mdnsResponse, readMdns } from './mdns.ts';
 import { serviceOfHost } from './routes.ts';
 import { upstreamHttp2Headers, upstreamRequestHead } from './upstream-request.ts';
-
-const scale = 32;
-/** The ratio is about 1 for a linear parser and approaches `scale` for a quadratic one. */
-const ratioMax = 4;
-
-function cpuMicroseconds(work: () => unknown, times: number): number {
-  const before = process.cpuUsage();
-  for (let count = 0; count < times; count++) work();
-  const { user, system } = process.cpuUsage(before);
-  return user + system;
-}
-
-/**
- * Compares one large input with `scale` small inputs of the same total size. Garbage collection and
- * compilation only add time, so the comparison uses the minimum of several runs.
- */
-function assertLinear(name: string, bytes: number, prepare: (bytes: number) => () => unknown) {
-  const small = prepare(bytes / scale);
-  const large = prepare(bytes);
-  let smallCost = Number.POSITIVE_INFINITY;
-  let largeCost = Number.POSITIVE_INFINITY;
-  for (let run = 0; run < 10; run++) {
-    smallCost = Math.min(smallCost, cpuMicroseconds(small, scale));
-    largeCost = Math.min(largeCost, cpuMicroseconds(large, 1));
-    // The constant covers the resolution of the measurement.
-    if (run >= 2 && largeCost <= ratioMax * smallCost + 200) return;
-  }
-  assert.fail(`${name}: ${largeCost} µs for one large input, ${smallCost} µs for small inputs`);
-}
 
 function proxy(head: string): void {
   const request = readRequest(head);
@@ -135,4 +108,47 @@ test('an mDNS name with a long chain of compression pointers is rejected', () =>
   };
   assert.notEqual(readMdns(response(10)), undefined);
   assert.equal(readMdns(response(4000)), undefined);
+});
+
+test('a crafted mDNS packet costs no more per byte than an ordinary one', () => {
+  const record = (owner: Buffer, type: number, data: Buffer) => {
+    const fields = Buffer.from([0, type, 0, 1, 0, 0, 0, 0, data.length >> 8, data.length & 255]);
+    return Buffer.concat([owner, fields, data]);
+  };
+  const header = (count: number) => Buffer.from([0, 0, 0x84, 0, 0, 0, 0, count, 0, 0, 0, 0]);
+  const longName = Buffer.from(`${'\x01a'.repeat(126)}\0`);
+  const pointer = Buffer.from([0xc0, 12]);
+  const soa = record(pointer, 6, Buffer.concat([pointer, pointer, Buffer.alloc(20)]));
+  const bitmaps = Buffer.alloc(34 * 250, Buffer.from([1, 32, ...Buffer.alloc(32, 255)]));
+  const packets = {
+    'long names': [
+      header(64),
+      record(longName, 1, Buffer.alloc(4)),
+      ...Array<Buffer>(63).fill(soa),
+    ],
+    'NSEC bitmaps': [header(1), record(longName, 47, Buffer.concat([pointer, bitmaps]))],
+  };
+  const ordinary = mdnsResponse('web.local', '10.0.0.7');
+  for (const [name, parts] of Object.entries(packets)) {
+    const packet = Buffer.concat(parts);
+    assert.notEqual(readMdns(packet), undefined);
+    const times = Math.ceil(packet.length / ordinary.length);
+    assertNoCostlier(
+      name,
+      () => readMdns(packet),
+      () => readMdns(ordinary),
+      times,
+    );
+  }
+});
+
+test('chunk extensions and trailers take linear time', () => {
+  for (const template of ['1;@\r\n', '1;a="@\r\n', '0\r\n@\r\n', '0\r\na:@\r\n']) {
+    for (const unit of ['a', 'a;', 'a=a;', ' ', '\\\\']) {
+      assertLinear(JSON.stringify([template, unit]), 7680, (bytes) => {
+        const body = Buffer.from(template.replace('@', unit.repeat(bytes / unit.length)));
+        return () => new BodyReader({ kind: 'chunked' }).read(body, 0);
+      });
+    }
+  }
 });
