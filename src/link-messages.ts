@@ -1,5 +1,6 @@
 /** The registry of all control link messages. Each feature declares its own in `model/link-messages.ts`. */
 
+import { accountMessages } from './accounts/model/link-messages.ts';
 import { identityMessages } from './cluster/identity/model/link-messages.ts';
 import { inventoryMessages } from './cluster/inventory/model/link-messages.ts';
 import { lendingMessages } from './cluster/lending/model/link-messages.ts';
@@ -17,6 +18,7 @@ import { terminalMessages } from './tasks/terminals/model/link-messages.ts';
 /** The messages of every feature. */
 export const messageGroups = [
   coreMessages,
+  accountMessages,
   gatewayMessages,
   identityMessages,
   imageMessages,

@@ -2,6 +2,7 @@
 
 import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
 import type { ClusterCa } from '../cluster/pki/controller.ts';
+import { canonicalAddress } from '../lib/ip-address.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
 import type { Queue } from '../tasks/controller/queue.ts';
 import { audit as auditEndpoints } from './api/audit.ts';
@@ -99,6 +100,14 @@ export function accountsModule(
       await hostSignins?.start();
     },
     stop: () => hostSignins?.stop(),
+    linkHandlers: {
+      auth_failure({ listener, address }, nodeId) {
+        // Validate the address, so that a node cannot append " via OTHER" and blame another node.
+        const client = canonicalAddress(address) ?? 'unknown';
+        const source = `${client} via ${enrolment.node(nodeId)?.name ?? nodeId}`;
+        void signin.recordRejectedClient(source, listener);
+      },
+    },
     addEndpoints: (endpoints) =>
       endpoints
         .add(auditEndpoints, auditOperations(store))

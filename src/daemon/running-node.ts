@@ -56,7 +56,7 @@ export class RunningNode {
       controller: () => this.#controller && localController(this.#controller),
       workerDeps: async () =>
         (await import('./worker-deps.ts')).createWorkerDeps(home, context, deps.host),
-      openAgentServer: (agent) => this.#openAgentServer(agent),
+      openAgentServer: (agent, authFailed) => this.#openAgentServer(agent, authFailed),
       onCredentialsChanged: () => this.#credentialsChanged(),
       async backup(directory) {
         if (!store) throw new Error('only a controller can create a backup');
@@ -195,13 +195,16 @@ export class RunningNode {
   }
 
   /** Starts Serf's agent RPC server if it is configured. Rejects if the port is in use. */
-  async #openAgentServer(agent: AgentOperations): Promise<AgentRpcServer | null> {
+  async #openAgentServer(
+    agent: AgentOperations,
+    authFailed: (address: string) => void,
+  ): Promise<AgentRpcServer | null> {
     const { home, context } = this.#deps;
     const port = context.config['ports.agent_rpc'].text;
     if (port === null) return null;
     const { openAgentServer } = await import('../cluster/gossip/agent-rpc/server.ts');
     const authKey = await readOrCreateSecret(join(home, 'agent-rpc.key'), context.random);
-    return await openAgentServer({ ...context, agent, port: Number(port), authKey });
+    return await openAgentServer({ ...context, agent, port: Number(port), authKey, authFailed });
   }
 
   #credentialsChanged(): void {

@@ -148,6 +148,7 @@ class RunningGateway {
           this.#send({ kind: 'handover_failed', problem: String(error) }),
         ),
       certificateFor: (service) => this.#certificateFor(service),
+      tunnelRejected: (address) => this.#send({ kind: 'auth_failed', address }),
       publishFailed: (port, problem) => this.#send({ kind: 'port_taken', port, problem }),
     });
     this.#routes = routes;

@@ -4,7 +4,9 @@ import { once } from 'node:events';
 import { BlockList } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { listInterfaces } from '../cluster/discovery/lan-sockets.ts';
+import { limits } from '../lib/limits.ts';
 import type { Clock } from '../lib/ports/clock.ts';
+import { SourceRates } from '../lib/rate-limit.ts';
 import { mdnsQuery, mdnsResponse, readMdns } from './model/mdns.ts';
 
 const mdns = { address: '224.0.0.251', port: 5353 } as const;
@@ -22,6 +24,8 @@ const conflictBackoffMs = 3600_000;
  * delay, and does not respond if this many others have responded first.
  */
 const responsesMax = 3;
+/** The number of senders that have their own rate limit. Further senders share one. */
+const sendersMax = 1024;
 const waitMinMs = 20;
 const waitMaxMs = 120;
 
@@ -54,6 +58,11 @@ export class MdnsResponder {
   readonly #taken = new Map<string, number>();
   /** For each name with a delayed response, the number of responses seen from other gateways. */
   readonly #waiting = new Map<string, number>();
+  readonly #rates = new SourceRates(
+    limits.mdnsPacketsPerSecond,
+    limits.mdnsPacketsPerSecond,
+    sendersMax,
+  );
   #lastInterfaces = '';
   #cancelPoll: () => void = () => {};
 
@@ -127,7 +136,8 @@ export class MdnsResponder {
     // Ignore packets from other subnets, because every socket receives the packets of all
     // interfaces.
     if (!iface.network.check(from.address, 'ipv4')) return;
-    const message = readMdns(bytes);
+    const isWithinRate = () => this.#rates.take(this.#options.clock.now(), from.address);
+    const message = isWithinRate() ? readMdns(bytes) : undefined;
     if (message === undefined) return;
     for (const { name, isGateway } of message.answers) {
       const count = this.#waiting.get(name);
@@ -139,6 +149,8 @@ export class MdnsResponder {
     for (const { name, type, isUnicast } of message.questions) {
       if (!this.#options.isService(serviceOf(name)) || !this.#isFree(name)) continue;
       if (from.port !== mdns.port) {
+        // One packet with a forged source and many questions would otherwise be amplified.
+        if (!isWithinRate()) return;
         const response = mdnsResponse(name, iface.host, { id: message.id, type });
         iface.socket.send(response, from.port, from.address, () => {});
       } else this.#respondLater(iface, name, isUnicast ? from.address : mdns.address);

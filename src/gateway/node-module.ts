@@ -1,5 +1,6 @@
 /** Node module that supervises the gateway process and passes it routes and certificates. */
 
+import { authFailureReporter } from '../accounts/node.ts';
 import { version } from '../lib/version.ts';
 import { defaultMemoryPort } from '../memory/ports.ts';
 import { type Config, textOf } from '../platform/config/model/config.ts';
@@ -31,6 +32,7 @@ export function gatewayModule(
       serviceCertificate(context, serviceKeys, service, async (request) => {
         return (await link.request('certify_service', request)).certificate_pem;
       }),
+    authFailed: authFailureReporter(context, 'tunnel', () => link),
     portChanged: () => link.renew(),
   });
   const module: NodeModule = {

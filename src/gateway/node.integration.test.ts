@@ -60,6 +60,7 @@ async function testHome(context: TestContext) {
         credentials: () => credentials,
         certify: certificateFor,
         portChanged: () => {},
+        authFailed: () => {},
       });
       last = gateway;
       await gateway.start();

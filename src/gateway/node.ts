@@ -41,6 +41,8 @@ export interface NodeGatewayDeps {
   certify(service: string): Promise<ServiceCertificate>;
   /** Called when the gateway listens on a different port than before. */
   portChanged(): void;
+  /** Called when the gateway rejects a tunnel from this address. */
+  authFailed(address: string): void;
 }
 
 type Hello = Extract<FromGateway, { kind: 'here' }>;
@@ -268,6 +270,8 @@ export class NodeGateway {
         } else if (message.kind === 'port_taken') {
           const { port, problem } = message;
           this.#deps.log.warn('cannot listen on published port', { port, problem });
+        } else if (message.kind === 'auth_failed') {
+          this.#deps.authFailed(message.address);
         } else if (message.kind === 'handover_failed') {
           const { problem } = message;
           this.#deps.log.warn('gateway port handover failed; connections may be reset', {

@@ -91,6 +91,8 @@ export type FromGateway =
   | { readonly kind: 'port_taken'; readonly port: number; readonly problem: string }
   /** A retiring gateway could not route new connections to its replacement. */
   | { readonly kind: 'handover_failed'; readonly problem: string }
+  /** The gateway rejected a tunnel from this address. */
+  | { readonly kind: 'auth_failed'; readonly address: string }
   | { readonly kind: 'certificate_wanted'; readonly service: string }
   | { readonly kind: 'report'; readonly report: GatewayReport };
 

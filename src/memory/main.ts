@@ -221,6 +221,7 @@ class RunningMemory {
       clock: this.#clock,
       socketsMax: openFilesMax() - otherFilesMax,
       requestCluster: (question, done) => this.#requestCluster(question, done),
+      authFailed: (address) => this.#send({ kind: 'auth_failed', address }),
       forward: (key, head, payload, done) =>
         void this.#handleProcessCommand(key, head, payload).then(done),
     });

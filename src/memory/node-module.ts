@@ -1,6 +1,7 @@
 /** Node module that supervises the memory servers for RAM and GPU memory. */
 
 import { createHash, X509Certificate } from 'node:crypto';
+import { authFailureReporter } from '../accounts/node.ts';
 import type { MetricsSampler } from '../cluster/inventory/node/metrics-sampler.ts';
 import type { Lending } from '../cluster/lending/node.ts';
 import { toHex } from '../lib/bytes.ts';
@@ -50,6 +51,7 @@ export function memoryModule(
       server: `https://${addressText({ host: localAddresses.self, port: ports.https })}`,
       newTicket: () => toHex(random.bytes(16)),
       requestCluster: (request) => forwardToController(link, request),
+      authFailed: authFailureReporter(context, 'memory', () => link),
       changed() {
         if (!gpu) void lending.hold(Math.round(ram.use.usedBytes / heldStepBytes) * heldStepBytes);
       },

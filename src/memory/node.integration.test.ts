@@ -70,6 +70,7 @@ async function testHome(context: TestContext) {
     ) {
       last?.stop();
       const memory = new NodeMemory({
+        authFailed: () => {},
         processes: detachedProcesses(home, isForGpu ? 'gpu' : 'mem', launcher),
         ...(isForGpu && { gpu: () => ({ bus: '0000:01:00.0', lentBytes }) }),
         clock: createSystemClock(),

@@ -58,6 +58,8 @@ export interface NodeMemoryDeps {
   requestCluster(question: MemoryClusterRequest): Promise<string>;
   /** Called when the port or the memory usage changes. */
   changed(): void;
+  /** Called when the memory server rejects the credential of the client at this address. */
+  authFailed(address: string): void;
 }
 
 type Hello = Extract<FromMemory, { kind: 'here' }>;
@@ -311,6 +313,7 @@ export class NodeMemory {
             error: message.error,
           });
         } else if (message.kind === 'asked') void this.#handleRequest(memory, message);
+        else if (message.kind === 'auth_failed') this.#deps.authFailed(message.address);
         else if (message.kind === 'problem') {
           const { problem, details } = message;
           this.#deps.log.warn('persistent region storage error', {

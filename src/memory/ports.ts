@@ -184,6 +184,8 @@ export type FromMemory =
   | { readonly kind: 'failed'; readonly problem: string; readonly details: string }
   /** An error in the storage of persistent regions, for the daemon to log. */
   | { readonly kind: 'problem'; readonly problem: string; readonly details: string }
+  /** The server rejected the credential of the client at this address. */
+  | { readonly kind: 'auth_failed'; readonly address: string }
   | { readonly kind: 'asked'; readonly id: number; readonly question: MemoryClusterRequest }
   | { readonly kind: 'use'; readonly use: MemoryUsage }
   | { readonly kind: 'holding'; readonly id: number; readonly holding: RegionRole }

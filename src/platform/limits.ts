@@ -13,11 +13,6 @@ export const platformLimits = {
    */
   linkBacklogBytesMax: 4 << 20,
   /**
-   * Unauthenticated connections to the control link port. At the limit, the oldest connection from
-   * the address with the most connections is closed.
-   */
-  linkHandshakesMax: 256,
-  /**
    * Authenticated control links. At the limit, the oldest link of the node with the most links is
    * closed.
    */

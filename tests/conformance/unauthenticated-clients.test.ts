@@ -4,15 +4,15 @@
  */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { connect, type Socket, type TcpNetConnectOpts } from 'node:net';
+import { type AddressInfo, connect, type Socket, type TcpNetConnectOpts } from 'node:net';
 import { afterEach, describe, test } from 'node:test';
 import { type ConnectionOptions, connect as connectTls, type TLSSocket } from 'node:tls';
 import { testCluster } from '../../src/daemon/testing/cluster.ts';
 import { limits } from '../../src/lib/limits.ts';
+import { createTlsServer } from '../../src/lib/net/listeners.ts';
 import { TcpStreams } from '../../src/lib/net/tcp-streams.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { serverTiming } from '../../src/platform/http/server-timing.ts';
-import { platformLimits } from '../../src/platform/limits.ts';
 import { TlsListener } from '../../src/platform/link/tls/listener.ts';
 import { createThrowawayAuthority } from '../support/throwaway-authority.ts';
 import { until } from '../support/until.ts';
@@ -32,8 +32,8 @@ interface TestedServer {
 
 const longTimeoutMs = 600_000;
 const servers: Readonly<Record<string, TestedServer>> = {
-  link: { open: openLink, connectionsMax: platformLimits.linkHandshakesMax },
-  https: { open: openHttps, connectionsMax: platformLimits.httpConnectionsMax },
+  link: { open: openLink, connectionsMax: limits.handshakesMax },
+  https: { open: openHttps, connectionsMax: limits.handshakesMax },
   gossip: { open: openGossip, connectionsMax: limits.gossipStreamsMax },
 };
 
@@ -78,6 +78,35 @@ for (const [name, { open, connectionsMax }] of Object.entries(servers)) {
     });
   });
 }
+
+test('an address that abandons many handshakes is disconnected until its budget has refilled', async () => {
+  const { credentials } = await (await createThrowawayAuthority()).certify('server');
+  let nowMs = 0;
+  let closed = 0;
+  const server = createTlsServer({
+    clock: { now: () => nowMs },
+    credentials,
+    requiresCertificate: false,
+    accept: () => true,
+  });
+  server.on('connection', (socket: Socket) => socket.once('close', () => (closed += 1)));
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  // A TCP server's address is an AddressInfo.
+  const { port } = server.address() as AddressInfo;
+  const handshake = (localAddress: string) => connectSecure(port, { localAddress });
+  for (let count = 0; count < limits.failedHandshakesBurst; count++)
+    (await connectPlain(port, '127.0.0.2')).end();
+  await until('the burst is used up', () => closed === limits.failedHandshakesBurst);
+  // Successful handshakes use none of the budget.
+  for (let count = 0; count < 3; count++) (await handshake('127.0.0.2')).end();
+  (await connectPlain(port, '127.0.0.2')).end();
+  await until('the budget is overdrawn', () => closed === limits.failedHandshakesBurst + 4);
+  await assert.rejects(handshake('127.0.0.2'));
+  await handshake('127.0.0.3');
+  nowMs += 1000;
+  await handshake('127.0.0.2');
+  server.close();
+});
 
 async function openLink(timeoutMs: number): Promise<OpenServer> {
   const authority = await createThrowawayAuthority();

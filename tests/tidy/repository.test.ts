@@ -1,7 +1,7 @@
 /** Runs every repository rule on the files of this repository. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { boundedServers } from './bounded-servers.ts';
+import { boundedServers, sharedTlsConfiguration } from './bounded-servers.ts';
 import { casts } from './casts.ts';
 import { changelog } from './changelog.ts';
 import { checkedPeers } from './checked-peers.ts';
@@ -36,6 +36,7 @@ const rules: Readonly<Record<string, Rule>> = {
   'privileged code makes no path-based file system calls': privilegedPaths,
   'untrusted directories are deleted with removeTree': untrustedTrees,
   'every server limits its connections': boundedServers,
+  'every TLS server uses the shared configuration': sharedTlsConfiguration,
   'the environment cannot disable TLS verification of nodes': checkedPeers,
   'timestamps are formatted with a function that never throws': shownTimes,
   'tests assert no upper bound on elapsed time': timedTests,

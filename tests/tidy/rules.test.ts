@@ -1,7 +1,7 @@
 /** Tests each repository rule on small examples. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { boundedServers } from './bounded-servers.ts';
+import { boundedServers, sharedTlsConfiguration } from './bounded-servers.ts';
 import { casts } from './casts.ts';
 import { changelog } from './changelog.ts';
 import { checkedPeers } from './checked-peers.ts';
@@ -166,13 +166,52 @@ test('new Date() reads the clock, new Date(ms) does not', () => {
 
 test('a listening server must limit its connections', () => {
   const open = '\nconst server = createServer((socket) => serve(socket));\nserver.listen(port);';
-  const bounded = `${open}\nserver.maxConnections = 10;`;
+  const bounded = `${open}\nconst open = new ConnectionLimit(10);`;
   const portProbe = 'const server = createServer();\nserver.listen(port);';
   assert.deepEqual(locations(boundedServers([example('src/tasks/routes/x.ts', open)])), [
     'src/tasks/routes/x.ts:2',
   ]);
   assert.deepEqual(boundedServers([example('src/tasks/routes/x.ts', bounded)]), []);
   assert.deepEqual(boundedServers([example('src/tasks/routes/x.ts', portProbe)]), []);
+});
+
+test('maxConnections does not count as a limit on a network listener', () => {
+  const code =
+    'const server = createServer(serve);\nserver.maxConnections = 10;\nserver.listen(port);';
+  assert.equal(boundedServers([example('src/tasks/routes/x.ts', code)]).length, 1);
+  assert.deepEqual(boundedServers([example('src/privileged/main.ts', code)]), []);
+  assert.equal(
+    boundedServers([example('src/tasks/routes/x.ts', 'Bun.serve({ fetch });')]).length,
+    1,
+  );
+});
+
+test('a TLS server without the shared configuration is reported', () => {
+  const check = (code: string) =>
+    sharedTlsConfiguration([example('src/tasks/routes/x.ts', code)]).length;
+  for (const code of [
+    "import { connect, createServer as create } from 'node:tls';",
+    "import {\n  createSecureContext,\n} from 'node:tls';",
+    "import { createServer } from 'node:https';",
+    "import { Server } from 'node:https';",
+    "import { createSecureServer } from 'node:http2';",
+    "import tls from 'node:tls';",
+    "import * as tls from 'node:tls';",
+    "const { createServer } = await import('node:tls');",
+    'new TLSSocket(stream, { isServer: true, key, cert });',
+    'Bun.listen({ port, tls: { key, cert } });',
+    'Fastify({ https: { key, cert } });',
+    'server.setSecureContext({ key, cert });',
+    'server.addContext(name, { key, cert });',
+  ])
+    assert.equal(check(code), 1, code);
+  for (const code of [
+    "import { connect, type Server } from 'node:tls';",
+    "import { createServer } from 'node:net';",
+    'new TLSSocket(stream, { isServer: true, secureContext });',
+    'server.setSecureContext(tlsServerOptions(credentials));',
+  ])
+    assert.equal(check(code), 0, code);
 });
 
 test('checkServerIdentity requires an explicit rejectUnauthorized', () => {

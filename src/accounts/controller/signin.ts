@@ -1,6 +1,6 @@
 /** Console sign-in, with a password or a sign-in link. */
 import { MusterError } from '../../lib/errors.ts';
-import type { Caller } from '../../platform/http/api/caller.ts';
+import type { Caller, CredentialKind } from '../../platform/http/api/caller.ts';
 import type { Audit } from './audit.ts';
 import type { HostSignin, HostSignins } from './host-signins.ts';
 import {
@@ -35,11 +35,21 @@ export class SigninOperations {
     this.#deps = deps;
   }
 
-  /** Records that the client at `source` presented an invalid API key or session. */
-  async recordInvalidCredential(source: string, what: 'key' | 'session'): Promise<void> {
+  /** Records that the client at `source` presented an invalid credential to the API server. */
+  async recordInvalidCredential(source: string, what: CredentialKind): Promise<void> {
     const caller: Caller = { principal: null, source };
     const change = { action: `${what}.use`, subject: `an unknown ${what}` };
     await this.#deps.audit.deniedRepeatedly(caller, change);
+  }
+
+  /** Records that a listener other than the API server rejected the client at `source`. */
+  async recordRejectedClient(source: string, listener: string, reason?: string): Promise<void> {
+    const change = {
+      action: `${listener}.connect`,
+      subject: 'an unauthenticated client',
+      ...(reason !== undefined && { details: reason }),
+    };
+    await this.#deps.audit.deniedRepeatedly({ principal: null, source }, change);
   }
 
   /** Exchanges a sign-in link's token for a session. Rejects with UNAUTHENTICATED. */

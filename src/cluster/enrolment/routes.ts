@@ -39,18 +39,29 @@ export function addEnrolmentRoutes(
   { api, failedSignins }: RouteContext,
   { join }: ReturnType<typeof enrolmentModule>,
   programs: ExecutableOperations,
+  auditInvalidCode: (source: string) => void,
 ): void {
+  const guardCode: CodeGuard = (source, work) =>
+    failedSignins.guard(source, () =>
+      work().catch((error: unknown) => {
+        if (error instanceof MusterError && error.code === 'UNAUTHENTICATED')
+          auditInvalidCode(source);
+        throw error;
+      }),
+    );
   api((scope) => {
-    joinRoutes(scope, join, failedSignins);
-    executableRoutes(scope, programs, join);
+    renewalRoute(scope, join, failedSignins);
+    joinRoutes(scope, join, guardCode);
+    routesForMembers(scope, programs);
+    routesForInvited(scope, join, guardCode);
   });
 }
 
-/**
- * Registers the public routes for machines that have not joined yet or have no valid certificate.
- */
-function joinRoutes(app: App, join: JoinOperations, failedSignins: FailedSignins): void {
-  renewalRoute(app, join, failedSignins);
+/** Runs work that checks a join code or its id, and throttles and audits failures. */
+type CodeGuard = <Result>(source: string, work: () => Promise<Result>) => Promise<Result>;
+
+/** Registers the public routes for machines that have not joined yet. */
+function joinRoutes(app: App, join: JoinOperations, guardCode: CodeGuard): void {
   app.post(
     '/join/redeem',
     {
@@ -64,7 +75,7 @@ function joinRoutes(app: App, join: JoinOperations, failedSignins: FailedSignins
     async (request) => {
       const { caller, body } = request;
       const work = () => join.redeem(caller, body);
-      return success(request, await failedSignins.guard(caller.source, work));
+      return success(request, await guardCode(caller.source, work));
     },
   );
   app.post(
@@ -153,14 +164,6 @@ const Invitation = Type.Object(
   closed,
 );
 
-/**
- * Registers the routes that serve the Muster executable to cluster members and to invited machines.
- */
-function executableRoutes(app: App, programs: ExecutableOperations, join: JoinOperations): void {
-  routesForMembers(app, programs);
-  routesForInvited(app, join);
-}
-
 function routesForMembers(app: App, programs: ExecutableOperations): void {
   app.get(
     '/executables/:platform/file',
@@ -180,7 +183,7 @@ function routesForMembers(app: App, programs: ExecutableOperations): void {
   );
 }
 
-function routesForInvited(app: App, join: JoinOperations): void {
+function routesForInvited(app: App, join: JoinOperations, guardCode: CodeGuard): void {
   app.get(
     '/join/install.sh',
     {
@@ -214,8 +217,9 @@ function routesForInvited(app: App, join: JoinOperations): void {
       },
     },
     async (request, reply) => {
-      const { params, query } = request;
-      const line = await join.program(query.invitation, params.platform).then(
+      const { caller, params, query } = request;
+      const work = () => join.program(query.invitation, params.platform);
+      const line = await guardCode(caller.source, work).then(
         (program) => (program === null ? 'making' : `${program.sha256} ${program.proof}`),
         (error: unknown) => {
           if (!(error instanceof MusterError) || error.code !== 'UNAVAILABLE') throw error;
@@ -238,8 +242,9 @@ function routesForInvited(app: App, join: JoinOperations): void {
       },
     },
     async (request, reply) => {
-      const { params, query } = request;
-      const file = await join.openProgram(query.invitation, params.platform);
+      const { caller, params, query } = request;
+      const work = () => join.openProgram(query.invitation, params.platform);
+      const file = await guardCode(caller.source, work);
       return sendFile(reply, file, executableFileName(params.platform));
     },
   );

@@ -144,6 +144,8 @@ export function createControllerModules(
     queue,
     metrics: nodes.metrics,
     modules: () => list,
+    auditRejection: (address, reason) =>
+      void accounts.signin.recordRejectedClient(address, 'link', reason),
   });
   const alerts = alertsModule(context, {
     events,

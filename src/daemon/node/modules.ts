@@ -1,5 +1,6 @@
 /** The ordered list of modules that every node runs. See ../README.md. */
 
+import { authFailureReporter } from '../../accounts/node.ts';
 import { discoveryModule } from '../../cluster/discovery/node-module.ts';
 import type { Member } from '../../cluster/gossip/model/serf/serf-types.ts';
 import type { AgentOperations } from '../../cluster/gossip/node/agent.ts';
@@ -27,7 +28,10 @@ export interface NodeModulesDeps {
   /** Loads the adapters that only a worker needs. */
   workerDeps(): Promise<NodeWorkerDeps>;
   /** Starts the agent RPC server. Returns null if it is disabled. */
-  openAgentServer(agent: AgentOperations): Promise<{ stop(): Promise<void> } | null>;
+  openAgentServer(
+    agent: AgentOperations,
+    authFailed: (address: string) => void,
+  ): Promise<{ stop(): Promise<void> } | null>;
   /** Called when the node's certificate or its trusted CAs have changed. */
   onCredentialsChanged(): void;
   stopDaemon(): void;
@@ -96,7 +100,8 @@ export function createNodeModules(context: NodeContext, deps: NodeModulesDeps) {
   let agentServer: { stop(): Promise<void> } | null = null;
   const agentRpc: NodeModule = {
     async start() {
-      agentServer = await deps.openAgentServer(gossip.agent);
+      const authFailed = authFailureReporter(context, 'agent_rpc', () => worker?.controlLink.link);
+      agentServer = await deps.openAgentServer(gossip.agent, authFailed);
     },
     // The other members learn of the shutdown while the remaining modules stop.
     stop: () => gossip.beginLeave(agentServer?.stop()),

@@ -91,7 +91,12 @@ export function createControllerApp(deps: ControllerAppDeps): App {
   addInventoryRoutes(context, modules.inventory);
   addWebRoutes(context, modules.web, deps.console, apiDocument);
   addAccountRoutes(context, modules.accounts);
-  addEnrolmentRoutes(context, modules.joining, modules.install.operations);
+  addEnrolmentRoutes(
+    context,
+    modules.joining,
+    modules.install.operations,
+    (source) => void modules.accounts.signin.recordInvalidCredential(source, 'code'),
+  );
   addClusterRoutes(context, modules.cluster, modules.nodes);
   addTerminalRoutes(context, modules.terminals);
   metricsRoutes(app, metrics);

@@ -9,19 +9,18 @@ import {
   type Server as PlainServer,
   type Socket,
 } from 'node:net';
-import {
-  createSecureContext,
-  createServer,
-  type SecureContext,
-  type Server,
-  type TLSSocket,
-} from 'node:tls';
+import type { SecureContext, Server, TLSSocket } from 'node:tls';
 import type { TlsCredentials } from '../../cluster/identity/ports.ts';
 import { toMusterError } from '../../lib/errors.ts';
-import { addressGroup, FairShare } from '../../lib/fair-share.ts';
+import {
+  ConnectionLimit,
+  createTlsServer,
+  tcpOptions,
+  tlsServerContext,
+  tlsServerOptions,
+} from '../../lib/net/listeners.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { LinkedNetworks, Loopback } from '../../lib/ports/network.ts';
-import { tlsServerOptions } from '../../lib/tls-options.ts';
 import { gatewayLimits } from '../limits.ts';
 import type { GatewayReport } from '../model/access-log.ts';
 import { type CustomCertificates, coversHost } from '../model/custom-certificates.ts';
@@ -51,6 +50,8 @@ export interface GatewayDeps {
   readonly networks: LinkedNetworks;
   /** Called when the gateway cannot listen on a published port. */
   publishFailed(port: number, problem: string): void;
+  /** Called when a client that is not a trusted node tries to open a tunnel. */
+  tunnelRejected(address: string): void;
   isPortTaken(host: string, port: number): Promise<boolean>;
   /**
    * Steers new connections to the other listeners on the same ports. Resolves when these servers
@@ -92,7 +93,7 @@ export class Gateway {
     readonly context: SecureContext;
   }[] = [];
   readonly #pendingContexts = new Map<string, Promise<SecureContext | null>>();
-  readonly #connections = new FairShare<Socket>(gatewayLimits.gatewayConnectionsMax);
+  readonly #connections = new ConnectionLimit(gatewayLimits.gatewayConnectionsMax);
   readonly #sockets = new Set<Socket>();
   readonly #clients = new Map<object, OpenClient>();
   #http2: Http2Connections | null = null;
@@ -108,7 +109,7 @@ export class Gateway {
   constructor(deps: GatewayDeps) {
     this.#deps = deps;
     this.#credentials = deps.credentials;
-    this.#nodeContext = contextOf(deps.credentials);
+    this.#nodeContext = tlsServerContext(deps.credentials);
     this.#tunnels = new Tunnels(deps.credentials, deps.clock);
     const { clock, nodeId: ownNodeId, loopback } = deps;
     const connections = new ReplicaConnections({
@@ -153,25 +154,18 @@ export class Gateway {
     port: number,
     { ownPorts = [], published = [] }: Partial<OtherPorts> = {},
   ): Promise<void> {
-    const server = createServer(
-      {
-        ...tlsServerOptions(this.#credentials),
-        noDelay: true,
-        keepAlive: true,
-        keepAliveInitialDelay: 30_000,
-        requestCert: true,
-        // Browsers send no client certificate. Tunnels verify the peer's certificate themselves.
-        rejectUnauthorized: false,
-        handshakeTimeout: gatewayLimits.gatewayHeadMsMax,
-        ALPNProtocols: ['h2', 'http/1.1', tunnelProtocol],
-        SNICallback: (name, done) => {
-          void this.#contextFor(name).then((context) => done(null, context));
-        },
+    const server = createTlsServer({
+      clock: this.#deps.clock,
+      credentials: this.#credentials,
+      // Browsers send no client certificate. Tunnels verify the peer's certificate themselves.
+      requiresCertificate: false,
+      ALPNProtocols: ['h2', 'http/1.1', tunnelProtocol],
+      SNICallback: (name, done) => {
+        void this.#contextFor(name).then((context) => done(null, context));
       },
-      (socket) => this.#accept(socket),
-    );
+      accept: (socket) => this.#accept(socket),
+    });
     server.on('connection', (socket: Socket) => this.#track(socket));
-    server.on('tlsClientError', (_error, socket) => void socket.destroy());
     server.listen({ host, port, reusePort: true });
     await listening(server);
     this.#server = server;
@@ -184,8 +178,7 @@ export class Gateway {
    * use.
    */
   async listenPlain(host: string, port: number): Promise<void> {
-    const options = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 30_000 };
-    const server = createPlainServer(options, (socket) => {
+    const server = createPlainServer(tcpOptions, (socket) => {
       this.#track(socket);
       this.#serveHttp1(socket);
     });
@@ -218,7 +211,7 @@ export class Gateway {
     this.#customContexts = certificates.map(
       ({ hosts, certificate_pem: certificatePem, key_pem: keyPem }) => ({
         hosts,
-        context: contextOf({ ...this.#credentials, keyPem, certificatePem }),
+        context: tlsServerContext({ ...this.#credentials, keyPem, certificatePem }),
       }),
     );
   }
@@ -229,7 +222,7 @@ export class Gateway {
   useCredentials(credentials: TlsCredentials): void {
     this.#credentials = credentials;
     this.#tunnels.useCredentials(credentials);
-    this.#nodeContext = contextOf(credentials);
+    this.#nodeContext = tlsServerContext(credentials);
     this.#server?.setSecureContext(tlsServerOptions(credentials));
     for (const cached of this.#serviceContexts.values())
       cached.requestedAtMs = Number.NEGATIVE_INFINITY;
@@ -373,7 +366,7 @@ export class Gateway {
       this.#deps.certificateFor(service).then((found) => {
         this.#pendingContexts.delete(service);
         if (found === null) return null;
-        const context = contextOf({ ...this.#credentials, ...found });
+        const context = tlsServerContext({ ...this.#credentials, ...found });
         this.#serviceContexts.set(service, { context, requestedAtMs: this.now() });
         return context;
       });
@@ -388,24 +381,24 @@ export class Gateway {
     socket.on('error', () => {});
     socket.once('close', () => {
       this.#sockets.delete(socket);
-      this.#connections.release(socket);
       if (this.#sockets.size === 0) this.#onDrained?.();
     });
-    const from = addressGroup(socket.remoteAddress ?? '');
-    for (const excess of this.#connections.take(from, socket)) excess.destroy();
+    this.#connections.add(socket);
     this.#sweepLater();
   }
 
-  #accept(socket: TLSSocket): void {
-    socket.on('error', () => {});
+  #accept(socket: TLSSocket): boolean {
     if (socket.alpnProtocol === tunnelProtocol) {
-      void this.#tunnels.serve(socket, this.replicas);
-      return;
+      const address = addressOf(socket);
+      const isAllowed = this.#tunnels.serve(socket, this.replicas);
+      if (!isAllowed) this.#deps.tunnelRejected(address);
+      return isAllowed;
     }
-    if (this.#isTunnelOnly) socket.destroy();
-    else if (socket.alpnProtocol === 'h2') {
+    if (this.#isTunnelOnly) return false;
+    if (socket.alpnProtocol === 'h2') {
       void this.#serveHttp2(socket).catch(() => socket.destroy());
     } else this.#serveHttp1(socket);
+    return true;
   }
 
   #serveHttp1(socket: Socket): void {
@@ -441,8 +434,4 @@ async function listening(server: PlainServer): Promise<void> {
   } catch (error) {
     throw toMusterError(error);
   }
-}
-
-function contextOf(credentials: TlsCredentials): SecureContext {
-  return createSecureContext(tlsServerOptions(credentials));
 }

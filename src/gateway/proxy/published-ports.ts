@@ -4,9 +4,9 @@
  */
 import { once } from 'node:events';
 import { createServer, type Server, type Socket } from 'node:net';
+import { tcpOptions } from '../../lib/net/listeners.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { LinkedNetwork, LinkedNetworks } from '../../lib/ports/network.ts';
-import { gatewayLimits } from '../limits.ts';
 import { ClientHelloReader, exposesSessionCookie } from '../model/client-hello.ts';
 import { CookieRedactor } from '../model/cookie-redactor.ts';
 import type { ServiceReplica } from '../model/routes.ts';
@@ -110,10 +110,7 @@ export class PublishedPorts {
     if (host === null) return;
     if (this.#ownPorts.includes(port)) return this.#fail(port, 'the port is reserved for Muster');
     const { clock } = this.#deps;
-    const options = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 30_000 };
-    const server = createServer({ ...options, allowHalfOpen: true, pauseOnConnect: true });
-    // `trackConnection` also enforces this limit across all ports.
-    server.maxConnections = gatewayLimits.gatewayConnectionsMax;
+    const server = createServer({ ...tcpOptions, allowHalfOpen: true, pauseOnConnect: true });
     this.#servers.set(port, server);
     server
       .on('connection', (socket) => {
@@ -287,7 +284,7 @@ export class LinkedPorts {
   async #open(key: string, network: string, { service, port }: LinkedNetwork['links'][number]) {
     const { trackConnection, replicas } = this.#deps;
     const server = createServer(
-      { noDelay: true, allowHalfOpen: true, pauseOnConnect: true },
+      { ...tcpOptions, allowHalfOpen: true, pauseOnConnect: true },
       (socket) => {
         trackConnection(socket);
         void proxyToReplica(socket, replicas, (tried) =>

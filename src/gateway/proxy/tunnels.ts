@@ -67,11 +67,12 @@ export class Tunnels {
     throw new Error("the replica's node is no longer a cluster member");
   }
 
-  /** Serves an incoming tunnel. */
-  async serve(socket: TLSSocket, replicas: LoadBalancer): Promise<void> {
+  /** Serves an incoming tunnel. Returns false if the peer may not open one. */
+  serve(socket: TLSSocket, replicas: LoadBalancer): boolean {
     this.#incoming.add(socket);
-    if (!socket.authorized) socket.destroy();
-    else if (this.#admit(socket)) await serveTunnel(socket, replicas);
+    if (!socket.authorized || !this.#admit(socket)) return false;
+    void serveTunnel(socket, replicas);
+    return true;
   }
 
   /** Tracks the tunnel if its verified peer is allowed. Otherwise closes it and returns false. */
@@ -149,6 +150,7 @@ async function openTunnel(
   return socket;
 }
 
+/** Connects an admitted tunnel to the replica that it names. Never rejects. */
 async function serveTunnel(socket: TLSSocket, replicas: LoadBalancer): Promise<void> {
   const greeting = await firstLine(socket, gatewayLimits.gatewayHeadMsMax);
   const replica = greeting === null ? undefined : replicas.localReplica(greeting.line.trimEnd());

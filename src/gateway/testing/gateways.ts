@@ -55,6 +55,7 @@ export async function testGateways(test: TestContext, clock: Clock = createSyste
     async gateway(isUntrusted = false) {
       const { nodeId, credentials } = await node(isUntrusted);
       const refused: string[] = [];
+      const rejectedTunnels: string[] = [];
       const gateway = new Gateway({
         clock,
         nodeId,
@@ -67,12 +68,20 @@ export async function testGateways(test: TestContext, clock: Clock = createSyste
           listen: () => Promise.reject(new Error('no links')),
         },
         publishFailed: (port, problem) => void refused.push(`${port}: ${problem}`),
+        tunnelRejected: (address) => void rejectedTunnels.push(address),
         isPortTaken,
         handOverPorts: (servers) => handOverPorts(clock, servers),
       });
       await gateway.listen('127.0.0.1', 0);
       test.after(() => gateway.close());
-      return { gateway, refused, nodeId, credentials, address: `127.0.0.1:${gateway.port}` };
+      return {
+        gateway,
+        refused,
+        rejectedTunnels,
+        nodeId,
+        credentials,
+        address: `127.0.0.1:${gateway.port}`,
+      };
     },
   };
 }

@@ -4,6 +4,7 @@ import { MusterError, toMusterError } from '../errors.ts';
 import { addressGroup, FairShare } from '../fair-share.ts';
 import { limits } from '../limits.ts';
 import type { ByteStream, ByteStreamHandlers, Endpoint, Streams } from '../ports/network.ts';
+import { ConnectionLimit } from './listeners.ts';
 
 /** Accepts TCP streams on one address and port, and dials peers. */
 export class TcpStreams implements Streams {
@@ -11,7 +12,7 @@ export class TcpStreams implements Streams {
   readonly #timeoutMs: number;
   readonly #sockets = new Set<Socket>();
   /** Inbound streams. */
-  readonly #accepted = new FairShare<Socket>(limits.gossipStreamsMax);
+  readonly #accepted = new ConnectionLimit(limits.gossipStreamsMax);
   /**
    * Bytes buffered on inbound streams. They must be limited, because a sender is authenticated only
    * once a whole message has been decrypted.
@@ -57,15 +58,11 @@ export class TcpStreams implements Streams {
   }
 
   #enforceLimits(socket: Socket, from: string): void {
-    const evict = (excess: readonly Socket[]) => {
-      for (const surplus of excess) surplus.destroy();
-    };
-    socket.on('data', (chunk) => evict(this.#unread.take(from, socket, chunk.length)));
-    socket.on('close', () => {
-      this.#accepted.release(socket);
-      this.#unread.release(socket);
+    socket.on('data', (chunk) => {
+      for (const evicted of this.#unread.take(from, socket, chunk.length)) evicted.destroy();
     });
-    evict(this.#accepted.take(from, socket));
+    socket.on('close', () => this.#unread.release(socket));
+    this.#accepted.add(socket);
   }
 
   dial(to: Endpoint, timeoutMs: number, handlers: ByteStreamHandlers): ByteStream {

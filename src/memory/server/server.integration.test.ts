@@ -9,6 +9,7 @@ import { until } from '../../../tests/support/until.ts';
 import { MemoryClient } from '../../client/memory-client.ts';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import { testCertificates } from '../../gateway/testing/gateways.ts';
+import { limits } from '../../lib/limits.ts';
 import { memoryLimits } from '../limits.ts';
 import {
   commands,
@@ -17,6 +18,7 @@ import {
   encodeRead,
   encodeWrite,
   headerBytes,
+  memoryErrors,
   noHandle,
   readHandle,
   viewOf,
@@ -25,6 +27,7 @@ import { Regions } from '../model/regions.ts';
 import { MemoryServer } from './server.ts';
 
 async function testServer(context: TestContext, socketsMax: number, name?: string) {
+  const failures: string[] = [];
   const clock = new ManualClock();
   let key = 0;
   const regions = new Regions({ node: 1, newKey: () => ++key, isFree: () => true });
@@ -33,8 +36,13 @@ async function testServer(context: TestContext, socketsMax: number, name?: strin
     regions,
     clock,
     socketsMax,
-    requestCluster: (_, done) =>
-      void setImmediate(() => done(name ?? assert.fail('unexpected authentication request'))),
+    requestCluster(request, done) {
+      const isWrong = request.kind === 'key' && request.key === 'wrong';
+      setImmediate(() =>
+        done(isWrong ? memoryErrors.DENIED : (name ?? assert.fail('unexpected request'))),
+      );
+    },
+    authFailed: (address) => void failures.push(address),
     forward: () => assert.fail('unexpected cluster request'),
   });
   const { caPem, node } = await testCertificates();
@@ -42,7 +50,7 @@ async function testServer(context: TestContext, socketsMax: number, name?: strin
   server.listen('127.0.0.1', 0, credentials);
   context.after(() => server.close());
   const address = { node: 'nas', node_id: nodeId, host: '127.0.0.1', port: server.port };
-  return { server, clock, access: { ...address, ca_pem: caPem, ticket: 'a key' } };
+  return { server, clock, failures, access: { ...address, ca_pem: caPem, ticket: 'a key' } };
 }
 
 test('a TLS client that does not authenticate is disconnected after the timeout', async (context) => {
@@ -118,6 +126,33 @@ test('TLS writes queued behind a pending request are stored intact', async (cont
   }
   const { payload } = await client.request(commands.READ, handle, encodeRead(0, data.length));
   assert.ok(data.equals(payload));
+});
+
+test('wrong keys are throttled per address and reported, and a valid key is only delayed', async (context) => {
+  const { server, clock, failures } = await testServer(context, 1000, 'key:ci');
+  const authenticate = (localAddress: string, key: string, times = 1) => {
+    const socket = connect({ port: server.port, host: '127.0.0.1', localAddress }).on(
+      'error',
+      () => {},
+    );
+    context.after(() => socket.destroy());
+    const frame = encodeFrame({ command: commands.AUTH }, Buffer.from(key));
+    socket.write(Buffer.alloc(frame.length * times, frame));
+    return socket;
+  };
+  const guessers = Array.from({ length: 30 }, () => authenticate('127.0.0.2', 'wrong', 100));
+  const { authChecksPerAddressMax: perRound, authFailureDelayMs } = limits;
+  await until('the first guesses are rejected', () => failures.length >= perRound);
+  for (let count = 0; count < 20; count++)
+    assert.match(String(await once(authenticate('127.0.0.3', 'valid'), 'data')), /key:ci$/);
+  assert.deepEqual(failures, Array<string>(perRound).fill('127.0.0.2'));
+  const neighbour = authenticate('127.0.0.2', 'valid');
+  for (const socket of guessers) socket.resetAndDestroy();
+  const response = await until('the valid key is accepted', () => {
+    clock.advance(authFailureDelayMs);
+    return (neighbour.read() as Buffer | null) ?? undefined;
+  });
+  assert.match(String(response), /key:ci$/);
 });
 
 test('TLS 1.2 is accepted only with AEAD cipher suites', async (context) => {

@@ -1,10 +1,10 @@
 /** The TCP server for remote memory: connections, TLS, authentication, limits and timeouts. */
-import { createSecureContext, type SecureContext } from 'node:tls';
+import type { SecureContext } from 'node:tls';
 import type { TlsCredentials } from '../../cluster/identity/ports.ts';
 import { readPeerCertificate } from '../../cluster/pki/model/certificates.ts';
 import { addressGroup, FairShare } from '../../lib/fair-share.ts';
+import { AuthThrottle, Handshakes, tlsServerContext } from '../../lib/net/listeners.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import { tlsServerOptions } from '../../lib/tls-options.ts';
 import { memoryLimits } from '../limits.ts';
 import { memoryErrors } from '../model/frames.ts';
 import { ResponseBuffer, responseBufferBytesMax } from '../model/outgoing.ts';
@@ -32,6 +32,8 @@ interface Connection {
   closed(): void;
 }
 type Socket = Bun.Socket<Connection | null>;
+/** Receives the client's name, or an error code. */
+type AuthCallback = (result: string | number) => void;
 
 export interface MemoryServerDeps {
   readonly regions: Regions;
@@ -39,6 +41,8 @@ export interface MemoryServerDeps {
   requestCluster(question: MemoryClusterRequest, done: (result: string | number) => void): void;
   /** Forwards a request to the cluster on behalf of the client with this API key. */
   forward(key: string, ...args: Parameters<MemoryClusterClient['forward']>): void;
+  /** Called when the credential of the client at this address is rejected. */
+  authFailed(address: string): void;
   /** Maximum number of sockets that this process can open. */
   readonly socketsMax: number;
 }
@@ -63,6 +67,11 @@ export class MemoryServer {
    * authorised. Stored as JSON, so that identical requests can be deduplicated.
    */
   readonly #callers = new Map<Socket, string>();
+  /** A handshake ends when the client has authenticated. */
+  readonly #handshakes: Handshakes<Socket>;
+  readonly #authThrottle: AuthThrottle;
+  /** Cancels the credential check of a connection, if it is still waiting for the throttle. */
+  readonly #cancelAuth = new Map<Socket, () => void>();
   #removedNodes: readonly string[] = [];
   #revalidatedAt = 0;
   #revalidations = 0;
@@ -70,13 +79,15 @@ export class MemoryServer {
   /**
    * The TLS context. It starts empty, so every handshake fails until `useCredentials` is called.
    */
-  #context = createSecureContext();
+  #context = tlsServerContext();
   #count = 0;
   #cancelTick: () => void = () => {};
   #isWorking = false;
 
   constructor(deps: MemoryServerDeps) {
     this.#deps = deps;
+    this.#handshakes = new Handshakes(deps.clock, (socket) => socket.terminate());
+    this.#authThrottle = new AuthThrottle(deps.clock);
     this.#connections = new FairShare(Math.min(memoryLimits.memoryConnectionsMax, deps.socketsMax));
   }
 
@@ -111,7 +122,7 @@ export class MemoryServer {
   /** Replaces the TLS credentials. Existing connections are not affected. */
   useCredentials(credentials: TlsCredentials): void {
     this.#removedNodes = credentials.removedNodes ?? [];
-    this.#context = createSecureContext(tlsServerOptions(credentials));
+    this.#context = tlsServerContext(credentials);
   }
 
   close(): void {
@@ -119,13 +130,13 @@ export class MemoryServer {
     for (const each of this.#listeners) each.stop(true);
   }
 
-  #handlers(begin: (socket: Socket) => Connection): Bun.SocketHandlers<Connection | null> {
+  #handlers(begin: (socket: Socket) => Connection | null): Bun.SocketHandlers<Connection | null> {
     return {
       open: (socket) => {
         this.#count += 1;
         socket.setNoDelay(true);
-        socket.data = begin(socket);
-        this.#take(socket);
+        // `begin` may close the socket, so count it first.
+        if (this.#take(socket)) socket.data = begin(socket);
       },
       data: (socket, bytes) => socket.data?.received(bytes),
       drain: (socket) => socket.data?.drained(),
@@ -137,6 +148,9 @@ export class MemoryServer {
         this.#connections.release(socket);
         this.#callers.delete(socket);
         this.#unauthenticated.delete(socket);
+        this.#handshakes.closed(socket);
+        this.#cancelAuth.get(socket)?.();
+        this.#cancelAuth.delete(socket);
         this.#settled(socket);
         socket.data?.closed();
         socket.data = null;
@@ -144,10 +158,14 @@ export class MemoryServer {
     };
   }
 
-  /** Counts a new socket. At the limit, closes the oldest socket of the address that has the most. */
-  #take(socket: Socket): void {
+  /**
+   * Counts a new socket. At the limit, closes the oldest socket of the address that has the most. Returns
+   * false if that is the new socket.
+   */
+  #take(socket: Socket): boolean {
     const excess = this.#connections.take(addressGroup(socket.remoteAddress ?? ''), socket);
     for (const each of excess) each.terminate();
+    return !excess.includes(socket);
   }
 
   /** Accepts a loopback client. Its first byte selects plain frames or TLS. */
@@ -157,7 +175,7 @@ export class MemoryServer {
         const isTls = bytes[0] === tlsHandshakeByte;
         const connection = isTls ? this.#startTlsSession(socket) : this.#startSession(socket);
         socket.data = connection;
-        connection.received(bytes);
+        connection?.received(bytes);
       },
       drained: () => {},
       closed: () => {},
@@ -165,7 +183,9 @@ export class MemoryServer {
     return undecided;
   }
 
-  #startTlsSession(socket: Socket): Connection {
+  /** Returns null if the handshake limits have closed the socket. */
+  #startTlsSession(socket: Socket): Connection | null {
+    if (!this.#handshakes.begin(socket.remoteAddress, socket)) return null;
     this.#unauthenticated.set(socket, this.#now());
     return this.#startSession(socket, this.#context);
   }
@@ -242,45 +262,61 @@ export class MemoryServer {
   #clusterClientFor(socket: Socket, tls: TlsConnection | null): MemoryClusterClient {
     const { requestCluster: ask, forward } = this.#deps;
     let apiKey: string | null = null;
+    const check: MemoryClusterClient['identify'] = (key, done) => {
+      apiKey = null;
+      this.#callers.delete(socket);
+      const onResult = (result: string | number) => {
+        // The socket may have closed in the meantime.
+        if (typeof result === 'string' && socket.data !== null) {
+          const [name = ''] = result.split('\n');
+          // Revalidate with the API key if there is one, rather than the name. The key also lets
+          // a restarted controller record again that this client has access to this node.
+          const question: MemoryClusterRequest =
+            apiKey === null ? { kind: 'still', name } : { kind: 'key', key: apiKey };
+          this.#callers.set(socket, JSON.stringify(question));
+          this.#unauthenticated.delete(socket);
+          this.#handshakes.succeeded(socket);
+        }
+        done(result);
+      };
+      if (key !== '') {
+        ask({ kind: 'key', key }, (name) => {
+          // A client with a ticket connects to other nodes directly and needs no forwarding.
+          if (typeof name === 'string' && !key.startsWith(ticketPrefix)) apiKey = key;
+          onResult(name);
+        });
+        return;
+      }
+      const peer = readPeerCertificate(tls?.verifiedCertificate);
+      const isMember = peer.ok && !this.#removedNodes.includes(peer.value.nodeId);
+      if (isMember) ask({ kind: 'node', nodeId: peer.value.nodeId }, onResult);
+      else done(memoryErrors.DENIED);
+    };
     return {
       get canForward() {
         return apiKey !== null;
       },
-      identify: (key, done) => {
-        apiKey = null;
-        this.#callers.delete(socket);
-        const onResult = (result: string | number) => {
-          // The socket may have closed in the meantime.
-          if (typeof result === 'string' && socket.data !== null) {
-            const [name = ''] = result.split('\n');
-            // Revalidate with the API key if there is one, rather than the name. The key also lets
-            // a restarted controller record again that this client has access to this node.
-            const question: MemoryClusterRequest =
-              apiKey === null ? { kind: 'still', name } : { kind: 'key', key: apiKey };
-            this.#callers.set(socket, JSON.stringify(question));
-            this.#unauthenticated.delete(socket);
-          }
-          done(result);
-        };
-        if (key !== '') {
-          ask({ kind: 'key', key }, (name) => {
-            // A client with a ticket connects to other nodes directly and needs no forwarding.
-            if (typeof name === 'string' && !key.startsWith(ticketPrefix)) apiKey = key;
-            onResult(name);
-          });
-          return;
-        }
-        const peer = readPeerCertificate(tls?.verifiedCertificate);
-        const isMember = peer.ok && !this.#removedNodes.includes(peer.value.nodeId);
-        if (isMember) ask({ kind: 'node', nodeId: peer.value.nodeId }, onResult);
-        else done(memoryErrors.DENIED);
-      },
+      identify: (key, done) => this.#throttleAuth(socket, (checked) => check(key, checked), done),
       route: (query, done) => ask({ kind: 'route', ...query }, done),
       forward: (head, payload, done) => {
         if (apiKey === null) done(memoryErrors.DENIED);
         else forward(apiKey, head, payload, done);
       },
     };
+  }
+
+  /** Runs a credential check when the throttle allows it, and reports a rejection. */
+  #throttleAuth(socket: Socket, check: (done: AuthCallback) => void, done: AuthCallback): void {
+    const address = socket.remoteAddress ?? '';
+    const cancel = this.#authThrottle.run(address, (finish) =>
+      check((result) => {
+        const isRejected = result === memoryErrors.DENIED;
+        if (isRejected) this.#deps.authFailed(address);
+        finish(isRejected);
+        done(result);
+      }),
+    );
+    if (socket.data !== null) this.#cancelAuth.set(socket, cancel);
   }
 
   #recordProgress(socket: Socket, bufferedBytes: number, now: number): void {

@@ -11,7 +11,7 @@ import type { PeerCertificate } from '../../cluster/pki/model/certificates.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { tlsError } from '../../lib/tls-errors.ts';
-import type { Caller, Principal } from './api/caller.ts';
+import type { Caller, CredentialKind, Principal } from './api/caller.ts';
 import type { App } from './app-types.ts';
 import { requireSameOrigin } from './browser-security.ts';
 import { forwardedForHeader, localRoleHeader } from './forwarder.ts';
@@ -23,8 +23,8 @@ interface AuthenticatorDeps {
   readonly peers: Peers;
   readonly failedSignins: FailedSignins;
   readonly identities: IdentitySource;
-  /** Called when an API key or session is rejected, for the audit log. */
-  refused(source: string, what: 'key' | 'session'): void;
+  /** Called when a credential is rejected, for the audit log. */
+  refused(source: string, what: CredentialKind): void;
 }
 
 const local: Caller = {
@@ -104,7 +104,18 @@ export class Authenticator {
   /** Returns the node that forwarded the request, or null for a direct request. */
   #forwarder(request: IncomingMessage): NodeRecord | null {
     if (request.headers[forwardedForHeader] === undefined) return null;
-    return this.#deps.peers.of(request.socket, this.#deps.clock.wallNow());
+    return this.#peer(request);
+  }
+
+  #peer(request: IncomingMessage): NodeRecord | null {
+    try {
+      return this.#deps.peers.of(request.socket, this.#deps.clock.wallNow());
+    } catch (error) {
+      // This is not counted as a failed sign-in, because a lockout would stop a node with an expired
+      // certificate from renewing it.
+      this.#deps.refused(addressOf(request), 'certificate');
+      throw error;
+    }
   }
 
   /**
@@ -120,7 +131,7 @@ export class Authenticator {
   }
 
   #byCertificate(request: IncomingMessage): Principal | null {
-    const node = this.#deps.peers.of(request.socket, this.#deps.clock.wallNow());
+    const node = this.#peer(request);
     if (node === null) return null;
     return {
       kind: 'node',

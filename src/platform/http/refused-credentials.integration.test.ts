@@ -1,6 +1,9 @@
 /** Tests of how rejected credentials are recorded in the audit log. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { test } from 'node:test';
+import { connect } from 'node:tls';
+import { createThrowawayAuthority } from '../../../tests/support/throwaway-authority.ts';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 
@@ -39,4 +42,18 @@ test('repeated failures produce one entry per minute, with a count', async () =>
     'session.use 20 earlier entries suppressed anonymous 127.0.0.1 denied',
     'session.use an unknown session anonymous 127.0.0.1 denied',
   ]);
+});
+
+test('a client certificate from another CA is audited', async () => {
+  const { credentials } = await (await createThrowawayAuthority()).certify('intruder');
+  const { keyPem: key, certificatePem: cert } = credentials;
+  const { port } = cluster.apiServer;
+  const socket = connect({ host: '127.0.0.1', port, key, cert, rejectUnauthorized: false });
+  socket.write('GET /api/v1/status HTTP/1.1\r\nhost: 127.0.0.1\r\n\r\n');
+  assert.match(String(await once(socket, 'data')), /^HTTP\/1.1 401 /);
+  socket.destroy();
+  assert.equal(
+    (await rejections()).at(-1),
+    'certificate.use an unknown certificate anonymous 127.0.0.1 denied',
+  );
 });

@@ -1,4 +1,5 @@
 /** The timeouts of the API server. */
+import { limits } from '../../lib/limits.ts';
 
 /** The timeouts of an API server, in ms. */
 export interface ServerTiming {
@@ -15,7 +16,7 @@ export interface ServerTiming {
 }
 
 export const serverTiming: ServerTiming = {
-  headMs: 10_000,
+  headMs: limits.handshakeMsMax,
   bodyMs: 30_000,
   idleMs: 120_000,
   checkMs: 5000,

@@ -16,15 +16,19 @@ import {
 import { createServer as createSocketServer, type Server, type Socket } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import type { Duplex } from 'node:stream';
-import { createServer as createTlsServer, TLSSocket, type Server as TlsServer } from 'node:tls';
+import { TLSSocket, type Server as TlsServer } from 'node:tls';
 import type { TlsCredentials } from '../../cluster/identity/ports.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
-import { addressGroup, FairShare } from '../../lib/fair-share.ts';
+import {
+  ConnectionLimit,
+  createTlsServer,
+  tcpOptions,
+  tlsServerOptions,
+} from '../../lib/net/listeners.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { ChannelAcceptor } from '../../lib/ports/network.ts';
 import type { ConsoleFiles } from '../../lib/ports/process.ts';
-import { tlsServerOptions } from '../../lib/tls-options.ts';
 import { platformLimits } from '../limits.ts';
 import type { App } from './app-types.ts';
 import { registerGroupSocket } from './authenticate.ts';
@@ -108,18 +112,15 @@ export class ApiServer {
     this.#http1.on('connection', (socket: Socket) => track(this.#established, socket));
     this.#http1.setTimeout(timing.idleMs);
     this.#tls = createTlsServer({
-      ...tcpOptions,
-      ...tlsServerOptions(credentials),
-      requestCert: true,
-      // Client certificates are optional, because browsers have none. If a client presents one,
-      // `Peers` verifies it.
-      rejectUnauthorized: false,
-      handshakeTimeout: timing.headMs,
+      clock,
+      credentials,
+      // Browsers have no client certificate. If a client presents one, `Peers` verifies it.
+      requiresCertificate: false,
+      handshakeMs: timing.headMs,
       ALPNProtocols: ['h2', 'http/1.1'],
+      accept: (socket) => this.#accept(socket),
     });
     this.#installSniCertificates(credentials);
-    this.#tls.on('secureConnection', (socket) => this.#accept(socket));
-    this.#tls.on('tlsClientError', (_error, socket) => void socket.destroy());
     try {
       // Remove a stale socket. The lock on the data directory guarantees that no daemon is using
       // it.
@@ -139,15 +140,15 @@ export class ApiServer {
   readonly #handleRequest = (request: IncomingMessage, response: ServerResponse): void =>
     this.#withApp(response, (app) => app.routing(request, response));
 
-  #accept(socket: TLSSocket): void {
-    if (this.#stopped !== null) {
-      socket.destroy();
-    } else if (socket.alpnProtocol === 'h2') {
+  #accept(socket: TLSSocket): boolean {
+    if (this.#stopped !== null) return false;
+    if (socket.alpnProtocol === 'h2') {
       track(this.#established, socket);
       this.#serveHttp2(socket).catch(() => void socket.destroy());
     } else {
       this.#http1?.emit('connection', socket);
     }
+    return true;
   }
 
   async #serveHttp2(socket: TLSSocket): Promise<void> {
@@ -196,9 +197,9 @@ export class ApiServer {
 
   #installSniCertificates({ named, ...credentials }: TlsCredentials): void {
     for (const name of named?.names ?? []) this.#sniNames.add(name);
-    const context = tlsServerOptions({ ...credentials, ...named });
     // An SNI context cannot be removed, so names that are no longer listed are updated too.
-    for (const name of this.#sniNames) this.#tls?.addContext(name, context);
+    for (const name of this.#sniNames)
+      this.#tls?.addContext(name, tlsServerOptions({ ...credentials, ...named }));
   }
 
   /** Resolves when the server has fully stopped. Idempotent, and safe to call before `start`. */
@@ -250,12 +251,10 @@ export class ApiServer {
     server: Server,
     address: { readonly host: string; readonly port: number } | { readonly path: string },
   ): Promise<void> {
-    const open = new FairShare<Socket>(platformLimits.httpConnectionsMax);
+    const open = new ConnectionLimit(platformLimits.httpConnectionsMax);
     server.on('connection', (socket: Socket) => {
       track(this.#sockets, socket);
-      socket.once('close', () => open.release(socket));
-      const excess = open.take(addressGroup(socket.remoteAddress ?? ''), socket);
-      for (const evicted of excess) evicted.destroy();
+      open.add(socket);
     });
     server.listen(address);
     await once(server, 'listening');
@@ -276,9 +275,6 @@ function hasIPv6(): boolean {
 function rejectGlobalIPv6(socket: Socket): void {
   if (/^[23][\da-f]{3}:/i.test(socket.localAddress ?? '')) socket.destroy();
 }
-
-/** TCP options for both HTTP versions. */
-const tcpOptions = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 30_000 } as const;
 
 function http1OptionsOf({ headMs, checkMs }: ServerTiming) {
   return {

@@ -3,7 +3,10 @@
 import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts';
 import type { NodeMetrics } from '../../cluster/nodes/controller/metrics.ts';
 import type { PeerIdentity } from '../../cluster/pki/model/certificates.ts';
+import { addressGroup } from '../../lib/fair-share.ts';
+import { limits } from '../../lib/limits.ts';
 import type { LineListener } from '../../lib/ports/network.ts';
+import { SourceRates } from '../../lib/rate-limit.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
 import type { ControllerContext, ControllerModule } from '../controller/module.ts';
 import { mergeLinkHandlers } from './api.ts';
@@ -25,22 +28,28 @@ interface LinkModuleDeps {
   readonly enrolment: Enrolment;
   readonly queue: Queue;
   readonly metrics: NodeMetrics;
+  /** Records a rejected connection in the audit log. */
+  auditRejection(address: string, reason: string): void;
   /** All controller modules, in list order. Available once they have been constructed. */
   modules(): readonly ControllerModule[];
 }
 
 export function linkModule(
   context: ControllerContext & LinkAdapters,
-  { enrolment, queue, metrics, modules }: LinkModuleDeps,
+  { enrolment, queue, metrics, modules, auditRejection }: LinkModuleDeps,
 ) {
   const { clock, log, boot, node } = context;
   // Filled in by `start`, because the other modules may not exist yet.
   const handlers = {};
+  // The burst leaves room for a peer that fails for several different reasons.
+  const logged = new SourceRates(1 / 60, 5, limits.loggedAddressesMax);
   const server: LinkServer = new LinkServer({
     listener: context.listener({
       isAllowed: (peer) => enrolment.authoriseLink(peer),
       refused(address, reason) {
         server.counters.refused_peer += 1;
+        if (address !== null) auditRejection(address, reason);
+        if (!logged.take(clock.now(), addressGroup(address ?? ''))) return;
         log.warn('control link rejected', address === null ? { reason } : { address, reason });
       },
     }),

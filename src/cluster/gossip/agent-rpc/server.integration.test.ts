@@ -5,6 +5,7 @@ import { connect, type Socket } from 'node:net';
 import { after, before, describe, it } from 'node:test';
 import { freePort } from '../../../drivers/network/free-port.ts';
 import { concatBytes } from '../../../lib/bytes.ts';
+import { limits } from '../../../lib/limits.ts';
 import { type ClusterNode, startNode } from '../memberlist.ts';
 import {
   requestBodies,
@@ -74,6 +75,22 @@ describe('agent RPC with misbehaving clients', () => {
     const socket = await connected();
     socket.write(concatBytes(handshake, auth('guess')));
     assert.deepEqual(errorsIn(await untilClosed(socket)), ['', 'Invalid authentication token']);
+  });
+
+  it('an unauthenticated client cannot pipeline requests without limit', async () => {
+    const socket = await connected();
+    socket.write(Buffer.alloc(handshake.length * 100, handshake));
+    assert.equal(errorsIn(await untilClosed(socket)).length, rpcLimits.unauthenticatedRequestsMax);
+  });
+
+  it('wrong keys are throttled', async () => {
+    const startedMs = performance.now();
+    for (let count = 0; count <= limits.authChecksPerAddressMax; count++) {
+      const socket = connect({ host, port: node.agentPort ?? 0, localAddress: '127.0.3.4' });
+      socket.write(concatBytes(handshake, auth('guess')));
+      assert.deepEqual(errorsIn(await untilClosed(socket)), ['', 'Invalid authentication token']);
+    }
+    assert.ok(performance.now() - startedMs > 0.9 * limits.authFailureDelayMs);
   });
 
   it('unauthenticated clients are limited to small requests', async () => {

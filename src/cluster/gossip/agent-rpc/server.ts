@@ -2,9 +2,10 @@
 import { once } from 'node:events';
 import { createServer, type Server, type Socket } from 'node:net';
 import { toMusterError } from '../../../lib/errors.ts';
+import { AuthThrottle, ConnectionLimit } from '../../../lib/net/listeners.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log, LogTap } from '../../../lib/ports/log.ts';
-import { RequestDecoder, rpcLimits } from '../model/agent-rpc/messages.ts';
+import { RequestDecoder, type RpcRequest, rpcLimits } from '../model/agent-rpc/messages.ts';
 import type { AgentOperations } from '../node/agent.ts';
 import { Session } from './session.ts';
 
@@ -17,6 +18,8 @@ export interface AgentServerOptions {
   readonly port: number;
   /** The secret that clients must present. */
   readonly authKey: string;
+  /** Called when the client at this address presents a wrong key. */
+  authFailed?(address: string): void;
 }
 
 /**
@@ -37,10 +40,15 @@ export async function openAgentServer(
 export class AgentRpcServer {
   readonly #options: AgentServerOptions;
   readonly #sockets = new Set<Socket>();
+  /** Separate limits, so that a flood of new connections cannot evict an authenticated client. */
+  readonly #unauthenticated = new ConnectionLimit(rpcLimits.connectionsMax);
+  readonly #authenticated = new ConnectionLimit(rpcLimits.connectionsMax);
+  readonly #authThrottle: AuthThrottle;
   #server: Server | null = null;
 
   constructor(options: AgentServerOptions) {
     this.#options = options;
+    this.#authThrottle = new AuthThrottle(options.clock);
   }
 
   /** The listening port, or 0 if the server is not listening. */
@@ -58,7 +66,6 @@ export class AgentRpcServer {
         log.debug('agent RPC connection failed', { problem });
       });
     });
-    server.maxConnections = rpcLimits.connectionsMax;
     try {
       server.listen({ host, port });
       await once(server, 'listening');
@@ -82,7 +89,8 @@ export class AgentRpcServer {
   async #serve(socket: Socket): Promise<void> {
     const { agent, clock, log, authKey } = this.#options;
     this.#sockets.add(socket);
-    const session = new Session({
+    this.#unauthenticated.add(socket);
+    const session: Session = new Session({
       agent,
       log,
       authKey,
@@ -91,7 +99,7 @@ export class AgentRpcServer {
         socket.write(bytes);
         if (socket.writableLength <= rpcLimits.backlogBytesMax) return;
         socket.destroy();
-        log.warn('agent RPC client disconnected: it reads too slowly');
+        if (session.isAuthenticated) log.warn('agent RPC client disconnected: it reads too slowly');
       },
     });
     const cancelDeadline = clock.after(rpcLimits.authenticateMs, () => {
@@ -122,10 +130,33 @@ export class AgentRpcServer {
     cancel();
   }
 
+  /** Executes one request. Returns false if the connection must be closed. */
+  async #handle(socket: Socket, session: Session, request: RpcRequest): Promise<boolean> {
+    if (request.command !== 'auth' || session.isAuthenticated) return await session.handle(request);
+    const address = socket.remoteAddress ?? '';
+    const turn = Promise.withResolvers<((isRejected: boolean) => void) | null>();
+    const cancel = this.#authThrottle.run(address, turn.resolve);
+    socket.once('close', () => {
+      cancel();
+      turn.resolve(null);
+    });
+    const finish = await turn.promise;
+    if (finish === null) return false;
+    const isAccepted = await session.handle(request);
+    finish(!isAccepted);
+    if (!isAccepted) this.#options.authFailed?.(address);
+    else if (!socket.destroyed) {
+      this.#unauthenticated.delete(socket);
+      this.#authenticated.add(socket);
+    }
+    return isAccepted;
+  }
+
   /** Handles requests in order until the client disconnects or sends an invalid request. */
   async #handleRequests(socket: Socket, session: Session): Promise<void> {
     const { log } = this.#options;
     const decoder = new RequestDecoder();
+    let requests = 0;
     // A socket without an encoding yields byte chunks.
     const chunks: AsyncIterable<Uint8Array> = socket.iterator({ destroyOnReturn: false });
     for await (const chunk of chunks) {
@@ -136,12 +167,14 @@ export class AgentRpcServer {
             ? rpcLimits.requestBytesMax
             : rpcLimits.unauthenticatedRequestBytesMax,
         );
-        if (next === undefined) break;
+        if (next === undefined || socket.destroyed) break;
+        requests += 1;
+        if (!session.isAuthenticated && requests > rpcLimits.unauthenticatedRequestsMax) return;
         if (next.type === 'request') {
-          if (await session.handle(next.request)) continue;
+          if (await this.#handle(socket, session, next.request)) continue;
         } else if (next.type === 'unknown') {
           session.sendError(next.seq, 'Unsupported command');
-        } else {
+        } else if (session.isAuthenticated) {
           log.warn('malformed agent RPC request', { problem: next.problem });
         }
         return;

@@ -209,3 +209,6 @@ function permissionDenied(principal: Principal, needed: ApiRole): MusterError {
       : `use a key with the role ${needed}; an admin can create one with: muster keys create`,
   });
 }
+
+/** The credentials whose rejection the API server audits. `code` is a join code. */
+export type CredentialKind = 'key' | 'session' | 'certificate' | 'code';

@@ -4,19 +4,20 @@
  */
 import type { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
-import { createServer, type Server, type TLSSocket } from 'node:tls';
+import type { Server, TLSSocket } from 'node:tls';
 import type { TlsCredentials } from '../../../cluster/identity/ports.ts';
 import { type PeerIdentity, readPeerCertificate } from '../../../cluster/pki/model/certificates.ts';
 import { toMusterError } from '../../../lib/errors.ts';
-import { addressGroup, FairShare } from '../../../lib/fair-share.ts';
+import { FairShare } from '../../../lib/fair-share.ts';
+import { createTlsServer, tlsServerOptions } from '../../../lib/net/listeners.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { LineConnection, LineHandlers, LineListener } from '../../../lib/ports/network.ts';
 import { SourceRates } from '../../../lib/rate-limit.ts';
 import { platformLimits } from '../../limits.ts';
 import { plainAddress, TlsConnection } from './connection.ts';
 
-/** The default handshake timeout. */
-const defaultHandshakeMs = 10_000;
+/** Only Muster connects to this port, so it does not need TLS 1.2. */
+const minVersion = 'TLSv1.3';
 
 export interface TlsListenerOptions {
   readonly host: string;
@@ -38,8 +39,6 @@ export class TlsListener implements LineListener {
   readonly #options: TlsListenerOptions;
   /** All connections, whatever the state of their handshake. */
   readonly #sockets = new Set<TLSSocket>();
-  /** Connections that have not authenticated yet, by address. */
-  readonly #unauthenticated = new FairShare<TLSSocket>(platformLimits.linkHandshakesMax);
   /** Authenticated connections, by node. */
   readonly #members = new FairShare<TLSSocket>(
     platformLimits.linksMax,
@@ -63,24 +62,22 @@ export class TlsListener implements LineListener {
   }
 
   async start(accept: (connection: LineConnection) => LineHandlers): Promise<void> {
-    const { host, port, refused, handshakeMs = defaultHandshakeMs } = this.#options;
-    const server = createServer({
-      ...contextOf(this.#options.credentials()),
-      requestCert: true,
-      rejectUnauthorized: true,
-      minVersion: 'TLSv1.3',
-      handshakeTimeout: handshakeMs,
+    const { host, port, clock, refused, handshakeMs } = this.#options;
+    const server = createTlsServer({
+      clock,
+      credentials: this.#options.credentials(),
+      requiresCertificate: true,
+      minVersion,
+      handshakeMs,
+      accept: (socket) => this.#onSecureConnection(socket, accept),
+      failed(error, socket) {
+        const isDisconnected = 'code' in error && error.code === 'ECONNRESET';
+        if (isDisconnected) refused(null, 'the peer disconnected during the handshake');
+        else refused(plainAddress(socket), reasonOf(error));
+      },
     });
     // The event is typed as Socket, but a TLS server's sockets are TLSSockets from the start.
     server.on('connection', (socket) => this.#onConnection(socket as TLSSocket));
-    server.on('secureConnection', (socket) => this.#onSecureConnection(socket, accept));
-    server.on('tlsClientError', (error, socket) => {
-      const isDisconnected = 'code' in error && error.code === 'ECONNRESET';
-      if (isDisconnected) refused(null, 'the peer disconnected during the handshake');
-      else refused(plainAddress(socket), reasonOf(error));
-      // The server does not close the socket itself, even after a handshake timeout.
-      socket.destroy();
-    });
     server.listen(port, host);
     try {
       await once(server, 'listening');
@@ -97,7 +94,7 @@ export class TlsListener implements LineListener {
    * longer trusted.
    */
   credentialsChanged(isTrusted: (certificate: X509Certificate) => boolean): void {
-    this.#server?.setSecureContext(contextOf(this.#options.credentials()));
+    this.#server?.setSecureContext(tlsServerOptions(this.#options.credentials(), minVersion));
     for (const socket of this.#sockets) {
       const certificate = socket.getPeerX509Certificate();
       if (certificate && !isTrusted(certificate)) socket.destroy();
@@ -116,15 +113,10 @@ export class TlsListener implements LineListener {
 
   #onConnection(socket: TLSSocket): void {
     this.#sockets.add(socket);
-    // Errors are reported by `tlsClientError`, or later by the TlsConnection.
-    socket.on('error', () => {});
     socket.on('close', () => {
       this.#sockets.delete(socket);
-      this.#unauthenticated.release(socket);
       this.#members.release(socket);
     });
-    const excess = this.#unauthenticated.take(addressGroup(plainAddress(socket)), socket);
-    for (const evicted of excess) evicted.destroy();
   }
 
   /**
@@ -145,21 +137,20 @@ export class TlsListener implements LineListener {
   #onSecureConnection(
     socket: TLSSocket,
     accept: (connection: LineConnection) => LineHandlers,
-  ): void {
-    this.#unauthenticated.release(socket);
+  ): boolean {
     const peer = readPeerCertificate(socket.getPeerCertificate());
     const isAllowed = peer.ok && this.#options.isAllowed(peer.value);
     if (!isAllowed) {
       const reason = peer.ok ? `node ${peer.value.nodeId} is not a member` : peer.problem;
       this.#options.refused(plainAddress(socket), reason);
-      socket.destroy();
-      return;
+      return false;
     }
     const { nodeId } = peer.value;
     for (const excess of this.#members.take(nodeId, socket)) excess.destroy();
-    if (socket.destroyed) return;
+    if (socket.destroyed) return false;
     const connection = new TlsConnection(socket, nodeId);
     connection.listen(accept(connection), (read) => this.#readThrottled(nodeId, socket, read));
+    return true;
   }
 }
 
@@ -167,8 +158,4 @@ export class TlsListener implements LineListener {
 function reasonOf(error: Error): string {
   const { reason } = error as { reason?: unknown }; // For example, HTTP_REQUEST.
   return typeof reason === 'string' ? reason.replaceAll('_', ' ').toLowerCase() : error.message;
-}
-
-function contextOf({ keyPem, certificatePem, caPem }: TlsCredentials) {
-  return { key: keyPem, cert: certificatePem, ca: caPem };
 }

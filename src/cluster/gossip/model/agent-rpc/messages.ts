@@ -1,5 +1,5 @@
 /** Message types, limits, request decoding and event filters for Serf's agent RPC. */
-import { concatBytes, copyOf } from '../../../../lib/bytes.ts';
+import { concatBytes } from '../../../../lib/bytes.ts';
 import { coordinateRecord } from '../serf/messages.ts';
 import { MsgpackReader } from '../wire/msgpack.ts';
 import {
@@ -134,8 +134,10 @@ export const rpcLimits = {
    * connection.
    */
   unauthenticatedRequestBytesMax: 1 << 10,
-  /** Concurrent connections. Further connections are closed immediately. */
+  /** Authenticated connections, and separately unauthenticated ones. At the limit, the oldest is closed. */
   connectionsMax: 64,
+  /** Requests before the client has authenticated. A further request closes the connection. */
+  unauthenticatedRequestsMax: 8,
   /** Time for a new connection to authenticate before it is closed. */
   authenticateMs: 5000,
   /** Time for a rejected client to close the connection before the node closes it. */
@@ -194,7 +196,7 @@ export class RequestDecoder {
         ? { value: null, endOffset: header.endOffset }
         : this.#read(bodyType, header.endOffset, bytesMax);
     if (body === undefined) return this.#waitOrFail(bytesMax);
-    this.#buffer = copyOf(this.#buffer, body.endOffset);
+    this.#buffer = this.#buffer.subarray(body.endOffset);
     this.#neededBytes = 1;
     // The body was decoded with the type for this command.
     return { type: 'request', request: { command, seq, body: body.value } as RpcRequest };

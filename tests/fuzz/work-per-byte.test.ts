@@ -1,0 +1,52 @@
+/** Tests that the parsers of network input take linear time for long runs of one byte. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import {
+  RequestDecoder,
+  requestHeader,
+} from '../../src/cluster/gossip/model/agent-rpc/messages.ts';
+import { encode } from '../../src/cluster/gossip/model/wire/struct.ts';
+import { assertLinear } from '../support/cpu-cost.ts';
+import { targets } from './targets.ts';
+
+/** The gateway's parsers have more specific tests in src/gateway/model/parser-cost.test.ts. */
+const networkTargets = [
+  'control link messages',
+  'control link byte streams',
+  'beacons',
+  'join codes',
+  'API keys',
+  'certificate names',
+  'remote memory frames',
+];
+
+for (const name of networkTargets) {
+  test(`long runs of one byte in ${name} take linear time`, () => {
+    const target = targets.find((each) => each.name === name);
+    assert.ok(target);
+    const sample = Buffer.from(target.samples[0] ?? '');
+    for (const at of [0, sample.length >> 1, sample.length]) {
+      for (const byte of '\0 ,1a[\\\xff') {
+        assertLinear(JSON.stringify([at, byte]), 32_768, (bytes) => {
+          const input = Buffer.concat([
+            sample.subarray(0, at),
+            Buffer.alloc(bytes, byte, 'latin1'),
+            sample.subarray(at),
+          ]);
+          return () => target.check(input);
+        });
+      }
+    }
+  });
+}
+
+test('pipelined agent RPC requests take linear time', () => {
+  const request = encode(requestHeader, { command: 'members', seq: 1 });
+  assertLinear('requests', 512 << 10, (bytes) => () => {
+    const decoder = new RequestDecoder();
+    decoder.push(Buffer.alloc(bytes, request));
+    let count = 0;
+    while (decoder.next(1024)?.type === 'request') count += 1;
+    assert.equal(count, Math.floor(bytes / request.length));
+  });
+});
