@@ -40,7 +40,16 @@ describe('an untrusted node', () => {
     const rejected = await home.muster(['run', '--on', 'borrowed', '--', 'true']);
     assert.match(rejected.stderr, /the node is untrusted: use --allow-untrusted/);
     assert.equal(await home.expect('run', ...optIn, '--', 'echo', 'hello'), 'hello\n');
-    assert.notEqual((await borrowed.muster(['nodes', 'list'])).exitCode, 0);
+    const denied = await borrowed.muster(['nodes', 'list']);
+    assert.equal(denied.exitCode, 7);
+    assert.match(denied.stderr, /muster nodes local-role borrowed submitter/);
+  });
+
+  test('is not a problem for muster doctor on either machine', async () => {
+    assert.match((await home.muster(['doctor'])).stdout, /^ok +borrowed .*https/m);
+    // A new node reports blocked multicast until it has received the first multicast beacon.
+    const isHealthy = async () => (await borrowed.muster(['doctor'])).exitCode === 0;
+    await until('the doctor finds no blocker', isHealthy);
   });
 
   test('holds a region that opts in, which the CLI and Python reach by its certificate hash', async () => {

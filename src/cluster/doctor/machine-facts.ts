@@ -309,7 +309,9 @@ async function probeHttps(
     const date = Date.parse(headers.date ?? '');
     const clockAheadMs = Number.isNaN(date) ? null : date + halfSecondMs - clock.wallNow();
     const error = socket instanceof TLSSocket ? socket.authorizationError : null;
-    const problem = error ? `certificate verification failed (${String(error)})` : null;
+    // The certificate of an untrusted node is deliberately not valid for servers.
+    const isFailure = error && String(error) !== 'INVALID_PURPOSE';
+    const problem = isFailure ? `certificate verification failed (${String(error)})` : null;
     resolve({ problem, clockAheadMs });
     response.destroy();
   });

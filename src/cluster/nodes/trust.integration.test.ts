@@ -240,7 +240,7 @@ test('clients reject the certificate of an untrusted node, and it cannot forward
   });
   for (const { text } of [withKey, signIn])
     assert.match(text, /untrusted and cannot forward credentials/);
-  assert.equal((await local.call('GET', '/api/v1/nodes')).status, 401);
+  assert.equal((await local.call('GET', '/api/v1/nodes')).status, 403);
   assert.equal(await borrowed.request('auth_request', { key: admin }), 'PERMISSION_DENIED');
 });
 

@@ -481,7 +481,7 @@ test('the role that a node claims for its local users is capped at its local rol
   assert.deepEqual(await call('admin', 'admin'), [201, 200]);
   assert.deepEqual(await call('operator', 'admin'), [201, 403]);
   assert.deepEqual(await call('viewer', 'admin'), [403, 403]);
-  assert.deepEqual(await call('none', 'admin'), [401, 401]);
+  assert.deepEqual(await call('none', 'admin'), [403, 403]);
   assert.deepEqual(await call('admin', 'viewer'), [403, 403]);
   assert.deepEqual(await call('admin', 'root'), [401, 401]);
 });

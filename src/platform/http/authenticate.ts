@@ -54,7 +54,8 @@ export class Authenticator {
    * Identifies the caller by the first of these that applies: local socket, API key, session
    * cookie, a role asserted by a forwarding node, node certificate.
    * @throws UNAUTHENTICATED for invalid credentials, or RESOURCE_EXHAUSTED after too many of them.
-   * @throws PERMISSION_DENIED for a cross-site request with a session cookie.
+   * @throws PERMISSION_DENIED for a cross-site request with a session cookie, or for a local user of
+   *   a node whose local role is `none`.
    */
   caller(request: IncomingMessage): Caller {
     const assigned = assignedCallerOf(request);
@@ -119,8 +120,8 @@ export class Authenticator {
   }
 
   /**
-   * Returns the source address for a public route. An invalid client certificate is not an error
-   * here, but the forwarded address is then ignored.
+   * Returns the node that forwarded a request for a public route. An invalid client certificate is
+   * not an error here: the request then counts as direct.
    */
   #openForwarder(request: IncomingMessage): NodeRecord | null {
     try {
@@ -168,7 +169,17 @@ function untrustedForwarder({ name }: NodeRecord): MusterError {
 function forwardedPrincipal(forwarder: NodeRecord, headers: IncomingHttpHeaders): Principal | null {
   const role = apiRoles.find((one) => one === headers[localRoleHeader]);
   if (role === undefined) return null;
-  if (forwarder.localRole === 'none') return null;
+  if (forwarder.localRole === 'none') {
+    const { name } = forwarder;
+    throw new MusterError(
+      'PERMISSION_DENIED',
+      `local users of node ${name} have no access to the cluster`,
+      {
+        details: 'the local role of the node is none',
+        suggestion: `use another node, or have an admin run: muster nodes local-role ${name} submitter`,
+      },
+    );
+  }
   const isGroup = headers[forwardedForHeader] === 'group';
   return {
     kind: 'forwarded',
