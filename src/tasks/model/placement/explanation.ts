@@ -83,7 +83,7 @@ export function impossibleTask(explanation: Explanation, selector?: string): Mus
   return new MusterError('UNSATISFIABLE', 'no node of this cluster could ever run this task', {
     details: details || summary,
     suggestion:
-      'request fewer resources, add a node, or queue the task anyway with --queue-if-unsatisfiable (queue_if_unsatisfiable in the spec)',
+      'change the task’s requirements, add a suitable node, or queue the task anyway with --queue-if-unsatisfiable (queue_if_unsatisfiable in the spec)',
   });
 }
 

@@ -150,6 +150,15 @@ test('each rule rejects the nodes that violate it', () => {
   }
 });
 
+test('a node that cannot provide links is reported as needing root, not an upgrade', () => {
+  const rule = rules.find(({ name }) => name === 'features');
+  const reason = rule?.describe(node('a', { features: new Set() }), {
+    ...demand(),
+    features: ['links'],
+  });
+  assert.match(reason ?? '', /links require a node that runs as root/);
+});
+
 test('the least loaded node is chosen, measured by its fullest resource', () => {
   const nodes = [
     node('a', reserving(2000)),

@@ -89,6 +89,9 @@ export const rules: readonly Rule[] = [
     describe: (node, demand) => {
       const missing = demand.features.filter((name) => !node.features.has(name));
       if (missing.length === 0) return 'the node supports all requested features';
+      // A node of any version omits this feature if it cannot create network namespaces for tasks.
+      if (missing.includes('links'))
+        return 'links require a node that runs as root and has a sandbox: run muster doctor on it';
       return `the Muster version on the node does not support ${list(missing)}: muster upgrade`;
     },
   },
@@ -171,7 +174,7 @@ export const rules: readonly Rule[] = [
     describe: (node, { mounts }) => {
       const path = firstUnsharedPath(node, mounts);
       if (path === undefined) return 'the node shares all requested directories';
-      return `needs ${path}, the node shares ${list(node.directories ?? [])}: run muster shares on that node`;
+      return `needs ${path}, the node shares ${list(node.directories ?? [])}: run muster shares create on that node`;
     },
   },
   {
