@@ -68,7 +68,7 @@ export const AttemptFiles = Type.Object({
 });
 export type AttemptFiles = Wire<typeof AttemptFiles>;
 
-/** The confined process. All paths are relative to its root directory. */
+/** Operations of the confined process that unpacks images. Paths are relative to its root directory. */
 export const imageOperations = {
   /** Reads the archive in `packedFile`. With a digest, also verifies the archive. */
   readArchive: operation(Type.Object({ digest: Type.Optional(Digest) })).returns<ImageParts>(),

@@ -207,8 +207,8 @@ export class Services implements Reconciler {
     const group = { id, generation: service.generation };
     const homes = steps.startOn ?? Array.from({ length: steps.start }, () => undefined);
     const spec = replicaSpec(service);
-    // Services may fill the task queue to twice its limits, so that submitted tasks cannot crowd
-    // them out. A service's first replica is always admitted.
+    // Replicas are admitted up to twice the task queue's limits, so that a queue full of submitted
+    // tasks does not block them. A service's first replica is always admitted.
     const admitted = inQueue.take(owner, spec, homes.length, 2);
     const count = members.length === 0 ? Math.max(1, admitted) : admitted;
     if (count < homes.length) this.#due.set(id, at.nowMs + queueFullRetryMs);

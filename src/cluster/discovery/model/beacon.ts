@@ -362,7 +362,7 @@ class IngressLimiter {
     return this.#sources.take(now, host) && this.#unknownPeers.take(now);
   }
 
-  /** Takes a token for verifying a non-member's signature. Returns false if none is left. */
+  /** Rate-limits signature verification for non-members. Returns false if the limit is reached. */
   takeVerificationToken(now: number): boolean {
     return this.#checks.take(now);
   }

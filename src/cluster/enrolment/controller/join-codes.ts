@@ -212,9 +212,13 @@ function auditWrite(audit: AuditRecord): Write {
 function checkOptions(addresses: readonly string[], ttlMs: number): void {
   const usable = addresses.length >= 1 && addresses.length <= codeAddressesMax;
   if (!usable || !addresses.every(isServerAddress)) {
-    throw new MusterError('INVALID_ARGUMENT', 'a join code requires controller addresses', {
-      details: `expected 1 to ${codeAddressesMax} addresses in the form host:port`,
-    });
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      'the controller addresses for the join code are missing or invalid',
+      {
+        details: `expected 1 to ${codeAddressesMax} addresses in the form host:port`,
+      },
+    );
   }
   if (!(ttlMs > 0 && ttlMs <= clusterLimits.joinCodeMsMax)) {
     throw new MusterError(

@@ -22,7 +22,7 @@ import { makePacket, openPacket } from '../model/wire/packet.ts';
 import type { WireSettings } from '../model/wire/settings.ts';
 import { decode, encodeMessage } from '../model/wire/struct.ts';
 
-/** Delays after which unanswered checks are sent. They are repeated to tolerate packet loss. */
+/** Send times from the start of a probe. Unanswered checks are resent to tolerate packet loss. */
 const sendDelaysMs = [0, 400, 1000];
 const timeoutMsDefault = 2500;
 const nanosecondsPerMs = 1e6;

@@ -45,8 +45,8 @@ export interface Waiting extends UnplacedDemand {
 /** The callbacks that decide placement during a pass over the queue. */
 export interface Decisions<Task, Node extends object> {
   /**
-   * Returns a node for the task. If there is none, returns a time: until then, the task needs to be
-   * tried again only if capacity is freed (see `shouldRetry`).
+   * Returns a node for the task or, if none fits, the time at which to retry. The task is retried
+   * earlier only if capacity is freed (see `shouldRetry`).
    * @param demand The task's demand. The same object is passed for all tasks in a bucket.
    */
   choose(task: Task, demand: Demand): Node | number;

@@ -42,7 +42,10 @@ export class KeyRing {
     this.#ciphers = keys.map(({ cipher }) => cipher);
   }
 
-  /** Installs a key, unless it is already installed. The first key becomes primary. */
+  /**
+   * Installs a key, unless it is already installed. The first key becomes primary. Returns an error
+   * message if the key is invalid.
+   */
   add(bytes: Uint8Array): string | undefined {
     if (!keySizes.includes(bytes.length)) return 'key size must be 16, 24 or 32 bytes';
     if (this.#find(bytes) !== undefined) return undefined;
