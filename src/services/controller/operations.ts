@@ -129,7 +129,8 @@ export class ServiceOperations {
         const known = services.find(name) && this.#findAuthorised(caller, name);
         // The request type is a read-only TaskSpec, as in `deploy`.
         const spec: TaskSpec = { ...(own as TaskSpec), name, lifetime: 'service' };
-        // Skip the secrets: the deploy sets them after this check, so they may not exist yet.
+        // Do not check the secrets. A Compose deployment creates them after this check, so they may
+        // not exist yet.
         this.#checkReferences(caller, { ...spec, secrets: {} }, known);
         if (!known) tasks.checkLinksToNewService(caller, name);
         return { name, spec, known, replicas: replicas ?? known?.replicas ?? 1 };
@@ -239,9 +240,9 @@ export class ServiceOperations {
   }
 
   /**
-   * Throws if the spec refers to resources that the caller or the service's owner may not use. When
-   * an operator changes a service, it keeps its existing references even if its owner has lost
-   * access to them.
+   * Throws if the spec refers to secrets, volumes or links that the caller or the service's owner
+   * may not use. The owner's access is not checked again for those that the service already uses.
+   * An operator can therefore change a service even if its owner has lost access to them.
    */
   #checkReferences(
     caller: AuthenticatedCaller,
@@ -457,13 +458,14 @@ function urlOf({ name, spec }: ServiceRecord, tasks: DispatcherView): string | n
 }
 
 /**
- * Sets the replica count or each-node mode, and starts the service. Omitted values are kept, except
- * that a replica count turns each-node mode off.
+ * Sets how many replicas run, either a fixed count or one on each node (`eachNode`), and starts the
+ * service. Omitted values are kept, except that setting a count turns `eachNode` off.
  */
 function scaled(service: ServiceRecord, replicas?: number, eachNode?: boolean): ServiceRecord {
   const wasEach = service.isEach ?? false;
   const isEach = eachNode ?? (wasEach && replicas === undefined);
-  // A mode change needs a new version, because each-node replicas are pinned to their nodes.
+  // Switching between a fixed count and one replica per node creates a new version. Per-node
+  // replicas are pinned to their nodes, so the existing replicas must be replaced.
   const { spec, image = null } = service;
   const next = isEach === wasEach ? service : withNewVersion(service, spec, image);
   const count = isEach ? Math.max(1, service.replicas) : (replicas ?? service.replicas);

@@ -115,7 +115,7 @@ export class Services implements Reconciler {
 
   /**
    * Stores the service and schedules its reconciliation.
-   * @param related Further steps to store in the same transaction.
+   * @param related Further changes to store in the same transaction.
    */
   async save(
     service: ServiceRecord,
@@ -207,8 +207,8 @@ export class Services implements Reconciler {
     const group = { id, generation: service.generation };
     const homes = steps.startOn ?? Array.from({ length: steps.start }, () => undefined);
     const spec = replicaSpec(service);
-    // Replicas are admitted up to twice the task queue's limits, so that a queue full of submitted
-    // tasks does not block them. A service's first replica is always admitted.
+    // Replicas may fill the task queue to twice its normal limits, so that a queue full of
+    // submitted tasks does not block them. A service's first replica is always admitted.
     const admitted = inQueue.take(owner, spec, homes.length, 2);
     const count = members.length === 0 ? Math.max(1, admitted) : admitted;
     if (count < homes.length) this.#due.set(id, at.nowMs + queueFullRetryMs);
@@ -225,8 +225,9 @@ export class Services implements Reconciler {
   }
 
   /**
-   * Whether the state of the service's replicas is known. Replicas survive a controller restart, so
-   * this is false until their nodes have reported them or the reconnect timeout has passed.
+   * Whether the state of the service's replicas is known. Replicas keep running while the
+   * controller restarts. After a restart, this is false until their nodes have reported them or the
+   * reconnect timeout has passed.
    */
   #hasReplicaReports(at: Moment, tasks: Dispatcher, groupId: string): boolean {
     if (at.nowMs - this.#startedMs >= defaultTiming.reconnectMs) return true;
@@ -255,7 +256,8 @@ export class Services implements Reconciler {
     const links: LinkRoute[] = [];
     for (const { id, name, spec, isStopped, replicas: wanted } of services) {
       const serving = tasks.membersOf(id).filter(({ isServing }) => isServing);
-      // During a rolling update, a replica's spec can differ from the spec of its service.
+      // Look up the port name in each replica's own spec. During a rolling update, that spec can
+      // differ from the current spec of the service.
       const replicasAt = (portOf: (replica: TaskSpec) => string | undefined) => {
         const replicas = serving
           .slice(0, left)
@@ -278,7 +280,8 @@ export class Services implements Reconciler {
       }
       for (const { number: port } of Object.values(spec.ports ?? {}).slice(1)) {
         if (port === undefined || serving.length === 0 || left === 0) continue;
-        // Count the route itself against the limit, because it also takes space in the message.
+        // The routing table must fit in one message, so its number of replicas is limited. This
+        // extra route takes space too, so count it as one replica.
         left -= 1;
         links.push({ name, port, replicas: replicasAt((it) => linkedPortName(it, port)) });
       }
@@ -319,7 +322,10 @@ export class Services implements Reconciler {
   }
 }
 
-/** The first port of a replica that is private neither in its own spec nor in its service's spec. */
+/**
+ * Returns the replica's port to which the gateway sends requests. This is its first port that is
+ * private neither in the replica's own spec nor in the service's current spec.
+ */
 function gatewayPortName(service: TaskSpec, replica: TaskSpec): string | undefined {
   const hidden = Object.values(service.ports ?? {}).flatMap((port) =>
     port.private ? (port.number ?? []) : [],
@@ -343,7 +349,10 @@ export function publishedPortsOf({ ports = {} }: TaskSpec): readonly PublishedPo
   );
 }
 
-/** The nodes on which an each-node service should run, and the nodes that are offline. */
+/**
+ * For a service with one replica per node, returns the nodes that should run a replica (`here`) and
+ * the nodes that are offline (`away`).
+ */
 function placesOf({ spec, owner }: ServiceRecord, tasks: DispatcherView): ReplicaSlots {
   const here = openNodesFor(spec, owner, tasks);
   const away = [...tasks.nodes()].filter(({ online, removed }) => !online && !removed);
@@ -366,8 +375,9 @@ export function desiredReplicaCount(service: ServiceRecord, tasks: DispatcherVie
 const noChanges: ReconcileResult = { start: [], stop: [], steps: [] };
 
 /**
- * How many consecutive lost or rejected attempts are blamed on nodes rather than on the replica.
- * Further ones count as failures of the replica, whose registry may be unreachable, for example.
+ * An attempt that is lost or rejected usually indicates a problem with the node, so this many in a
+ * row do not count as failures of the replica. Further ones do count, because the cause is then
+ * probably the replica itself, such as an unreachable image registry.
  */
 const toleratedLosses = 2;
 
@@ -403,14 +413,17 @@ export function membersOf(
   });
 }
 
-/** Whether a replica is serving, is not stopping, and has run for its minimum ready time. */
+/**
+ * Whether a replica counts as ready: it is serving, is not stopping, and has run long enough (see
+ * `remainingMinReadyMs`).
+ */
 function isUsable({ record, isServing }: Readonly<ActiveTask>, wallMs: number): boolean {
   return isServing && record.cancelReason === null && remainingMinReadyMs(record, wallMs) === 0;
 }
 
 /**
- * Milliseconds until the next replica reaches its minimum ready time, or Infinity if none is
- * waiting.
+ * A replica without ports counts as ready only after it has run for a minimum time. Returns the
+ * milliseconds until the next replica reaches that time, or Infinity if none is waiting.
  */
 function nextReadyInMs(tasks: DispatcherView, groupId: string, { wallMs }: Moment): number {
   const running = tasks.membersOf(groupId).filter(({ isServing }) => isServing);

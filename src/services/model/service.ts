@@ -47,9 +47,15 @@ export interface ServiceRecord extends ServiceVersion {
   readonly isStopped: boolean;
   /** Whether this version is stable: all of its replicas have been ready at the same time. */
   readonly isProven: boolean;
-  /** Earlier stable versions, newest first. A failed update rolls back to the first. */
+  /**
+   * Earlier versions that became fully ready, newest first. A failed update rolls back to the
+   * newest.
+   */
   readonly earlier: readonly ServiceVersion[];
-  /** The highest generation used so far. It exceeds `generation` after a rollback. */
+  /**
+   * The highest version number (`generation`) used so far. It exceeds `generation` after a
+   * rollback.
+   */
   readonly lastGeneration: number;
   /** The last update that failed and was rolled back. */
   readonly failure: {
@@ -78,7 +84,9 @@ export function specForReplicaNumber(spec: TaskSpec, number: number): TaskSpec {
 }
 
 /**
- * The number of the replica whose copy of `volume` is called `name`, or undefined if there is none.
+ * Returns the number of the replica that uses the volume `name`, given the name `volume` that the
+ * spec declares. For `data`, the name `data` gives 1, `data.2` gives 2, and an unrelated name gives
+ * undefined.
  */
 function numberOf(volume: string, name: string): number | undefined {
   if (volume === name) return 1;
@@ -88,7 +96,10 @@ function numberOf(volume: string, name: string): number | undefined {
   return number === undefined ? undefined : Number(number);
 }
 
-/** A task's replica number, derived from its volume names. Undefined if none of them matches. */
+/**
+ * Returns a replica's number, which is the suffix of its volume names (see `specForReplicaNumber`).
+ * Returns undefined if the task uses none of the service's volumes.
+ */
 export function replicaNumberOf(
   { spec, earlier }: ServiceRecord,
   task: TaskSpec,
@@ -145,8 +156,8 @@ export function withNewVersion(
 }
 
 /**
- * Rolls back a failed update. The previous generation is restored, so its running replicas are
- * kept.
+ * Rolls back a failed update. The previous version gets its old version number (`generation`) back,
+ * so its replicas that are still running count as current and are not replaced.
  */
 export function rolledBack(service: ServiceRecord, reason: string, at: number): ServiceRecord {
   const { generation } = service;
@@ -168,8 +179,8 @@ function isSame(a: ServiceVersion, b: ServiceVersion): boolean {
 }
 
 /**
- * The history with the current version prepended, deduplicated and trimmed to the count and size
- * limits.
+ * Returns the service's version history with the current version added at the front. Duplicates are
+ * removed, and the oldest versions are dropped to stay within the count and size limits.
  */
 function withVersion(service: ServiceRecord): readonly ServiceVersion[] {
   const { generation, spec, image = null, isEach = false, provenAt } = service;
@@ -247,7 +258,7 @@ export function stateOf(
 
 /** The desired state of a service. */
 interface DesiredState {
-  /** The current generation. Replicas of any other generation are replaced. */
+  /** The number of the current version. Replicas of any other version are replaced. */
   readonly generation: number;
   /** The desired replica count. 0 means that the service is stopped. */
   readonly replicas: number;
@@ -275,8 +286,9 @@ export interface GroupMember {
   /** Why the replica is not running or not ready. */
   readonly reason: string | null;
   /**
-   * The replica's slot: the id of the node that it runs on or is pinned to, or its replica number
-   * if the service has volumes. Null if it has none yet.
+   * Identifies the replica when replicas are not interchangeable. For a service with volumes, this
+   * is the replica number. Otherwise it is the id of the node that the replica runs on or is pinned
+   * to. Null if the replica has neither yet.
    */
   readonly slot: string | null;
   /** Time since the task was created. */
@@ -329,10 +341,12 @@ export function reconcile(shape: DesiredState, members: readonly GroupMember[]):
   const unscheduled = current.find(({ state }) => state === 'queued');
   const isStuck =
     unscheduled !== undefined && (isExclusive || unscheduled.ageMs >= unscheduledTimeoutMs);
-  // If the extra replica cannot be scheduled, temporarily run one replica short.
+  // If a new replica cannot be scheduled, an old replica may be holding the resources that it
+  // needs. Accept one ready replica fewer than desired, so that an old replica can be stopped.
   const enough = isStuck ? replicas - 1 : replicas;
   const spare = Math.max(0, ready + serving.length - enough);
-  // Stopping old replicas that are not ready does not reduce availability.
+  // Stop all old replicas that are not ready. They serve no requests, so availability does not
+  // suffer.
   const idle = old.filter((member) => !isReady(member));
   const stop = [...surplus, ...idle, ...serving.slice(0, spare)];
   const left = live.length - stop.length;
@@ -350,8 +364,9 @@ export function reconcile(shape: DesiredState, members: readonly GroupMember[]):
 }
 
 /**
- * Where replicas belong. A slot is a node id or a replica number. Each slot in `here` should have a
- * replica. `away` lists offline nodes that may return, whose replicas are left alone.
+ * The positions (slots) in which a service runs one replica each. A slot is a node id for a service
+ * that runs on every node, and a replica number for a service with volumes. Each slot in `here`
+ * should have a replica. `away` lists offline nodes that may return, whose replicas are left alone.
  */
 export interface ReplicaSlots {
   readonly here: readonly string[];
@@ -372,9 +387,10 @@ export function reconcileEach(
   const isPlaced = ({ slot }: GroupMember) => slot !== null && [...here, ...away].includes(slot);
   const stray = members.filter((member) => !member.isStopping && !isPlaced(member));
   const isCurrent = ({ generation }: GroupMember) => generation === shape.generation;
-  // A new replica that stays queued because its node is unavailable does not block the update. One
-  // that is only waiting for the old replica to stop does block it, because the update would
-  // otherwise take down every slot in turn.
+  // An update replaces one slot at a time, and waits for each new replica to become ready. If a new
+  // replica stays queued because no node is available for it, the update moves on after a timeout.
+  // If the replica is only waiting for the old one to stop, the update keeps waiting. Otherwise it
+  // would stop the old replica in every slot in turn.
   const mayBeLate = ({ state, hasEligibleNode = false }: GroupMember) =>
     state === 'queued' && !hasEligibleNode;
   const starting = here.flatMap(at).filter((member) => {

@@ -85,14 +85,20 @@ export class FileOperations {
     return sizeBytes;
   }
 
-  /** Rejects with NOT_FOUND. */
+  /**
+   * Opens a blob for reading. Rejects with NOT_FOUND if it does not exist or the caller may not
+   * read it.
+   */
   async openBlob(caller: AuthenticatedCaller, sha256: string): Promise<BlobContent> {
     const content = this.#mayRead(caller, sha256) ? await this.#deps.blobs.get(sha256) : undefined;
     if (content === undefined) throw noSuchBlob(sha256);
     return content;
   }
 
-  /** For an untrusted node, only the inputs of its current attempts exist. */
+  /**
+   * Whether the caller may read a blob. An untrusted node may read only the inputs of the attempts
+   * that it is running. Other callers may read any blob.
+   */
   #mayRead({ principal }: AuthenticatedCaller, sha256: string): boolean {
     if (principal.kind !== 'node' || !principal.isUntrusted) return true;
     const { dispatcher } = this.#deps;

@@ -95,7 +95,8 @@ async function ownTask(
   if (text !== last) {
     const own = await taskNamed(queue, { name: text, owner }, states);
     if (user === null || (own && states.includes(own.state))) return own;
-    // A user's API key also matches tasks that the user submitted in the console.
+    // If the caller uses an API key, also search the tasks that the key's user submitted in the
+    // console.
     const account = await taskNamed(queue, { name: text, owner: `user:${user}` }, states);
     return own && !(account && states.includes(account.state)) ? own : account;
   }

@@ -82,7 +82,8 @@ export class Images {
 
   /**
    * Chooses the node to copy the image from. Any submitter can run an image that is found this way,
-   * so only nodes that accept work, and the submitter's own node, are queried.
+   * which exposes the image's contents. The search therefore covers only nodes that currently
+   * accept tasks, and the node from which the task was submitted.
    */
   async #find(task: TaskRecord, name: string, nodeId: string): Promise<ImageSource> {
     const { queue, links, clock } = this.#deps;
@@ -118,7 +119,8 @@ export class Images {
     if (best === undefined) {
       throw new MusterError('NOT_FOUND', 'no other node in the cluster has the image');
     }
-    // A digest can be verified, so any node may supply it. Each attempt tries the next node.
+    // An image that is pinned by digest can be verified, so any node may supply it. Each attempt of
+    // the task uses a different source node, in case the previous one failed.
     if (requiredDigest !== null) return sources[(task.attempt - 1) % sources.length] ?? best;
     if (Number.isFinite(this.#rank(best.node, task))) return best;
     throw new MusterError('NOT_FOUND', `${best.node.name} has an image of that name`, {
@@ -127,9 +129,11 @@ export class Images {
   }
 
   /**
-   * How far a node is trusted to resolve a tag for this task; lower is better. The submitter's own
-   * node comes first, then the controller's, then nodes whose local users are operators. Infinity
-   * means that the node may not resolve it. The control link refuses to query untrusted nodes at all.
+   * Ranks a node as the source of an image that is named only by tag; lower is more trusted. Such
+   * an image cannot be verified, so the source decides what the task runs. The submitter's own node
+   * comes first, then the controller's, then nodes whose local users are operators. Infinity means
+   * that the node may not supply the image. Nodes that are marked as untrusted are never queried at
+   * all.
    */
   #rank({ id, name }: NodeStatus, { owner }: TaskRecord): number {
     const [ownerNode] = owner.startsWith('node:') ? owner.slice('node:'.length).split('/') : [];

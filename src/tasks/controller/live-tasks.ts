@@ -114,7 +114,9 @@ export class LiveTaskOperations {
   }
 
   /**
-   * At the limit, evicts an idle feed, or else the oldest feed of the caller that holds the most.
+   * Makes room for a new feed when the number of feeds is at its limit. Closes a feed that has no
+   * clients or, if there is none, the least recently used feed of the caller that has opened the
+   * most.
    */
   #evictIfFull(requester: string): void {
     if (this.#feeds.size < taskLimits.liveTaskListsMax) return;

@@ -100,7 +100,8 @@ export class TaskNotifications implements Reconciler {
   checkChannels({ notify = [] }: TaskSpec): void {
     const names = this.#deps.channels.map(({ name }) => name);
     const unknown = notify.find((name) =>
-      // The browser channel alone does not satisfy `all`, because it reaches only open browsers.
+      // `all` requires at least one configured channel besides the browser channel, because that
+      // channel reaches only browsers that have the console open.
       name === 'all' ? names.every((one) => one === browser) : !names.includes(name),
     );
     if (unknown === undefined) return;
@@ -131,8 +132,8 @@ export class TaskNotifications implements Reconciler {
   }
 
   /**
-   * Steps that queue a notification on each channel that the spec requests, up to the pending
-   * limit.
+   * Returns the store changes that queue a notification on each channel that the spec requests.
+   * Notifications beyond `taskLimits.pendingNotificationsMax` are dropped.
    */
   ended(
     { notify = [] }: TaskSpec,
@@ -157,9 +158,10 @@ export class TaskNotifications implements Reconciler {
     const [first = { text: '' }, ...others] = notifications;
     const link = ({ path }: Notice) => `${consoleOrigin()}${path}`;
     return {
-      // Keep the first notification's text, because a bare count would hide a failure.
+      // When several notifications are combined, put the text of the first in the title. A title
+      // with only their number would hide that a task failed.
       title: others.length === 0 ? first.text : `${first.text}, and ${others.length} more`,
-      // The text of a single notification is already in the title.
+      // For a single notification, the title already has the text, so the body has only the link.
       text: notifications
         .map((one) => (others.length === 0 ? link(one) : `${one.text}: ${link(one)}`))
         .join('\n'),

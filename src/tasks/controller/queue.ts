@@ -62,8 +62,9 @@ import type { DispatcherView, NewMember, Reconciler } from './reconciler.ts';
 const commitMessagesMax = 256;
 
 /**
- * Missed heartbeats after which a daemon with an open link is presumed dead, as after a power
- * failure.
+ * A daemon's connection can still look open after the daemon has died, for example in a power
+ * failure. After this many missed heartbeats, the daemon is presumed dead and another may take its
+ * place.
  */
 const presumedDeadHeartbeats = 2;
 
@@ -78,7 +79,7 @@ export interface StoreHealth {
 /** Records which node holds each volume. */
 interface VolumeTracker {
   readonly locations: ConstructorParameters<typeof Dispatcher>[1];
-  /** Returns the steps that record the volumes and caches that these tasks have created. */
+  /** Returns the store changes that record the volumes and caches that these tasks have created. */
   stepsForPlacedTasks(tasks: readonly TaskRecord[]): readonly Step[];
 }
 
@@ -111,7 +112,10 @@ export class Queue {
     clock: Clock;
     random: RandomSource;
     timing?: Timing;
-    /** If absent, the queue holds only submitted tasks. */
+    /**
+     * The components that create tasks for services, job arrays and schedules. If absent, the queue
+     * holds only submitted tasks.
+     */
     reconcilers?: readonly Reconciler[];
     /** If absent, volumes are not tracked. */
     volumes?: VolumeTracker;
@@ -122,10 +126,14 @@ export class Queue {
     /** Receives cluster events. */
     onEvents?: (events: readonly ClusterEvent[]) => void;
     /**
-     * Receives unexpected errors that aborted one message or one turn. If absent, they are thrown.
+     * Receives unexpected errors that aborted the handling of one message or one iteration of the
+     * commit loop. If absent, the errors are thrown.
      */
     failed?: (error: unknown) => void;
-    /** Distinguishes this process's requests to nodes from those made before a restart. */
+    /**
+     * An id of this controller process. It distinguishes the process's requests to nodes from
+     * requests that were made before a restart.
+     */
     boot?: string;
     /** Called when invalid entries are dropped from a list that a node sent. */
     onDropped?: (dropped: DroppedEntries) => void;
@@ -294,7 +302,7 @@ export class Queue {
     };
   }
 
-  /** Rejects with NOT_FOUND. */
+  /** Explains why a task is waiting, for each node. Rejects with NOT_FOUND. */
   async explain(id: string): Promise<Explanation> {
     const task = await this.task(id);
     if (!task) throw noSuchTask(id);
@@ -336,7 +344,8 @@ export class Queue {
   /** The address at which other nodes reach this node, or undefined if it is unknown. */
   addressOf(nodeId: string): string | undefined {
     const { registration } = this.#dispatcher.node(nodeId) ?? {};
-    // Prefer the advertised address. Behind NAT, the link's source address is a different one.
+    // Prefer the address that the node advertises. If the node is behind NAT, its connection to the
+    // controller comes from a different address.
     const [claimed = this.#members.get(nodeId)?.addresses[0]] = registration?.addresses ?? [];
     return claimed ?? this.links.get(nodeId)?.address ?? undefined;
   }
@@ -396,7 +405,8 @@ export class Queue {
     if (!open || !live || !known?.boot || !boot || boot === known.boot) return null;
     const silentMs = this.#clock.now() - live.lastContactMs;
     if (silentMs >= presumedDeadHeartbeats * known.heartbeat_ms) return null;
-    // The advertised address is more useful, because both links may come from the same address.
+    // Report the address that the connected daemon advertises. The source address may not identify
+    // it, because both daemons can connect from the same address.
     return known.addresses[0] ?? open.address;
   }
 
@@ -427,7 +437,10 @@ export class Queue {
     this.#input({ type: 'disconnect', nodeId, session: sessionId });
   }
 
-  /** Sets the complete set of nodes whose beacons are being received. */
+  /**
+   * Sets the complete set of nodes whose discovery announcements on the LAN (beacons) are being
+   * received.
+   */
   onBeacons(nodeIds: ReadonlySet<string>): void {
     this.#input({ type: 'beacons', nodeIds });
   }
@@ -476,13 +489,17 @@ export class Queue {
     const news = this.#dispatcher.takeNodeChanges();
     const isMeasured = input.type === 'message' && isMeasurement(input.message);
     if (news.length > 0 || !isMeasured) this.#fleetVersion += 1;
-    // A registration can change the port of a node's gateway, which the routes contain.
+    // A registration counts as a change, because it can change the node's gateway port. The service
+    // routes contain that port, so they must be rebuilt.
     if (news.length > 0 || input.type === 'member' || input.type === 'register')
       this.#isFleetChanged = true;
     this.#emitEvents(news.flatMap(nodeEvents));
   }
 
-  /** Handles queued messages in order. Drain them all before closing or replacing a link. */
+  /**
+   * Handles queued node messages in order. Call it for all messages before closing or replacing a
+   * control link, because the dispatcher ignores messages from a closed link.
+   */
   #handleMessages(countMax = this.#messages.length): void {
     for (const message of this.#messages.splice(0, countMax)) {
       try {
@@ -544,7 +561,8 @@ export class Queue {
   }
 
   /**
-   * Runs the reconcilers and applies their starts and stops. Returns their additional store steps.
+   * Runs the reconcilers, and submits and cancels the tasks that they request. Returns the other
+   * store changes that they request.
    */
   #reconcile(): readonly Step[] {
     if (this.#reconcilers.length === 0) return [];

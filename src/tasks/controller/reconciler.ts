@@ -21,7 +21,10 @@ export interface NewMember {
   readonly group: TaskGroup;
 }
 
-/** A reconciler's decisions for one turn. They are stored in that turn's commit. */
+/**
+ * The tasks to start and stop, and the other store changes, that a reconciler requests in one
+ * iteration of the queue's commit loop. All of them are stored in one commit.
+ */
 export interface ReconcileResult {
   readonly start: NewMember[];
   readonly stop: { readonly taskId: string; readonly reason: string }[];
@@ -44,10 +47,16 @@ export interface ReconcileChanges {
   readonly slotBudget: QueueSlotBudget;
 }
 
-/** Starts and stops tasks to reach a desired state. Runs in every turn of the commit loop. */
+/**
+ * Starts and stops tasks to reach a desired state. Runs in every iteration of the queue's commit
+ * loop.
+ */
 export interface Reconciler {
   reconcile(at: Moment, tasks: Dispatcher, changed: ReconcileChanges): ReconcileResult;
-  /** Returns additional steps derived from the task changes in `batch`, for the same commit. */
+  /**
+   * Returns further store changes that follow from the task changes in `batch`. Both are committed
+   * together.
+   */
   stepsForBatch?(at: Moment, batch: Batch): readonly Step[];
   /** When to reconcile even if nothing changes, on the monotonic clock, or Infinity. */
   wakeAt(): number;

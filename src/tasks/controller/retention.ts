@@ -16,7 +16,7 @@ import type { Uploads } from './uploads.ts';
 
 /** Interval between pruning rounds. */
 const pruneIntervalMs = 10 * 60_000;
-/** Interval between blob sweeps while the store is within its size limit. */
+/** Interval between deletions of old task files while the blob store is within its size limit. */
 const sweepBlobsMs = 3600 * 1000;
 /** Smallest wall-clock change that counts as a jump. Smaller changes barely affect file ages. */
 const clockJumpMs = 3600 * 1000;
@@ -43,7 +43,10 @@ export interface FileRetentionPolicy {
   readonly bytesMax: number | null;
   /** Maximum time since a file was last used. */
   readonly ageMsMax: number;
-  /** Per-account limit on files that cannot be deleted yet. Null means as much as remains free. */
+  /**
+   * Limit on the total size of one account's files that cannot be deleted yet. If null, an account
+   * may use as much space as is still free on the disk.
+   */
   readonly accountBytesMax: number | null;
 }
 
@@ -132,7 +135,8 @@ export class Retention {
     const usedBefore = clock.wallNow() - releaseMs;
     const referenced = await this.#referencedFiles();
     this.#releaseTookMs = clock.now() - startMs;
-    // Schedules, services and job arrays need files for tasks that do not exist yet.
+    // Also keep the files that schedules, services and job arrays need for tasks that they will
+    // create later.
     const needed = neededFiles();
     const isFree = (sha256: string) =>
       !referenced.has(sha256) && !needed.has(sha256) && !uploads.isAwaited(sha256);
@@ -151,7 +155,8 @@ export class Retention {
     const needed = neededFiles();
     return files.filter(({ sha256, usedAt }) => {
       const name = referenced.get(sha256);
-      // An unreferenced file may belong to a task that is about to be submitted or to finish.
+      // A file that no task references may be an input of a task that is about to be submitted, or
+      // an output of a task that is about to finish. Keep such a file for a minimum time.
       const isYoung = name === undefined || (name === 'output' && unusedMs === undefined);
       const settleMs = isYoung ? taskLimits.fileRetentionMsMin : 0;
       const isFree = !needed.has(sha256) && !uploads.isAwaited(sha256);
@@ -226,7 +231,8 @@ export class Retention {
       settledBefore: now - taskLimits.fileRetentionMsMin,
     });
     if (toDelete.size === 0) return;
-    // The sweep skips files that were used after they were listed.
+    // A file may have been used since it was listed above. `#sweep` checks the time of last use
+    // again, and keeps such a file.
     const deleted = await this.#sweep(
       now - taskLimits.fileRetentionMsMin,
       (sha256) => !toDelete.has(sha256),

@@ -56,9 +56,10 @@ export function* specUsers(
     yield { id, owner, createdAt };
   }
   for (const { id, owner, createdAt, spec, group, cancelReason } of tasks.activeTasks()) {
-    // Include a task whose creator was not yielded: a scheduled run can outlive its schedule and
-    // stay queued for a long time. A cancelled task will not start again, so it counts only for
-    // links, which stay open until it ends.
+    // A task that a service, job array or schedule created is listed only if its creator was not
+    // listed above. For example, a scheduled task can stay queued after its schedule is deleted. If
+    // such a task is being cancelled, it needs no secrets or volumes any more, but its links stay
+    // open until it ends.
     const isLive = cancelReason === null || kind === 'links';
     const isOrphan = group !== null && !yielded.has(group.id) && isLive;
     if ((group === null || isOrphan) && uses(spec)) yield { id, owner, createdAt };

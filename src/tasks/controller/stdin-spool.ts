@@ -33,7 +33,7 @@ interface Spool {
   phase: Phase;
   /** Bytes written to the file. */
   sizeBytes: number;
-  /** The offset of the furthest reader. */
+  /** The highest offset that any reader has reached. */
   consumedBytes: number;
   readonly changes: Notifier;
 }

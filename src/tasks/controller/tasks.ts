@@ -51,8 +51,9 @@ import type { Uploads } from './uploads.ts';
 
 type FileSizes = Map<string, number | undefined>;
 /**
- * A resource with an owner. An owner's name can be reused, so `createdAt` determines which holder
- * of the name it belongs to.
+ * A resource with an owner. An owner's name can be reused after the account or key is removed.
+ * `createdAt` shows whether the resource belongs to the current owner of that name or to an earlier
+ * one.
  */
 type Owned = Pick<TaskRecord, 'owner' | 'createdAt'>;
 
@@ -334,8 +335,10 @@ export class TaskOperations {
    * Throws if the spec uses a secret, volume, link or isolation level that the caller may not use.
    * If the task or service belongs to someone else, that owner must have access too, because their
    * program can reveal whatever it receives.
-   * @param holder The task or service, if its owner may differ from the caller.
-   * @param has Whether it already uses a resource, in which case its owner gains no new access.
+   * @param holder The existing task or service that the spec is for, if its owner may differ from
+   *   the caller.
+   * @param has Returns true if `holder` already uses the named resource. Its owner then gains no
+   *   new access, so the owner's access is not checked.
    */
   checkSpecAccess(
     caller: AuthenticatedCaller,
@@ -388,9 +391,12 @@ export class TaskOperations {
   }
 
   /**
-   * Throws PERMISSION_DENIED if a non-operator requests the host network and no node allows that.
-   * Placement uses the role of the program's owner, so a submitter's key must also not give the host
-   * network to a program of its own user, who may be an operator.
+   * Throws PERMISSION_DENIED if a non-operator requests the host network and no node allows that
+   * for everyone.
+   *
+   * It also throws if a non-operator requests the host network for a task or service that an
+   * operator owns. The scheduler checks only the owner's role, so an operator's restricted API key
+   * could otherwise get the host network on nodes that reserve it for operators.
    */
   #checkHostNetwork({ principal: { actor, role } }: AuthenticatedCaller, holder?: Owned): void {
     if (hasRole(role, 'operator')) return;
@@ -440,8 +446,8 @@ export class TaskOperations {
   }
 
   /**
-   * Returns whatever holds a service name: the service itself or, if there is none, the first task,
-   * service, job array or schedule that links to the name.
+   * Returns the resource whose owner controls a service name. This is the service itself if it
+   * exists. Otherwise it is the first task, service, job array or schedule that links to the name.
    */
   #linkTarget(name: string): Owned | undefined {
     const service = this.#deps.services.all.find((each) => each.name === name);
@@ -525,7 +531,10 @@ export class TaskOperations {
     );
   }
 
-  /** When the key, account or node got its name, in wall-clock ms. 0 if there is no such record. */
+  /**
+   * When the API key, account or node got its current name, in wall-clock ms. 0 if it does not
+   * exist.
+   */
   #createdAtOf(creator: Creator | null): number {
     const { keys, users, enrolment } = this.#deps;
     switch (creator?.kind) {
@@ -544,8 +553,8 @@ export class TaskOperations {
   }
 
   /**
-   * For a task whose cancellation is pending: who cancelled it, and why its node has not stopped it
-   * yet.
+   * Returns the status text for a task that was cancelled but has not stopped yet, or null for any
+   * other task. The text names who cancelled the task, and mentions if its node is unreachable.
    */
   #pendingCancellation({ state, cancelReason, nodeId }: TaskRecord): string | null {
     if (cancelReason === null || isTerminal(state)) return null;
@@ -586,8 +595,9 @@ function checkIsolationRole(
 }
 
 /**
- * Returns an error handler for a dependency that was not found. Text such as `build:web` may be a
- * task name, but if no task has that name, the error reports `web` as an invalid condition.
+ * Returns an error handler for a dependency that was not found. `build:web` can be a task name, or
+ * the task `build` with a mistyped condition. If no task has the full name, the error therefore
+ * lists the valid conditions.
  */
 function noSuchDependency(text: string): (error: unknown) => never {
   const [, name, condition] = /^(.+):([^:]*)$/s.exec(text) ?? [];
@@ -675,7 +685,8 @@ class SubmitOnce {
     const hash = createHash('sha256')
       .update(JSON.stringify([owner, key, since]))
       .digest();
-    // Derive one extra id, to detect an earlier submission that had more tasks.
+    // Derive one more id than there are specs. If a task with that id exists, the key was used
+    // before for a larger submission.
     const ids = derivedTaskIds(hash, specs.length + 1);
     const [first = ''] = ids;
     for (;;) {

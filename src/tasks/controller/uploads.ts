@@ -41,8 +41,8 @@ interface Share {
 }
 
 /**
- * How many times an account has checked or uploaded a file without yet submitting a task that uses
- * it.
+ * Records that an account is expected to submit tasks that use a file. `count` rises each time the
+ * account uploads the file or checks that it exists, and falls with each submission that uses it.
  */
 interface Awaited {
   count: number;
@@ -51,8 +51,9 @@ interface Awaited {
 }
 
 /**
- * Charges files that cannot be deleted yet to their uploader, so that one account cannot fill the
- * disk. Also tracks which files await a submission. All state is in memory and is lost on restart.
+ * Counts files that cannot be deleted yet against their uploader's quota, so that one account
+ * cannot fill the disk. Also tracks uploaded files whose task has not been submitted yet. All state
+ * is in memory and is lost on restart.
  */
 export class Uploads {
   readonly #deps: UploadsDeps;
@@ -143,8 +144,8 @@ export class Uploads {
   }
 
   /**
-   * Charges additional bytes of `name` to the sender. Throws STORAGE_FULL if that exceeds the
-   * quota.
+   * Adds `bytes` to the sender's disk usage for the upload or stdin spool called `name`. Throws
+   * STORAGE_FULL if that exceeds the quota.
    */
   charge({ account, isQuotaEnforced }: Sender, name: string, bytes: number): void {
     if (!isQuotaEnforced) return;
@@ -221,7 +222,8 @@ export class Uploads {
     for (const [name, share] of this.#shares) {
       if (share.usedMs > settledMs) return;
       needed ??= this.#deps.neededFiles();
-      // Uploads in progress and stdin spools are released by the code that charged them.
+      // An entry whose name is not a hash is an upload in progress or a stdin spool. Keep it,
+      // because the code that created the entry removes it.
       const isFile = /^[0-9a-f]{64}$/.test(name);
       if (!isFile || needed.has(name)) this.#touch(name, share);
       else this.release([name]);

@@ -10,9 +10,11 @@ export interface Assignment {
   readonly leaseMs: number;
   /** UUIDs of the GPUs reserved for the attempt. */
   readonly gpus?: readonly string[];
-  /** The owner's account, which selects the caches that the attempt uses. */
+  /** The account of the task's owner. Each account has its own cache directories on a node. */
   readonly account?: string;
-  /** The owner's role, which the node's policy applies to. Absent means submitter. */
+  /**
+   * The role of the task's owner, which the node checks against its policy. Absent means submitter.
+   */
   readonly role?: ApiRole;
   /** Port numbers by their names in the spec. The node chooses them at start. */
   readonly ports?: Readonly<Record<string, number>>;

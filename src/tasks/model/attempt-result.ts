@@ -17,7 +17,10 @@ export interface Ending {
   readonly reason: string;
 }
 
-/** A result and its envelope must fit on one line of the control link, with a safety margin. */
+/**
+ * Size limit for the list of output files. The whole result message must fit on one line of the
+ * control link protocol, so the list may use half of the maximum line length.
+ */
 const outcomeBytesMax = taskLimits.linkLineBytesMax / 2;
 
 /**
@@ -81,14 +84,16 @@ function verdictOn(
   const isKnown = !interrupted && exitCode !== null;
   if (isKnown && exitCode === 0 && reason === undefined) return { status: 'completed', reason };
   if (ending === null) return { status: interrupted ? 'lost' : 'failed', reason };
-  // The node meant to stop the process, but it may have exited by itself first, while the daemon
-  // was stalled. That is the case if it has an exit status (SIGKILL leaves none), or if it ran for
-  // less than its timeout.
+  // The node decided to stop the process, but the process may already have exited by itself while
+  // the daemon was stalled. Report an ordinary failure in two cases: the node sent SIGKILL but the
+  // process has an exit status, or the node reported a timeout but the process ran for less than
+  // the timeout.
   const wasKilled = ending.status === 'lost';
   const isEarly = ending.status === 'timeout' && executionMs < timeoutMs;
   if (isKnown && (wasKilled || isEarly)) return { status: 'failed', reason };
-  // The process ended before its timeout and without a known exit status, so the supervisor killed
-  // it when its lease expired, unnoticed by the daemon.
+  // The process ended before its timeout and has no known exit status. This means that its
+  // supervisor process killed it when the lease expired, and the daemon did not notice. Report the
+  // attempt as lost.
   if (interrupted && isEarly) return { status: 'lost', reason };
   return ending;
 }

@@ -291,7 +291,7 @@ function isPlainPath(path: string): boolean {
   return path.split('/').every((segment) => segment !== '' && segment !== '.');
 }
 
-/** `a/b/c` → `a`, `a/b`. */
+/** Yields the parent directories of a path: `a` and `a/b` for `a/b/c`. */
 function* parents(path: string): Generator<string> {
   for (let slash = path.indexOf('/'); slash !== -1; slash = path.indexOf('/', slash + 1)) {
     yield path.slice(0, slash);

@@ -164,8 +164,9 @@ export class Executor {
       case 'message':
         return this.#message(nowMs, input.message);
       case 'lease':
-        // Kill attempts whose lease has expired before applying the renewal. The controller assumes
-        // that a late renewal cannot keep such an attempt alive.
+        // If the lease expired before this renewal arrived, the controller may already be replacing
+        // the attempts that depend on it. Kill those attempts first, and only then apply the
+        // renewal.
         this.#tick(nowMs);
         return this.#renew(nowMs, input.sentMs);
       case 'started':
@@ -184,8 +185,9 @@ export class Executor {
       case 'ended':
         return this.#ended(nowMs, input);
       case 'connected':
-        // Forget the rejections: the controller treats any attempt that is missing from the
-        // registration as ended.
+        // After connecting, the node registers with a list of its attempts, and the controller
+        // treats any unlisted attempt as ended. Unacknowledged rejections are therefore no longer
+        // needed.
         this.#rejected.clear();
         for (const tracked of this.#tracked.values())
           if (tracked.result) this.#sendResult(nowMs, tracked);
@@ -346,7 +348,8 @@ export class Executor {
   }
 
   /**
-   * Applies a lending change. Running attempts keep their resources even if the capacity shrinks.
+   * Applies a change in what the machine's owner lends to the cluster. Running attempts keep their
+   * resources even if the capacity shrinks.
    */
   #onLendingChanged(nowMs: number, lent: CurrentLending): void {
     this.#lending = { ...this.#lending, ...lent };
@@ -354,8 +357,9 @@ export class Executor {
   }
 
   /**
-   * Applies the lending state to an attempt: stops it so that it is requeued (`returned`), pauses
-   * it or resumes it.
+   * Updates an attempt when the machine's owner stops or resumes lending the machine. Depending on
+   * the owner's settings, the attempt is paused, resumed, or stopped with the status `returned` so
+   * that it is requeued.
    */
   #applyLending(nowMs: number, tracked: TrackedAttempt): void {
     const { closedReason, whenClosed } = this.#lending;
@@ -412,10 +416,13 @@ export class Executor {
     const timeoutMs = tracked.assignment.spec.timeout_ms ?? Number.POSITIVE_INFINITY;
     const leftMs = timeoutMs - input.runningForMs;
     tracked.timeoutAtMs = nowMs + leftMs;
-    // If the attempt should stay paused, treat it as running, so that it is paused again below. The
-    // previous daemon may have died before it finished pausing it.
+    // A previous daemon may have paused this process. If it should run now, record it as paused, so
+    // that `#applyLending` resumes it. If it should stay paused, record it as running, so that
+    // `#applyLending` pauses it again: the previous daemon may have died before it finished pausing
+    // it.
     if (input.isPaused && !this.#shouldPause) tracked.timeoutLeftMs = leftMs;
-    // The supervisor knows only the lease at launch time. Pass on any renewal since then.
+    // The attempt's supervisor process was given the lease deadline at launch. The lease may have
+    // been renewed since then, so send it the current deadline.
     this.#renewOne(nowMs, tracked);
     this.#applyLending(nowMs, tracked);
     if (tracked.stale) return;
@@ -524,7 +531,7 @@ export class Executor {
     tracked.ending ??= { status, reason };
     const { taskId, attempt } = tracked.assignment;
     this.#commands.push({ type: 'signal', taskId, attempt, signal });
-    // A stopped process acts on no signal except SIGKILL until it is resumed.
+    // A paused process reacts to no signal except SIGKILL, so resume it.
     this.#resume(nowMs, tracked);
     const graceEndMs =
       nowMs + (signal === 'SIGKILL' ? this.#timing.killGraceMs : this.#graceMs(tracked));
@@ -591,12 +598,12 @@ function isExclusive(tracked: TrackedAttempt): boolean {
   return tracked.assignment.spec.on_disconnect === 'exclusive';
 }
 
-/** The current lending state of this machine. */
+/** What this machine's owner currently lends to the cluster. */
 export interface CurrentLending {
   readonly capacity: Resources;
   /** Why the node accepts no new attempts, or null if it accepts them. */
   readonly closedReason: string | null;
-  /** What happens to running attempts while lending is closed. */
+  /** What happens to running attempts while the owner is not lending the machine. */
   readonly whenClosed: CloseAction;
 }
 

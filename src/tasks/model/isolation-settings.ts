@@ -3,9 +3,9 @@ import { type Config, textOf } from '../../platform/config/model/config.ts';
 import { isolationLevels } from './spec.ts';
 
 /**
- * Returns the isolation levels that tasks may use on this node. If the node cannot assign separate
- * uids, an unsandboxed task runs as the daemon's user, and can read its keys and control it. The
- * owner must therefore opt in to levels below the sandbox.
+ * Returns the isolation levels that tasks may use on this node. If the node cannot give tasks their
+ * own uids, an unsandboxed task runs as the daemon's user, and can read the daemon's keys and
+ * control the daemon. On such a node, the machine's owner must opt in to levels below the sandbox.
  * @param configuredMin The configured minimum (`none`, `limits` or `sandbox`), or null if unset.
  */
 export function allowedLevels(

@@ -43,7 +43,10 @@ export const taskMessages = defineMessages({
         lease_ms: Type.Integer({ minimum: 1 }),
         /** UUIDs of the GPUs reserved for the attempt. */
         gpus: Type.Optional(Type.Array(text(96), { maxItems: platformLimits.devicesPerNodeMax })),
-        /** The owning account, which selects the caches. Unique even if an account name is reused. */
+        /**
+         * The account of the task's owner. Each account has its own cache directories on a node.
+         * The value is unique even if an account name is reused.
+         */
         account: Type.Optional(text(512)),
         /** The role of the task's owner. Absent means submitter. */
         role: Type.Optional(Type.Enum([...apiRoles])),
@@ -84,8 +87,9 @@ export const taskMessages = defineMessages({
     data: {
       ...AttemptRef,
       /**
-       * `lost`: the outcome is unknown (supervisor killed, lease expired or machine restarted).
-       * `returned`: the owner stopped lending the node.
+       * How the attempt ended. `lost` means that the outcome is unknown, because the attempt's
+       * supervisor process was killed, the lease expired or the machine restarted. `returned` means
+       * that the machine's owner stopped lending it to the cluster.
        */
       status: Type.Enum(['completed', 'failed', 'cancelled', 'timeout', 'lost', 'returned']),
       execution_time: Type.Number({ minimum: 0 }),
@@ -116,7 +120,10 @@ export const taskMessages = defineMessages({
     },
   },
 
-  /** Requests a list of the retained files. The `ack` contains `RetainedFileList`. */
+  /**
+   * Requests a list of the files that the node retained because it could not upload an attempt's
+   * outputs. The `ack` contains a `RetainedFileList`.
+   */
   retained_list_request: {
     data: RetainedFileSelector,
     response: RetainedFileList,

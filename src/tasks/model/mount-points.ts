@@ -75,7 +75,8 @@ function syntaxProblem(path: string): string | undefined {
 
 function overlapProblem(path: string, others: readonly string[]): string | undefined {
   if (others.includes(path)) return 'is listed twice';
-  // Which directory /var/tmp refers to depends on the image and on the other mounts.
+  // /var/tmp can be the same directory as /tmp, depending on the image and on the other mounts.
+  // Nested mount points are therefore rejected if either of them is under /var/tmp.
   const outer = others.find(
     (other) =>
       [path, other].some((one) => resolveVarTmp(one) !== one) &&

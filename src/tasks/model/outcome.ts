@@ -30,9 +30,9 @@ export type OutputTail = Static<typeof OutputTail>;
 
 /** How an attempt ended, as reported by its node in `task_result`. */
 export const AttemptOutcome = Type.Object({
-  /** Exit status 0–255; null when it never ran or was ended by a signal. */
+  /** The exit status (0–255), or null if the process never ran or was killed by a signal. */
   exit_code: Type.Union([Type.Integer({ minimum: 0, maximum: 255 }), Type.Null()]),
-  /** Name of the signal that ended it, e.g. SIGKILL. */
+  /** Name of the signal that killed the process, such as SIGKILL. */
   signal: Type.Optional(Type.String({ maxLength: 16 })),
   /** The cause, if the exit status does not explain it: `OOM killed: …`, `timed out after 1m`. */
   reason: Type.Optional(Type.String({ maxLength: 4096 })),

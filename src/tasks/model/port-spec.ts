@@ -12,7 +12,10 @@ export function isPrivatePort({ ports }: WithPorts, name: string): boolean {
   return ports?.[name]?.private === true;
 }
 
-/** Name of the port that a link connects to: the port with the link's number, else the first port. */
+/**
+ * Name of the port that a link from another task connects to. This is the port whose number the
+ * link requests or, if there is no such port, the first port.
+ */
 export function linkedPortName({ ports = {} }: WithPorts, number?: number): string | undefined {
   const names = Object.keys(ports);
   return names.find((name) => number !== undefined && ports[name]?.number === number) ?? names[0];

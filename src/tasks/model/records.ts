@@ -31,7 +31,10 @@ export interface TaskRecord {
    * stopped.
    */
   cancelReason: string | null;
-  /** Number of the current or last attempt, or 0 before the first. It serves as a fencing token. */
+  /**
+   * Number of the current or last attempt, or 0 before the first. Reports from nodes include this
+   * number, so that a late report about an earlier attempt can be ignored (a fencing token).
+   */
   attempt: number;
   /** Node of the current or last attempt. */
   nodeId: string | null;
@@ -47,7 +50,10 @@ export interface TaskRecord {
   endedAt: number | null;
   /** Outcome of the last attempt that ended, or null if none has. */
   outcome: AttemptOutcome | null;
-  /** For an ended element of a job array, its position in order of ending, starting at 1. */
+  /**
+   * For a task of a job array, the order in which it ended: 1 for the array's first task to end,
+   * and so on. Null for other tasks and until the task ends.
+   */
   rank: number | null;
 }
 
@@ -65,7 +71,8 @@ export function newTask(
     group: null,
     ...fields,
     state: isWaiting ? 'pending' : 'queued',
-    // The dispatcher sets the reason for a task with dependencies, because it knows their names.
+    // A task with dependencies gets its status text later from the dispatcher, which knows the
+    // names of the dependencies.
     reason: isWaiting && !hasDependencies ? `scheduled to start at ${startAt}` : null,
     cancelReason: null,
     attempt: 0,

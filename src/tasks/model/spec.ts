@@ -23,7 +23,10 @@ export const isolationLevels = {
 } as const;
 export type IsolationName = keyof typeof isolationLevels;
 
-/** Rejects unknown properties. A record needs this for its key pattern to be enforced. */
+/**
+ * Rejects unknown properties. Without this, a `Type.Record` accepts keys that do not match its
+ * pattern.
+ */
 const closed = { additionalProperties: false } as const;
 /** A string of at most `max` characters without NUL, which would terminate a C string. */
 const text = (max: number, description: string) =>

@@ -109,12 +109,12 @@ export function canTransition(from: TaskState, to: TaskState): boolean {
 }
 
 /**
- * Returns the percentage, such as `40%`, at the start of a running task's reason, or '' if it has
- * none.
+ * Extracts the progress percentage, such as `40%`, from the start of a running task's status text
+ * (`reason`). Returns '' if there is none.
  */
 export function progressOf(reason: string | null): string {
   return /^\d{1,3}(\.\d+)? ?%/.exec(reason ?? '')?.[0] ?? '';
 }
 
-/** Prefix of the reason of an attempt whose command never ran. */
+/** The start of the failure message for an attempt whose command never ran. */
 export const notStarted = 'the command could not be started: ';

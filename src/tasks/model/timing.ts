@@ -7,8 +7,8 @@ export interface Timing {
   /** Time without a heartbeat after which a node's attempts may be replaced. */
   readonly leaseMs: number;
   /**
-   * Silence on an open link (three missed heartbeats) after which a node is suspect and gets no new
-   * work.
+   * How long a connected node may send nothing (three missed heartbeats). After that, the node is
+   * marked as suspect and gets no new work.
    */
   readonly silentMs: number;
   /**

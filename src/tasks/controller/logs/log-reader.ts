@@ -148,11 +148,14 @@ const retryMs = 1000;
 /** How long to keep retrying an unreachable node after the attempt has ended. */
 const unreachableTimeoutMs = 10_000;
 /**
- * After an attempt has ended and its stored tail covers the remaining bytes, how long to wait for
- * the node to close its stream.
+ * How long to wait for a node to close its output stream after the attempt has ended. This applies
+ * when the attempt's stored result already contains all bytes that have not been sent yet.
  */
 const closeGraceMs = 100;
-/** How long a finished attempt's stream may stall while bytes are still missing. */
+/**
+ * How long to wait for more output from a node after the attempt has ended. This applies when the
+ * attempt's stored result does not contain all bytes that have not been sent yet.
+ */
 const stallTimeoutMs = 10_000;
 
 interface AttemptOutputDeps {
@@ -188,8 +191,8 @@ class AttemptOutput {
       () => undefined,
       (error: unknown) => ({ error }),
     );
-    // Check the stored tail again. If the attempt ended meanwhile, the node may have deleted output
-    // that is now in its result.
+    // The attempt may have ended during the request, and the node may then have deleted its output.
+    // Read the attempt's stored result again, because it contains the end of the output.
     const tail = tailOf(await this.#end(), this.#stream);
     if (tail !== undefined) await this.#sendTail(tail);
     else if (failure) throw failure.error;
@@ -208,8 +211,9 @@ class AttemptOutput {
       const status = await this.#sendFromNode(end === undefined).catch(() => 'broken');
       if (status === 'stopped') continue;
       if (status === 'ended' && end === undefined) {
-        // Wait for the attempt's result, which is in transit. The node may already have deleted its
-        // output.
+        // The node closed the stream, so the attempt has ended, but its result has not arrived yet.
+        // Wait for the result instead of sending another request, because the node may already have
+        // deleted the output.
         await this.#untilEnd();
         continue;
       }
@@ -244,8 +248,9 @@ class AttemptOutput {
   }
 
   /**
-   * Emits the stored tail. If it starts beyond the current offset, the jump in offsets marks the
-   * gap.
+   * Emits the end of the output that is stored in the attempt's result. If it starts after the
+   * current offset, the bytes in between are skipped, and the client detects the gap from the
+   * offsets.
    */
   async #sendTail(tail: OutputTail): Promise<void> {
     const bytes = Buffer.from(tail.tail_base64, 'base64');
@@ -260,7 +265,10 @@ class AttemptOutput {
     return await this.#receive({ follow }, (chunk) => this.#send(chunk));
   }
 
-  /** Only the node knows the output size of a running attempt, so the node selects the tail. */
+  /**
+   * Emits the last `tailBytes` of a running attempt's output. Only the node knows the current size
+   * of the output, so the node computes the start offset.
+   */
   async #sendTailFromNode(tailBytes: number): Promise<void> {
     await this.#receive({ follow: false, tailBytes }, async (chunk, offsetBytes) => {
       this.#offset = offsetBytes;
@@ -308,8 +316,9 @@ class AttemptOutput {
   }
 
   /**
-   * Stops a followed stream that the node leaves open after the attempt has ended: when the
-   * remaining bytes are already known, when the attempt was lost, or when the stream stalls.
+   * A node may leave an output stream open after the attempt has ended. This stops the stream if
+   * the attempt was lost, if the stored result contains the remaining bytes, or if no more bytes
+   * arrive.
    */
   async #stopAfterEnd(stop: AbortController, finished: AbortSignal): Promise<void> {
     const { watch, signal } = this.#deps;

@@ -100,7 +100,7 @@ export class LogOperations {
     this.#quota = quota;
   }
 
-  /** Resolves the reference to the task whose log is requested. */
+  /** Finds the task whose log is requested, by id, id prefix or name. */
   async find(taskId: string, caller: AuthenticatedCaller): Promise<TaskRecord> {
     return await this.#tasks.find(taskId, caller);
   }

@@ -58,7 +58,10 @@ export class TaskWatch {
     this.#stop();
   }
 
-  /** A change counter. Read it before inspecting the task, then pass it to `changedSince`. */
+  /**
+   * A counter that increases whenever the task changes. To avoid missing a change, read the counter
+   * before inspecting the task, and then pass the value to `changedSince`.
+   */
   get version(): number {
     return this.#version;
   }

@@ -15,10 +15,10 @@ export interface Candidate {
    * False if the node has not registered yet, so only its names and labels are known. Default true.
    */
   readonly hasRegistered?: boolean;
-  /** Whether its control link is up and its last heartbeat is recent. */
+  /** Whether the node is connected to the controller and its last heartbeat is recent. */
   readonly online: boolean;
   readonly draining: boolean;
-  /** Set by an admin. Default false. */
+  /** Whether an admin has marked the node as untrusted. Default false. */
   readonly isUntrusted?: boolean;
   /**
    * Why the node's owner is not lending it to the cluster right now, or null if it accepts tasks.
@@ -27,12 +27,15 @@ export interface Candidate {
   readonly capacity: Resources;
   /** Sum of the requests of all attempts assigned to the node. Never above `capacity`. */
   readonly reserved: Resources;
-  /** Measured free memory minus reservations that are not yet in use. Infinity if not measured. */
+  /**
+   * The measured free memory, minus memory that tasks have reserved but do not use yet. Infinity if
+   * the node has not reported a measurement.
+   */
   readonly memoryFreeBytes: number;
   readonly diskFreeBytes: number;
   readonly gpus: NodeGpus;
   readonly platform: string;
-  /** Such as `linux debian Debian GNU/Linux 13`. Absent if unknown. */
+  /** The operating system, such as `linux debian Debian GNU/Linux 13`. Absent if unknown. */
   readonly os?: string;
   readonly architecture: string;
   readonly tags: ReadonlySet<string>;

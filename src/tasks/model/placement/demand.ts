@@ -15,8 +15,8 @@ export const defaultMemoryBytes = 64 * 2 ** 20;
 /** Default CPU reservation of a task. */
 export const defaultCpus = 1;
 /**
- * A service reserves no CPU by default. It is mostly idle, and even a small reservation would block
- * a task, which needs a whole CPU by default.
+ * A service reserves no CPU by default, because it is mostly idle. A task needs a whole CPU by
+ * default, so even a small reservation by a service would leave room for one task fewer.
  */
 const defaultServiceCpus = 0;
 
@@ -75,8 +75,8 @@ export type Feature = (typeof features)[number];
 const isFeature: ReadonlySet<string> = new Set(features);
 
 function featuresOf(spec: TaskSpec): readonly Feature[] {
-  // Fast path: a spec has few fields, and looking up every feature by name would dominate
-  // `demandOf`.
+  // Most specs use none of these features. Looking up every feature would be the slowest part of
+  // `demandOf`, so first check the few fields that the spec has.
   for (const name in spec) {
     if (isFeature.has(name)) return features.filter((one) => spec[one] !== undefined);
   }
@@ -92,14 +92,14 @@ function namesOf(named: object | undefined): readonly string[] {
 
 /** The owner of a task, as the scheduler sees it. */
 export interface TaskOwner {
-  /** Scopes the task's caches and its fair share. */
+  /** The owner's account. Caches and fair-share scheduling are per account. */
   readonly account: string;
   readonly role: ApiRole;
 }
 
 const unknownOwner: TaskOwner = { account: '', role: 'submitter' };
 
-/** Returns the demand of a spec. */
+/** Returns the resource request and placement constraints of a spec. */
 export function demandOf(
   spec: TaskSpec,
   group: string | null = null,
@@ -176,8 +176,8 @@ function gpuDemandOf(
 }
 
 /**
- * Returns a key that is equal for tasks with the same demand and priority, so they can share a
- * ranking.
+ * Returns a key that is equal for tasks with the same requirements and priority. The scheduler
+ * groups such tasks, so that it evaluates the nodes once for the whole group.
  */
 export function demandKey(demand: Demand, priority: number): string {
   const { resources, gpus, tags } = demand;
@@ -206,7 +206,8 @@ export function demandKey(demand: Demand, priority: number): string {
     ...tags,
     // The selector must come last, because `anywhereKey` cuts it off the end.
     demand.node,
-    // Names in a spec cannot contain NUL, so one name cannot be mistaken for two fields.
+    // Separate the fields with NUL. Names in a spec cannot contain NUL, so one name cannot be
+    // mistaken for two fields.
   ].join('\u0000');
 }
 

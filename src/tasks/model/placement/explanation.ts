@@ -25,7 +25,7 @@ export interface NodeVerdict {
  * Why a task is waiting, or would wait, for each node. Returned by `GET /api/v1/tasks/{id}/why`.
  */
 export interface Explanation {
-  /** One sentence. */
+  /** The explanation in one sentence. */
   readonly summary: string;
   readonly nodes: readonly NodeVerdict[];
 }
@@ -68,7 +68,8 @@ export function impossibleTask(explanation: Explanation, selector?: string): Mus
   if (missing !== undefined) return missing;
   const { nodes, summary } = explanation;
   const reasons = new Map<string, string[]>();
-  // List the selected nodes first, so that their reasons are never cut off.
+  // The error shows only the first few reasons. Put the nodes that match the task's selector first,
+  // so that their reasons are the ones shown.
   const isSkipped = ({ rules }: NodeVerdict) =>
     Number(rules.some(({ rule, pass }) => rule === 'node' && !pass));
   for (const { node, rules } of nodes.toSorted((a, b) => isSkipped(a) - isSkipped(b))) {

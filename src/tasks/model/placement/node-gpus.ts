@@ -15,8 +15,8 @@ const lentMemoryBytesMin = 2 ** 30;
  */
 export function lentGpu(gpu: Gpu): LentGpu | undefined {
   const { uuid, memory_free_bytes: freeBytes, is_memory_unified: isUnified = false } = gpu;
-  // A unified-memory GPU that reports no size gets size 0. A task can then reserve all of it, but
-  // not a part of its memory.
+  // Some GPUs that share the system's RAM report no memory size. Treat the size as 0, so that a
+  // task can reserve the whole GPU but cannot request a specific amount of its memory.
   const memoryBytes = gpu.memory_total_bytes ?? (isUnified ? 0 : undefined);
   const isUsable = whyNotUsable(gpu) === undefined && gpu.is_mig_enabled !== true;
   if (!isUsable || uuid === undefined || memoryBytes === undefined) return undefined;
@@ -57,7 +57,10 @@ function utilisation(gpu: Gpu): number {
   return Math.max((gpu.utilization ?? 0) / 100, total > 0 ? 1 - free / total : 0);
 }
 
-/** Converts a link such as `3.0 x 4` to PCIe 1.0 lanes. Each generation doubles the bandwidth. */
+/**
+ * Converts a PCIe link such as `3.0 x 4` to the number of PCIe 1.0 lanes with the same bandwidth.
+ * Each generation doubles the bandwidth.
+ */
 function lanesOf(link: string | undefined): number {
   const [, generation, width] = /^(\d)\.\d x (\d+)$/.exec(link ?? '') ?? [];
   return generation === undefined ? 0 : 2 ** (Number(generation) - 1) * Number(width);
@@ -92,7 +95,7 @@ export class NodeGpus {
     return this.#gpus.length;
   }
 
-  /** Describes how many GPUs the node lends, and why the others are unusable. */
+  /** Describes how many of the node's GPUs tasks can use, and why the others are unusable. */
   get offer(): string {
     return [`usable GPUs on the node: ${this.count}`, ...this.#broken].join('; ');
   }
@@ -113,7 +116,8 @@ export class NodeGpus {
   pick(demand: GpuDemand): readonly string[] | null {
     const fitting = this.#gpus.filter((gpu) => this.#fits(gpu, demand));
     if (fitting.length < demand.count) return null;
-    // Pack sharing tasks onto one GPU before using the next, unless that GPU is saturated or hot.
+    // For a task that can share a GPU, prefer a GPU that other tasks already share, so that the
+    // remaining GPUs stay free. Do not prefer a GPU that is saturated or hot.
     const isShared = (gpu: LentGpu) =>
       demand.memoryBytes !== null && !this.reservations.isFree(gpu.uuid) && !gpu.isSaturatedOrHot;
     const order = fitting.toSorted(
@@ -126,8 +130,9 @@ export class NodeGpus {
   }
 
   /**
-   * Returns measured free memory minus reservations that are not yet in use. This accounts for
-   * other programs, and does not count the usage of Muster's tasks twice.
+   * Returns the GPU memory available for new tasks: the measured free memory, minus memory that
+   * tasks have reserved but do not use yet. The measurement already reflects what tasks and other
+   * programs use.
    */
   availableBytes(gpu: LentGpu): number {
     let bytes = gpu.freeBytes;

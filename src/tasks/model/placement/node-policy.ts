@@ -1,7 +1,8 @@
 /**
- * A machine owner's rules for tasks, and the choice of isolation level and network that they depend
- * on. The scheduler applies these functions to avoid a node, and the node applies them again to
- * each assignment.
+ * Applies the policy that a machine's owner sets: whose tasks may run there, and who may use the
+ * host network. The checks depend on the isolation level and network that a task would get, so
+ * those are chosen here too. The scheduler runs the checks to choose a node, and the node repeats
+ * them for each assignment.
  */
 import { type ApiRole, hasRole } from '../../../accounts/model/roles.ts';
 import type { NodePolicy } from '../../../cluster/nodes/model/policy.ts';
@@ -22,7 +23,10 @@ export const defaultPolicy: NodePolicy = {
 /** The network access that a task requests. */
 export interface NetworkDemand {
   readonly isHost: boolean;
-  /** Whether the task needs outbound access, by the kind of isolation. */
+  /**
+   * Whether the task needs outbound access in a sandbox. The next field is the same for a
+   * container.
+   */
   readonly isOutboundInSandbox: boolean;
   readonly isOutboundInContainer: boolean;
   readonly hasPorts: boolean;
@@ -69,8 +73,9 @@ export function chooseLevel(
 }
 
 /**
- * Returns the network in which a node runs a task. If the node cannot create the network that the
- * task needs, the result is `host`, which `networkRefusal` then has to allow.
+ * Returns the network in which a node runs a task. If the node cannot create the isolated network
+ * that the task needs, the result is `host`. `networkRefusal` then decides whether the task may use
+ * the host network.
  */
 export function chooseNetwork(
   demand: NetworkDemand | null,
@@ -87,7 +92,8 @@ export function chooseNetwork(
 
 /** Returns why the node does not run tasks of an owner with this role, or null if it does. */
 export function roleRefusal({ min_role: minRole }: NodePolicy, role: ApiRole): string | null {
-  // An owner who has been demoted to viewer keeps the work that they already submitted.
+  // `submitter` is the lowest setting and accepts every task. This includes tasks whose owner was
+  // demoted to viewer after submitting them.
   if (minRole === 'submitter' || hasRole(role, minRole)) return null;
   const cause =
     minRole === 'admin'
@@ -96,7 +102,10 @@ export function roleRefusal({ min_role: minRole }: NodePolicy, role: ApiRole): s
   return `the node runs only tasks of the ${minRole} role${cause}; its owner can set worker.min_role = "submitter"`;
 }
 
-/** Returns why the task may not have the network that it would get on the node, or null if it may. */
+/**
+ * Checks whether the node's policy allows the network in which the task would run there. Returns
+ * the reason if it does not, otherwise null.
+ */
 export function networkRefusal(
   policy: NodePolicy,
   levels: Iterable<number>,

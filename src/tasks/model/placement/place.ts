@@ -13,14 +13,19 @@ export function firstFailedRule(node: Candidate, demand: Demand, among = rules):
   return null;
 }
 
-/** Cost of a cold cache, expressed as an equivalent amount of load. */
+/**
+ * Penalty for a node that lacks one of the task's cache directories. It counts as much as 50% load.
+ */
 const coldCacheCost = 0.5;
 
 /**
- * Scores a node for a task; lower is better. The base cost is the utilisation (0 to 1) of the
- * node's fullest resource with the task added, inverted for a task with `placement: pack`. Each
- * task of the same group on the node adds 1, and the node gets another 1 if its last attempt was
- * lost, so such nodes rank last. A cold cache adds `coldCacheCost`.
+ * Scores a node for a task; lower is better. The base cost is the utilisation (0 to 1) that the
+ * node's fullest resource would have with the task added. For `placement: pack`, it is 1 minus that
+ * utilisation.
+ *
+ * Penalties are added to the base cost: 1 for each task on the node that this task should be spread
+ * away from, such as a replica of the same service; 1 if the node's last attempt was lost; and
+ * `coldCacheCost` if the node lacks one of the task's caches.
  */
 export function costOf(node: Candidate, demand: Demand): number {
   const { capacity, reserved, gpus, wasLastAttemptLost } = node;
@@ -95,8 +100,8 @@ export function explain(nodes: Iterable<Candidate>, demand: Demand): Explanation
 }
 
 /**
- * If only one node has the task's volumes and it is blocked, returns why. Otherwise returns
- * undefined.
+ * A task with volumes must run on the node that stores them. If that node cannot run the task now,
+ * returns the reason. Otherwise returns undefined.
  */
 function volumeNodeBlocker(
   verdicts: readonly NodeVerdict[],
@@ -120,8 +125,8 @@ function summarise(verdicts: readonly NodeVerdict[], demand: Demand): string {
 }
 
 /**
- * Returns the verdicts of the nodes that could run the task later, or all verdicts if there are
- * none.
+ * Keeps only the results for nodes that could run the task later, because they pass every permanent
+ * rule. If there is no such node, returns all results.
  */
 export function feasibleVerdicts(verdicts: readonly NodeVerdict[]): readonly NodeVerdict[] {
   const able = verdicts.filter(({ rules: all }) =>
@@ -142,7 +147,8 @@ export function listed(names: readonly string[]): string {
 }
 
 /**
- * Groups nodes by the rule that blocks them, and describes each group with its first node's detail.
+ * Builds a message that explains why the nodes cannot run a task. Nodes that fail the same rule are
+ * listed together, with the explanation for the first of them.
  */
 export function blockersText(verdicts: readonly NodeVerdict[]): string {
   const blocked = Map.groupBy(verdicts, (verdict) => blockerOf(verdict)?.rule);

@@ -1,5 +1,6 @@
 /**
- * Incremental node rankings, which keep the cost of a placement independent of the cluster size.
+ * Keeps the nodes sorted by how well they suit each kind of task. These rankings are updated as
+ * nodes change, so placing a task does not require a scan of all nodes.
  */
 import { Heap } from '../../../lib/heap.ts';
 import type { Candidate } from './candidate.ts';
@@ -8,27 +9,29 @@ import { costOf, firstFailedRule } from './place.ts';
 import { hasCpus, rules } from './rules.ts';
 
 /**
- * Limit on entries across all rankings, about 20 MB. At the limit, all are dropped and rebuilt
- * lazily.
+ * Maximum number of entries in all rankings together, which is about 20 MB. At the limit, all
+ * rankings are discarded, and each is rebuilt when it is next needed.
  */
 const rankedMax = 250_000;
 /**
- * Tasks that differ only by node selector share one ranking. A selector gets its own ranking only
- * if it matches none of this many nodes at the top of the shared one.
+ * Tasks that differ only in their node selector share one ranking, which ignores the selector. If a
+ * selector matches none of this many best nodes in the shared ranking, a separate ranking is built
+ * for it.
  */
 const sharedProbesMax = 3;
 
 /**
- * The rules that can start to fail without a `Rankings.changed` call: after a reservation or
- * measurement.
+ * The placement rules that depend on a node's current state, such as its free memory. A ranked node
+ * can start to fail them without calling `Rankings.changed`, so they are checked again before it is
+ * chosen.
  */
 const transientRules = rules.filter(({ isPermanent: lasting }) => !lasting);
 
 /** A node that reports its changes through `Rankings.changed`. */
 export interface RankedNode extends Candidate {
   /**
-   * Records that a rule rejected a task. A later measurement that would admit it counts as a
-   * change.
+   * Records that the node failed a placement rule for a task. If a later measurement shows enough
+   * free resources for that task, the node calls `Rankings.changed`.
    */
   refused(rule: string, demand: Demand): void;
 }
@@ -40,14 +43,17 @@ interface Change<Node> {
   readonly number: number;
   /** Whether this is the node's latest change. */
   isLast: boolean;
-  /** Number of times since this change that the node became worse for every task. */
+  /** Number of `Rankings.worsened` calls for the node since this change. */
   worsened: number;
 }
 
 interface Ranked<Node> {
   /** The node's latest change at the time when it was ranked. */
   readonly change: Change<Node>;
-  /** `change.worsened` when the cost was computed. If the two differ, this entry ranks too high. */
+  /**
+   * The value of `change.worsened` when `cost` was computed. If the two differ, the node has taken
+   * more tasks since then, and its cost must be recomputed.
+   */
   worsened: number;
   cost: number;
   /** Tie-breaker for equal costs: fewer attempts first, then the node that was added first. */
@@ -56,7 +62,7 @@ interface Ranked<Node> {
 
 interface Ranking<Node> {
   readonly demand: Demand;
-  /** Number of the last change that was applied to this ranking. */
+  /** Sequence number of the last node change that this ranking reflects. */
   changeNumber: number;
   /** Best node first. An entry is stale if its node has changed since it was added. */
   readonly nodes: Heap<Ranked<Node>>;
@@ -74,8 +80,9 @@ function newRanking<Node>(demand: Demand): Ranking<Node> {
 }
 
 /**
- * Returns the same nodes as `place`, but efficiently for repeated calls. For each distinct demand
- * it keeps a heap of the nodes that admit it, and re-evaluates only the nodes that have changed.
+ * Chooses the same node as the function `place`, without scanning all nodes on every call. For each
+ * distinct set of task requirements (`Demand`), it keeps a heap of the nodes that satisfy them.
+ * Only nodes that have changed since the previous call are evaluated again.
  */
 export class Rankings<Node extends RankedNode> {
   readonly #lastOf = new Map<Node, Change<Node>>();
@@ -87,7 +94,9 @@ export class Rankings<Node extends RankedNode> {
   #rankedCount = 0;
   /** Caches each demand object's rankings, to skip the lookup by key. */
   #kinds = new WeakMap<Demand, Kind<Node>>();
-  /** Whether any ranking is for packed tasks, for which a fuller node ranks higher. */
+  /**
+   * Whether any ranking is for tasks with `placement: pack`, for which a fuller node ranks higher.
+   */
   #isAnyPacked = false;
 
   /**
@@ -105,8 +114,9 @@ export class Rankings<Node extends RankedNode> {
   }
 
   /**
-   * Records that a node has fewer free resources. That cannot improve its rank (except for packed
-   * tasks), so it is re-scored only when it reaches the top of a ranking.
+   * Records that a node has fewer free resources. Its rank can then only fall, so its cost is
+   * recomputed only when it reaches the top of a ranking. The exception is `placement: pack`, which
+   * prefers fuller nodes: if such a ranking exists, this counts as an ordinary change.
    */
   worsened(node: Node): void {
     const last = this.#lastOf.get(node);
@@ -136,13 +146,15 @@ export class Rankings<Node extends RankedNode> {
    */
   best(key: string, demand: Demand, mayUse: (node: Node) => boolean): Node | null {
     const { node, where, volumes } = demand;
-    // Do not cache rankings for tasks with volumes, because a change of a volume affects all nodes
-    // at once.
+    // Where a volume is stored and whether it is in use affect all nodes at once, which would
+    // invalidate a cached ranking. For a task with volumes, build a new ranking each time.
     if (volumes.length > 0) return this.#first(newRanking(demand), mayUse) ?? null;
     const kind = this.#kinds.get(demand) ?? { shared: null, own: null };
     this.#kinds.set(demand, kind);
     if (node !== null && where?.gpu === null) {
-      // Tasks may differ only by selector, so first try one shared ranking that ignores it.
+      // Many tasks differ only in their node selector. To avoid building a ranking for each
+      // selector, first look for a matching node at the top of a shared ranking that ignores
+      // selectors.
       kind.shared ??= this.#rankingOf(anywhereKey(key, node), () => anywhere(demand));
       const isSelected = (each: Node) => where.missing(each) === undefined && mayUse(each);
       const found = this.#first(kind.shared, isSelected, sharedProbesMax);
@@ -180,8 +192,8 @@ export class Rankings<Node extends RankedNode> {
   }
 
   /**
-   * Returns the best usable node, null if there is none, or undefined after skipping `passedMax`
-   * nodes.
+   * Returns the best node in the ranking that `mayUse` accepts, or null if there is none. Gives up
+   * and returns undefined once `mayUse` has rejected `passedMax` nodes.
    */
   #first(
     ranking: Ranking<Node>,
@@ -200,7 +212,8 @@ export class Rankings<Node extends RankedNode> {
         nodes.pop();
         rescore(best, demand);
         nodes.push(best);
-        // A measurement since the node was ranked may also rule it out.
+        // The node may have reported fewer free resources since it was ranked, so check again that
+        // the task fits.
       } else if (!admits(change.node, demand, transientRules)) nodes.pop();
       else if (mayUse(change.node)) break;
       else {
@@ -215,10 +228,11 @@ export class Rankings<Node extends RankedNode> {
   }
 }
 
-/** Whether the task may run on the node. If not, reports the failed rule to the node (`refused`). */
+/** Whether the task may run on the node. If not, calls `node.refused` with the rule that failed. */
 export function admits(node: RankedNode, demand: Demand, among = rules): boolean {
-  // Fast path for the common case of a full node. `refused` need not be called, because a new
-  // measurement never frees CPUs.
+  // Fast path for the common case of a node without enough free CPUs. `refused` exists so that a
+  // later measurement can trigger a retry. Free CPUs do not depend on measurements, so it is not
+  // called here.
   if (!hasCpus(node, demand)) return false;
   const rule = firstFailedRule(node, demand, among);
   if (rule !== null) node.refused(rule, demand);

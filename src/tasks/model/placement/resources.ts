@@ -8,7 +8,7 @@ export interface LentGpu {
   readonly memoryBytes: number;
   /** Free memory at the last measurement. */
   readonly freeBytes: number;
-  /** Such as 8.9, or null if unknown. */
+  /** The CUDA compute capability, such as 8.9, or null if unknown. */
   readonly computeCapability: number | null;
   /** The higher of compute and memory utilisation, rounded to quarters (0–4) to ignore noise. */
   readonly utilisationQuarters: number;

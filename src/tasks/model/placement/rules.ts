@@ -89,7 +89,8 @@ export const rules: readonly Rule[] = [
     describe: (node, demand) => {
       const missing = demand.features.filter((name) => !node.features.has(name));
       if (missing.length === 0) return 'the node supports all requested features';
-      // A node of any version omits this feature if it cannot create network namespaces for tasks.
+      // A node also omits the `links` feature if it cannot create network namespaces for tasks. An
+      // upgrade would not help then, so give different advice.
       if (missing.includes('links'))
         return 'links require a node that runs as root and has a sandbox: run muster doctor on it';
       return `the Muster version on the node does not support ${list(missing)}: muster upgrade`;
@@ -112,7 +113,8 @@ export const rules: readonly Rule[] = [
   {
     name: 'system port',
     isPermanent: true,
-    // A node that supports links can give each task its own network namespace.
+    // A task can listen on a port below 1024 only in its own network namespace. A container has
+    // one. So does any task on a node that supports `links`, unless the task uses the host network.
     passes: ({ features, isolationLevels: levels }, demand) =>
       !demand.hasSystemPort ||
       (features.has('links') && !demand.network?.isHost) ||

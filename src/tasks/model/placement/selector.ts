@@ -107,7 +107,9 @@ export function parseNodeSelector(text: string): NodeSelector {
 }
 
 /**
- * Returns the task's requirements pinned to one node. The original selector still filters its GPUs.
+ * Returns the task's requirements with a node id added to the selector, so that the task can run
+ * only on that node. The rest of the selector is kept, because it may restrict which GPUs the task
+ * uses.
  */
 export function pinned(
   { requirements }: TaskSpec,
@@ -116,7 +118,10 @@ export function pinned(
   return { ...requirements, node: [nodeId, requirements?.node ?? ''].join(' ').trim() };
 }
 
-/** Returns the node id that `pinned` added, or null if the spec has no selector. */
+/**
+ * Returns the id of the node to which `pinned` has pinned the spec, or null if the spec has no
+ * selector.
+ */
 export function pinOf({ requirements }: TaskSpec): string | null {
   return requirements?.node?.split(' ', 1)[0] ?? null;
 }
@@ -166,7 +171,10 @@ function parseWhere(text: string): NodeSelector {
   };
 }
 
-/** A bare word must equal a node's id, name or label: `n2` must never match `n21`. */
+/**
+ * Builds the test for a selector term without a field, such as `n2`. The term must equal a node's
+ * id, name or label exactly, so `n2` does not match `n21`.
+ */
 function nameTest({ value, isNegated }: Term): (node: Candidate) => boolean {
   return ({ id, name, labels }) =>
     (value === id || value === name || labels?.has(value) === true) !== isNegated;

@@ -1,10 +1,16 @@
 /** Decides which work may run on an untrusted node. */
 import type { TaskSpec } from '../spec.ts';
 
-/** Fields that would give an untrusted node more than the task's own code and inputs. */
+/**
+ * Spec fields that always require a trusted node. They would give the node access to more than the
+ * task's own code and inputs.
+ */
 const trustedFields = ['secrets', 'volumes', 'links'] as const;
 
-/** Why a task requires a trusted node: one of its fields, or `default` if it has not opted in. */
+/**
+ * Why a task requires a trusted node: the name of the spec field that requires it, or `default` if
+ * the spec does not set `allow_untrusted`.
+ */
 export type TrustNeed = (typeof trustedFields)[number] | 'default';
 
 /** Returns null if the task may run on an untrusted node. */

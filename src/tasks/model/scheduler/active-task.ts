@@ -25,10 +25,13 @@ export function slotsOf(spec: TaskSpec): number {
   return Math.ceil((JSON.stringify(spec).length + where.length * selectorWeight) / slotLength);
 }
 
-/** Resolves the owner that a task record names. An API key, for example, belongs to its user's account. */
+/**
+ * Returns the account and role for the `owner` field of a task record. For example, a task that is
+ * owned by an API key belongs to the account of the key's user.
+ */
 export type OwnerOf = (owner: string) => TaskOwner;
 
-/** Treats each owner as a submitter with its own account. */
+/** The default `OwnerOf`: each owner gets a separate account and the `submitter` role. */
 export const separateOwner: OwnerOf = (account) => ({ account, role: 'submitter' });
 
 /** An unfinished task: its record, and transient state that only the dispatcher needs. */
@@ -56,9 +59,7 @@ export class ActiveTask implements ReadyTask {
    */
   suspectedCrashes: readonly SuspectedCrash[] = [];
 
-  /**
-   * @param order See `ReadyTask`.
-   */
+  /** @param order The submission sequence number. A lower number means an older task. */
   constructor(
     record: TaskRecord,
     isStored: boolean,

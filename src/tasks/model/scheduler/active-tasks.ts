@@ -23,7 +23,7 @@ import type { SuspectedCrash } from './fleet-node.ts';
 import type { Batch, Outbox } from './outbox.ts';
 import { type Decisions, ReadyQueue } from './ready-queue.ts';
 
-/** The capacity of the queue, in slots. */
+/** The capacity of the queue, in slots. A task takes one slot for every 4 KiB of its spec. */
 export interface QueueCapacity {
   readonly total: number;
   /** Limit per owner. */
@@ -41,7 +41,7 @@ export function queueCapacityFor(memoryBytes: number): QueueCapacity {
 
 /** Minimum interval between progress reports. Nodes poll for progress slightly less often. */
 const progressMsMin = 4000;
-/** Maximum number of dependencies that a reason lists by name. */
+/** Maximum number of dependencies that the status text "waiting for …" lists by name. */
 const listedNamesMax = 5;
 /** An attempt that runs for this long resets the count of lost attempts. */
 const lossCountResetMs = 600_000;
@@ -49,7 +49,10 @@ const lossCountResetMs = 600_000;
 /** Maps a task's owner to its account, such as `key:anns-laptop` to `user:ann`. */
 export type AccountOf = (owner: string) => string;
 
-/** Holds all unfinished tasks and performs their transitions. Changes are written to the outbox. */
+/**
+ * Holds all unfinished tasks and performs their state transitions. Each change is recorded in the
+ * `Outbox`, which collects the changes that must be stored.
+ */
 export class ActiveTasks {
   readonly #timing: Timing;
   readonly #outbox: Outbox;
@@ -123,7 +126,8 @@ export class ActiveTasks {
     const tasks = records.map((record) => this.#make(record, false));
     for (const task of tasks) {
       const { record } = task;
-      // The whole batch has been added by now, so names resolve regardless of submission order.
+      // The status text names the task's dependencies, which may come later in the same submission.
+      // That is why all tasks are added above before any text is built.
       if (record.spec.after) record.reason = this.#runsAfter(Object.keys(record.spec.after));
       this.#outbox.changed(task);
       this.#wait(at, task);
@@ -207,7 +211,8 @@ export class ActiveTasks {
   }
 
   /**
-   * Takes back a batch that could not be stored, so that its changes are included in the next one.
+   * Handles a batch of changes that could not be written to the store. The changes go back into the
+   * outbox, so that they are written with the next batch.
    */
   requeueBatch(batch: Batch): void {
     this.#outbox.requeueBatch(
@@ -216,7 +221,10 @@ export class ActiveTasks {
     );
   }
 
-  /** See `ReadyQueue.assignAll`. */
+  /**
+   * Assigns, in queue order, every waiting task for which there is a node. See
+   * `ReadyQueue.assignAll`.
+   */
   assignAll<Node extends object>(by: Decisions<ActiveTask, Node>): void {
     this.#ready.assignAll(by);
   }
@@ -233,7 +241,10 @@ export class ActiveTasks {
     task.readiness = null;
   }
 
-  /** Records a node's report of what the task's start is waiting for, or of its progress. */
+  /**
+   * Stores a node's status text for a task: what the task is waiting for before it can start, or
+   * its progress once it runs.
+   */
   reportProgress({ nowMs }: Moment, task: ActiveTask, reason: string): void {
     const { state } = task.record;
     // Every report causes a write, so drop reports that arrive faster than a normal node sends
@@ -303,7 +314,8 @@ export class ActiveTasks {
     record.retries = next.retries;
     record.losses = next.losses;
     this.#transition(endedAt, task, next.state, next.reason);
-    // A completed attempt needs no history record, because `completingAttempt` derives it.
+    // Do not store a history record for the attempt that completed the task. `completingAttempt`
+    // rebuilds that record from the task record.
     if (next.state === 'completed') return;
     if (next.state === 'queued') this.#ready.push(task);
     if (next.state === 'pending') {
@@ -322,8 +334,9 @@ export class ActiveTasks {
       // Omit the output of the final attempt here, because the task record holds it.
       outcome: outcome && isTerminal(record.state) ? withoutTails(outcome) : outcome,
     });
-    // A task that will be retried stays in memory, so drop the output that the history already
-    // holds. Services keep it, to show their last line of output.
+    // A task that will be retried stays in memory. Its output is now in the attempt history, so
+    // remove the output from the task to save memory. A service keeps the output, because its
+    // status shows the last line.
     if (outcome && !isTerminal(record.state) && record.spec.lifetime !== 'service') {
       const { outputs: _outputs, ...summary } = withoutTails(outcome);
       record.outcome = summary;
@@ -335,8 +348,9 @@ export class ActiveTasks {
     let isAny = false;
     for (const task of this.#delayed.due(at.nowMs)) {
       const { attempt, notBefore } = task.record;
-      // A retry backoff is over once its monotonic deadline passes. `start_at` is a wall-clock
-      // time, so check the wall clock again.
+      // Delays are measured on the monotonic clock, but `start_at` is a wall-clock time. Before a
+      // task's first attempt, check that the wall clock has also reached that time, and keep
+      // waiting if it has not.
       if (attempt === 0 && (notBefore ?? 0) > at.wallMs) {
         this.#delay(at, task);
         continue;
@@ -380,7 +394,10 @@ function endOf({ startedAt }: TaskRecord, outcome: AttemptOutcome, { wallMs }: M
   return Math.min(wallMs, Math.round((startedAt ?? wallMs) + outcome.execution_ms));
 }
 
-/** Delayed tasks, ordered by due time. Cancelled tasks are dropped lazily. */
+/**
+ * Tasks that wait for a start time or a retry backoff, ordered by due time. A cancelled task stays
+ * in the heap and is skipped later.
+ */
 class DelayedTasks {
   readonly #entries = new Heap<{ readonly dueMs: number; readonly task: ActiveTask }>(
     (a, b) => a.dueMs < b.dueMs,
@@ -407,8 +424,10 @@ class DelayedTasks {
 }
 
 /**
- * Returns the names of the suspected nodes that really restarted or went offline. The other nodes
- * only lost their connection, which is enough to lose an attempt with a short `replace_after_ms`.
+ * Takes the nodes that stopped responding right after a task started, and returns the names of
+ * those that really restarted or went offline. The others only lost their connection briefly, so
+ * the task did not crash them. With a short `replace_after_ms`, even a brief disconnection loses an
+ * attempt.
  */
 function crashedNodeNames(
   suspectedCrashes: readonly SuspectedCrash[],
@@ -431,9 +450,9 @@ interface SlotUsage {
 }
 
 /**
- * Allocates queue slots among the services, job arrays and schedules that start tasks in one tick.
- * There is no request to reject when the queue is full, so this class limits how many tasks they
- * start.
+ * Limits how many tasks the services, job arrays and schedules may create in one scheduling pass.
+ * When the queue is full, a user's submission is rejected with an error. These tasks are created
+ * without a request, so their creators reserve queue slots here instead.
  */
 export class QueueSlotBudget {
   readonly #tasks: SlotUsage;
@@ -448,8 +467,8 @@ export class QueueSlotBudget {
 
   /**
    * Returns how many of the requested tasks may start, and reserves their slots.
-   * @param share Multiplies the limits. Above 1, it leaves headroom when submissions have filled
-   *   the queue.
+   * @param share A factor for the queue's limits. With a value above 1, tasks can start even when
+   *   submitted tasks have filled the queue.
    */
   take(owner: string, spec: TaskSpec, requested: number, share = 1): number {
     const givenBefore = this.#grantedByOwner.get(owner) ?? 0;

@@ -14,7 +14,7 @@ export type AttemptEnd = Exclude<AttemptState, 'assigned' | 'running'>;
 
 /** A task's next state after an attempt has ended. */
 interface AfterAttempt extends Pick<TaskRecord, 'state' | 'reason' | 'retries' | 'losses'> {
-  /** The backoff. Meaningful only with state `pending`. */
+  /** How long to wait before the next attempt. Used only if the state is `pending`. */
   readonly delayMs: number;
 }
 
@@ -35,7 +35,8 @@ export function afterAttempt(
   if (end === 'completed' && spec.lifetime !== 'service') return { ...unchanged, state: end };
   if (end === 'cancelled') return { ...unchanged, state: end, reason: cancelReason ?? reason };
   if (cancelReason !== null) return { ...unchanged, state: 'cancelled', reason: cancelReason };
-  // The owner reclaimed the machine. That is not a failure, so requeue without backoff.
+  // `returned` means that the machine's owner stopped lending it to the cluster. The task did not
+  // fail, so requeue it without backoff.
   if (end === 'returned') return { ...unchanged, state: 'queued' };
   if (spec.lifetime === 'service' || end === 'completed')
     return restartService(record, end, reason);
@@ -65,7 +66,8 @@ export function afterAttempt(
 }
 
 /**
- * Restarts a service however it ended: immediately after its first loss, otherwise with backoff.
+ * Restarts a service regardless of how its attempt ended. The first time that an attempt is lost,
+ * the restart is immediate. In all other cases it follows a backoff.
  */
 function restartService(
   { retries, losses }: TaskRecord,
@@ -82,9 +84,9 @@ function restartService(
 }
 
 /**
- * Returns the longest backoff that the task can have been given, judging by its retries and losses.
- * When a task is loaded, this caps its stored `notBefore`, a wall-clock time that is unreliable if
- * the clock was or is wrong.
+ * Returns the longest backoff that is possible for the task's numbers of retries and lost attempts.
+ * The stored end of a backoff (`notBefore`) is a wall-clock time, so a wrong clock can put it far
+ * in the future. When a task is loaded from the store, its wait is therefore limited to this value.
  */
 export function backOffMsMax({ retries, losses, spec }: TaskRecord, timing: Timing): number {
   if (spec.lifetime === 'service') return serviceBackOffMs(Math.max(retries, losses) - 1);
@@ -99,7 +101,9 @@ const serviceDelayMsMax = 300_000;
 
 /** Initial retry backoff if the spec sets none. */
 const retryDelayMs = 1000;
-/** Initial backoff after a rejected attempt or a repeated loss. */
+/**
+ * Initial backoff after a node rejects an attempt, or after the task loses more than one attempt.
+ */
 const placementBackoffMs = 1000;
 
 function serviceBackOffMs(timesBefore: number): number {

@@ -7,7 +7,7 @@
  * change it. Only messages from a node's newest control link are accepted. Resources are reserved
  * from the assignment until the attempt ends. If a node stops responding, an attempt with
  * `on_disconnect: exclusive` is replaced only after the node's lease has expired.
- * An attempt that requires trust is not current on an untrusted node.
+ * If a task requires a trusted node, reports about it from an untrusted node are ignored.
  */
 
 import type { GossipVerdict, NodeChange } from '../../../cluster/nodes/model/liveness.ts';
@@ -55,8 +55,8 @@ export type DispatcherInput =
       readonly signal?: DataOf<'task_cancel'>['signal'];
     }
   /**
-   * Reports the end of a dependency: a job array, or a task that ended before its dependents
-   * arrived.
+   * Reports that a dependency of other tasks has ended. The dispatcher cannot see this itself if
+   * the dependency is a job array, or a task that ended before its dependents were submitted.
    */
   | {
       readonly type: 'ended';
@@ -85,9 +85,11 @@ export type DispatcherInput =
       readonly message: LinkMessage;
     }
   | { readonly type: 'disconnect'; readonly nodeId: string; readonly session: number }
-  /** The current gossip verdicts by node id. Nodes that are not listed are `unknown`. */
+  /**
+   * Each node's state according to the gossip protocol, by node id. Unlisted nodes are `unknown`.
+   */
   | { readonly type: 'gossip'; readonly verdicts: ReadonlyMap<string, GossipVerdict> }
-  /** The nodes whose beacons are currently being received. */
+  /** The nodes whose discovery announcements on the LAN (beacons) are currently being received. */
   | { readonly type: 'beacons'; readonly nodeIds: ReadonlySet<string> }
   /** Replaces the limits of all accounts. Unlisted accounts have weight 1 and no limit. */
   | { readonly type: 'limits'; readonly limits: ReadonlyMap<string, AccountLimits> }
@@ -199,7 +201,8 @@ export class Dispatcher {
     const demand = demandOf(spec, null, this.#ownerOf(owner));
     if (couldEverFit(this.#fleet.values(), demand)) return null;
     const nodes = [...this.#fleet.values()];
-    // Only the names and labels of an unregistered node are known.
+    // For a node that has not registered yet, only its names, labels and trust are known. Assume
+    // that it can run the task unless one of those rules it out.
     const mayYetFit = nodes.some(
       (node) =>
         !node.hasRegistered &&
@@ -340,7 +343,8 @@ export class Dispatcher {
     if (node !== null) return node;
     this.#fleet.openings.recordAttempt();
     const retryAtMs = this.#reservation.recordUnplaced(at, task, this.#fleet.values());
-    // A volume can be released or moved without any node changing, so always retry.
+    // A task with volumes can become placeable when a volume is released or moved, even if no node
+    // changes. Return 0, so that the task is tried in every placement pass.
     return demand.volumes.length > 0 ? 0 : retryAtMs;
   }
 
@@ -354,8 +358,8 @@ export class Dispatcher {
   }
 
   /**
-   * Whether a message should still be sent. While its batch was being stored, an assignment may
-   * have been abandoned or replaced.
+   * Whether a message should still be sent. Messages are sent only after the related changes are
+   * stored, and an attempt may have been abandoned or replaced in the meantime.
    */
   isCurrent({ nodeId, draft }: Send): boolean {
     if (draft.message_type !== 'task_assign') return true;
@@ -363,8 +367,8 @@ export class Dispatcher {
   }
 
   /**
-   * Takes back a batch that could not be stored. Its submissions are discarded, and the next drain
-   * returns the rest again.
+   * Handles a batch of changes that could not be written to the store. Tasks that were newly
+   * submitted in the batch are discarded. The next `drain` returns the other changes again.
    */
   requeueBatch(batch: Batch): void {
     for (const { id } of batch.inserts) {
@@ -465,7 +469,8 @@ export class Dispatcher {
       }
       node.tasks.set(task.id, null);
       node.holdGpus(task.id, task.demand, attempt.gpus ?? []);
-      // The report of the start may have been lost with a previous link.
+      // The node's report that the attempt started may have been lost when the previous connection
+      // closed, so record the start now.
       if (attempt.state === 'running') this.#started(at, task);
       if (attempt.readiness) this.#tasks.observed(task, attempt.readiness);
     }
@@ -515,7 +520,10 @@ export class Dispatcher {
     }
   }
 
-  /** Updates the reasons of a node's running tasks to show whether and why they are paused. */
+  /**
+   * Updates the status text (`reason`) of a node's running tasks to show whether and why they are
+   * paused.
+   */
   #updatePauseReasons(node: FleetNode): void {
     for (const id of node.tasks.keys()) {
       const task = this.#tasks.get(id);
@@ -598,7 +606,10 @@ export class Dispatcher {
     this.#sweep(at);
   }
 
-  /** Applies gossip or beacon evidence to every node, then re-evaluates liveness. */
+  /**
+   * Updates every node with new information from gossip or beacons, then checks again which nodes
+   * are alive.
+   */
   #applyEvidence(at: Moment, apply: (node: FleetNode) => void): void {
     for (const node of this.#fleet.values()) apply(node);
     this.#sweep(at);
@@ -620,8 +631,9 @@ export class Dispatcher {
   }
 
   /**
-   * Takes an attempt away from a node that has lost trust. The node may be disconnected, so an
-   * `exclusive` attempt is replaced only after its lease has expired.
+   * Stops an attempt that requires a trusted node after its node was marked as untrusted. The node
+   * may be disconnected and miss the cancellation. An attempt with `on_disconnect: exclusive` is
+   * therefore replaced only after the node's lease has expired.
    */
   #evict(at: Moment, node: FleetNode, task: ActiveTask): void {
     this.#send(node, cancelDraft(task.ref, 'SIGKILL', true));

@@ -1,4 +1,7 @@
-/** Tracks each account's dominant resource share, for fair scheduling between accounts. */
+/**
+ * Tracks how much of the cluster each account uses, for fair scheduling between accounts (dominant
+ * resource fairness).
+ */
 import type { Candidate } from '../placement/candidate.ts';
 import type { Demand } from '../placement/demand.ts';
 
@@ -27,7 +30,7 @@ const zero = (): Amounts => ({ tasks: 0, milliCpus: 0, memoryBytes: 0, gpus: 0 }
 export class Shares {
   readonly #held = new Map<string, Amounts>();
   #all = zero();
-  /** By account. An unlisted account has weight 1 and no limit. */
+  /** The limits of each account. An unlisted account has weight 1 and no limit. */
   limits: ReadonlyMap<string, AccountLimits> = new Map();
 
   hold(account: string, demand: Demand): void {
@@ -67,8 +70,9 @@ export class Shares {
   }
 
   /**
-   * Returns the account's dominant share divided by its weight. With weight 1, a result of 1 means
-   * that the account holds all of the cluster's CPUs, memory or GPUs.
+   * Returns the largest fraction of the cluster's CPUs, memory or GPUs that the account holds,
+   * divided by the account's weight. With weight 1, a result of 1 means that the account holds all
+   * of one resource.
    */
   of(account: string): number {
     const held = this.#held.get(account);

@@ -39,9 +39,12 @@ export interface NodeStatus {
   /** Whether the node accepts no new tasks. Running tasks continue. */
   readonly draining: boolean;
   readonly isUntrusted: boolean;
-  /** The node's lending state, or null if it has not reported one. */
+  /**
+   * What the node's owner currently lends to the cluster, or null if the node has not reported
+   * that.
+   */
   readonly lending: LendingState | null;
-  /** `controller`, `worker`, `gateway`, `memory`. */
+  /** The node's roles: any of `controller`, `worker`, `gateway` and `memory`. */
   readonly roles: readonly string[];
   /** The node's last known address, or null if it has never connected. */
   readonly address: string | null;
@@ -51,7 +54,7 @@ export interface NodeStatus {
   readonly version: string | null;
   /** What the node reported at registration, or null if it has never connected. */
   readonly profile: NodeProfile | null;
-  /** The resources that the node lends. */
+  /** The CPUs and memory that the node offers to tasks. */
   readonly capacity: Resources;
   /** Sum of the requests of all attempts assigned to the node. Never above `capacity`. */
   readonly reserved: Resources;
@@ -60,7 +63,10 @@ export interface NodeStatus {
   /** The latest measurements. */
   readonly metrics: SystemMetrics;
   readonly gpus: readonly Gpu[];
-  /** Number of GPUs that the node lends. `gpusHeld` of them are reserved. */
+  /**
+   * Number of GPUs that the node offers to tasks. `gpusHeld` is the number of those that are
+   * reserved.
+   */
   readonly gpuCount: number;
   readonly gpusHeld: number;
   readonly loads: readonly AttemptLoad[];
@@ -68,19 +74,19 @@ export interface NodeStatus {
   holdersOf(gpuUuid: string): readonly GpuHolder[];
   /** Number of attempts currently assigned to the node. */
   readonly attemptCount: number;
-  /** Wall-clock ms; null when it never connected. */
+  /** When the node was last seen, in wall-clock ms, or null if it has never connected. */
   readonly lastSeenAt: number | null;
-  /** Wall-clock ms. */
+  /** When the node joined the cluster, in wall-clock ms. */
   readonly joinedAt: number;
   readonly labels: Readonly<Record<string, string>>;
 }
 
 export interface NodeProfile {
-  /** linux, darwin, android … */
+  /** The platform, such as `linux`, `darwin` or `android`. */
   readonly platform: string;
-  /** `linux debian Debian GNU/Linux 13` */
+  /** The platform and the OS id, name and version, such as `linux debian Debian GNU/Linux 13`. */
   readonly os: string;
-  /** x64, arm64 … */
+  /** The CPU architecture, such as `x64` or `arm64`. */
   readonly architecture: string;
   readonly hostname: string;
   readonly tags: readonly string[];
@@ -97,7 +103,10 @@ const crashWindowMs = 10_000;
 /** Records that a node stopped responding right after a task started on it. */
 export interface SuspectedCrash {
   readonly node: FleetNode;
-  /** The boot id of the node's daemon when the task started. */
+  /**
+   * The boot id of the node's daemon when the task started. The id changes whenever the daemon
+   * restarts.
+   */
   readonly boot: string | undefined;
 }
 
@@ -114,8 +123,9 @@ export interface Member {
 }
 
 /**
- * The smallest memory and disk requests that the node could not satisfy, and whether it could not
- * satisfy a GPU request. A new measurement triggers placement only if it would satisfy one of them.
+ * The smallest memory and disk requests for which this node was rejected, and whether it was
+ * rejected for a GPU request. Nodes report their free resources often. A report triggers a
+ * placement pass only if one of these requests might now fit.
  */
 interface Missed {
   readonly memoryBytes: number;
@@ -130,7 +140,8 @@ const nothingMissed: Missed = {
 };
 
 /**
- * The dispatcher's state for one node: what it lends, what runs on it and when it was last seen.
+ * The dispatcher's state for one node: the resources that it offers, what runs on it and when it
+ * was last seen.
  */
 export class FleetNode implements RankedNode, LivenessFacts {
   readonly id: string;
@@ -139,11 +150,17 @@ export class FleetNode implements RankedNode, LivenessFacts {
   #isOnline = false;
   draining: boolean;
   isUntrusted: boolean;
-  /** The end of the lease that the node held when it lost trust. Later heartbeats do not extend it. */
+  /**
+   * When the lease expires that the node held at the moment it was marked as untrusted. Later
+   * heartbeats do not extend this time.
+   */
   trustedLeaseUntilMs: number;
   removed = false;
   #wasLastAttemptLost = false;
-  /** Null if the node has not reported its lending state. */
+  /**
+   * What the node's owner currently lends to the cluster, or null if the node has not reported
+   * that.
+   */
   lending: LendingState | null = null;
   capacity: Resources = noResources;
   reserved: Resources = noResources;
@@ -161,14 +178,19 @@ export class FleetNode implements RankedNode, LivenessFacts {
    */
   registration: DataOf<'register'> | null = null;
   metrics: DataOf<'heartbeat'>['system_metrics'] = {};
-  /** Session number of the open link, or null if there is none. */
+  /**
+   * The number that identifies the node's open control link, or null if the node is not connected.
+   */
   session: number | null = null;
-  /** The highest session number that has registered. */
+  /** The number of the newest control link on which the node has registered. */
   lastSession = 0;
   lastContactMs: number;
   lastContactWallMs: number | null = null;
   leaseUntilMs: number;
-  /** `leaseMs` and `silentMs` scale with the node's heartbeat interval, which is long on phones. */
+  /**
+   * The node's own values of `Timing.leaseMs` and `Timing.silentMs`. Both are scaled up for a node
+   * that sends heartbeats less often, such as a phone.
+   */
   leaseMs: number;
   silentMs: number;
   /** When the last link closed, or Infinity if none has closed since this controller started. */
@@ -183,7 +205,8 @@ export class FleetNode implements RankedNode, LivenessFacts {
   publishedState: NodeState;
   publishedCause: string | null = null;
   /**
-   * The tasks on this node, each with the send time of its assignment, or null once it is accepted.
+   * The tasks on this node, by id. The value is the time at which the assignment was sent, or null
+   * once the node has accepted it.
    */
   readonly tasks = new Map<string, number | null>();
   readonly groups = new Map<string, number>();
@@ -197,7 +220,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
   /** When the node was last seen before its daemon restarted without announcing a shutdown. */
   #lastSeenBeforeCrashMs = Number.NEGATIVE_INFINITY;
   readonly gpus = new NodeGpus();
-  /** All GPUs in the node's latest report, whether they are lent or not. */
+  /** All GPUs in the node's latest report, including those that tasks cannot use. */
   reportedGpus: readonly Gpu[] = [];
   /** Reserved memory by task id. */
   readonly #memoryBytes = new Map<string, number>();
@@ -209,8 +232,8 @@ export class FleetNode implements RankedNode, LivenessFacts {
   /** Called when the node may have become more or less suitable for tasks. */
   changed: () => void = () => {};
   /**
-   * Called when the node has become less suitable for all tasks except those with `placement:
-   * pack`.
+   * Called when a task has taken some of the node's free resources. That makes the node less
+   * suitable for other tasks, except for those with `placement: pack`, which prefer full nodes.
    */
   worsened: () => void = () => {};
   /** Called when the node's capacity changes. */
@@ -268,7 +291,11 @@ export class FleetNode implements RankedNode, LivenessFacts {
     return this.tasks.size;
   }
 
-  /** Measured free memory minus unused reservations, so that task memory is not counted twice. */
+  /**
+   * The memory available for new tasks: the measured free memory, minus memory that tasks have
+   * reserved but do not use yet. Memory that tasks already use is not subtracted, because the
+   * measurement reflects it.
+   */
   get memoryFreeBytes(): number {
     const { memory_available_bytes: availableBytes } = this.metrics;
     if (availableBytes === undefined) return Number.POSITIVE_INFINITY;
@@ -283,7 +310,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.isUntrusted = member.isUntrusted ?? false;
     if (this.removed) {
       this.publishedState = 'joining';
-      // The gossip verdict was about the previous membership.
+      // The node is rejoining after its removal, so its old gossip state no longer applies.
       this.gossip = 'unknown';
     }
     this.removed = false;
@@ -408,8 +435,8 @@ export class FleetNode implements RankedNode, LivenessFacts {
   }
 
   /**
-   * Sets the node's state according to gossip. `unknown` does not replace `left`, because gossip
-   * forgets a node a day after it has left.
+   * Stores the node's state according to gossip. Gossip forgets a node a day after it has left, and
+   * then reports `unknown`. In that case the state stays `left`.
    */
   setGossipVerdict(verdict: GossipVerdict): void {
     if (this.gossip !== 'left' || verdict !== 'unknown') this.gossip = verdict;
@@ -423,7 +450,8 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.volumes.hold(taskId, demand.volumes, this.id);
     this.reserved = addResources(this.reserved, demand.resources);
     if (demand.gpus) this.#reserveGpus(taskId, demand, this.gpus.pick(demand.gpus) ?? []);
-    // The node now has these caches, so it ranks higher for other tasks that use them.
+    // A task with caches leaves them on the node, which makes the node a better choice for other
+    // tasks that use them. Any other task only makes the node fuller.
     if (demand.caches.length > 0) this.changed();
     else this.worsened();
   }
@@ -434,8 +462,9 @@ export class FleetNode implements RankedNode, LivenessFacts {
   }
 
   /**
-   * Returns the incident if the node stopped responding right after this task started, and no other
-   * task started recently enough to be the cause. Otherwise returns null.
+   * Checks whether a task may have crashed this node. That is suspected if the node stopped
+   * responding right after the task started, and no other task started at about the same time.
+   * Otherwise returns null.
    */
   suspectedCrashBy(taskId: string): SuspectedCrash | null {
     if (this.stopping || this.removed || this.#lastStart.taskId !== taskId) return null;
@@ -449,8 +478,8 @@ export class FleetNode implements RankedNode, LivenessFacts {
   }
 
   /**
-   * Restores a GPU reservation from the node's report. The controller does not store GPU
-   * assignments.
+   * Reserves the GPUs that the node reports for a task when it registers. The controller does not
+   * store GPU assignments, so this is how it recovers them after a restart.
    */
   holdGpus(taskId: string, demand: Demand, uuids: readonly string[]): void {
     this.#reserveGpus(taskId, demand, uuids);

@@ -8,8 +8,8 @@ import type { Moment, Timing } from '../timing.ts';
 import { FleetNode, type Member } from './fleet-node.ts';
 
 /**
- * Holds all nodes, tracks their liveness and computes when their deadlines must next be checked (a
- * sweep).
+ * Holds all nodes and tracks whether they are alive. It also computes when the next sweep is due. A
+ * sweep is the dispatcher's check of every node for expired deadlines.
  */
 export class Fleet {
   readonly #timing: Timing;
@@ -45,14 +45,17 @@ export class Fleet {
     this.openings.delete(node);
   }
 
-  /** Returns the best node for a demand. See `Rankings.best`. */
+  /**
+   * Returns the best node for a task's resource request and constraints, or null. See
+   * `Rankings.best`.
+   */
   bestFor(key: string, demand: Demand, mayUse: (node: FleetNode) => boolean): FleetNode | null {
     return this.#rankings.best(key, demand, mayUse);
   }
 
   /**
-   * Adds or updates a node. A removed node that rejoins before its attempts are marked lost keeps
-   * them.
+   * Adds or updates a node. If a removed node rejoins before its attempts are marked lost, it keeps
+   * those attempts.
    * @param isNew Whether the node was not a member before.
    */
   add(at: Moment, member: Member, isNew: boolean): FleetNode {
@@ -85,7 +88,10 @@ export class Fleet {
     this.#nextSweepMs = Math.min(this.#nextSweepMs, ms);
   }
 
-  /** Clears the sweep deadline. The sweep recomputes it through `sweepBefore`. */
+  /**
+   * Clears the time of the next sweep. While the dispatcher checks the nodes, it sets that time
+   * again by calling `sweepBefore` for each pending deadline.
+   */
   beginSweep(): void {
     this.#nextSweepMs = Number.POSITIVE_INFINITY;
   }
@@ -114,12 +120,16 @@ export class Fleet {
     node.markPublished(liveness);
   }
 
-  /** Applies a node's new lending state, and records an event if lending opens or closes. */
+  /**
+   * Stores what a node's owner currently lends to the cluster. Records an event if the node starts
+   * or stops accepting tasks.
+   */
   lend(at: Moment, node: FleetNode, state: LendingState): void {
     const wasClosed = node.closedReason !== null;
     node.lend(state);
     const cause = node.closedReason;
-    // Even if lending was already open, the capacity may have grown.
+    // Trigger placement whenever the node accepts tasks. Even if it already accepted them before,
+    // it may now offer more capacity.
     if (cause === null) this.#onNodeOnline();
     if (wasClosed === (cause !== null)) return;
     const { id: nodeId, name, publishedState: from } = node;
@@ -155,7 +165,8 @@ export class Fleet {
 const exactCheckMax = 8;
 
 /**
- * The demand of a task that found no node. CPUs and memory are copied out as a fast first check.
+ * The requirements of a task for which no node was found. The requested CPUs and memory are
+ * repeated as separate fields, so that they can be checked quickly before the other requirements.
  */
 export interface UnplacedDemand {
   readonly milliCpus: number;
@@ -188,6 +199,7 @@ class Openings {
     this.#nodes.clear();
   }
 
+  /** Recomputes the largest amounts of free CPUs and free memory among these nodes. */
   measure(): void {
     this.#placementCount = 0;
     this.#milliCpus = -1;
@@ -199,11 +211,14 @@ class Openings {
     }
   }
 
-  /** Records a placement attempt, which may have used some of the capacity. */
+  /**
+   * Records that the scheduler tried to place a task, which may have used some of the free
+   * capacity.
+   */
   recordAttempt(): void {
     this.#placementCount += 1;
-    // With many nodes, re-measure only occasionally: a failed placement is cheaper than a full
-    // scan.
+    // `measure` scans all of these nodes, so call it less often when there are many. Outdated
+    // values only cause a failed placement, which is cheaper than the scan.
     if (this.#placementCount * exactCheckMax >= this.#nodes.size) this.measure();
   }
 

@@ -1,4 +1,7 @@
-/** Collects the dispatcher's decisions into batches, and builds its messages to nodes. */
+/**
+ * Collects the dispatcher's decisions (changes to store and messages to send) into batches, and
+ * builds its messages to nodes.
+ */
 
 import type { ApiRole } from '../../../accounts/model/roles.ts';
 import type { DataOf, OutgoingMessage } from '../../../platform/link/model/messages.ts';
@@ -30,7 +33,10 @@ export interface Batch {
 /** Accumulates the dispatcher's decisions until the next drain. */
 export class Outbox {
   readonly #dirty = new Map<string, ActiveTask>();
-  /** The few dirty tasks that have no user-visible change. */
+  /**
+   * Ids of the tasks in `#dirty` that must be stored but have no user-visible change. These are
+   * rare.
+   */
   readonly #silentlyChanged = new Set<string>();
   #attempts: AttemptRecord[] = [];
   #sends: Send[] = [];
@@ -60,7 +66,9 @@ export class Outbox {
   }
 
   /**
-   * Returns everything accumulated, with tasks as snapshots. The tasks count as stored from now on.
+   * Returns all collected changes and messages as one batch, and empties the outbox. The batch
+   * contains copies of the task records. Later changes to these tasks become updates instead of
+   * inserts.
    */
   drain(): Batch {
     const inserts: TaskRecord[] = [];
@@ -130,7 +138,8 @@ export function assignDraft(
     readonly gpus?: readonly string[];
   },
 ): OutgoingMessage {
-  // `after` and `start_at` are already satisfied, so the node does not need them.
+  // The task is assigned only after its dependencies (`after`) and start time (`start_at`) are
+  // satisfied, so omit those fields from the message.
   const { env, after: _after, start_at: _startAt, ...payload } = record.spec;
   const { id, index } = record.group ?? {};
   return {
@@ -159,7 +168,10 @@ export function assignDraft(
   };
 }
 
-/** Builds a `task_cancel` message. A `stale` attempt must end immediately and report no result. */
+/**
+ * Builds a `task_cancel` message. `stale` means that the controller has given up on the attempt, so
+ * the node must kill it immediately and report no result.
+ */
 export function cancelDraft(
   { task_id, attempt }: AttemptRef,
   signal: Signal,

@@ -11,23 +11,34 @@ export interface ReadyTask {
   /** The owner's account, which is the unit of fair sharing. */
   readonly account: string;
   demand: Demand;
-  /** Equal for tasks with the same demand and priority. See `demandKey`. */
+  /**
+   * A key that is equal for tasks with the same requirements and priority. See the function
+   * `demandKey`.
+   */
   demandKey: string;
-  /** False once the task is cancelled or removed. The queue then drops it lazily. */
+  /**
+   * False once the task is cancelled or removed. The task stays in the queue and is skipped later.
+   */
   readonly isReady: boolean;
 }
 
-/** The tasks of one account that have the same demand key, oldest first. */
+/**
+ * The waiting tasks of one account that have the same requirements and priority, oldest first. If
+ * the first task fits on no node, neither do the others.
+ */
 interface Bucket<Task> {
-  /** One object, shared by all tasks in the bucket. */
+  /** The requirements of the tasks. All tasks in the bucket share this one object. */
   readonly demand: Demand;
   readonly demandKey: string;
   readonly tasks: Heap<Task>;
-  /** Null if the bucket is empty. */
+  /** The bucket's position in the queue, or null if the bucket is empty. */
   entry: Entry<Task> | null;
 }
 
-/** A bucket's position among its account's buckets, which is determined by its first task. */
+/**
+ * A bucket's position in its account's queue. The priority and age of the bucket's first task
+ * determine the position, so the bucket gets a new entry when its first task changes.
+ */
 interface Entry<Task> extends Waiting {
   readonly bucket: Bucket<Task>;
   readonly task: Task;
@@ -38,7 +49,10 @@ interface Entry<Task> extends Waiting {
 
 /** A task for which the last placement attempt found no node. */
 export interface Waiting extends UnplacedDemand {
-  /** The retry time that `choose` returned. 0 means retry in every pass. */
+  /**
+   * When to try the task again, as returned by `Decisions.choose`. 0 means in every pass over the
+   * queue.
+   */
   readonly retryAtMs: number;
 }
 
@@ -51,9 +65,15 @@ export interface Decisions<Task, Node extends object> {
    */
   choose(task: Task, demand: Demand): Node | number;
   assign(task: Task, node: Node): void;
-  /** Returns an account's current weighted share. It must not decrease during a pass. */
+  /**
+   * Returns the fraction of the cluster that an account uses, divided by the account's weight. The
+   * value must not decrease during a pass over the queue.
+   */
   shareOf(account: string): number;
-  /** Whether to retry placement. Must be cheap, because it is called for every waiting bucket. */
+  /**
+   * Whether to try again to place a task that found no node earlier. This must be cheap, because
+   * every pass calls it for each group of identical waiting tasks.
+   */
   shouldRetry(waiting: Waiting): boolean;
 }
 
@@ -62,14 +82,17 @@ interface AccountHead<Task extends ReadyTask> {
   readonly buckets: AccountBuckets<Task>;
   readonly entry: Entry<Task>;
   readonly task: Task;
-  /** The account's current share. */
+  /** The fraction of the cluster that the account uses now; see `Decisions.shareOf`. */
   readonly share: number;
 }
 
 /**
- * Orders waiting tasks by priority, then by the lowest account share, then by age. Tasks of one
- * account with the same demand share a bucket. A pass over a full cluster therefore costs one check
- * per bucket instead of one per task, and a task that does not fit never blocks other buckets.
+ * Orders waiting tasks by priority, then by how little of the cluster their account uses, then by
+ * age.
+ *
+ * Tasks of one account that have the same requirements are grouped in a bucket, and only the first
+ * task of a bucket is tried. When the cluster is full, a pass over the queue therefore costs one
+ * check per bucket instead of one per task. A task that does not fit never blocks other buckets.
  */
 export class ReadyQueue<Task extends ReadyTask> {
   readonly #accounts = new Map<string, AccountBuckets<Task>>();
@@ -101,7 +124,7 @@ export class ReadyQueue<Task extends ReadyTask> {
       else {
         buckets.take(entry);
         by.assign(task, found);
-        // The assignment raises the account's share, so another account may now come first.
+        // The account now uses more of the cluster, so another account may be next in line.
         share = by.shareOf(task.account);
       }
       const next = buckets.next(by);
@@ -111,7 +134,8 @@ export class ReadyQueue<Task extends ReadyTask> {
 }
 
 /**
- * One account's buckets. They stay sorted between passes, so only new entries need to be merged in.
+ * The waiting tasks of one account, grouped into buckets of identical tasks. The buckets stay
+ * sorted between passes over the queue, so a pass only has to merge in the entries that are new.
  */
 class AccountBuckets<Task extends ReadyTask> {
   readonly #buckets = new Map<string, Bucket<Task>>();
@@ -158,13 +182,15 @@ class AccountBuckets<Task extends ReadyTask> {
 
   markRemoved(task: Task): void {
     const entry = this.#buckets.get(task.demandKey)?.entry;
-    // Force a retry, so that the next task in the bucket is tried.
+    // If the removed task was the first in its bucket, clear the bucket's retry time. The next pass
+    // then visits the bucket and tries its next task.
     if (entry?.task === task) entry.retryAtMs = 0;
   }
 
-  /** Starts a pass and returns its first entry. */
+  /** Starts a pass over the queue, and returns the first entry to try. */
   first(by: Pick<Decisions<Task, object>, 'shouldRetry'>): Entry<Task> | undefined {
-    // Entries remain unvisited only if an exception aborted the previous pass.
+    // Normally the previous pass has visited every entry. If an exception aborted that pass, keep
+    // the entries that it did not reach.
     const left = this.#sorted.slice(this.#visitedCount);
     this.#sorted = left.length === 0 ? this.#skipped : [...this.#skipped, ...left];
     this.#skipped = [];

@@ -1,6 +1,6 @@
 /**
- * Reserves a node for a starving task, with backfill, so that small tasks cannot delay a large one
- * forever.
+ * Prevents starvation of large tasks. Small tasks can take every resource as soon as it is freed,
+ * so a node is reserved for a large task that has waited too long.
  */
 import { addResources, noResources } from '../placement/candidate.ts';
 import { rules } from '../placement/rules.ts';
@@ -11,9 +11,15 @@ import type { FleetNode } from './fleet-node.ts';
 
 /** Age at which a task that fits nowhere may get a reservation. */
 const reserveAfterMs = 30_000;
-/** Maximum number of full node scans per pass over the queue. */
+/**
+ * Looking for a node to reserve scans all nodes. At most this many scans run per pass over the
+ * queue.
+ */
 const scansMax = 4;
-/** Maximum number of entries in the cache of demands that no node can host. */
+/**
+ * Maximum number of entries in `#unhostable`, the cache of requests for which no node can be
+ * reserved.
+ */
 const unhostableMax = 10_000;
 /** The placement rules that a node can pass again once other tasks have ended. */
 const transientRules = new Set(['cpus', 'memory', 'gpus', 'attempts']);
@@ -26,8 +32,8 @@ const transientRules = new Set(['cpus', 'memory', 'gpus', 'attempts']);
 export class Reservation {
   #reserved: { readonly task: ActiveTask; readonly node: FleetNode } | null = null;
   /**
-   * Whether the reservation has blocked any task. If not, releasing it needs no extra placement
-   * pass.
+   * Whether the reservation has kept any other task off the node. If it has, those tasks must be
+   * tried again when the reservation is released.
    */
   #hasBlocked = false;
   readonly #taskOf: (id: string) => ActiveTask | undefined;
@@ -35,8 +41,8 @@ export class Reservation {
   readonly #shares: Shares;
   #scans = 0;
   /**
-   * Demand keys that no node could host even with a reservation, with the monotonic time to
-   * recheck.
+   * Caches the resource requests (by `demandKey`) that no node could satisfy even with a
+   * reservation. The value is the monotonic time at which to check again.
    */
   readonly #unhostable = new Map<string, number>();
 
@@ -45,13 +51,17 @@ export class Reservation {
     this.#shares = shares;
   }
 
-  /** Whether the reservation has blocked tasks and is no longer needed. */
+  /**
+   * Whether the reservation is no longer needed but has kept other tasks off the node. Another
+   * placement pass must then release it and try those tasks again.
+   */
   get needsRelease(): boolean {
     return this.#hasBlocked && this.#isObsolete;
   }
 
   /**
-   * Whether the reserving task has been placed or has ended, or its account has reached its limit.
+   * Whether the task that holds the reservation no longer needs it: the task has been placed or has
+   * ended, or its account has reached its limit of running tasks.
    */
   get #isObsolete(): boolean {
     if (this.#reserved === null) return false;
@@ -79,8 +89,9 @@ export class Reservation {
   }
 
   /**
-   * Records that a task found no node, and reserves one for it if it is eligible.
-   * @returns The monotonic time at which the task may next be eligible.
+   * Handles a task for which no node was found. If the task has waited long enough and no node is
+   * reserved yet, this reserves a node for it.
+   * @returns The monotonic time at which to try again to reserve a node for the task.
    */
   recordUnplaced({ nowMs, wallMs }: Moment, task: ActiveTask, nodes: Iterable<FleetNode>): number {
     const leftMs = reserveAfterMs - (wallMs - task.record.createdAt);
@@ -112,8 +123,8 @@ export class Reservation {
   isBlocked({ wallMs }: Moment, task: ActiveTask, node: FleetNode): boolean {
     const other = this.taskFor(node);
     if (other === null || other === task || task.priority > other.priority) return false;
-    // Tasks with the same demand and account share a bucket of the ready queue, and only a bucket's
-    // first task is tried. This task is therefore ahead of the reserving one and may use the node.
+    // The queue tries identical tasks of one account strictly in order. If this task is identical
+    // to the one that holds the reservation, it must be ahead of that task, so it may use the node.
     if (task.demandKey === other.demandKey && task.account === other.account) return false;
     const { timeout_ms: timeoutMs = Number.POSITIVE_INFINITY } = task.record.spec;
     const freeAt = this.#freeAt(node, wallMs);

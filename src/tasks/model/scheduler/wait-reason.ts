@@ -20,7 +20,8 @@ interface WaitContext {
 }
 
 /**
- * Returns the result of every rule on every node, and a summary that names the tasks in the way.
+ * Explains why a task is waiting. Returns the result of every placement rule on every node, and a
+ * summary that names the tasks that hold the needed resources.
  * @param taskId Absent if the task has not been submitted.
  */
 export function whyWaiting(context: WaitContext, demand: Demand, taskId?: string): Explanation {
@@ -38,7 +39,8 @@ export function whyWaiting(context: WaitContext, demand: Demand, taskId?: string
   if (verdicts.length === 0 || verdicts.some(({ fits }) => fits)) {
     return { summary: found.summary, nodes: verdicts };
   }
-  // The summary from `explain` already names the node that has the volumes.
+  // A task with volumes can run only on the node that stores them. The summary from `explain`
+  // already covers that node, so return it unchanged.
   if (demand.volumes.length > 0) return { summary: found.summary, nodes: verdicts };
   const able = feasibleVerdicts(verdicts);
   const blocked = Map.groupBy(able, (verdict) => blockerOf(verdict)?.rule ?? '');
