@@ -30,7 +30,10 @@ export { localBuildPublicKey } from '../install/signing-keys.ts';
 export { approveShare } from '../privileged/approved-shares.ts';
 export { backUpAsRoot } from '../privileged/backup.ts';
 
-/** Deletes all of a node's data, and the copies of Muster that no node runs any more. */
+/**
+ * Deletes all of a node's data, and the copies of Muster's program files that no node uses any
+ * more.
+ */
 export async function removeState(home: string): Promise<void> {
   await removeData(home);
   await removeUnusedCopies();
@@ -45,7 +48,7 @@ export async function restoreBackup(directory: string, home: string): Promise<Re
 
 /**
  * Listens for clusters and announces that this machine wants to join.
- * @param argv The arguments of the daemon that will join.
+ * @param argv The arguments with which the daemon will be started in order to join.
  * @throws CONFLICT if this machine is already a member.
  */
 export async function discover(

@@ -14,7 +14,7 @@ export function ownHome(): string {
 
 /** The daemon's parsed command-line arguments. */
 export interface DaemonArguments {
-  /** The values of the flags that correspond to `settings`, by flag. */
+  /** The value of each flag that sets a configuration setting, keyed by flag, such as `--bind`. */
   readonly flags: ConfigSources['flags'];
   readonly configPath: string | null;
   /** The data directory was deliberately moved here from another machine. */
@@ -23,7 +23,9 @@ export interface DaemonArguments {
   readonly isJoining: boolean;
   /** Archives the old identity, so that a node that was removed from its cluster can join again. */
   readonly isNewIdentity: boolean;
-  /** Discards changes that are unreadable because the store is damaged. */
+  /**
+   * Allows starting from a corrupt store, at the cost of the changes that can no longer be read.
+   */
   readonly acceptsLoss: boolean;
 }
 

@@ -37,7 +37,7 @@ export interface OpenControllerDeps {
   release(): Promise<void>;
 }
 
-/** Rejects with INVALID_CONFIG. */
+/** Creates and starts the controller's adapters. Rejects with INVALID_CONFIG. */
 export async function openControllerDeps(
   home: string,
   context: NodeContext,

@@ -1,6 +1,6 @@
 /**
- * The daemon's access to everything that needs root on a node that was started as root. There, the
- * privileged process provides it. On any other node, the daemon does the same work itself.
+ * The daemon's interface to operations that may need root. On a node that was started as root, the
+ * privileged process performs them. On any other node, the daemon performs them itself.
  */
 
 import { rm } from 'node:fs/promises';
@@ -24,7 +24,7 @@ export interface Host {
   readonly isPrivileged: boolean;
   readonly facts: NodeFacts;
   readonly config: Config;
-  /** Resolves if the privileged process has exited for good. */
+  /** Resolves if the privileged process has exited and was not restarted. */
   readonly lost: Promise<void>;
   /** Kills attempts that listen on these ports of the node, and returns their names. */
   reclaimPorts(ports: readonly number[]): Promise<readonly string[]>;
@@ -33,7 +33,7 @@ export interface Host {
     name: 'alerts.webhook_secret_file' | 'alerts.smtp_password_file',
   ): Promise<string | null>;
   readonly servers: ServerLauncher;
-  /** Deletes the files of all persistent regions. */
+  /** Deletes the files of all persistent remote memory regions. */
   removeRegions(this: void): Promise<void>;
   /** Pins an image name to its digest, with the registry login of the user that started the node. */
   nameByDigest(name: string): Promise<string | null>;
@@ -42,7 +42,10 @@ export interface Host {
   close(): void;
 }
 
-/** Rejects with INVALID_CONFIG, INVALID_ARGUMENT or UNAVAILABLE. */
+/**
+ * Connects to the privileged process if the node was started as root, and otherwise returns an
+ * in-process implementation. Rejects with INVALID_CONFIG, INVALID_ARGUMENT or UNAVAILABLE.
+ */
 export function openHost(home: string, args: DaemonArguments): Promise<Host> {
   return process.getuid?.() === serviceUids.daemon ? remoteHost(home, args) : localHost(home, args);
 }

@@ -72,8 +72,8 @@ async function run(
 }
 
 /**
- * Without --join, MUSTER_JOIN applies only to the first start, because a container has the same
- * environment on every start.
+ * Returns the join code or address in MUSTER_JOIN, or null. Without --join, a node that is already
+ * a member ignores the value, because a container has the same environment on every start.
  */
 function joinTarget(isJoining: boolean): string | null {
   const target = process.env['MUSTER_JOIN']?.trim() ?? '';

@@ -4,7 +4,7 @@ import { errorMeanings, toErrorData, toMusterError } from '../lib/errors.ts';
 import { openCLibrary } from '../lib/system/libc.ts';
 import type { DaemonReport } from './model/start-report.ts';
 
-/** Reports go to the file descriptor in MUSTER_READY_FD. */
+/** Runs the daemon, and writes its startup reports to the file descriptor in MUSTER_READY_FD. */
 export async function runAsProcess(argv: readonly string[]): Promise<void> {
   const readyFd = Number(process.env['MUSTER_READY_FD'] ?? Number.NaN);
   delete process.env['MUSTER_READY_FD'];
@@ -35,7 +35,10 @@ export async function runAsProcess(argv: readonly string[]): Promise<void> {
   }
 }
 
-/** `process.execve` closes all descriptors except the standard three, and the daemon has no use for stdin. */
+/**
+ * Duplicates a descriptor onto stdin, which the daemon does not use, and returns 0.
+ * `process.execve` closes all descriptors except the standard three.
+ */
 function moveToStdin(fd: number): number {
   const { dup2 } = openCLibrary({ dup2: { args: ['int', 'int'], returns: 'int' } });
   if (dup2(fd, 0) !== 0) throw new Error(`cannot duplicate file descriptor ${fd}`);

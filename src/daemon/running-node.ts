@@ -111,8 +111,9 @@ export class RunningNode {
 
   async #stop(): Promise<void> {
     const { home, context, store, unlock } = this.#deps;
-    // The gossip leave broadcast is slow and runs in the background. Await it after the other
-    // modules have stopped, so that it does not consume their shared shutdown timeout.
+    // The gossip leave broadcast is slow and runs in the background. Wait for it only after the
+    // other modules have stopped, so that it does not use up the shutdown deadline that all steps
+    // share.
     const { gossip, ...others } = this.#node.modules;
     const modules = Object.entries<NodeModule>(others).toReversed();
     const steps = {
@@ -145,7 +146,8 @@ export class RunningNode {
       },
       useGossipKeys: useKeys,
       followCa: (controller) => {
-        // The controller may have to issue this node's certificate before it has finished starting.
+        // Store the controller now, although `openController` has not returned, because it may have
+        // to issue this node's certificate while it starts.
         this.#controller = controller;
         const { facts, state } = controller.modules.pki.ca;
         return certificate.follow(facts, state.caPhase === 'handover');

@@ -55,7 +55,7 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
   const { home, config, host, log, join, isJoining, report } = options;
   await mkdir(home, { recursive: true, mode: 0o700 });
   const path = storePath(textOf(config, 'store'), home);
-  // On a node that was started as root, `dropPrivileges` has done this.
+  // On a node that was started as root, `dropPrivileges` has already freed the space.
   if (!host.isPrivileged) await freeSpaceForStartup(home, path);
   const unlock = await lockDataDirectory(home);
   try {

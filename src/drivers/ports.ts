@@ -7,7 +7,7 @@ import type { Pty, TerminalCommand, TerminalSize } from './pty/ports.ts';
 /** An attempt's identity on its node. */
 export interface AttemptKey {
   readonly taskId: string;
-  /** The fencing epoch, from 1. */
+  /** The attempt number, starting at 1. It also serves as the fencing token. */
   readonly attempt: number;
 }
 
@@ -20,7 +20,10 @@ export interface DriverCapabilities {
   readonly ownUid: boolean;
   /** The mechanism that enforces memory, CPU and process limits. */
   readonly limits: 'cgroup-v2' | 'cgroup-v1' | 'rlimit';
-  /** What a sandbox can have in its own network namespace. Absent: only a loopback device. */
+  /**
+   * The features available to a sandbox with its own network namespace. Absent: only a loopback
+   * device.
+   */
   readonly networkFeatures?: readonly NetworkFeature[];
   /** Human-readable reasons for missing levels, e.g. `sandbox: bubblewrap is not installed`. */
   readonly notes: readonly string[];
@@ -29,8 +32,8 @@ export interface DriverCapabilities {
 /** An image that a node has locally and can send to other nodes in its cluster. */
 export interface HeldImage {
   /**
-   * Digest of a document that covers the whole image: its config, or a manifest or index that leads
-   * to it.
+   * The digest that identifies the image: that of its config, or of a manifest or index that refers
+   * to the config.
    */
   readonly digest: string;
   /** Approximate transfer size. */
@@ -62,8 +65,8 @@ export interface ImageSource {
    */
   fetchFromPeerNode?(): Promise<SentImage | string>;
   /**
-   * The account that owns the task. A peer's resolution of a tag is trusted only for that peer's
-   * accounts.
+   * The account that owns the task. The image that another node supplies for a tag is trusted only
+   * for this account.
    */
   readonly account?: string;
   /** Aborted when the attempt is to be stopped. A download has no other time limit. */
@@ -115,14 +118,18 @@ export interface Launch {
    */
   readonly stdin: boolean;
   /**
-   * Whether the command runs on a terminal. If so, `Driver.enter` with an empty command returns how
-   * to start it. The attempt's own process only reads stdin: one line when the command has started,
-   * then its exit status.
+   * Whether the command runs on a terminal. If so, the driver launches only a placeholder process,
+   * and `Driver.enter` with an empty command returns the command line that starts the real command.
+   * The placeholder reads two lines from stdin: one when the command has started, and one with its
+   * exit status.
    */
   readonly terminal?: boolean;
   /** One of the levels in `DriverCapabilities.isolationLevels`. */
   readonly isolationLevel: number;
-  /** The driver never substitutes the host network for another mode. Ignored without a sandbox. */
+  /**
+   * The network mode. If it is unavailable, the driver never falls back to `host`. Ignored without
+   * a sandbox.
+   */
   readonly network: NetworkMode;
   /**
    * Port mappings for an attempt with its own network: the port on the node, and the port the

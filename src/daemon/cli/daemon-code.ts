@@ -54,8 +54,8 @@ interface ConfigModule {
 }
 
 /**
- * The daemon code that commands run in their own process. The entry point injects these lazy
- * loaders, so that other commands do not pay the load time and none can depend on the daemon's
+ * The daemon code that CLI commands run in their own process. The entry point injects these lazy
+ * loaders, so that a command loads only the code that it uses, and no command imports the daemon's
  * internals.
  */
 export interface DaemonCode {

@@ -47,8 +47,8 @@ export async function lab(cli: Cli, _: readonly string[], options: LabOptions): 
     options.directory === undefined ? undefined : resolve(options.directory);
   const directory = persistentDirectory ?? (await mkdtemp(join(tmpdir(), 'muster-lab-')));
   await mkdir(directory, { recursive: true, mode: 0o711 });
-  // Tasks must be able to traverse this directory, or their work directories would be created
-  // elsewhere and never cleaned up.
+  // Tasks must be able to traverse this directory. Otherwise the nodes would create the work
+  // directories outside it, where the lab never deletes them.
   if (persistentDirectory === undefined) await chmod(directory, 0o711);
   const nodes: LabNode[] = [];
   const stopping = new AbortController();
@@ -109,7 +109,7 @@ async function startOne(
   home: string,
   number: number,
   started: {
-    /** Join code. A node that is already a member ignores it. */
+    /** The join code for the lab's cluster. A node that is already a member ignores the code. */
     readonly code: string | undefined;
     readonly onSpawn: (child: ChildProcess) => void;
   },
@@ -147,7 +147,7 @@ async function supervise(
     if (signal.aborted) return;
     await cli.note(`lab-${number} exited; restarting it in ${restartDelayMs / 1000} s`);
     await delay(restartDelayMs, undefined, { signal });
-    // The node needs the code only if it has left the cluster.
+    // A restarted node needs a new join code only if it has left the cluster.
     const invite = () => inviteFrom(join(directory, 'node-1')).catch(() => undefined);
     const code = number === 1 ? undefined : await invite();
     signal.throwIfAborted();
@@ -162,7 +162,10 @@ function hasEnded({ child }: LabNode): boolean {
   return child.exitCode !== null || child.signalCode !== null;
 }
 
-/** Replaces the daemon's suggestion to use another port, because the lab has no port flags. */
+/**
+ * Rethrows a startup error. The daemon's suggestion to use another port is replaced, because
+ * `muster lab` has no port flags.
+ */
 function rethrowWithLabHint(error: unknown): never {
   if (toMusterError(error).code !== 'UNAVAILABLE') throw error;
   const suggestion = 'only one lab can run at a time; check whether another is running';
@@ -210,7 +213,7 @@ async function untilOnline(client: MusterClient, count: number): Promise<readonl
 /** Stops a node and its tasks. Sends SIGKILL if the node does not exit in time. */
 async function stop({ home, child }: LabNode): Promise<void> {
   if (hasEnded({ home, child })) return;
-  // Never rejects.
+  // `allSettled` keeps this promise from rejecting if the child emits an error.
   const ended = Promise.allSettled([once(child, 'exit')]);
   const client = await connect({ socketPath: join(home, 'muster.sock') });
   const shutdown = client

@@ -1,4 +1,4 @@
-/** Starts the daemon as a child process, and declares the daemon code that commands may call. */
+/** Starts the daemon as a child process and waits until it is ready. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { constants, type FileHandle, mkdir, open, readFile, rm } from 'node:fs/promises';
@@ -40,7 +40,10 @@ const daemonFlags: Readonly<Record<string, string>> = {
   acceptLoss: '--accept-loss',
 };
 
-/** The daemon can write to the log directory, so root must not follow a link or wait for a FIFO there. */
+/**
+ * Flags for opening the log. This command may run as root, and the unprivileged daemon could have
+ * replaced the log with a symbolic link or a FIFO, so the open must neither follow links nor block.
+ */
 const safeFlags = constants.O_NOFOLLOW | constants.O_NONBLOCK;
 const logFlags = constants.O_WRONLY | constants.O_APPEND | constants.O_CREAT | safeFlags;
 const readyFd = 3;
@@ -95,7 +98,10 @@ export async function startInBackground(
   return { child, logPath };
 }
 
-/** The daemon inherits this descriptor, so a hard link to another file is replaced. */
+/**
+ * Opens the log for appending. When run as root, first replaces a log that has other hard links,
+ * because the daemon inherits the descriptor and would gain write access to the linked file.
+ */
 async function openLog(path: string): Promise<FileHandle> {
   const file = await open(path, logFlags, 0o600);
   const { nlink } = await file.stat();

@@ -39,8 +39,9 @@ export async function up(cli: Cli, _: Arguments, options: StartOptions): Promise
 }
 
 /**
- * Rejects an accidental second node beside root's. It would create a separate cluster, and its data
- * directory would take precedence over root's node in later commands.
+ * Throws if an ordinary user is about to create a node on a machine where root already has one. The
+ * second node would form a separate cluster, and the user's later commands would go to it instead
+ * of root's node.
  */
 function rejectSecondNode({ env, home }: Cli): void {
   const isRoot = process.getuid?.() === 0;
@@ -60,7 +61,7 @@ async function succeedIfRunning(cli: Cli, error: unknown): Promise<number> {
   // The local node serves this endpoint without the controller.
   const isUp = await succeeds(client.request('GET /members'));
   const membership = await readLocalMembership(cli);
-  // The conflict has another cause.
+  // No node is running, so the CONFLICT error has another cause.
   if (!isUp || membership === null) throw error;
   const hint = `to apply different flags, first run: ${commandName()} down`;
   await cli.note(`node ${printable(membership.node.name)} is already running; ${hint}`);
@@ -110,7 +111,8 @@ export async function startNode(
   }
   Object.assign(process.env, secrets);
   if (process.getuid?.() === 0) {
-    // Repeats this command without privileges. The next hints must name the same executable.
+    // `dropPrivileges` runs this command again as an unprivileged user. Pass on the command's name,
+    // so that the hints printed by that run use the same name.
     process.env['MUSTER_COMMAND_NAME'] = commandName();
     await (await cli.daemonCode.root()).dropPrivileges(args, process.argv.slice(2));
   }
@@ -122,7 +124,10 @@ export async function startNode(
   });
 }
 
-/** Secrets go in the daemon's environment, because all users can see its arguments. */
+/**
+ * Returns the secrets as environment variables for the daemon. They cannot be arguments, which all
+ * users of the machine can see.
+ */
 function secretsOf({ gossipKey }: StartOptions, target?: string): Record<string, string> {
   return {
     ...(target === undefined ? {} : { MUSTER_JOIN: target }),

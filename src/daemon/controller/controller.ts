@@ -23,7 +23,9 @@ import {
 export interface ControllerDeps
   extends Omit<ControllerContext, 'store' | 'cluster' | 'consoleOrigin'>,
     ControllerAdapters {
-  /** Opens the CA that the record names. Returns null if its key is not on this machine. */
+  /**
+   * Opens the cluster's certificate authority. Returns null if the CA key is not on this machine.
+   */
   openAuthority(cluster: ClusterRecord): Promise<OpenAuthority | null>;
   /**
    * Makes the local node trust the cluster's current CAs and use a certificate from the signing CA.

@@ -58,7 +58,10 @@ export type ControllerAdapters = AccountsAdapters &
 /** All controller modules by name. The keys are in start order. */
 export type ControllerModules = ReturnType<typeof createControllerModules>;
 
-/** Constructs all modules without starting them. `later` supplies what is constructed further down. */
+/**
+ * Constructs all modules without starting them. A module that depends on one constructed after it
+ * gets that dependency through a `later` callback.
+ */
 export function createControllerModules(
   context: ControllerContext & ControllerAdapters,
   authority: OpenAuthority,
@@ -178,11 +181,13 @@ export function createControllerModules(
   const modules = {
     eventLog,
     install,
-    // Before `pki`, whose start may renew the certificate of the local node.
+    // `joining` starts before `pki`, because `pki` may renew the local node's certificate when it
+    // starts.
     joining,
     pki,
     accounts,
-    // A node that registers receives the messages of `nodes`, `gateway` and `services` in this order.
+    // The order of the next modules matters: a node that registers receives its initial messages
+    // from `nodes`, then `gateway`, then `services`.
     nodes,
     gateway,
     volumes,
@@ -191,7 +196,8 @@ export function createControllerModules(
     schedules,
     secrets,
     memory,
-    // After the modules whose state it reads, because the commit loop runs from here on.
+    // `scheduler` starts the commit loop, so it comes after the modules whose state that loop
+    // reads.
     scheduler,
     tasks,
     terminals,
@@ -202,9 +208,9 @@ export function createControllerModules(
     nodeLogs,
     metrics,
     web: webModule(context),
-    // Stops before `scheduler`, so that no messages arrive during the last commit.
+    // `link` stops before `scheduler`, so that no messages arrive during the last commit.
     link,
-    // Distributes keys over the control links.
+    // `gossip` starts after `link`, because it distributes encryption keys over the control links.
     gossip,
   };
   const list: readonly ControllerModule[] = Object.values(modules);

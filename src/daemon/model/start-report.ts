@@ -7,9 +7,14 @@ import type { ErrorData } from '../../lib/errors.ts';
  * further information is available on the local socket.
  */
 export type DaemonReport =
-  /** The node is waiting for approval. The approver must see the same six digits. */
+  /**
+   * The node's join request awaits approval. The approver compares these six verification digits.
+   */
   | { readonly digits: string; readonly cluster: string }
-  /** Another machine requests to join, and shows the same six digits. Sent after `ready`. */
+  /**
+   * Another machine has requested to join, and displays these verification digits. Sent after
+   * `ready`.
+   */
   | {
       readonly request: {
         readonly name: string;

@@ -21,7 +21,9 @@ import {
 export interface Host {
   /** Writes a consistent copy of the cluster state to the directory. */
   backup(directory: string): Promise<BackupView>;
-  /** Resolves first, and then stops the daemon. */
+  /**
+   * Stops the daemon. The promise resolves before the daemon stops, so that a response can be sent.
+   */
   shutdown(options: { readonly killTasks: boolean }): Promise<ShutdownView>;
   /** Returns the lending state. Throws CONFLICT if the node is not a worker. */
   lending(): LendingState;

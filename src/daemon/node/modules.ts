@@ -40,7 +40,10 @@ export interface NodeModulesDeps {
 /** All node modules by name. The keys are in start order. */
 export type NodeModules = ReturnType<typeof createNodeModules>;
 
-/** Constructs all modules without starting them. `later` supplies what is constructed further down. */
+/**
+ * Constructs all modules without starting them. A module that depends on one constructed after it
+ * gets that dependency through a `later` callback.
+ */
 export function createNodeModules(context: NodeContext, deps: NodeModulesDeps) {
   const { controller, stopDaemon } = deps;
   /** Null before the worker starts, and on a node without the worker role. */
@@ -103,7 +106,7 @@ export function createNodeModules(context: NodeContext, deps: NodeModulesDeps) {
       const authFailed = authFailureReporter(context, 'agent_rpc', () => worker?.controlLink.link);
       agentServer = await deps.openAgentServer(gossip.agent, authFailed);
     },
-    // The other members learn of the shutdown while the remaining modules stop.
+    // Broadcast the gossip leave message in the background, while the remaining modules stop.
     stop: () => gossip.beginLeave(agentServer?.stop()),
   };
 
@@ -111,10 +114,12 @@ export function createNodeModules(context: NodeContext, deps: NodeModulesDeps) {
   const modules = {
     gossip,
     discovery,
-    // Before the worker, so that a cloned controller stops before it runs any task.
+    // `identity` starts before `worker`, so that a controller that finds itself to be a clone of
+    // another machine stops before it runs any task.
     identity,
     worker: { ...workerRole, modules: () => worker },
-    // After the worker, because RPC clients may stop the daemon.
+    // `agentRpc` starts after `worker`, because an RPC client may stop the daemon as soon as it can
+    // connect.
     agentRpc,
     pki,
   };

@@ -13,7 +13,7 @@ interface Deps extends NodeModulesDeps {
   backup(directory: string): Promise<BackupView>;
 }
 
-/** A member of the cluster, as its owner controls it. */
+/** The local node: its modules, and the operations that the machine's owner can perform on it. */
 export class Node implements Host {
   readonly modules: NodeModules;
   readonly #context: NodeContext;
@@ -65,7 +65,8 @@ export class Node implements Host {
   async shutdown({ killTasks }: { readonly killTasks: boolean }): Promise<ShutdownView> {
     if (killTasks) await this.modules.worker.endWorkloads?.();
     const { activeCount = 0, exclusiveCount = 0 } = this.worker?.tasks.worker ?? {};
-    // Deferred so that the response is sent first. The API server waits for it.
+    // Defer the stop, so that the response is sent first. The API server waits for the response
+    // before it closes.
     setImmediate(() => this.#deps.stopDaemon());
     return { tasks_left_running: activeCount, exclusive_tasks: exclusiveCount };
   }

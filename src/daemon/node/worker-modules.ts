@@ -15,16 +15,22 @@ import { tasksModule } from '../../tasks/node-module.ts';
 import { terminalsModule } from '../../tasks/terminals/node-module.ts';
 
 interface WorkerModulesDeps {
-  /** The current addresses of the controllers, most likely first. */
+  /** The current addresses of the controllers, in the order in which to try them. */
   controllers(): readonly ControllerAddress[];
-  /** The modules that every node runs. They also receive link messages and hooks. */
+  /**
+   * The modules that every node runs. Like the worker modules, they receive control link messages
+   * and events.
+   */
   nodeModules(): readonly NodeModule[];
 }
 
 /** All worker modules by name. The keys are in start order. */
 export type WorkerModules = ReturnType<typeof createWorkerModules>;
 
-/** Constructs all modules without starting them. `later` supplies what is constructed further down. */
+/**
+ * Constructs all modules without starting them. A module that depends on one constructed after it
+ * gets that dependency through a `later` callback.
+ */
 export function createWorkerModules(
   context: NodeContext,
   adapters: NodeWorkerDeps,
@@ -79,7 +85,8 @@ export function createWorkerModules(
     memory: memoryModule(context, adapters, { link, measuring, worker, lending: lending.lending }),
     nodeLog: nodeLogModule(context, { client }),
     status,
-    // Last, because the registration reports the state of all the others.
+    // `controlLink` starts last, because it registers with the controller and reports the state of
+    // all the other modules.
     controlLink,
   };
   const list: readonly NodeModule[] = Object.values(modules);

@@ -55,7 +55,8 @@ export function createControllerApp(deps: ControllerAppDeps): App {
   const { controller, stopping } = deps;
   const { modules, endpoints } = controller;
   const app = createApp(deps);
-  // These two install hooks, which apply only to the routes that are added afterwards.
+  // `RequestMetrics` and `describeApi` come first, because their hooks apply only to routes that
+  // are added afterwards.
   const requests = new RequestMetrics(app);
   const apiDocument = describeApi(app, deps.version);
   const metrics = { prometheus: modules.metrics.operations, requests };

@@ -73,7 +73,8 @@ function forwardRest(app: App, deps: ForwardingAppDeps): void {
   const callers = new KnownCallers(deps.clock);
   app.get(`/api/v1${ownLogPath}`, { ...options, schema: ownLogSchema }, async (request, reply) => {
     if (request.caller.source !== 'local') {
-      // The controller would interpret `/node/` as itself.
+      // On the controller, `/node/` would refer to the controller's own node, so name this node
+      // explicitly.
       request.raw.url = request.raw.url?.replace('/node/', `/nodes/${deps.nodeId}/`);
       await forward(deps, request, reply);
       return reply;
@@ -113,7 +114,10 @@ async function forward(
   return response.statusCode;
 }
 
-/** Returns the header that claims a role for a local caller. The controller caps that role. */
+/**
+ * Returns the header that requests a role for a caller on one of this node's Unix sockets. The
+ * controller may grant a lower role.
+ */
 function localRoleHeaders(source: string): readonly string[] {
   if (source === 'group') return [localRoleHeader, 'submitter'];
   return source === 'local' ? [localRoleHeader, 'admin'] : [];
@@ -139,7 +143,8 @@ async function forwardUpgrade(
 }
 
 /**
- * The browser's reconnection delay. It gets the controller's stream as soon as one is reachable.
+ * Reconnection delay that is sent to the browser with this node's fallback device list. The browser
+ * then keeps reconnecting, and gets the live stream once a controller is reachable.
  */
 const retryMs = 3000;
 
@@ -147,13 +152,16 @@ interface KnownDevicesDeps {
   readonly fleet: KnownFleet;
   readonly callers: KnownCallers;
   /**
-   * Forwards the request. Resolves with the status when the response ends, or rejects if there is
-   * none.
+   * Forwards the request to a controller. Resolves with the HTTP status when the response ends, and
+   * rejects if no response arrives.
    */
   forwardRequest(): Promise<number | undefined>;
 }
 
-/** Forwards the device stream, or sends this node's own view while no controller is reachable. */
+/**
+ * Forwards the request for the device event stream. If no controller is reachable, sends a snapshot
+ * of the devices that this node knows instead.
+ */
 async function sendDevices(
   { fleet, callers, forwardRequest }: KnownDevicesDeps,
   request: FastifyRequest,
@@ -162,7 +170,8 @@ async function sendDevices(
   const { headers } = request;
   try {
     const status = await forwardRequest();
-    // The controller accepted this caller until the stream ended.
+    // A status of 200 shows that the controller accepted the caller's credentials, so remember
+    // them.
     if (status === 200) callers.accepted(headers);
     else callers.refused(headers);
   } catch (error) {
@@ -181,13 +190,13 @@ function sendKnown(fleet: KnownFleet, reply: FastifyReply): void {
   reply.type('text/event-stream; charset=utf-8').send(text);
 }
 
-/** The same as the lifetime of a session. */
+/** How long accepted credentials are remembered. This equals the lifetime of a session. */
 const validForMs = 8 * 3600 * 1000;
 
 /**
  * The credentials that a controller recently accepted through this node, stored in memory as
- * hashes. While no controller is reachable, only these callers see this node's own view, because
- * the node cannot verify credentials.
+ * hashes. This node cannot verify credentials, so while no controller is reachable, it shows its
+ * fallback device list only to remote callers that are recorded here.
  */
 export class KnownCallers {
   readonly #clock: Clock;

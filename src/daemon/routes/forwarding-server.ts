@@ -38,7 +38,8 @@ export function createForwardingServer(options: ForwardingServerOptions): ApiSer
   const bodies = new BodyDeadline(clock, timing);
   const forwarder = new Forwarder(options);
   const makeApp = async () => {
-    // Loaded on the first request, which halves the cost of the API server on an idle worker.
+    // The app is loaded on the first request, which halves the cost of the API server on an idle
+    // worker.
     const { createForwardingApp } = await import('./forwarding-app.ts');
     const app = createForwardingApp({
       clock,

@@ -29,7 +29,10 @@ export interface TestLog extends Log {
 }
 
 const program = 'muster';
-/** Real executables take seconds to build. `tests/package` covers them. */
+/**
+ * A fake source of executables, because real ones take seconds to build. `tests/package` tests the
+ * real ones.
+ */
 const testPrograms: ExecutableFiles = {
   get: async () => ({
     sizeBytes: program.length,

@@ -45,7 +45,10 @@ export const registration: DataOf<'register'> = {
 
 let sessions = 0;
 
-/** Sends its link messages directly to the queue, and makes real HTTPS requests. */
+/**
+ * A fake worker. It passes its control link messages directly to the controller's queue, but makes
+ * real HTTPS requests.
+ */
 export class TestWorker {
   readonly http: TestClient;
   readonly #cluster: TestCluster;
@@ -109,14 +112,14 @@ export class TestWorker {
     await answer.catch(() => undefined);
   }
 
-  /** Reports metrics. */
   reportMetrics(data: DataOf<'metrics'>): void {
     this.#send({ message_type: 'metrics', data });
   }
 
   /** Accepts the next task and reports it as running. */
   async run(): Promise<{ readonly task_id: string; readonly attempt: number }> {
-    // Send a heartbeat first. On a busy machine the last one may be too old to receive a task.
+    // Send a heartbeat first. On a busy machine, the previous one may be so old that the controller
+    // assigns no task to this worker.
     const data = { system_metrics: {}, status: 'online', active_tasks: 0, last_activity: null };
     this.#send({ message_type: 'heartbeat', data } as OutgoingMessage);
     const { task_id, attempt } = (await this.next('task_assign')).data.task;

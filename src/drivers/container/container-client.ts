@@ -9,8 +9,8 @@ import type { Engine } from './engine.ts';
 const statusFile = 'client-status';
 const statusBytesMax = 16;
 /**
- * Records the client's exit status, which is either the container's status or the client's own
- * error code.
+ * Shell script that runs the engine client and writes its exit status to `statusFile`. That status
+ * is either the container's or the client's own error code.
  */
 const script = `directory=$1; shift; "$@"; echo $? >"$directory/${statusFile}"`;
 

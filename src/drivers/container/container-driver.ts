@@ -70,7 +70,10 @@ interface ContainerDriverOptions extends EngineHostDeps {
   readonly networks: AttemptNetworks;
 }
 
-/** Selects the launch options that apply for the container's whole lifetime. */
+/**
+ * Selects the launch options that are saved in the `ContainerRecord`, because they are needed after
+ * launch.
+ */
 function persistentOptionsOf({
   losesOldest,
   links,
@@ -127,7 +130,9 @@ interface Attempt {
   usage: Usage;
   /** Serialises lease renewals. */
   leaseRenewal: Promise<void>;
-  /** SIGKILL was requested. The engine may have been unavailable and missed the request. */
+  /**
+   * Whether SIGKILL was requested. It is recorded because an unavailable engine misses the request.
+   */
   isKilled?: boolean;
   killReason?: string;
   interruptReason?: string;
@@ -155,7 +160,8 @@ export class ContainerDriver implements Driver {
     this.#events = events;
     this.#isStopped = false;
     this.#bootId = await readBootId();
-    // Only root can read and delete the files that a container leaves behind.
+    // The driver requires root, because no other user can read and delete the files that a
+    // container leaves behind.
     if (process.getuid?.() !== 0) return capabilitiesOf({ isUsable: false, problem: undefined });
     return capabilitiesOf(await this.#host.start((now) => events.changed?.(capabilitiesOf(now))));
   }
@@ -253,8 +259,8 @@ export class ContainerDriver implements Driver {
         await fillVolume(engine, image, path, directories.filesOf(volume));
       }
       if (launch.mounts) await directories.open(volumeNames, user, readerId);
-      // The engine would create these mount points with an owner whose files this user cannot
-      // delete.
+      // Create the cache mount points now. If the engine created them, they would have an owner
+      // whose files this process's user cannot delete.
       using attempt = Directory.open(directory);
       for (const path of Object.keys(caches)) await attempt.makeDirectory(path.slice(1), 0o777);
       // Images run as different users, so cache files must be accessible to all of them.
@@ -405,8 +411,8 @@ export class ContainerDriver implements Driver {
   }
 
   /**
-   * Sets up links and port forwarding. Ports published by the engine would be open to every local
-   * process.
+   * Connects the container to its linked services and forwards its ports. Muster does not use the
+   * engine's port publishing, because published ports are open to every local process.
    */
   #connect({ links, ports = [] }: ContainerRecord, pid: number): void {
     const { networks } = this.#options;
@@ -438,7 +444,8 @@ export class ContainerDriver implements Driver {
     if (state !== null) await removed;
     await removeSecrets(record.secretsFolder);
     await this.#options.volumes.close(record.volumes ?? [], basename(directory));
-    // Reclaim all files, whichever user the container ran as. No other user had files here.
+    // Give all work files to root, whichever user the container ran as. This is safe because no
+    // other user had files in this directory.
     await files.chownTree('work', 0);
     for (const stream of ['stdout', 'stderr'] as const) {
       const isTooLong = logBytes(files, stream) > record.outputBytes && !record.losesOldest;
@@ -517,8 +524,8 @@ export class ContainerDriver implements Driver {
     if (!attempt || this.#isStopped) return;
     const { name, terminal, stopSignal = 'SIGTERM' } = attempt.record;
     const signalName = (signal === 'SIGTERM' ? stopSignal : signal).slice(3);
-    // The engine signals only the init process, which would then keep waiting for the terminal
-    // command.
+    // For a terminal, signal every process in the container. The engine's `kill` signals only the
+    // init process, which would keep waiting for the terminal's command.
     const kill =
       terminal && signal !== 'SIGKILL'
         ? ['exec', name, '/bin/sh', '-c', `kill -${signalName} -1`]
@@ -651,8 +658,8 @@ function noEngine(): never {
 }
 
 /**
- * Explains a failure caused by an architecture mismatch, because the native error message is
- * obscure.
+ * Adds a reason to a failed exit if the image is for another architecture, because the error that
+ * the container itself reports is obscure.
  */
 function withArchitectureHint(exit: DriverExit, { madeFor }: ContainerRecord): DriverExit {
   if (madeFor === undefined || exit.exitCode === 0 || exit.reason !== undefined) return exit;
@@ -712,8 +719,8 @@ function groupsOf(devices: readonly string[] = []): readonly number[] {
 }
 
 /**
- * The name includes a hash of the directory, because two nodes on one machine may run the same task
- * in turn.
+ * Returns the container name for an attempt directory. The name includes a hash of the full path,
+ * because two nodes on one machine may run the same task one after the other.
  */
 function nameOf(directory: string): string {
   const place = createHash('sha256').update(directory).digest('hex').slice(0, 8);

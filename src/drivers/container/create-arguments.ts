@@ -25,8 +25,9 @@ interface ContainerSetup {
 }
 
 /**
- * The uid and gid (`nobody`) of containers with host mounts. Root and the image's users also exist
- * on the host, and could read private files in a shared directory.
+ * The uid and gid (`nobody`) under which a container runs if it mounts host directories. As root or
+ * as one of the image's users, it could have the id of a host user and read that user's private
+ * files.
  */
 export const readerId = 65_534;
 
@@ -77,12 +78,14 @@ export function createArguments(
     ...(keepsEntrypoint ? [] : ['--entrypoint', program]),
     ...workdirOf(launch, config),
     ...['--security-opt', 'no-new-privileges', '--oom-score-adj', '500'],
-    // The daemon opens files in the work directory, and merely opening a device such as a watchdog
-    // has effects.
+    // Forbid creating device files. The daemon opens files in the work directory, and merely
+    // opening a device such as a watchdog has side effects.
     ...['--cap-drop', 'MKNOD'],
-    // Other users' containers share the bridge, and forged frames could intercept their traffic.
+    // Forbid raw sockets. Other users' containers share the bridge, and forged frames could
+    // intercept their traffic.
     ...['--cap-drop', 'NET_RAW'],
-    // With any `--ulimit`, Podman discards the limits from its own configuration.
+    // Disable core dumps only on Docker. If any `--ulimit` is given, Podman discards the limits in
+    // its own configuration.
     ...(engine === 'podman' ? [] : ['--ulimit', 'core=0']),
     ...networkOf(network === 'outbound' ? networkName : network),
     ...hostsOf(launch.links ?? {}).flatMap(([host, address]) =>

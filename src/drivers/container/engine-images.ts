@@ -87,7 +87,8 @@ export class EngineImages {
 
   /**
    * Fetches the image from another node, or falls back to the copy last received under this name.
-   * @param problem The registry's error, which is thrown if neither is available.
+   * @param problem The registry's error, which is thrown if there is neither a peer's copy nor an
+   *   earlier one.
    */
   async #fetchFromPeer(
     { name, fetchFromPeerNode, abort, account = '' }: ImageSource,
@@ -97,7 +98,8 @@ export class EngineImages {
     const engine = this.#engine;
     const reference = parseImageName(name);
     if (reference === undefined) throw problem;
-    // A peer's resolution of a tag is trusted only for the account that requested it.
+    // Include the account in the local tag. The image that another node supplies for a name is
+    // trusted only for the account that requested it.
     const lastName = musterTag(digestOf(`${canonicalImageName(reference)}\n${account}`));
     const image = (await fetchFromPeerNode?.()) ?? '';
     if (typeof image === 'string') {
@@ -127,8 +129,9 @@ export class EngineImages {
   }
 
   /**
-   * Downloads an image and loads only its config and layers. The engine would apply the tags in an archive
-   * as it reads, overwrite the host's image names, and keep them even if the load then failed.
+   * Downloads an image, and loads a rebuilt archive with only its config and layers into the
+   * engine. Given the original archive, the engine would apply the tags in it, overwriting the
+   * host's image names even if the load then failed.
    */
   async #load(
     name: string,
@@ -158,7 +161,7 @@ export class EngineImages {
 
   async #writeMetadata(file: string, text: string): Promise<void> {
     using directory = Directory.open(this.#directory);
-    // Concurrent pulls write the same file.
+    // Write to a unique temporary file and rename it, because concurrent pulls write the same file.
     const temporary = `coming-${randomUUID()}`;
     await directory.writeFile(temporary, text, 0o600);
     await directory.rename(temporary, file);

@@ -13,8 +13,9 @@ const run = promisify(execFile);
 /** An engine that does not respond within this time is considered unavailable. */
 const responseTimeoutMs = 10_000;
 /**
- * Longer timeout for container requests, which can be slow. The socket also accepts requests while
- * the engine restarts.
+ * Timeout for requests over the engine's socket. It is longer than `responseTimeoutMs` because
+ * container operations can be slow, and because the socket accepts connections while the engine
+ * restarts.
  */
 const socketTimeoutMs = 60_000;
 /** Size of Docker's in-memory event history (`eventsLimit` in its source). */
@@ -60,7 +61,7 @@ export class Engine {
 
   constructor(program: 'docker' | 'podman', env: NodeJS.ProcessEnv) {
     this.program = program;
-    // This warning would otherwise appear in every task's output.
+    // Suppress Podman's cgroup v1 warning, which would otherwise appear in every task's output.
     this.#env = { ...env, PODMAN_IGNORE_CGROUPSV1_WARNING: 'yes' };
   }
 
@@ -170,9 +171,9 @@ export class Engine {
   }
 
   /**
-   * Whether the container exited by itself, according to the engine's event history. An engine that
-   * shuts down kills all containers, and after a restart reports them as normal exits. Rejects with
-   * UNAVAILABLE.
+   * Whether the container exited by itself, according to the engine's event history. The
+   * container's state cannot show this: an engine that shuts down kills all containers, and after a
+   * restart reports them as normal exits. Rejects with UNAVAILABLE.
    * @param wallMs The current time.
    */
   async hasRecordedExit(name: string, wallMs: number): Promise<boolean> {

@@ -54,7 +54,9 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
   };
 }
 
-/** Only the container driver writes an `environment` file. */
+/**
+ * Whether the attempt runs in a container. Only the container driver writes an `environment` file.
+ */
 function isContainer(directory: string): boolean {
   using attempt = Directory.find(directory);
   return attempt?.stat('environment') !== undefined;

@@ -1,9 +1,10 @@
 /**
- * Prepares an unpacked image for one attempt: its mount points, its writable directories and the initial
- * content of its volumes.
+ * Prepares an unpacked image for one attempt: its mount points, its writable directories and the
+ * initial content of its volumes.
  *
- * A confined process with the attempt's uid makes the copies in a staging directory next to the image's
- * root, so that it needs to see only one directory. They are renamed into place after it has exited.
+ * A confined process with the attempt's uid copies the needed files from the image. It writes them
+ * to a staging directory next to the image's root, so that it needs access to only one directory
+ * tree. After the process has exited, the copies are moved into place.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -40,22 +41,34 @@ export interface AttemptRequest {
   readonly uid: number | undefined;
   /** The mount points of all volumes and host directories. */
   readonly mountPaths: readonly string[];
-  /** Mount point → the directory with the volume's files. Its parent must be trusted. */
+  /**
+   * Mount point → the host directory with the volume's files. No task may control that directory's
+   * parent.
+   */
   readonly volumes: Readonly<Record<string, string>>;
 }
 
 export interface AttemptImage {
   readonly config: ImageConfig;
   readonly user: ImageUser;
-  /** The copies are relative to the attempt directory. */
+  /**
+   * The image directories that were copied for this attempt. The copies' paths are relative to the
+   * attempt directory.
+   */
   readonly writableCopies: WritableDirectories;
 }
 
-/** Separate from the slots for unpacking, so that a launch does not wait for a large image. */
+/**
+ * Limits concurrent copy processes. Unpacking has a separate limit, so that a launch does not wait
+ * for a large image.
+ */
 const slots = new Slots(8);
 const copyTimeoutMs = 30 * 60_000;
 
-/** Directories that programs search. Attempts share the image, so no mount point is created there. */
+/**
+ * Matches paths in the directories where programs look for executables, libraries and
+ * configuration. No mount point is created there, because other attempts share the image.
+ */
 const systemDirectory = /^\/(?:bin|etc|lib\w*|opt|sbin|usr)\//;
 
 /** @param image The image's directory in the store. */
@@ -103,7 +116,10 @@ export async function prepareAttemptImage(
   }
 }
 
-/** /work belongs to the attempt, not to the image. */
+/**
+ * Whether a mount point lies in the image. Paths under /work are in the attempt's work directory
+ * instead.
+ */
 function isInImage(mountPath: string): boolean {
   return !mountPath.startsWith('/work/');
 }
@@ -129,7 +145,10 @@ async function ensureMountPoint(root: Directory, mountPath: string): Promise<voi
   }
 }
 
-/** As in Docker, an empty volume starts with the image's files at its mount point. */
+/**
+ * Returns the volumes that are empty and whose mount point has files in the image. As in Docker,
+ * such a volume starts with a copy of those files.
+ */
 async function volumesToFill(root: Directory, volumes: AttemptRequest['volumes']) {
   const toFill: { name: string; mountPath: string; target: string }[] = [];
   for (const [mountPath, target] of Object.entries(volumes)) {
@@ -143,7 +162,10 @@ async function volumesToFill(root: Directory, volumes: AttemptRequest['volumes']
   return toFill;
 }
 
-/** The confined process owns the named subdirectories, but cannot replace them. */
+/**
+ * Creates the staging directory. The confined process owns the subdirectories in `names` and can
+ * fill them, but cannot replace them.
+ */
 async function createStaging(
   image: Directory,
   path: string,
@@ -212,7 +234,8 @@ async function moveTree(staging: Directory, name: string, target: string, uid: n
     const code = error instanceof Error && 'code' in error ? error.code : undefined;
     if (code !== 'EXDEV' && code !== 'EBUSY') throw error;
   }
-  // The target is on another file system. The attempt's uid owns both trees, so it makes the copy.
+  // The target is on another file system, so copy the tree. `cp` runs under the attempt's uid,
+  // which owns both trees.
   await parent.makeDirectory(basename(target), 0o755);
   if (uid !== undefined) await parent.chown(basename(target), uid, uid);
   using from = staging.openDirectory(name);

@@ -26,12 +26,15 @@ export interface DownloadContext {
 
 export type ImageProcess = HelperProcess<typeof imageOperations>;
 
-/** Writes the files, and returns a function that makes a confined process verify and index them. */
+/**
+ * Saves an image's files in the context's directory. Resolves with a function that has a confined
+ * process verify the files and locate the config and layers in them.
+ */
 export type Download = (
   context: DownloadContext,
 ) => Promise<(helper: ImageProcess) => Promise<ImageParts>>;
 
-/** An archive that the task's submitter supplied. */
+/** Downloads an image archive that the task's submitter supplied. */
 export function downloadArchive({ sha256, fetch }: NonNullable<ImageSource['archive']>): Download {
   return async ({ directory, stop }) => {
     const bounds = boundsOf(directory);
@@ -43,9 +46,13 @@ export function downloadArchive({ sha256, fetch }: NonNullable<ImageSource['arch
   };
 }
 
-/** An archive from another node, which is not trusted. It is stored as received, to be passed on. */
+/**
+ * Downloads an image archive from another node, which is not trusted. The archive is stored
+ * unchanged, so that it can be sent on to further nodes.
+ */
 export function downloadFromPeer({ digest, node, sizeBytes, body }: SentImage): Download {
-  // Both errors are retryable: the task is not at fault, and another node may send the correct image.
+  // A failed transfer and a digest mismatch are both UNAVAILABLE, and so retryable: the task is not
+  // at fault, and another node may send the correct image.
   async function* received(stop: AbortSignal | undefined) {
     try {
       yield* abortable(body, stop);
@@ -122,7 +129,8 @@ async function save(
   name: string,
   count: (bytes: number) => void,
 ): Promise<string> {
-  // The directory restricts access until `unpackImage` makes the file private.
+  // The file can be world-readable, because its directory is not. `unpackImage` later restricts its
+  // mode.
   await using file = await directory.createFile(name, 0o644);
   const hash = createHash('sha256');
   for await (const chunk of chunks) {
@@ -134,7 +142,7 @@ async function save(
 }
 
 function abortable(body: Readable, stop: AbortSignal | undefined): Readable {
-  // The reader receives the error when it starts.
+  // Ignore an early `error` event. The consumer still gets the error when it starts to read.
   body.on('error', () => {});
   return stop ? addAbortSignal(stop, body) : body;
 }

@@ -47,7 +47,10 @@ interface Origin {
   readonly from: string;
   /** Releases the source when the download turns out to be unnecessary. */
   drop?(): void;
-  /** Whether to keep the blobs for other nodes. Otherwise they use the same source as this node. */
+  /**
+   * Whether to keep the downloaded blobs to serve other nodes. False if those nodes can use the
+   * same source.
+   */
   readonly isShared: boolean;
   readonly download: Download;
 }
@@ -81,10 +84,11 @@ function ofRegistry(repository: RegistryClient, digest: string): Origin {
  * Stores images as directories that sandboxes use as their root. Each image is stored once and
  * shared read-only by all attempts. The layout is:
  * - `ID/root`: the file system.
- * - `ID/config.json` and `ID/passwd`: only confined processes parse them.
+ * - `ID/config.json` and `ID/passwd`: the image's config and /etc/passwd. Only confined processes
+ *   parse them.
  * - `ID/staging`: copies that are being made for attempts.
- * - `ID/users`: the directories of attempts that use the image, so that a restarted daemon knows it
- *   is needed.
+ * - `ID/users`: the paths of the attempts that use the image, so that a restarted daemon does not
+ *   delete an image in use.
  */
 export class ImageStore {
   readonly #directory: string;
@@ -178,16 +182,17 @@ export class ImageStore {
   }
 
   /**
-   * Records the digest that a name resolved to, as a fallback for when it cannot be resolved.
-   * @param account The account for which another node resolved it. Absent: the registry did, so it
-   *   applies to all.
+   * Records the digest that a name resolved to, as a fallback for when the name cannot be resolved.
+   * @param account Set if another node supplied the digest, which is then trusted only for this
+   *   account. A digest from the registry applies to all accounts.
    */
   async #recordDigest(reference: ImageReference, digest: string, account?: string): Promise<void> {
     using store = await this.#open();
     const path = this.#recordPath(reference, account);
     if ((await readText(store, path)) === digest) return;
     await store.makeDirectory('names', 0o700);
-    // Concurrent pulls record the same name.
+    // Write to a unique temporary file and rename it, because concurrent pulls record the same
+    // name.
     const temporary = `${path}.${randomUUID()}`;
     await store.writeFile(temporary, digest, 0o600);
     await store.rename(temporary, path);
@@ -295,7 +300,7 @@ export class ImageStore {
 
   /**
    * Deletes unused images. If the disk is nearly full, also deletes the original blobs of the
-   * others.
+   * images that remain.
    */
   async #sweep(store: Directory): Promise<void> {
     const isDiskFull = isFull(store);
@@ -327,9 +332,12 @@ async function readText(directory: Directory | undefined, path: string): Promise
   return (await directory?.read(path, fileBytesMax))?.bytes.toString() ?? '';
 }
 
-/** Never rejects. Another pull may be deleting the same image, and the next sweep deletes what is left. */
+/**
+ * Deletes an image and ignores errors. Another pull may be deleting the same image, and the next
+ * sweep deletes whatever is left.
+ */
 async function removeImage(store: Directory, id: string): Promise<void> {
-  // Without its config, a partly deleted image no longer counts as present.
+  // Delete the config first, so that a partly deleted image does not count as present.
   await store.remove(join(id, configFile)).catch(() => undefined);
   await store.removeTreeSafely(id).catch(() => undefined);
 }

@@ -26,10 +26,12 @@ const layersMax = 10_000;
 /** The local files of an image, in the form in which a registry or another node sent them. */
 export const ImageParts = Type.Object(
   {
-    /** Empty if the image's digest is that of the config. */
+    /**
+     * The indexes and the manifest. Empty if the image is identified by the digest of its config.
+     */
     documents: Documents,
     config: Document,
-    /** Byte ranges, lowest layer first. */
+    /** The file and byte range of each layer, lowest layer first. */
     layers: Type.Array(
       Type.Object(
         {
@@ -61,7 +63,7 @@ export const UnpackResult = Type.Object({ passwd: Document });
 export const AttemptFiles = Type.Object({
   config: ImageConfig,
   user: ImageUser,
-  /** Paths in the image. The copy of each one is named after its index. */
+  /** The image directories that were copied. Each copy is named after its index in this array. */
   copied: Type.Array(Path, { maxItems: 1000 }),
   /** Paths within `copied` that were too large to copy. */
   readOnlyPaths: Type.Array(Path, { maxItems: 4000 }),
@@ -72,7 +74,7 @@ export type AttemptFiles = Wire<typeof AttemptFiles>;
 export const imageOperations = {
   /** Reads the archive in `packedFile`. With a digest, also verifies the archive. */
   readArchive: operation(Type.Object({ digest: Type.Optional(Digest) })).returns<ImageParts>(),
-  /** Rejects unless the digest covers the documents, the config and the list of layers. */
+  /** Rejects unless the image's manifests, config and list of layers match the digest. */
   verifyManifests: operation(Type.Object({ digest: Digest, image: RegistryImage })).returns<void>(),
   unpack: operation(ImageParts).returns<Wire<typeof UnpackResult>>(),
   /** Copies from `rootDirectory` to the existing subdirectories of `staging`. */
@@ -92,7 +94,7 @@ export const imageOperations = {
 const repository = { name: Type.String(), login: Type.Optional(Type.String()) };
 const ByDigest = Type.Object({ ...repository, digest: Digest });
 
-/** The registry client. One process serves one repository. */
+/** Operations of the registry client process. One process serves one repository. */
 export const registryOperations = {
   resolve: operation(Type.Object(repository)).returns<string>(),
   /** `checksPlatform` rejects an image that this machine cannot run without emulation. */

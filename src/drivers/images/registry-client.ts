@@ -12,7 +12,10 @@ import { loginOf } from './registry-login.ts';
 
 type RegistryProcess = HelperProcess<typeof registryOperations>;
 
-/** Every attempt resolves its image's tag, so an idle process waits this long for the next attempt. */
+/**
+ * How long an idle registry process is kept for reuse. Every attempt needs one to resolve its
+ * image's tag.
+ */
 const idleMs = 3000;
 
 const digestTimeoutMs = 5000;
@@ -24,7 +27,10 @@ interface SharedProcess {
 }
 
 const slots = new Slots(driverLimits.concurrentRepositoriesMax);
-/** By repository, so that a hostile registry cannot reach the requests or credentials for another one. */
+/**
+ * The running registry processes, by repository. Each repository has its own, so that a hostile
+ * registry cannot reach the requests or credentials for another one.
+ */
 const processes = new Map<string, SharedProcess>();
 
 /** A client for one image name. Aborting a signal cancels the request. */
@@ -52,7 +58,7 @@ export class RegistryClient {
     return this.#reference.digest ?? digest;
   }
 
-  /** Fetches the image's documents for this platform. */
+  /** Fetches the image's manifests, config and list of layers for this machine's platform. */
   async describe(
     digest: string,
     stop: AbortSignal | undefined,

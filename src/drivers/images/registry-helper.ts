@@ -43,7 +43,8 @@ serveUnprivileged(
       };
     },
     async openBlob(request, stop) {
-      // The call's signal ends with the call, but the request must end with its body.
+      // `stop` applies only until this call returns. The body is streamed after that, so a second
+      // signal aborts the HTTP request when the stream closes.
       const closed = new AbortController();
       const chunks = await repositoryOf(request, AbortSignal.any([stop, closed.signal])).blob(
         request.digest,

@@ -194,10 +194,7 @@ export class Repository {
   }
 }
 
-/**
- * Short timeout for resolving a tag, because a deployment is waiting and can proceed without the
- * digest.
- */
+/** Reads a whole response body. Throws if it exceeds the size limit for image documents. */
 
 async function readBody(response: RegistryResponse): Promise<Buffer> {
   const chunks: Uint8Array[] = [];

@@ -43,7 +43,10 @@ export async function unpackImage(
   return result;
 }
 
-/** The process starts after the download, so that a slow sender occupies no slot. */
+/**
+ * Downloads the image, and then runs `work` with a confined process. The process starts only after
+ * the download, so that a slow sender does not count against the limit on concurrent unpacks.
+ */
 async function withImageProcess<Result>(
   download: Download,
   context: DownloadContext,
@@ -72,8 +75,8 @@ async function withImageProcess<Result>(
 }
 
 /**
- * Takes over the files in `rootDirectory` and resets their modes, so that nothing depends on the process
- * that created them. Throws for special files and missing mount points.
+ * Resets the owners and modes of the files in `rootDirectory`, because the confined process that
+ * created them is not trusted. Throws for special files and missing mount points.
  */
 export async function sealImageRoot(directory: Directory): Promise<void> {
   const owner = process.getuid?.() === 0 ? { uid: 0 } : {};

@@ -23,7 +23,8 @@ export async function* archiveOf(
     if (size === 0) continue;
     const end = start + size - 1;
     await using content = await directory.openFile(file);
-    // A short entry would make the reader take the data of the next layer for headers.
+    // Check the size first. If the entry were shorter than its header states, the tar reader would
+    // misread the next layer's data as headers.
     if ((await content.stat()).size <= end) throw new Error('a layer of the image is truncated');
     yield* content.createReadStream({ start, end, highWaterMark: 64 << 10, autoClose: false });
     yield padding(size);

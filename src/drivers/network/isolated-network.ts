@@ -17,13 +17,13 @@ import type { ExecHost, Programs } from '../process/host-types.ts';
 
 /** A network namespace with only a loopback device. It exists as long as it contains a process. */
 export interface EmptyNetwork {
-  /** The placeholder process. */
+  /** The pid of the placeholder process that keeps the namespace alive until `release`. */
   readonly pid: number;
   /** A command prefix that runs the remaining arguments in the namespace, as this process's user. */
   readonly enter: readonly [string, ...string[]];
   /**
-   * Ends the placeholder process. Call it once another process has entered the namespace, or none
-   * will.
+   * Ends the placeholder process. Call this once another process has entered the namespace, or when
+   * the namespace is no longer needed.
    */
   release(): void;
 }
@@ -51,11 +51,11 @@ const asEgressUser = [
  * account for a fifth of the sandbox's cost. Uses bwrap because it also brings up the loopback
  * device.
  *
- * Without root, a new user namespace owns the network namespace. slirp4netns has to be uid 0 there to
- * confine itself. The runner gets a nested user namespace with its usual ids, so neither it nor a
- * task has capabilities over the network.
+ * Without root, the network namespace is owned by a new user namespace, in which slirp4netns runs
+ * as uid 0 because it needs that to confine itself. The runner gets a nested user namespace with
+ * its usual ids, so neither the runner nor a task has capabilities over the network.
  *
- * With root, a network with outbound access is created in the same way by the egress user, so that
+ * With root, the `egress` user creates a network with outbound access in the same way, so that
  * slirp4netns needs no capabilities over the host. The runner does not join that user namespace.
  *
  * @param hasEgress Whether `openEgress` will be called for this network.

@@ -19,7 +19,7 @@ import { type NetworkAccess, notListeningError } from './network-namespaces.ts';
 import { attemptsOf, processesWithSocket } from './port-owners.ts';
 
 const host = '127.0.0.1';
-/** The range lies below the kernel's ephemeral ports. */
+/** Start of the range of allocated ports, which lies below the kernel's ephemeral port range. */
 const firstPort = 20_000;
 const portCount = 10_000;
 const triesMax = 50;
@@ -75,8 +75,10 @@ export class LoopbackPorts implements LocalPorts {
   }
 
   /**
-   * On the host network, another task could bind an attempt's port first and receive its traffic.
-   * With per-attempt uids, this compares each socket's uid with the gid of the attempt directory.
+   * Returns a message if another process listens on one of the attempt's ports, or null. On the
+   * host network, another task could bind the port first and receive its traffic. If attempts have
+   * their own uids, each socket's uid must equal the gid of the attempt directory, which is the
+   * attempt's uid.
    */
   async findPortConflict(ports: readonly number[], directory: string): Promise<string | null> {
     const hostPorts = ports.filter((port) => !this.#networks.has(port));
@@ -96,8 +98,8 @@ export class LoopbackPorts implements LocalPorts {
   }
 
   /**
-   * With a shared uid, finds the attempt that holds the sockets. The result is cached, because this
-   * is slow.
+   * Whether another user or attempt holds these sockets, on a node whose attempts share a uid.
+   * Scanning /proc is slow, so a check that passes is cached.
    */
   async #areOwnedByOtherAttempt(
     port: number,

@@ -68,7 +68,10 @@ export class AttemptNetworks implements NetworkAccess {
     return this.#find(number)?.port;
   }
 
-  /** Lets the group list and watch the records. Other users can only look up a record by its name. */
+  /**
+   * Lets the group list and watch the directory of mappings. Other users can only read a mapping by
+   * name.
+   */
   shareWith(gid: number): void {
     mkdirSync(this.#directory, { recursive: true, mode: 0o700 });
     chownSync(this.#directory, 0, gid);
@@ -157,7 +160,7 @@ export class AttemptNetworks implements NetworkAccess {
     symlinkSync(text, link);
   }
 
-  /** Returns the link's target, or '' if there is no link. */
+  /** Returns the target of the symbolic link with this name, or '' if there is none. */
   #read(name: string): string {
     try {
       return readlinkSync(join(this.#directory, name));
@@ -219,7 +222,8 @@ const pollFailed = 8 | 16;
 const linux = { SOL_SOCKET: 1, SO_REUSEADDR: 2, SO_REUSEPORT: 15, SOMAXCONN: 4096 } as const;
 
 /**
- * Only plain system calls with fixed-size arguments, so these FFI calls cannot crash the process.
+ * Loads the libc functions. They are plain system calls with fixed-size arguments, so calling them
+ * through FFI cannot crash the process.
  */
 const openLibc = () =>
   openCLibrary({
@@ -250,7 +254,7 @@ function within<Result>(pid: number, startTicks: number, work: () => Result): Re
   libc ??= openLibc();
   hostNetwork ??= openSync('/proc/self/ns/net', 'r');
   try {
-    // The pid may have been reused.
+    // Check the start time, because the pid may now belong to another process.
     if (readProcessStat(pid)?.startTicks !== startTicks) return undefined;
     if (libc.setns(network, newNetwork) !== 0) {
       throw new MusterError('UNAVAILABLE', 'cannot enter the network namespace of the service');
@@ -294,7 +298,8 @@ function listenAt(address: Uint8Array, uid?: number): number | undefined {
     setsockopt(fd, linux.SOL_SOCKET, option, Int32Array.of(1), 4) === 0;
   let isListening = false;
   try {
-    // The kernel compares owners when it binds, so the owner is set first.
+    // Set the owner before `bind`, because SO_REUSEPORT lets only sockets with the same owner share
+    // a port.
     if (uid !== undefined) fchownSync(fd, uid, uid);
     isListening =
       enable(linux.SO_REUSEADDR) &&

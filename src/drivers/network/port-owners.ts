@@ -9,7 +9,9 @@ import {
   readProcessStat,
 } from '../../lib/system/process-table.ts';
 
-/** Descriptors to read before yielding to the event loop. They take about half a millisecond. */
+/**
+ * Number of descriptors to read, in about half a millisecond, before yielding to the event loop.
+ */
 const readsPerTick = 200;
 
 /** Selects sockets by inode number, as listed in /proc/net/tcp. */
@@ -46,9 +48,10 @@ function socketAt(pid: number, fd: string): number | undefined {
 }
 
 /**
- * Finds the attempts that these processes belong to when they share a uid, and the outermost
- * process of each. Only the outermost process's `attemptVariable` is trusted, because its
- * descendants can set any value.
+ * Finds the attempts that these processes belong to, on a node whose attempts share a uid. Returns
+ * attempt name → pid of the attempt's outermost process. An attempt is identified by the
+ * environment variable `attemptVariable`. Only the outermost ancestor's value is trusted, because
+ * its descendants can set any value.
  *
  * @param names The names of all attempts.
  */

@@ -36,8 +36,8 @@ export async function reclaimPorts(
 ): Promise<readonly string[]> {
   const directory = join(attemptsDirectory, 'active');
   const sockets = await socketsAt(ports, [...tcpTables, 'udp', 'udp6']);
-  // /proc/net omits sockets that are bound but not listening, so any attempt on the host network is
-  // suspect.
+  // /proc/net omits sockets that are bound but not listening. If a port is taken and no socket is
+  // listed, any attempt on the host network could be holding it.
   const isHidden = sockets.length === 0 && (await areTaken(host, ports));
   if (sockets.length === 0 && !isHidden) return [];
   const kill = process.getuid?.() === 0 ? killByUid : killByMarker;
@@ -49,7 +49,10 @@ export async function reclaimPorts(
   return killed;
 }
 
-/** @param sockets Undefined: kill every attempt on the host network. */
+/**
+ * Kills the attempts whose uids own the sockets, and returns their names.
+ * @param sockets If undefined, every attempt on the host network is killed.
+ */
 async function killByUid(directory: string, sockets: readonly Socket[] | undefined) {
   const attempts = await attemptsByUid(directory);
   if (attempts.size === 0) return [];
@@ -88,8 +91,8 @@ interface ReclaimOptions {
 }
 
 /**
- * Maps uids to the names of unfinished attempts. A directory keeps its attempt's gid until the
- * attempt ends.
+ * Maps uids to the names of unfinished attempts. Until an attempt ends, its directory's gid equals
+ * its uid.
  */
 async function attemptsByUid(directory: string): Promise<ReadonlyMap<number, string>> {
   using active = Directory.find(directory);

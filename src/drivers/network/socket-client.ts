@@ -32,7 +32,10 @@ const greetingPollMs = 5;
 const greetingPollsMax = 1000;
 const queuedMax = 16_384;
 
-/** Returns a client of the privileged process under a service user, and direct access otherwise. */
+/**
+ * Returns a client of the privileged process if this process runs as the unprivileged `daemon` or
+ * `gateway` user. Otherwise accesses the network namespaces directly.
+ */
 export function openNetworkAccess(home: string, role: SocketClientRole): NetworkAccess {
   const isServiceUser = process.getuid?.() === serviceUids[role];
   return isServiceUser ? new NetworkSocketClient(home, role) : new AttemptNetworks(home);
@@ -47,7 +50,7 @@ interface Request {
 /** Stays connected until it is closed, but keeps the process alive only while a request is pending. */
 export class NetworkSocketClient implements NetworkAccess {
   readonly #path: string;
-  /** Only for reading the records. */
+  /** Used only to read the recorded port mappings and links, which needs no privileges. */
   readonly #records: AttemptNetworks;
   #queued = new Set<Request>();
   #inFlight: Request[] = [];
@@ -176,7 +179,10 @@ export class NetworkSocketClient implements NetworkAccess {
   }
 }
 
-/** The requests in flight are far smaller than the socket's buffer, so a short write is a failure. */
+/**
+ * Returns whether the whole text was written. A short write counts as a failure, because the
+ * requests in flight are far smaller than the socket's buffer.
+ */
 function tryWrite(fd: number, text: string): boolean {
   try {
     return writeSync(fd, text) === Buffer.byteLength(text);

@@ -16,14 +16,20 @@ export const replyStatus = {
   ok: 0,
   /** The port belongs to the host network. */
   notMapped: 1,
-  /** Nothing listens on the port, or the link cannot be opened. */
+  /** Nothing listens on the port, or the listening socket for a linked service cannot be opened. */
   failed: 2,
 } as const;
 
-/** Unanswered requests per connection. Their replies fit in the default send buffer of a Unix socket. */
+/**
+ * Maximum number of unanswered requests per connection. Their replies fit in the default send
+ * buffer of a Unix socket.
+ */
 export const requestsInFlightMax = 64;
 
-/** The names are no longer than `muster.sock`, whose length is validated. */
+/**
+ * Returns the path of the server's socket for a role. The path is no longer than that of
+ * `muster.sock`, which has been checked against the length limit for Unix socket paths.
+ */
 export function networkSocketPath(home: string, role: SocketClientRole): string {
   return join(home, 'run', role === 'daemon' ? 'net-d' : 'net-gw');
 }

@@ -1,6 +1,7 @@
 /**
- * Runs as root and creates sockets in attempts' network namespaces for the daemon and the gateway. Both may
- * be compromised, so a request can only name a port mapping or a link that a driver has recorded.
+ * Runs as root and creates sockets in attempts' network namespaces for the daemon and the gateway.
+ * Either client may be compromised, so a request can name only a port mapping or a linked service
+ * that a driver has recorded.
  */
 import { chmodSync, chownSync, closeSync, mkdirSync, rmSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -18,7 +19,10 @@ import {
   type SocketClientRole,
 } from './socket-protocol.ts';
 
-/** Connections per role. Replaced gateways stay connected while they drain. */
+/**
+ * Maximum number of connections per role. A gateway that has been replaced stays connected while it
+ * drains.
+ */
 const clientsMax = 64;
 const requestBytesMax = 256;
 
@@ -75,7 +79,8 @@ function serveRole(home: string, role: SocketClientRole, networks: AttemptNetwor
         const message = handleRequest(request, role, networks);
         if (message === undefined || !reply(socket, message)) return disconnect(socket);
       }
-      // If the buffer is full, the client has unread notifications anyway.
+      // Wake the client. A failed send is harmless: a full buffer means that the client has unread
+      // notifications.
       sendMessage(client.notifications, { byte: 0 });
     },
     close(socket) {

@@ -40,11 +40,11 @@ const textBytesMax = 1 << 20;
 /**
  * The root directory of an image, built layer by layer. Paths in layers are untrusted, so every
  * component is checked and symbolic links are resolved relative to the image root. Nothing else may
- * write to the directory during extraction. These checks give links their meaning in the image. They
- * are also the only protection on a node that cannot change the root directory of a process.
+ * write to the directory during extraction. On a node that cannot confine this process with chroot,
+ * these checks are the only protection against a path that escapes.
  *
- * All files are world-readable and writable only by their owner, because each
- * attempt runs under a single uid and shares the image with other attempts.
+ * All files are world-readable and writable only by their owner, because each attempt runs under a
+ * single uid and shares the image with other attempts.
  *
  * Public methods take Unicode paths and encode them as UTF-8. All file access goes through
  * `ImagePath`.
@@ -63,7 +63,7 @@ export class ImageRoot {
     this.#bounds = bounds;
   }
 
-  /** Adds a layer on top. */
+  /** Extracts a layer's tar stream on top of the layers applied so far. */
   async apply(layer: AsyncIterable<Uint8Array>): Promise<void> {
     const ofThisLayer = new Set<string>();
     this.#layerPathBytes = 0;
@@ -252,7 +252,10 @@ export class ImageRoot {
   }
 }
 
-/** `TarReader` returns names and link targets with one character per byte. */
+/**
+ * Converts a name or link target from the tar reader, which has one character per byte, back to
+ * bytes.
+ */
 function tarBytes(name: string): Buffer {
   return Buffer.from(name, 'latin1');
 }

@@ -42,8 +42,8 @@ export async function verifyArchive(directory: string, digest: string): Promise<
 }
 
 /**
- * Throws unless the digest covers the image's documents, config and list of layers. The registry client
- * has checked this too, but a hostile registry may have compromised it.
+ * Throws unless the image's manifests, config and list of layers match the digest. The registry
+ * client process has checked this too, but a hostile registry may have compromised that process.
  */
 export async function verifyManifests(
   digest: string,

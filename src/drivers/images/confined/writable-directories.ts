@@ -4,7 +4,8 @@ import { join } from 'node:path';
 import type { AttemptFiles } from '../protocol.ts';
 
 /**
- * Larger files, and directories with more entries, are mounted read-only instead of being copied.
+ * Size limits for copying. A file above `fileBytesMax`, or a directory with more than `namesMax`
+ * entries, is mounted read-only instead.
  */
 const fileBytesMax = 1 << 20;
 const namesMax = 200;
@@ -87,7 +88,10 @@ export function copyDirectory(root: string, imagePath: string, target: string): 
     copyContent(Buffer.from(join(root, imagePath)), Buffer.from(target));
 }
 
-/** Checks every component of the path, because a symbolic link in an image can point anywhere. */
+/**
+ * Whether the path is a directory in the image and contains no symbolic link, which could point
+ * anywhere on the host.
+ */
 function isDirectory(root: string, imagePath: string): boolean {
   let path = root;
   for (const part of imagePath.split('/').filter(Boolean)) {

@@ -17,7 +17,9 @@ export const writableCopiesDirectory = 'own';
 
 /** The mounts that replace parts of an attempt's image, identified by their paths in the image. */
 export interface WritableDirectories {
-  /** Writable copies, as subdirectory of the target and path in the image. */
+  /**
+   * Each writable copy, as its directory on the host and the path in the image that it replaces.
+   */
   readonly copied: readonly (readonly [directory: string, place: string])[];
   /** Files and directories within the copies that are still mounted read-only from the image. */
   readonly readOnlyPaths: readonly string[];
@@ -28,15 +30,15 @@ export function isWithin(imagePath: string, outer: string): boolean {
 }
 
 /**
- * Directories that are never copied. The sandbox provides all of them except /etc, which must stay
- * read-only because a file there could make the tools that enter the sandbox load the attempt's
- * code.
+ * Image directories that never get a writable copy. The sandbox mounts its own version of all of
+ * them except /etc. That one must stay read-only, because a file written there could make the tools
+ * that enter the sandbox load the attempt's code.
  */
 const excludedDirectories = ['/dev', '/etc', '/proc', '/run', '/sys', '/tmp', '/work'];
 
 /**
- * Selects the directories to copy, omitting those within a provided directory, a mount or another
- * copy.
+ * Selects which of the `written` directories get a writable copy. Omits those that lie within
+ * `excludedDirectories`, within one of the mount points in `others`, or within another copy.
  */
 export function directoriesToCopy(written: readonly string[], others: readonly string[]): string[] {
   const imagePaths = [...new Set(written.map((path) => normalise(path)))];

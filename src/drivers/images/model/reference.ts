@@ -11,7 +11,10 @@ export interface ImageReference {
 }
 
 const dockerHub = 'registry-1.docker.io';
-/** A host has a dot or a port, which distinguishes it from the first path component. */
+/**
+ * Matches a registry host. A dot or a port distinguishes a host from the first component of a
+ * repository.
+ */
 const host = /(?:[\w-]+\.)+[\w-]+(?::\d+)?|[\w-]+:\d+|localhost/.source;
 const path = /[a-z0-9]+(?:(?:[./]|__?|-+)[a-z0-9]+)*/.source;
 const pattern = new RegExp(

@@ -20,7 +20,10 @@ export type NetworkFeature = (typeof networkFeatures)[number];
 export const hostNetworkRules = ['everyone', 'operators', 'forbid'] as const;
 export type HostNetworkRule = (typeof hostNetworkRules)[number];
 
-/** Converts the setting's text. The configuration has been validated, but the fallback is closed anyway. */
+/**
+ * Parses the value of `worker.host_network`. Validation excludes unknown values, but one would mean
+ * `forbid`.
+ */
 export function hostNetworkRuleOf(text: string): HostNetworkRule {
   return hostNetworkRules.find((rule) => rule === text) ?? 'forbid';
 }
