@@ -51,7 +51,8 @@ export async function buildExecutable(
     const name = join(directory, 'platform');
     await writeFile(name, platform);
     await compile(platform, program, [program, console, name], output, env);
-    // When an executable is the builder, the output inherits its trailers with its runtime.
+    // If the builder is itself a Muster executable, the output is based on that file and inherits
+    // its signature trailer, so mark the output as unsigned.
     await markUnsigned(output);
     await chmod(output, 0o755);
     await rename(output, path);

@@ -14,8 +14,8 @@ import { type Attempt, supervisorPid } from './attempt.ts';
 import type { ExecHost } from './host-types.ts';
 
 /**
- * Returns the command's processes. The tree is: supervisor → bwrap → bwrap's init → command →
- * children.
+ * Returns the pids of the processes in an attempt's sandbox, without bwrap's own two. The process
+ * tree is: supervisor → bwrap → bwrap's init → command → children.
  */
 export function insideSandbox(
   table: readonly ProcessStat[],
@@ -30,8 +30,8 @@ export function insideSandbox(
 }
 
 /**
- * Returns the processes that entered the sandbox from outside, such as terminals. They have no
- * ancestor in it.
+ * Returns the processes that joined the sandbox from outside, such as terminals. Their parents are
+ * not in the sandbox's PID namespace.
  */
 function enteredBeside(table: readonly ProcessStat[], init: number): number[] {
   const namespace = pidNamespace(init);
@@ -51,8 +51,8 @@ function pidNamespace(pid: number): string | undefined {
 }
 
 /**
- * Returns the runner's descendants, plus detached processes that carry the attempt's
- * `attemptVariable`.
+ * Returns the pids of an attempt that shares the daemon's uid: the runner's descendants, plus
+ * detached processes whose environment has the attempt's name in `attemptVariable`.
  */
 export async function sharedUidProcesses(
   attempt: Attempt,
@@ -97,7 +97,8 @@ export async function commandProcesses(host: ExecHost, attempt: Attempt) {
     uid === undefined
       ? await sharedUidProcesses(attempt, supervisor)
       : new Set(table.map(({ pid }) => pid).filter((pid) => processUid(pid) === uid));
-  // The guard is a fork of the supervisor, and its only child is `sleep`.
+  // Exclude the lease guard and its `sleep` child. The guard is a fork of the supervisor, so both
+  // have the same command line.
   const children = table.filter(({ parentPid }) => parentPid === supervisor);
   const supervisorCommand = await commandLine(supervisor);
   for (const { pid } of children) {

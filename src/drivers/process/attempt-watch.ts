@@ -17,8 +17,8 @@ import { largestLogBytes } from './oldest-output.ts';
 /** Poll interval. Attempts that end sooner than this are never polled. */
 const pollMs = 1000;
 /**
- * Older attempts are sampled less often, which is safe because the kernel tracks each process's
- * peak memory.
+ * Attempts younger than this are sampled on every poll. Older ones are sampled less often, which is
+ * safe because the kernel tracks each process's peak memory.
  */
 const frequentSamplingMs = 10_000;
 const pollsPerSlowSample = 5;
@@ -51,13 +51,16 @@ export class AttemptWatch {
     this.#deps = deps;
   }
 
-  /** Call this after an attempt is launched. */
+  /** Starts polling if it is not already running. Call this after an attempt is launched. */
   wake(): void {
     if (this.#isStopped || this.#cancelPoll || this.#deps.attempts.size === 0) return;
     this.#cancelPoll = this.#deps.clock.after(pollMs, () => void this.#poll());
   }
 
-  /** Call this after an attempt is adopted. */
+  /**
+   * Like `wake`, and also starts polling for the exit of adopted attempts. Call this after an
+   * adoption.
+   */
   wakeForAdopted(): void {
     this.wake();
     if (this.#isStopped || this.#cancelAdopted) return;

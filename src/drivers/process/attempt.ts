@@ -87,7 +87,10 @@ export class Attempt {
     return Math.round(this.startedAt + clock.now() - this.startedMs);
   }
 
-  /** Also the value of `attemptVariable` in its processes. */
+  /**
+   * The attempt's name, `TASK_ID.ATTEMPT`. Its processes have this name in the variable
+   * `attemptVariable`.
+   */
   get name(): string {
     return attemptName(this.facts.key);
   }
@@ -98,10 +101,11 @@ export function supervisorPid(attempt: Attempt, bootId: string): number | undefi
   const { runner, adoptedFrom, uid } = attempt.facts;
   if (runner) return runner.isGone ? undefined : runner.pid;
   if (!adoptedFrom || !isAlive(adoptedFrom, bootId)) return undefined;
-  // Under root, an attempt without a uid has been finalised, and its claim could name any process.
+  // If the driver runs as root, an attempt has no uid only after it has been finalised. The pid in
+  // its claim file can then no longer be verified, so it is not used.
   if (uid === undefined && process.getuid?.() === 0) return undefined;
-  // Verify the uid, because a command that shares its runner's uid could have written any pid to
-  // the claim.
+  // Verify the process's uid, because a command that shares its runner's uid could have written any
+  // pid to the claim file.
   if (uid !== undefined && processUid(adoptedFrom.pid) !== uid) return undefined;
   return adoptedFrom.pid;
 }
@@ -111,14 +115,20 @@ export function attemptName({ taskId, attempt }: AttemptKey): string {
 }
 
 /**
- * Written in place of a runner's claim, to record that the attempt never started and no runner may
- * start it.
+ * The content that the daemon writes to an unclaimed attempt's claim file. It records that the
+ * attempt never started, and prevents any runner from starting it.
  */
 const revoked = 'revoked\n';
 const claimFile = `${runnerDirectory}/claim`;
-/** Far more than the kernel accepts for a command and its environment. */
+/**
+ * Size limit for reading a start script. It is far more than the kernel accepts for a command and
+ * its environment.
+ */
 const startScriptBytesMax = 64 << 20;
-/** A runner writes its claim in a single write, immediately after creating the file. */
+/**
+ * How often to re-read an incomplete claim file. A runner writes the whole claim immediately after
+ * creating the file, so a short wait is enough.
+ */
 const claimTries = 50;
 const claimRetryMs = 20;
 
@@ -126,7 +136,7 @@ const claimRetryMs = 20;
 export interface FoundAttempt {
   readonly record: LaunchRecord;
   readonly claim: RunnerClaim;
-  /** Wall-clock ms. */
+  /** When the runner claimed the attempt, as Unix time in ms. */
   readonly claimedAt: number;
   /** True if stdin was delivered completely, or if the attempt has none. */
   readonly hasAllStdin: boolean;
@@ -151,8 +161,9 @@ export async function findAttempt(
   for (let tries = 0; tries < claimTries; tries++) {
     const found = await readRunnerFile(directory, 'claim');
     if (!found) {
-      // If a runner won the race, the next iteration reads its claim. A file that is still
-      // unreadable is not a claim.
+      // There is no readable claim, so revoke the attempt. If a runner has just created the file,
+      // the next iteration reads its claim. If the file is still unreadable then, it is not a
+      // claim.
       if ((await revoke(attempt)) || tries > 0) return undefined;
       continue;
     }
@@ -164,8 +175,8 @@ export async function findAttempt(
       const directoryGid = attempt.stat()?.gid ?? 0;
       return { record, claim, claimedAt: found.changedAt, hasAllStdin, directoryGid };
     }
-    // An old incomplete claim will never be completed. Do not wait, because startup may adopt
-    // thousands.
+    // An old incomplete claim will never be completed. Do not wait for it, because a starting
+    // daemon may have thousands of attempts to adopt.
     if (clock.wallNow() - found.changedAt > claimTries * claimRetryMs) return undefined;
     await pause(clock, claimRetryMs);
   }
@@ -181,8 +192,8 @@ export async function readLaunchRecord(directory: string): Promise<LaunchRecord 
 }
 
 /**
- * Whether the attempt in this directory may be launched. Also true if an earlier launch was
- * revoked.
+ * Whether no runner has claimed the attempt in this directory, so that it may be launched. If an
+ * earlier launch was revoked, removes the revocation and returns true.
  */
 export async function isUnclaimed(directory: string): Promise<boolean> {
   using attempt = Directory.find(directory);
@@ -193,7 +204,10 @@ export async function isUnclaimed(directory: string): Promise<boolean> {
   return true;
 }
 
-/** Returns false if a runner claimed the attempt first. A missing directory counts as revoked. */
+/**
+ * Creates the claim file so that no runner can start the attempt. Returns false if a runner created
+ * it first. A missing directory counts as revoked.
+ */
 async function revoke(attempt: Directory): Promise<boolean> {
   try {
     await using file = await attempt.createFile(claimFile, 0o600);
@@ -206,9 +220,9 @@ async function revoke(attempt: Directory): Promise<boolean> {
 
 /** How an attempt ended, according to the files in its directory. */
 export interface FoundEnd {
-  /** Undefined when its runner was killed before it could write one. */
+  /** The runner's exit report. Undefined if the runner was killed before it could write one. */
   readonly report: RunnerReport | undefined;
-  /** Wall-clock ms. */
+  /** Unix time in ms. */
   readonly endedAt: number;
 }
 

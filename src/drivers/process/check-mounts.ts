@@ -1,10 +1,13 @@
 /**
- * Validates an attempt's mount points on the node, before bwrap or a container engine resolves them.
+ * Validates an attempt's mount points on the node, before bwrap or a container engine resolves
+ * them.
  *
- * Both follow symbolic links, so the path to a mount point inside another mount must contain none, and
- * must not change between the check and the mount:
- * - The attempt is the only user of its volumes, caches, /work and /tmp, and it has no process yet.
- * - A shared directory can change at any time, so only the machine's owner may be able to change the path.
+ * Both follow symbolic links. The path to a mount point inside another mount must therefore contain
+ * no link, and must not change between the check and the mount:
+ * - Paths in volumes, caches, /work and /tmp cannot change, because only this attempt uses them and
+ *   it has no process yet.
+ * - A shared host directory can change at any time, so the path is accepted only if no user other
+ *   than the machine's owner can change it.
  */
 import type { Stats } from 'node:fs';
 import { lstat, statfs } from 'node:fs/promises';
@@ -15,7 +18,8 @@ import { checkMountPoints, enclosingMount, resolveVarTmp } from '../../tasks/mod
 import type { Launch } from '../ports.ts';
 
 /**
- * Call this before caches are merged into `launch.volumes`.
+ * Validates the launch's mount points without accessing any files. Call this before caches are
+ * merged into `launch.volumes`.
  *
  * @throws INVALID_ARGUMENT if a mount point is reserved or ambiguous
  */
@@ -28,8 +32,9 @@ export function checkMountPaths(launch: Launch): void {
 }
 
 /**
- * Call this after the attempt has opened its volumes and they have been filled from the image. Mount
- * points in the image itself are checked in images/attempt-image.ts.
+ * Checks that no mount point inside another mount can be redirected by a symbolic link. Call this
+ * after the attempt's volumes have been opened and filled from the image. Mount points in the image
+ * itself are checked in images/attempt-image.ts.
  *
  * @param volumes Mount point → host directory, for volumes and caches.
  * @throws INVALID_ARGUMENT if a mount point inside another mount could be redirected
@@ -54,7 +59,11 @@ export async function checkNestedMounts(
   }
 }
 
-/** @param outer Where the attempt sees `directory`. */
+/**
+ * Returns why the path `names` below `directory` is unsafe as a mount point, or undefined if it is
+ * safe.
+ * @param outer The path at which the attempt sees `directory`.
+ */
 function privatePathProblem(
   directory: string,
   outer: string,
@@ -69,7 +78,8 @@ function privatePathProblem(
       const code = error instanceof Error && 'code' in error ? error.code : undefined;
       // bwrap and the engines create missing directories.
       if (code === 'ENOENT') return undefined;
-      // bwrap can search a directory that its owner cannot, so such a directory could hide a link.
+      // Reject inaccessible directories too. bwrap can enter a directory that its owner cannot, so
+      // such a directory could hide a link from this check.
       const what = code === 'EACCES' ? 'not accessible' : 'a file or a symbolic link';
       return `${JSON.stringify(`${outer}/${path}`)} is ${what}. Remove it or choose another mount point`;
     }
@@ -82,7 +92,11 @@ const remoteFileSystems = new Set([
   0x69_69, 0xff_53_4d_42, 0xfe_53_4d_42, 0x65_73_55_46, 0x01_02_19_97, 0x00_c3_64_00,
 ]);
 
-/** Walks down from the root, so each path is used only after all its parents have proved stable. */
+/**
+ * Returns why a path in a shared host directory is unsafe as a mount point, or undefined if it is
+ * safe. Checks from the root down, so each component is examined only after its parents are known
+ * to be safe.
+ */
 async function sharePathProblem(hostPath: string): Promise<string | undefined> {
   const advice = 'Choose a mount point outside the shared directory';
   let path = '/';

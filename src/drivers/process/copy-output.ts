@@ -25,15 +25,15 @@ const run = promisify(execFile);
 const writeSome = promisify(write);
 
 /**
- * Poll interval for an ended attempt whose pipes are still open, which means that a process evaded
- * cleanup.
+ * Poll interval for an ended attempt whose pipes are still open. That happens if one of its
+ * processes escaped being killed.
  */
 const openPipePollMs = 500;
 /** After this many polls without new data, the attempt's output is considered complete. */
 const openPipePollsMax = 4;
 /**
- * The most that a pipe can buffer unless root raises the limit. Further data was written after the
- * attempt ended.
+ * The most that a pipe can buffer, unless root raises the limit. If more than this is read after an
+ * attempt has ended, a surviving process is still writing.
  */
 const pipeBytesMax = 1 << 20;
 /** Interval between checks that the runners are alive, once the daemon has disconnected. */
@@ -98,7 +98,8 @@ async function serve(request: OutputRequest): Promise<void> {
     jobs.set(pipes, { runnerPid, streams, endPollTimer: undefined, isPipeStillOpen: false });
     sendToDaemon({ kind: 'ready', pipes });
     const areComplete = await Promise.all(streams.map(copy));
-    // An empty marker file can be created even on a full disk.
+    // Record that output was lost. The marker file is empty, so it can be created even on a full
+    // disk.
     if (areComplete.includes(false)) closeSync(openToAppend(directory, unwrittenFile));
     await release(pipes);
     sendToDaemon({ kind: 'finished', pipes });
@@ -109,8 +110,8 @@ async function serve(request: OutputRequest): Promise<void> {
 }
 
 /**
- * Creates pipes or reuses an earlier attempt's. The attempt must own them, because some programs
- * change their mode.
+ * Creates an attempt's pipes, or reuses those of an earlier attempt. The pipes are given to the
+ * attempt's uid, because some programs call chmod on their stdout or stderr.
  */
 async function preparePipes({ pipes, mkfifo, uid, isUnderWay }: OutputRequest): Promise<void> {
   const ends = pipePathsOf(pipes);
@@ -162,13 +163,16 @@ function openAll(openers: readonly (() => number)[]): readonly number[] {
   }
 }
 
-/** The stream waits for the first writer, and ends when the last writer closes the pipe. */
+/**
+ * Starts reading a pipe. The read waits for the first writer, and ends when the last writer closes
+ * the pipe.
+ */
 function startReading(pipe: number, file: number): CopiedStream {
   const reader = Bun.file(pipe).stream().getReader();
   return { pipe, file, reader, readBytes: 0, isWriting: false };
 }
 
-/** Resolves with whether every byte was written to the file. */
+/** Copies a pipe to its file until EOF. Resolves with whether every byte was written. */
 async function copy(stream: CopiedStream): Promise<boolean> {
   const { pipe, file, reader } = stream;
   try {
@@ -181,7 +185,7 @@ async function copy(stream: CopiedStream): Promise<boolean> {
       stream.isWriting = false;
     }
   } catch {
-    // Closing the pipe makes further writes fail with SIGPIPE.
+    // Stop reading and close the pipe, so that the attempt's further writes fail with SIGPIPE.
     await reader.cancel().catch(() => undefined);
     return false;
   } finally {
@@ -235,7 +239,10 @@ async function reclaim(pipes: string): Promise<void> {
   await Promise.all(names.map((name) => directory.chmod(name, 0o600)));
 }
 
-/** Removes pipes, and their empty directories once no new request can arrive. Never rejects. */
+/**
+ * Removes pipes. Once the daemon has disconnected, also removes the pipe directories that are
+ * empty. Never rejects.
+ */
 async function remove(pairs: readonly string[]): Promise<void> {
   for (const path of [...pairs.flatMap(pipePathsOf), ...(hasDaemon ? [] : pipeDirectories)]) {
     using parent = Directory.find(dirname(path));

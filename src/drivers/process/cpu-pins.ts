@@ -51,7 +51,7 @@ export function usableCpus(): readonly number[] {
   }
 }
 
-/** `0-2,5` → 0, 1, 2, 5. */
+/** Parses the kernel's CPU list format: `0-2,5` → 0, 1, 2, 5. */
 export function parseCpuList(list: string): readonly number[] {
   return list.split(',').flatMap((range) => {
     const [first = Number.NaN, last = first] = range

@@ -9,8 +9,8 @@ import type { Attempt } from './attempt.ts';
 import { isCache } from './volumes.ts';
 
 /**
- * Scans use at most this share of one CPU. They also run at most half of the time, because disks
- * can be slow.
+ * Scans use at most this fraction of one CPU. Because a scan of a slow disk takes long but uses
+ * little CPU, the pause after a scan also lasts at least as long as the scan did.
  */
 const cpuShareMax = 1 / 20;
 /** A scan runs only if the disk's free space has changed by at least this much. */
@@ -56,7 +56,10 @@ export class DiskUsageMonitor {
     this.#deps = deps;
   }
 
-  /** Cheap to call often. Does nothing unless a scan is due. */
+  /**
+   * Scans the attempts' directories if a scan is due, and reports those over a limit. Cheap to call
+   * often.
+   */
   async measure(attempts: readonly Attempt[]): Promise<void> {
     const { clock, du, exceeded } = this.#deps;
     const [first] = attempts;
@@ -78,7 +81,8 @@ export class DiskUsageMonitor {
       : nothingUsed;
     this.#slow = new Set(order.filter(({ facts }) => !used.has(facts.directory)));
     const nowMs = clock.now();
-    // Budget by CPU time, because on a busy machine a scan spends most of its time waiting.
+    // Delay the next scan in proportion to this scan's CPU time. Elapsed time would overstate the
+    // cost, because on a busy machine a scan spends most of its time waiting.
     this.#dueMs = nowMs + Math.max((cpuMs + filesCpuMs) / cpuShareMax, nowMs - startedMs);
     const isFull = bavail * frsize < driverLimits.cachesFreeBytesMin;
     for (const attempt of order) {

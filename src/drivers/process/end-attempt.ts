@@ -81,7 +81,8 @@ export async function endAttempt(
 
 async function clear(deps: AttemptEndingDeps, attempt: Attempt, { report }: FoundEnd) {
   const { uid, slot, directory, record, group } = attempt.facts;
-  // There is no report, or it came from the lease guard instead of the runner.
+  // The runner died if there is no report, or if the report came from the lease guard and so has no
+  // CPU time.
   const isOrphaned = report?.childrenCpuMs === undefined;
   if (uid !== undefined && slot !== undefined) {
     try {
@@ -91,9 +92,9 @@ async function clear(deps: AttemptEndingDeps, attempt: Attempt, { report }: Foun
     }
     return;
   }
-  // No sweep is needed if an earlier daemon cleaned up, or if a sandbox exited normally and took
-  // its processes with it. A sandbox that was killed during setup can leave a child that waits for
-  // it forever.
+  // Skip the search for leftover processes if an earlier daemon already cleaned up, or if a sandbox
+  // exited normally, which kills all its processes. A sandbox that was killed during setup does
+  // need the search, because it can leave a child that waits forever.
   const isCleanSandboxExit = record.isolationLevel >= 2 && (report?.status ?? 0) <= exitStatusMax;
   const isClear = deps.host.uidBase !== undefined || isCleanSandboxExit;
   if (isClear && !isOrphaned) return;
@@ -103,8 +104,8 @@ async function clear(deps: AttemptEndingDeps, attempt: Attempt, { report }: Foun
 
 /**
  * Whether the exit report may be forged. An unsandboxed command shares its runner's uid, so it can
- * report an exit in the runner's name and keep running. A runner that has really finished has no
- * children. An adopted runner is never trusted.
+ * write a report in the runner's name and keep running. A report is suspect if the runner still has
+ * children, or if the attempt was adopted from an earlier daemon.
  */
 async function mayBeForged({ facts: { record, runner } }: Attempt): Promise<boolean> {
   if (record.isolationLevel >= 2) return false;
@@ -122,7 +123,10 @@ function hasChildren(pid: number): boolean {
   }
 }
 
-/** Returns the attempt's own usage, if its uid is metered. */
+/**
+ * Returns the attempt's CPU time and OOM kills, as the change in its uid's cgroup counters since
+ * launch. Undefined if there are no such counters.
+ */
 function readMeter({ host }: AttemptEndingDeps, attempt: Attempt): UidMeter | undefined {
   const { uid, record, runner } = attempt.facts;
   const before = record.meteredBefore;

@@ -25,7 +25,10 @@ import { attemptOomScore, shellQuote } from './runner.ts';
 /** PATH for the programs that enter the attempt. The command itself gets the attempt's PATH. */
 const programPath = '/usr/local/bin:/usr/bin:/bin:/usr/local/sbin:/usr/sbin:/sbin';
 const environmentBytesMax = 1 << 20;
-/** A command that was just launched may still be setting up its sandbox. */
+/**
+ * How often to look for the command's process. An attempt that was just launched may still be
+ * setting up its sandbox.
+ */
 const setUpTries = 250;
 const setUpRetryMs = 20;
 /**
@@ -53,8 +56,9 @@ export async function enterAttempt(
 ): Promise<TerminalCommand> {
   const pid = await runningCommand(host, attempt, clock);
   const isSandboxed = attempt.facts.record.isolationLevel >= 2;
-  // A sandbox with its own process count limits everything that enters it. On the host, that limit
-  // would be too low.
+  // If the sandbox has its own process count, do not copy its process limit. The entering command
+  // would get the limit while still on the host, where it is too low. The sandbox enforces it after
+  // entry.
   const hasOwnProcessCount = isSandboxed && host.sandbox?.processCountWrapper !== undefined;
   const rlimits = {
     ...(await rlimitsOf(pid)),
@@ -72,8 +76,8 @@ export async function enterAttempt(
   const isWhole = command.length === 0 && attempt.facts.record.terminal === true;
   const env = await environmentOf(pid);
   const inside = renderInside({
-    // Always set the marker, even if the command overwrote its own, so that this process ends with
-    // the attempt.
+    // Always set `attemptVariable`, even if the attempt's command overwrote it, so that the new
+    // process is found and killed when the attempt ends.
     env: [...env, [attemptVariable, attempt.name]],
     // An image may specify a different working directory.
     directory: isSandboxed ? (new Map(env).get('PWD') ?? '/work') : work,
@@ -135,8 +139,8 @@ async function firstThatExecuted(
 }
 
 /**
- * Whether the process is a fork of `parent` that has not called exec yet. Also true if it cannot be
- * inspected, which only root can do while it is dropping privileges.
+ * Whether the process is a fork of `parent` that has not called exec yet. Also true if the process
+ * cannot be inspected: while a process is dropping privileges, only root can inspect it.
  */
 async function isUnexecutedFork(pid: number, parent: number): Promise<boolean> {
   const [theirs, parents] = await Promise.all([pid, parent].map(programAndEnvironment));
@@ -204,8 +208,9 @@ async function sandboxEntry(
 }
 
 /**
- * bwrap may run a task with uid 0 directly in the owning user namespace, and uid 0 keeps its capabilities
- * across execve. `userOf` never selects uid 0; this check keeps entering safe if that changes.
+ * Throws if the task runs as uid 0 in its sandbox. bwrap may run such a task directly in the user
+ * namespace that owns the sandbox, and uid 0 keeps its capabilities across execve, so entering
+ * would be unsafe. `userOf` never selects uid 0; this check is a safeguard in case that changes.
  */
 async function rejectRootTask(pid: number): Promise<void> {
   if (/^\s*[1-9]/.test(await readFile(`/proc/${pid}/uid_map`, 'latin1'))) return;
@@ -215,10 +220,11 @@ async function rejectRootTask(pid: number): Promise<void> {
 }
 
 /**
- * The programs that enter an unsandboxed attempt. They switch to its user, in a view where the
- * attempts directory is visible, and expect the script on descriptor 3. They must not join the
- * attempt's own mount namespace, where it could have mounted its programs over those that run with
- * the daemon's privileges.
+ * Returns the command prefix that enters an unsandboxed attempt. It creates a mount namespace in
+ * which the attempts directory is accessible, and switches to the attempt's user. The script is
+ * expected on descriptor 3. The prefix must not join the attempt's own mount namespace, because the
+ * attempt could have mounted its own programs over those that the prefix runs with the daemon's
+ * privileges.
  */
 function userEntryCommand(host: ExecHost, attempt: Attempt): string[] {
   return [
@@ -322,11 +328,13 @@ function renderInside(settings: {
 }
 
 /**
+ * Returns the script lines that run the command.
+ *
  * Ctrl-C signals the foreground process group, which would kill bwrap and the command with it. In a
- * sandbox, a shell therefore runs the command in its own process group. That shell fails on exit
- * because it cannot return the terminal to a process outside the sandbox, so it passes the exit
- * status to an outer shell. A command suspended with Ctrl-Z is resumed, because there is no prompt
- * to return to.
+ * sandbox, an inner shell therefore runs the command in its own process group. That shell's own
+ * exit status is unusable, because it fails to hand the terminal back to a process outside the
+ * sandbox. So it writes the command's status to an outer shell, which exits with it. A command
+ * suspended with Ctrl-Z is resumed, because there is no prompt to return to.
  */
 function commandLines(command: string, isSandboxed: boolean): readonly string[] {
   if (command === '') return [defaultShell];
@@ -348,7 +356,7 @@ function commandLines(command: string, isSandboxed: boolean): readonly string[] 
 }
 
 /**
- * Signals for the attempt reach every process in the sandbox. The shells must survive to report the
- * exit status.
+ * Makes a wrapper shell survive the signals that are sent to every process in the sandbox, so that
+ * it can still report the command's exit status.
  */
 const surviveSignals = 'trap : TERM INT HUP';

@@ -89,7 +89,10 @@ export interface ExecDriverOptions {
    * directory.
    */
   readonly hiddenDirectories?: readonly string[];
-  /** Port mappings for attempts with their own network. Absent: no attempt gets one. */
+  /**
+   * Stores the port mappings of attempts that have their own network. Absent: ports cannot be
+   * mapped.
+   */
   readonly networks?: AttemptNetworks;
   /** Directories to search for programs. Defaults to the standard Linux locations. */
   readonly programDirectories?: readonly string[];
@@ -245,8 +248,8 @@ export class ExecDriver implements Driver {
   }
 
   /**
-   * Resumes supervisors and the output copier in case something stopped them, or attempts would
-   * never end.
+   * Sends SIGCONT to the supervisors and the output copier. If one of them had been suspended with
+   * SIGSTOP, its attempts would never end.
    */
   #wakeHelpers(): void {
     this.#runtime.outputs?.wake();
@@ -295,7 +298,10 @@ export class ExecDriver implements Driver {
     await this.#cleanGroups();
   }
 
-  /** Does not use a runner, so an attempt that waits for its image does not block others. */
+  /**
+   * Downloads and unpacks an image. No runner is held meanwhile, so a slow pull does not block
+   * other attempts.
+   */
   async pullImage(...image: Parameters<Driver['pullImage']>): Promise<string> {
     return await this.#runtime.host.images.pullImage(...image);
   }
@@ -466,8 +472,8 @@ export class ExecDriver implements Driver {
   }
 
   /**
-   * Cleans up an attempt without a claim. Also kills its processes, because an unsandboxed command
-   * can delete the claim.
+   * Cleans up the directory of an attempt that has no claim file. Also kills the attempt's
+   * processes, because it may have started anyway: an unsandboxed command can delete that file.
    */
   async #clearUnknown(directory: string): Promise<void> {
     await removeSecrets((await readLaunchRecord(directory))?.secretsFolder);
@@ -530,8 +536,8 @@ export class ExecDriver implements Driver {
 
   /** Never rejects. */
   async #pollAdopted(attempt: Attempt): Promise<void> {
-    // Check liveness first. A runner that exits between the two checks has already written its
-    // report.
+    // Check whether the runner is alive before reading its report. In the other order, a runner
+    // that reports and exits between the two checks would appear to have died without a report.
     const isAlive = supervisorPid(attempt, this.#runtime.host.bootId) !== undefined;
     // Treat an unreadable report as missing, which leaves the exit status unknown.
     const reported = await findReport(attempt.facts.directory).catch(() => undefined);
@@ -540,8 +546,8 @@ export class ExecDriver implements Driver {
   }
 
   /**
-   * Handles the death of a runner. It may have written a report, or its lease guard may have killed
-   * it.
+   * Ends an attempt whose runner has died. The runner may have written an exit report first, or the
+   * lease guard may have killed it.
    */
   #endOfSupervisor(attempt: Attempt): void {
     const endedAt = attempt.wallNow(this.#clock);
@@ -604,7 +610,10 @@ export class ExecDriver implements Driver {
     void work.catch(logFailure).finally(() => this.#ending.delete(work));
   }
 
-  /** @throws NOT_FOUND, or CONFLICT if this daemon has no stdin stream for the attempt */
+  /**
+   * Returns the attempt's stdin stream. Rejects with NOT_FOUND, or with CONFLICT if this daemon has
+   * no such stream.
+   */
   async stdin(key: AttemptKey): Promise<Writable> {
     const attempt = this.#attempts.get(attemptName(key));
     if (!attempt) {
@@ -617,7 +626,10 @@ export class ExecDriver implements Driver {
     });
   }
 
-  /** Waits until there is a process to signal. A no-op when the attempt has ended. */
+  /**
+   * Signals the attempt's processes, first waiting for its command to start. A no-op if the attempt
+   * has ended.
+   */
   async signal(key: AttemptKey, signal: AttemptSignal): Promise<void> {
     const attempt = this.#attempts.get(attemptName(key));
     await attempt?.facts.launched.promise;
@@ -635,7 +647,10 @@ export class ExecDriver implements Driver {
     for (const { pid } of stopped) sendSignal(pid, 'SIGCONT');
   }
 
-  /** Waits until there is a process to stop. A no-op when the attempt has ended. */
+  /**
+   * Pauses or resumes the attempt, first waiting for its command to start. A no-op if the attempt
+   * has ended.
+   */
   async setPaused(key: AttemptKey, isPaused: boolean): Promise<void> {
     const attempt = this.#attempts.get(attemptName(key));
     await attempt?.facts.launched.promise;
@@ -664,7 +679,7 @@ export class ExecDriver implements Driver {
     return attempt ? currentLoad(attempt) : {};
   }
 
-  /** @throws NOT_FOUND, UNSATISFIABLE */
+  /** See `Driver.enter`. Rejects with NOT_FOUND or UNSATISFIABLE. */
   async enter(key: AttemptKey, command: readonly string[]): Promise<TerminalCommand> {
     const attempt = this.#attempts.get(attemptName(key));
     if (attempt) return await enterAttempt(this.#runtime.host, attempt, command, this.#clock);
@@ -695,8 +710,8 @@ export class ExecDriver implements Driver {
   }
 
   /**
-   * With per-attempt uids, returns the slot whose uid can access the directory. Undefined once
-   * access is revoked.
+   * Returns the runner slot whose uid has access to this attempt directory. Undefined if attempts
+   * share a uid, or if that access has been revoked.
    */
   async #slotOfDirectory(directory: string): Promise<number | undefined> {
     const { uidBase } = this.#runtime.host;

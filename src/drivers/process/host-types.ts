@@ -8,7 +8,7 @@ import type { CpuPins } from './cpu-pins.ts';
 export interface SandboxHost {
   readonly bwrap: string;
   readonly system: SystemView;
-  /** The path as runners see it. */
+  /** The path of the seccomp filter, as runners see it. */
   readonly seccompFile: string;
   /** resolv.conf for attempts with their own network and outbound access, as runners see it. */
   readonly resolverFile: string;
@@ -34,8 +34,8 @@ export interface ExecHost {
   /** The attempts directory as runners see it. */
   readonly visibleDirectory: string;
   /**
-   * A command prefix that mounts it at `visibleDirectory`. Empty if all users can already access
-   * it.
+   * A command prefix that mounts the attempts directory at `visibleDirectory`. Empty if all users
+   * can already access the attempts directory.
    */
   readonly mountAttemptsPrefix: readonly string[];
   /** First uid of the attempts, or undefined when they run as the daemon's user. */

@@ -98,14 +98,15 @@ export async function prepareAttempt(
 export function networkOf({ sandbox }: ExecHost, launch: Launch): RunnerNetwork {
   if (launch.isolationLevel < 2 || launch.network === 'host') return 'host';
   if (launch.network === 'outbound') return 'online';
-  // In a runner on the host network, bwrap creates the empty namespace.
+  // If runners cannot have empty namespaces, use a runner on the host network. bwrap then creates
+  // an empty namespace for the attempt.
   if (!sandbox?.hasEmptyNetworks) return 'host';
   return launch.ports !== undefined || launch.links !== undefined ? 'own' : 'empty';
 }
 
 /**
- * Reads the baseline of the uid's meter, which is subtracted from the final reading to get the
- * attempt's usage.
+ * Reads the cgroup counters of the runner's uid before the launch. They are subtracted from the
+ * final reading to get the attempt's own usage.
  */
 function readMeter({ uidBase, cgroups }: ExecHost, { slot, metered }: Runner) {
   return uidBase === undefined ? undefined : (metered ?? cgroups?.meterOfUid(uidBase + slot));
@@ -195,9 +196,12 @@ export function checkLaunch(host: ExecHost, launch: Launch): void {
   }
 }
 
-/** bwrap's two own processes. */
+/** The number of processes that bwrap itself adds to a sandbox. */
 const sandboxProcesses = 2;
-/** The runner, plus the lease guard and its `sleep` for a leased attempt. */
+/**
+ * The number of supervising processes: the runner and, for a leased attempt, the lease guard and
+ * its `sleep`.
+ */
 const runnerProcesses = 1;
 const guardProcesses = 2;
 
@@ -214,15 +218,16 @@ function groupLimits(launch: Launch): GroupLimits | undefined {
 }
 
 /**
- * Computes the rlimits. File size is always an rlimit; memory (per process) and process count only
- * if no cgroup enforces them. RLIMIT_NPROC counts all processes of the uid, so its value depends on
- * the case:
- * - With a per-attempt uid, the supervisors are added.
- * - In a sandbox with its own process count, only the sandbox counts.
- * - Otherwise the uid's current processes are added.
+ * Computes the attempt's rlimits. File size is always limited by an rlimit. Memory (per process)
+ * and the process count are limited by rlimits only if no cgroup enforces them.
  *
- * An attempt without a process limit gets the default, except in the last case, where counting is
- * too slow.
+ * RLIMIT_NPROC counts all processes of the uid, so the attempt's process limit is adjusted:
+ * - With a per-attempt uid, it is raised by the number of supervising processes.
+ * - In a sandbox with its own process count, no outside processes need to be added.
+ * - Otherwise it is raised by the number of threads that the uid already has.
+ *
+ * An attempt that sets no process limit gets the default one, except in the last case, where
+ * counting the threads is too slow.
  */
 async function processLimits(
   { sandbox }: ExecHost,

@@ -19,7 +19,10 @@ export interface LaunchSettings {
   readonly command: readonly string[];
   /** The command's complete environment. In a sandbox, bwrap's options set it instead. */
   readonly env: Readonly<Record<string, string>>;
-  /** Value of `attemptVariable`. */
+  /**
+   * The value of the environment variable `attemptVariable`, which identifies the attempt's
+   * processes.
+   */
   readonly marker: string;
   /** `cgroup.procs` files of the attempt's control group. */
   readonly joinFiles: readonly string[];
@@ -34,7 +37,10 @@ export interface LaunchSettings {
 /** Per-process limits, for resources that no cgroup limits. */
 export interface Rlimits {
   readonly fileSizeBytes?: number;
-  /** Writable private memory. Not the address space: V8 and others reserve far more than they use. */
+  /**
+   * Limit on writable private memory. The address space is not limited, because runtimes such as V8
+   * reserve far more than they use.
+   */
   readonly dataBytes?: number;
   /** Processes and threads of the user. */
   readonly processes?: number | undefined;
@@ -51,8 +57,8 @@ const commandFd = 6;
 const sandboxArgsMax = 8000;
 
 /**
- * Renders the `command` file for that shell. Undefined if the command is short enough to pass
- * directly.
+ * Renders the `command` file, from which a shell in the sandbox reads a command that has too many
+ * arguments for bwrap. Undefined if the command is short enough to pass directly.
  */
 export function renderLongCommand(command: readonly string[]): string | undefined {
   if (command.length <= sandboxArgsMax) return undefined;
@@ -74,8 +80,8 @@ function openFifo(path: string): string[] {
 }
 
 /**
- * Checks the lease before starting. The guard runs concurrently, so it could only kill a command
- * that had already begun.
+ * Renders a check that the lease is still valid before the command starts. The lease guard runs
+ * concurrently, so on its own it would kill the command only after it had begun.
  */
 function checkLease(file: (name: string) => string): string[] {
   return [
@@ -87,9 +93,10 @@ function checkLease(file: (name: string) => string): string[] {
 }
 
 /**
- * Reports the pid to the daemon. `$$` is wrong in a subshell, and `read` would make one system call
- * per byte, so the pid comes from /proc/self. If the daemon is dead the write fails harmlessly,
- * because SIGPIPE is ignored and stderr is still the runner's.
+ * Script lines that report the command's pid to the daemon. The pid is taken from the target of
+ * /proc/self, because `$$` in a subshell is the runner's pid, and `read` would make one system call
+ * per byte. If the daemon is dead, the write fails harmlessly: SIGPIPE is ignored, and the error
+ * goes to the runner's stderr.
  */
 const reportPidScript = [
   'cd -P /proc/self',
@@ -132,8 +139,9 @@ export function renderLaunchScript(settings: LaunchSettings): string {
 }
 
 /**
- * Pins the CPUs, taking the pid from the directory that `reportPidScript` entered. On failure, all
- * CPUs stay usable.
+ * Renders the command that pins the attempt to its CPUs. It takes the pid from the working
+ * directory, /proc/PID, which `reportPidScript` entered. If pinning fails, the attempt may use all
+ * CPUs.
  */
 function pinned({ record: { cpuIds }, taskset }: LaunchSettings): string[] {
   if (cpuIds === undefined || taskset === undefined) return [];
@@ -226,7 +234,7 @@ export interface LaunchRecord {
   readonly grouped: boolean;
   /** Launch time in ms since boot, if available. */
   readonly uptimeMs?: number;
-  /** The uid's meter reading before the launch, if the uid is metered. */
+  /** The cgroup counters of the attempt's uid before the launch, if the uid has any. */
   readonly meteredBefore?: UidMeter;
 }
 
@@ -249,8 +257,9 @@ export function parseLaunchRecord(script: string): LaunchRecord | undefined {
 }
 
 /**
- * Once the terminal command has started, this script ignores signals, which are meant for that
- * command, and waits to be sent its exit status.
+ * The placeholder process's script. It first reads a line that marks the start of the terminal's
+ * command. It then ignores signals, which are meant for that command, reads the command's exit
+ * status, and exits with it.
  */
 const script = [
   'read -r begun',

@@ -18,13 +18,14 @@ const worldWritableDirectories = ['/tmp', '/var/tmp', '/dev/shm', '/dev/mqueue',
 
 /**
  * The cleanup script. It runs before a uid is reused, so that the next attempt cannot see what the
- * previous one left. It runs under that uid, so symbolic links or directories swapped by a
- * malicious command cannot make it delete other users' files. It first kills all processes of the
- * uid, so that nothing new appears. Other users' files in the uid's directories remain, and so do
- * those directories.
+ * previous one left. It runs under that uid, so a malicious command cannot use symbolic links or
+ * swapped directories to make it delete other users' files. It first kills all processes of the
+ * uid, so that nothing new appears. A directory of the uid that contains other users' files is not
+ * deleted.
  *
- * It descends into other users' directories only if they are world-writable, and only by one level.
- * This avoids walking all of /tmp for each attempt, and skips any attempt directories there.
+ * The script descends into other users' directories only if they are world-writable, and only by
+ * one level. This avoids walking all of /tmp for each attempt, and skips any attempt directories
+ * there.
  */
 const script = `
 uid=$0
@@ -67,11 +68,13 @@ export async function removeLeftovers({ programs }: ExecHost, uid: number): Prom
   }
 }
 
-/** A directory of this size has at least a thousand entries on any file system. */
+/**
+ * Larger directories are not scanned. On any file system, they have at least a thousand entries.
+ */
 const directoryBytesMax = 64 << 10;
 /**
- * File timestamps are coarse, so a directory modified this recently could change again with the
- * same mtime.
+ * A directory that was modified this recently is not cached. File timestamps are coarse, so it
+ * could change again without getting a new mtime.
  */
 const mtimeGranularityMs = 50;
 
@@ -84,9 +87,9 @@ interface SeenDirectory {
 }
 
 /**
- * Checks whether a uid has left anything behind without spawning a process, because most attempts
- * leave nothing. It examines the same locations as `removeUpgradeTemporaries`, and caches unchanged
- * directories.
+ * Checks whether a uid has left files or IPC objects behind. Most attempts leave nothing, so this
+ * check saves spawning the cleanup script. It examines the same locations as `removeLeftovers`, and
+ * caches unchanged directories.
  */
 export class LeftoverWatch {
   readonly #clock: Clock;
@@ -119,7 +122,10 @@ export class LeftoverWatch {
     );
   }
 
-  /** @param path The key in the cache. */
+  /**
+   * Lists the owners of a directory's entries, from the cache if the directory is unchanged. `path`
+   * is the cache key.
+   */
   #scan(parent: Directory, directory: string, path: string): SeenDirectory {
     const { mtimeMs: changedMs = 0, size = 0 } = parent.stat(directory) ?? {};
     const known = this.#seen.get(path);

@@ -89,7 +89,7 @@ export class OutputPipes {
   open(directory: string, runner: Runner, uid: number | undefined) {
     this.#copier ??= this.#start();
     const { directory: pipesDirectory } = this.#copier;
-    // Reuse the pipes of ended attempts.
+    // Take the lowest free number, so that the pipes of ended attempts are reused.
     let number = 0;
     while (this.#pairs.has(this.#pathOf(join(pipesDirectory, String(number))))) number += 1;
     const name = join(pipesDirectory, String(number));
@@ -108,7 +108,7 @@ export class OutputPipes {
       state: 'requested',
       readers: [],
     };
-    // The caller may fail before it awaits this promise.
+    // Avoid an unhandled rejection, because the caller may fail before it awaits this promise.
     pair.ready.promise.catch(() => undefined);
     this.#pairs.set(pair.request.pipes, pair);
     this.#send(pair.request);
@@ -150,7 +150,10 @@ export class OutputPipes {
     }
   }
 
-  /** Resumes the copier in case it was stopped, which would block every attempt on this node. */
+  /**
+   * Sends SIGCONT to the copier. If it had been suspended with SIGSTOP, every attempt on this node
+   * would block.
+   */
   wake(): void {
     this.#copier?.child.kill('SIGCONT');
   }
@@ -231,8 +234,8 @@ export class OutputPipes {
   }
 
   /**
-   * Replaces a copier that was killed. Data that it was copying is lost, and the rest remains in
-   * the pipes.
+   * Starts a new copier after the previous one was killed. Data that the old copier had read but
+   * not yet written is lost. The new copier reads the rest from the pipes.
    */
   #replace({ hasServed }: Copier): void {
     this.#copier = undefined;
@@ -245,7 +248,8 @@ export class OutputPipes {
     this.#copier = this.#start();
     for (const { request, state, readers } of unfinished) {
       const isUnderWay = state !== 'requested';
-      // Without a reader, writers would be killed by SIGPIPE.
+      // Hold the pipes open until the new copier takes over. Without a reader, SIGPIPE would kill
+      // the writers.
       if (isUnderWay) readers.push(...pipePathsOf(request.pipes).flatMap(openReader));
       this.#send({ ...request, isUnderWay });
       if (state === 'finishing') this.#send({ kind: 'finish', pipes: request.pipes });
@@ -261,12 +265,15 @@ function openReader(pipe: string): number[] {
   try {
     return [openPipe(pipe, constants.O_RDONLY)];
   } catch {
-    // The pipe cannot be opened, so its writers cannot be protected.
+    // The pipe cannot be opened, so its writers may get SIGPIPE.
     return [];
   }
 }
 
-/** @param directory The directory of the copier's pipes. */
+/**
+ * Whether the copier that owns this pipe directory is running. The directory's name has its pid and
+ * start time.
+ */
 function isCopierAlive(directory: string): boolean {
   const [, pid, startTicks] = directoryPattern.exec(basename(directory)) ?? [];
   const stat = readProcessStat(Number(pid));

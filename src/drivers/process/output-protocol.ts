@@ -18,10 +18,16 @@ export interface OutputRequest {
   readonly isUnderWay: boolean;
 }
 
-/** `finish`: the attempt has ended, and any remaining writer is not part of it. */
+/**
+ * A message from the daemon to the copier. `finish` means that the attempt has ended, so the copier
+ * should drain the pipes and not wait for any writer that remains.
+ */
 export type ToCopier = OutputRequest | { readonly kind: 'finish'; readonly pipes: string };
 
-/** `finished`: all output is in the files, or `unwrittenFile` exists. */
+/**
+ * A message from the copier to the daemon. `finished` means that all output is in the files, unless
+ * the copier has created `unwrittenFile`.
+ */
 export type FromCopier =
   | { readonly kind: 'ready' | 'finished'; readonly pipes: string }
   | { readonly kind: 'failed'; readonly pipes: string; readonly problem: string };

@@ -50,8 +50,8 @@ export interface DirectorySettings {
 /**
  * Creates the paths that the attempt and its runner write to: the temporary directory, the runner's
  * state directory, and the output files unless pipes are used. The attempt's uid gets read access
- * to the attempt directory through its group. It cannot add, replace or remove entries, because the
- * more privileged daemon relies on their names.
+ * to the attempt directory through its group. It cannot add, replace or remove entries there,
+ * because the more privileged daemon opens them by name.
  *
  * @param uid Undefined if the attempt shares the daemon's uid.
  */
@@ -83,7 +83,10 @@ export async function closeDirectory(directory: string): Promise<void> {
   await attempt.chown('', 0, 0);
 }
 
-/** Changes the owner of `work/` and of the inputs, which belong to the user that placed them. */
+/**
+ * Gives `work/` and the input files in it to `uid`. Only entries that belong to the current owner
+ * of `work/` are changed.
+ */
 export async function giveWorkTo(attempt: Directory, uid: number): Promise<void> {
   await attempt.chownTree('work', uid, attempt.stat('work')?.uid);
 }

@@ -34,9 +34,9 @@ export interface RunnerPoolDeps {
   /** The first of the `taskLimits.attemptsPerNodeMax` slots for new runners. */
   readonly firstSlot: number;
   /**
-   * Offset of the slots for unsandboxed commands. They are separate because such a command can take
-   * over its runner with a debugger, or give other users access to its uid. 0 if all attempts share
-   * a uid.
+   * Offset of the slots for unsandboxed commands, or 0 if all attempts share a uid. These commands
+   * get separate slots, and so separate uids, because they can take over their runner with a
+   * debugger or give other users access to their uid.
    */
   readonly unsandboxedSlotOffset: number;
   /**
@@ -67,8 +67,8 @@ interface IdleRunner {
   readonly runner: Runner;
   readonly since: number;
   /**
-   * The account whose unsandboxed command could have compromised the runner. It is not reused for
-   * other accounts.
+   * The account whose unsandboxed command ran on this runner and could have compromised it. The
+   * runner is not reused for other accounts.
    */
   readonly account: string | undefined;
 }
@@ -76,10 +76,13 @@ interface IdleRunner {
 /** Starts runners on demand, reuses them, and retires them when they are idle. */
 export class RunnerPool {
   readonly #deps: RunnerPoolDeps;
-  /** Longest idle first. */
+  /** The idle runners, with the one that has been idle longest first. */
   #idle: IdleRunner[] = [];
   readonly #accounts = new WeakMap<Runner, string>();
-  /** A slot has only one holder, because a new runner kills all other processes of its uid. */
+  /**
+   * The holder of each occupied slot. A slot is never shared, because a new runner kills all other
+   * processes of its uid.
+   */
   readonly #holders = new Map<number, Holder>();
   /** Slots whose leftovers are being deleted. */
   readonly #cleanups = new Map<number, Promise<void>>();
@@ -120,8 +123,8 @@ export class RunnerPool {
    */
   async releaseSlot(slot: number, runner: Runner | undefined): Promise<void> {
     if (runner && !runner.isGone) this.release(runner);
-    // A replacement runner that cleaned up after the dead one may hold the slot now, and may
-    // already be busy.
+    // `#vacate` frees the slot only if this holder still has it. A new runner that cleaned up after
+    // the dead one may hold the slot now, and may already be busy.
     else this.#vacate(slot, runner ?? 'earlier');
     const cleanup = this.#cleanups.get(slot);
     if (!cleanup) return;
@@ -140,8 +143,8 @@ export class RunnerPool {
   }
 
   /**
-   * Holds the slot during the deletion, so that the next attempt cannot inherit the leftovers.
-   * Never rejects.
+   * Deletes a slot's leftovers. The slot stays occupied meanwhile, so that no new attempt can
+   * access them. Never rejects.
    */
   async #removeLeftovers(slot: number): Promise<void> {
     this.#holders.set(slot, 'leftovers');

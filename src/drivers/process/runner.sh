@@ -19,7 +19,7 @@ uid=$1
 umask 022
 # Use handlers instead of ignoring the signals, because commands would inherit ignored signals.
 trap : HUP INT QUIT USR1 USR2 PIPE ALRM
-# At system shutdown every process gets SIGTERM, and the attempt's exit status is then not its result.
+# Record SIGTERM. At system shutdown every process gets it, and the attempt then counts as interrupted.
 trap terminated=1 TERM
 
 # Kills all other processes of this uid. One call is enough, because no fork can race with it. It always
@@ -28,7 +28,7 @@ end_leftovers() {
   [ "$uid" ] && kill -s KILL -- -1
 }
 
-# Kills the attempt's processes by their marker, for attempts that share a uid.
+# For attempts that share a uid: kills the processes whose environment has MUSTER_ATTEMPT=$1.
 end_marked() {
   rounds=0
   clean=
@@ -103,7 +103,7 @@ execute() {
   if [ "$guard" ]; then
     kill -s KILL "$guard"
     wait "$guard"
-# The guard may have been about to kill the processes, and there may be no daemon to do it.
+# Finish the guard's work in case it was about to kill the processes. There may be no daemon to do so.
     [ "$uid" ] || end_marked "$3"
   fi
   end_leftovers

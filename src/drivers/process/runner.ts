@@ -60,7 +60,9 @@ export class Runner {
   readonly gone: Promise<void>;
   /** CPU time of all its children when its last attempt ended. */
   childrenCpuMs = 0;
-  /** The cgroup meter reading for its uid at that time. Undefined if it was not read. */
+  /**
+   * The cgroup counters of its uid when its last attempt ended. Undefined if they were not read.
+   */
   metered: UidMeter | undefined;
   readonly #stdin: Writable;
   readonly #stdout: Readable;
@@ -86,7 +88,8 @@ export class Runner {
     this.pid = child.pid ?? 0;
     this.ready = this.#ready.promise;
     this.gone = this.#gone.promise;
-    // Most callers do not await `ready`, and learn of a failure through their attempt.
+    // Avoid an unhandled rejection. Most callers do not await `ready`, and see a failure as their
+    // attempt's result.
     this.ready.catch(() => undefined);
     this.#stdin = stdin;
     this.#stdout = stdout;
@@ -98,7 +101,8 @@ export class Runner {
     const gone = () => {
       if (this.#isGone) return;
       this.#isGone = true;
-      // A surviving command may still hold the other end of the pipe.
+      // Close stdout explicitly. A surviving command may still hold the other end of the pipe, so
+      // EOF may never come.
       stdout.destroy();
       this.#ready.reject(new Error('the runner died'));
       this.#gone.resolve();
@@ -309,7 +313,7 @@ export async function startRunner(
     );
     runner = new Runner(child, { slot, network }, onGone);
   } catch (error) {
-    // The namespace's placeholder process would otherwise keep this process alive.
+    // Release the namespace, or its placeholder process would keep this process from exiting.
     release();
     throw error;
   }
@@ -329,7 +333,8 @@ export async function startRunner(
     return runner;
   }
   try {
-    // Wait for the runner, which kills all other processes of its uid when it starts.
+    // Start slirp4netns only when the runner is ready, because a starting runner kills all other
+    // processes of its uid.
     await runner.ready;
     const uid = host.uidBase === undefined ? undefined : host.uidBase + slot;
     await openEgress(host.programs, namespace.pid, uid, exitPipe);
@@ -354,7 +359,7 @@ function raiseOomScore(pid: number): void {
   }
 }
 
-/** Throws if this process has run out of file descriptors. */
+/** Spawns the runner's shell. Throws if this process has run out of file descriptors. */
 function startShell(
   host: ExecHost,
   [program, ...args]: readonly [string, ...string[]],
@@ -366,7 +371,8 @@ function startShell(
     // either.
     env: {},
     detached: true,
-    // The start script reuses and closes descriptor 3, so attempts do not inherit the pipe.
+    // The exit pipe is descriptor 3. The start script reuses and closes that descriptor, so
+    // attempts do not inherit the pipe.
     stdio: ['pipe', 'pipe', 'ignore', ...(exitPipe ? [exitPipe.writer] : [])],
   });
 }

@@ -12,7 +12,10 @@ import { shellQuote } from './runner.ts';
 const memoryDirectory = '/dev/shm';
 const prefix = 'muster-secrets-';
 
-/** A file that holds the path of the attempt directory. */
+/**
+ * A file in each secrets directory that holds the path of the attempt directory, so that orphans
+ * can be found.
+ */
 const attemptFile = 'attempt';
 const pathBytesMax = 4096;
 
@@ -78,14 +81,14 @@ export async function removeOrphanedSecrets(): Promise<void> {
   using memory = Directory.find(memoryDirectory);
   for (const name of (await memory?.list().catch(() => undefined)) ?? []) {
     const found = name.startsWith(prefix) ? memory?.stat(name) : undefined;
-    // Any user can create an entry with this prefix.
+    // Check the owner, because any user can create an entry with this prefix.
     if (!found?.isDirectory() || found.uid !== process.getuid?.()) continue;
     const path = String((await memory?.read(`${name}/${attemptFile}`, pathBytesMax))?.bytes ?? '');
     if (path !== '' && !Directory.exists(path)) await removeSecrets(join(memoryDirectory, name));
   }
 }
 
-/** Idempotent. */
+/** Deletes a directory that `writeSecrets` created. Idempotent. */
 export async function removeSecrets(path: string | undefined): Promise<void> {
   const name = basename(path ?? '');
   if (path === undefined || !name.startsWith(prefix)) return;

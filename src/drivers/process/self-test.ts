@@ -18,13 +18,17 @@ import type { ExecHost } from './host-types.ts';
  * board just after boot, and a feature that times out stays disabled until the next start.
  */
 const probeMsMax = 60_000;
-/** Several times what a shell needs. Kept small because a small board fills memory slowly. */
+/**
+ * The probe's memory limit: several times what a shell needs, but low because a single-board
+ * computer fills memory slowly.
+ */
 const probeMemoryBytes = 4 << 20;
 
 /**
- * A script that fills twice the memory limit, and exits with 0 if nothing enforces it. dd reads
- * small blocks and assembles them itself, because older kernels do not OOM-kill for memory that a
- * system call fills. The shell fallback is ten times slower.
+ * A script that fills twice the memory limit, and exits with 0 if nothing enforces the limit. dd
+ * reads small blocks and copies them into one large buffer, because older kernels do not OOM-kill a
+ * process for memory that a system call fills. Without dd, the script grows a shell variable, which
+ * is ten times slower.
  */
 const memoryEater = `
 whole=${2 * probeMemoryBytes}

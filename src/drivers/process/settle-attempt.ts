@@ -40,8 +40,9 @@ export async function settleAttempt(
   const { directory, record, group: limited } = attempt.facts;
   using files = Directory.open(directory);
   const group = limited?.usage();
-  // Lower levels use the shell's CPU accounting. It misses a sandbox, because bwrap does not wait
-  // for its init.
+  // For a sandbox, take the CPU time from the uid's cgroup counters. The shell's `times`, which the
+  // lower isolation levels use, misses a sandbox's processes because bwrap does not wait for its
+  // init.
   const cpuMs = record.isolationLevel >= 2 ? metered?.cpuMs : undefined;
   const isOutputLost = files.stat(unwrittenFile) !== undefined;
   const oomKills = Math.max(group?.oomKills ?? 0, metered?.oomKills ?? 0);
@@ -95,8 +96,8 @@ export function outputReason(outputBytes: number): string {
 }
 
 /**
- * CPU time from the runner's `times`, at 10 ms resolution. Sandboxes use samples, because `times`
- * misses their init.
+ * Returns the attempt's CPU time from the runner's `times`, at 10 ms resolution. For a sandbox,
+ * whose processes `times` misses, returns the sampled value instead.
  */
 function countedCpuMs(attempt: Attempt, report: RunnerReport | undefined): number | undefined {
   const total = report?.childrenCpuMs;
@@ -125,7 +126,8 @@ async function startProblem(
 ): Promise<string | undefined> {
   const errorText = async () => (await readHead(files, 'stderr')).trim();
   if (report.failed) return (await errorText()).replace(scriptPosition, '');
-  // A wrapper fails with a status that the command could also return, so check for other evidence.
+  // bwrap and the other wrappers fail with statuses that the command could also return, so look for
+  // other evidence that the command never ran.
   if (record.isolationLevel >= 2 && (report.status === 1 || isOutputLost)) {
     const sandboxStatus = await readHead(files, `${runnerDirectory}/sandbox`);
     if (commandRan(sandboxStatus)) return undefined;
@@ -135,7 +137,8 @@ async function startProblem(
   }
   if (report.status < 126 || report.status > 127) return undefined;
   const text = await errorText();
-  // bash skips its EXIT trap when a program exists but is not executable.
+  // Recognise the shell's own error message. If a program exists but is not executable, bash skips
+  // the EXIT trap that would have set `report.failed`.
   if (scriptPosition.test(text)) return text.replace(scriptPosition, '');
   const isWrapperError = text.startsWith(`${record.wrapper}: `) && !text.includes('\n');
   return isWrapperError ? text : undefined;
@@ -173,7 +176,7 @@ async function truncateOutputs(files: Directory, outputBytes: number): Promise<b
 /** Everything that is known about an attempt after it has ended. */
 export interface AttemptFindings {
   readonly record: LaunchRecord;
-  /** Undefined when the runner died before it could write one. */
+  /** The runner's exit report. Undefined if the runner died before it could write one. */
   readonly report: RunnerReport | undefined;
   /** Why the driver killed the attempt, e.g. `output limit of 5 bytes exceeded`. */
   readonly killReason?: string;
@@ -289,7 +292,8 @@ function reasonOf(end: AttemptFindings, signal: string | undefined): string | un
   const { record, report } = end;
   if (end.killReason !== undefined) return end.killReason;
   if (report?.failed) return notStarted + explainStartError(end.startError || 'unknown reason');
-  // Also when the command itself came to a good end: what was killed may have been its work.
+  // Report an OOM kill even if the command exited with 0, because the killed process may have been
+  // doing its work.
   if (end.oomKills > 0) return `${oomSummary(end)}: ${oomCause(record)}`;
   if (end.isOutputLost) return 'some output could not be written: the disk of the node is full';
   if (report?.status === 0) return undefined;

@@ -17,7 +17,10 @@ import type { Attempt } from './attempt.ts';
  */
 const sweepRoundsMax = 50;
 const pauseMs = 2;
-/** Pids are assumed not to complete a full cycle within this time of an attempt's start. */
+/**
+ * Within this time of an attempt's start, the kernel is assumed not to have cycled through all
+ * pids.
+ */
 const pidsUniqueMs = 3000;
 
 interface Request {
@@ -82,8 +85,8 @@ export class SharedUidSweep {
   }
 
   /**
-   * Returns only the pids allocated since the attempts started, if possible, to avoid reading all
-   * the others.
+   * Returns the pids to examine. If all the attempts started recently, these are only the pids
+   * allocated since then, which saves reading every other process.
    */
   async #candidates(requests: readonly Request[]): Promise<number[]> {
     const pids = await listPids();

@@ -24,7 +24,10 @@ export type AttemptSignal = Parameters<Driver['signal']>[1];
 /** Includes the stop signals that an image can specify. */
 type AnySignal = AttemptSignal | StopSignal;
 
-/** A sandbox that is still being set up has no process to signal yet. */
+/**
+ * How often to retry signalling a sandbox that is still being set up, and so has no process to
+ * signal yet.
+ */
 const sandboxTries = 50;
 const sandboxRetryMs = 20;
 /** Sends the signal to every process of the attempt. */
@@ -48,7 +51,7 @@ export async function signalAttempt(
  * sandbox the main process is bwrap, whose death kills everything inside.
  */
 async function killAttempt(attempt: Attempt, supervisor: number): Promise<void> {
-  // The command could have stopped its runner, if they share a uid.
+  // Resume the runner first. A command that shares its uid could have suspended it with SIGSTOP.
   sendSignal(supervisor, 'SIGCONT');
   const main = attempt.mainPid === undefined ? undefined : readProcessStat(attempt.mainPid);
   if (main?.parentPid === supervisor) return sendSignal(main.pid, 'SIGKILL');
@@ -93,14 +96,14 @@ const shutdownPollMs = 50;
 export type EndSignal = 'SIGTERM' | 'SIGINT' | 'SIGHUP';
 
 /**
- * Lets processes below a shell shut down gracefully. An attempt ends when its command exits, and a
- * shell exits as soon as it is signalled, which would kill children that are still saving their
- * work. So processes with a signal handler are signalled first, while the shells above them are
- * stopped to keep them from starting the next command. If the command has its own handler, this
- * step is skipped.
+ * Lets the children of a shell shut down gracefully. A signalled shell exits at once, which ends
+ * the attempt and kills children that are still saving their work. This function therefore first
+ * signals only the processes that have a handler, and waits for them to exit. Meanwhile their
+ * ancestors are suspended, so that a shell does not start its next command. Nothing is signalled if
+ * the attempt's main command has its own handler.
  *
- * Resolves when the remaining processes can be signalled, with the stopped ones that must be
- * resumed for that. Resolves with undefined if the attempt has ended in the meantime.
+ * Resolves with the suspended processes, which the caller must resume after it has signalled the
+ * remaining ones. Resolves with undefined if the attempt has ended in the meantime.
  */
 export async function signalHandlersFirst(
   host: ExecHost,
@@ -134,8 +137,9 @@ function hasHandler(pid: number, signal: EndSignal): boolean {
     const status = readFileSync(`/proc/${pid}/status`, 'latin1');
     const caught = BigInt(`0x${/^SigCgt:\s*([\da-f]+)$/m.exec(status)?.[1] ?? '0'}`);
     const has = (number: number) => (caught & (1n << BigInt(number - 1))) !== 0n;
-    // Shells always catch SIGINT, and bash with an EXIT trap catches every signal, yet both exit at
-    // once. Only a shell that catches SIGTERM but not SIGILL has an explicit trap.
+    // A shell's caught signals are misleading: every shell catches SIGINT, and bash with an EXIT
+    // trap catches all signals, yet both exit at once. So a shell counts as having a handler only
+    // if it catches SIGTERM but not SIGILL, which indicates an explicit trap.
     const isShell = /^Name:\s*(ba|da|a|k|z)?sh$/m.test(status);
     if (isShell) return has(constants.signals.SIGTERM) && !has(constants.signals.SIGILL);
     return has(constants.signals[signal]);

@@ -41,7 +41,8 @@ export class StdinStream {
       },
       final: (done) => void this.#finish(isOpened).then(() => done(), done),
     });
-    // The stream is destroyed when the attempt ends. The writer sees that error on its own stream.
+    // Ignore the error from destroying the stream when the attempt ends. The writer gets it through
+    // its own listener.
     this.stream.on('error', () => undefined);
   }
 
@@ -100,8 +101,8 @@ export class StdinStream {
   }
 
   /**
-   * Closes the stream after the attempt has ended, discarding unread input. The marker records that
-   * no restart interrupted the stream.
+   * Closes the stream after the attempt has ended, discarding unread input. Creates
+   * `stdinCompleteFile`, so that a later daemon does not treat the attempt as interrupted.
    */
   async close(): Promise<void> {
     this.abandon();
@@ -109,8 +110,8 @@ export class StdinStream {
   }
 
   /**
-   * Closes the stream without the marker. The next daemon treats an attempt with incomplete stdin
-   * as interrupted.
+   * Closes the stream without creating `stdinCompleteFile`. If that file is missing, the next
+   * daemon treats the attempt as interrupted.
    */
   abandon(): void {
     if (this.#unreadFd !== undefined) closeSync(this.#unreadFd);

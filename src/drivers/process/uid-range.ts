@@ -7,12 +7,12 @@ import { taskLimits } from '../../tasks/limits.ts';
 
 /** The first uid for attempts, above the ranges that systemd and container engines allocate. */
 const firstUid = 2_000_000_000;
-/** Some programs treat uids of 2^31 and above as negative. */
+/** The highest uid for attempts. Some programs treat uids of 2^31 and above as negative. */
 const lastUid = 2 ** 31 - 1;
 
 /**
- * The daemon rotates through this many uid groups, one per start, so that a runner that the
- * previous daemon was still starting cannot share a uid with a new attempt.
+ * The number of uid sub-ranges. Each start of the daemon uses the next one, so that a new attempt
+ * cannot share a uid with a runner that the previous daemon was still starting.
  */
 const generations = 2;
 /**
@@ -31,7 +31,10 @@ const rangeCount = Math.floor((lastUid - firstUid) / uidsPerDaemon);
  */
 const claimsDirectory = '/run/muster-uids';
 
-/** Identifies this daemon on the machine. Stable across restarts. */
+/**
+ * Returns a hash that identifies this daemon among those on the machine, and is stable across
+ * restarts.
+ */
 export function directoryDigest(attemptsDirectory: string): Buffer {
   return createHash('sha256').update(attemptsDirectory).digest();
 }

@@ -4,7 +4,9 @@ import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { driverLimits } from '../limits.ts';
 
-/** Inside the attempts directory, so that runners can access it. */
+/**
+ * The directory of all volumes. It is inside the attempts directory, so that runners can access it.
+ */
 const volumesDirectory = 'volumes';
 const filesDirectory = 'files';
 /**
@@ -14,8 +16,8 @@ const filesDirectory = 'files';
 const chownTempDirectory = 'changing';
 
 /**
- * User-named volumes cannot start with this prefix, so caches are reachable only through
- * `claimCaches`.
+ * Caches are stored as volumes with this name prefix. Users cannot give a volume such a name, so a
+ * cache is reachable only through `claimCaches`.
  */
 const cachePrefix = '_';
 const dayMs = 24 * 3_600_000;
@@ -30,9 +32,10 @@ export function volumeFiles(name: string): string {
 }
 
 /**
- * Directories that outlive attempts. Attempts have different uids, so a volume's files are chowned
- * before each attempt starts. No other attempt uses the volume at that time. Even so, changing and
- * deleting files follows no link, and is safe while another process writes to the volume.
+ * Manages volumes, which are directories that outlive attempts. Attempts have different uids, so a
+ * volume's files are chowned before each attempt starts. No other attempt uses the volume at that
+ * time. As a further safeguard, chown and deletion follow no links, so they are safe even if a
+ * process is writing to the volume.
  */
 export class VolumeDirectories {
   readonly #attemptsDirectory: string;
@@ -43,7 +46,10 @@ export class VolumeDirectories {
     this.#attemptsDirectory = attemptsDirectory;
   }
 
-  /** This path is trusted, so the machine's owner can make it a link to another disk. */
+  /**
+   * The directory of all volumes. Links in this path are followed, so the machine's owner can move
+   * it to another disk.
+   */
   get #path(): string {
     return join(this.#attemptsDirectory, volumesDirectory);
   }

@@ -43,7 +43,7 @@ async function run({ command, size, mark }: Extract<ToHelper, { kind: 'run' }>):
     master = new libc.TerminalMaster(masterFd, clock);
     const opened = openDescriptors(command);
     const child = await start(command, mark, slaveFd, opened);
-    // Never rejects.
+    // `endOf` never rejects, so its promise can be awaited later.
     const ended = endOf(child);
     await sendToDaemon({ kind: 'started', terminal: name });
     const { hungUp, emptied } = master.relay(process.stdin, process.stdout);

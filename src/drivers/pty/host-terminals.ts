@@ -6,7 +6,10 @@ import type { Pty, PtyOpener, TerminalCommand, TerminalSize } from './ports.ts';
 interface HostTerminalsDeps {
   readonly ptys: PtyOpener;
   readonly driver: Pick<Driver, 'enter'>;
-  /** How to run a command, or a shell if it is empty, on the host. Null if the owner forbids that. */
+  /**
+   * Returns the command line that runs `command`, or a shell if it is empty, on the host. Null if
+   * the machine's owner forbids that.
+   */
   nodeCommand(command: readonly string[]): TerminalCommand | null;
 }
 
@@ -24,7 +27,8 @@ export class HostTerminals implements Terminals {
   async open(request: TerminalRequest, size: TerminalSize): Promise<Pty> {
     const pty = await this.#deps.ptys.open(await this.#commandFor(request), size);
     try {
-      // Check that the attempt still runs. If it has ended, another attempt may reuse its uid.
+      // Check again that the attempt is running. If it ended meanwhile, another attempt may now
+      // have the uid that the terminal runs under.
       await this.#commandFor(request);
       return pty;
     } catch (error) {

@@ -25,8 +25,8 @@ export interface TerminalCommand {
   /** Descriptors 3, 4 and so on. All others are closed. */
   readonly descriptors?: readonly CommandDescriptor[];
   /**
-   * Allocate the terminal in the sandbox that contains this process, so that it has a name there
-   * (see tty(1)).
+   * Allocates the terminal in the sandbox that contains process `pid`, and gives it to `uid`. The
+   * terminal then has a device name in that sandbox, as tty(1) requires.
    */
   readonly within?: { readonly pid: number; readonly uid: number };
   /** Whether this is the attempt's main command. See `Launch.terminal`. */

@@ -91,7 +91,8 @@ export function bubblewrapArguments(settings: SandboxSettings): string[] {
       mountPath,
     ]),
     ...['--bind', settings.workDirectory, '/work', '--chdir', settings.workdir],
-    // These come last, so that none of the mount points above is resolved inside them.
+    // Mount the task's volumes and host directories last, so that none of the mount points above is
+    // resolved inside one of them.
     ...taskMounts(settings),
     ...(settings.supportsTmpfsSize ? ['--remount-ro', '/dev'] : []),
     ...['--remount-ro', '/'],
@@ -144,8 +145,8 @@ function imageMounts(
 }
 
 /**
- * Mounts a tmpfs with a size limit, because no rlimit covers its files. The kernel rounds the size
- * up to a page.
+ * Returns the options that mount a tmpfs. It gets a size limit, because no rlimit covers its files.
+ * The kernel rounds the size up to a page.
  */
 function tmpfsOptions(
   mountPath: string,

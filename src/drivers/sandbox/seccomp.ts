@@ -86,7 +86,8 @@ export function seccompFilter(
 }
 
 /**
- * Before Linux 4.8, a tracer could change its tracee's system call after the filter had allowed it.
+ * Whether this kernel is older than Linux 4.8. On those, a tracer can change its tracee's system
+ * call after the filter has allowed it.
  */
 function canTracersEvade(kernel: string): boolean {
   const [major = 0, minor = 0] = kernel.split('.').map((part) => Number.parseInt(part, 10));
@@ -110,7 +111,7 @@ interface SyscallNumbers {
   readonly arm64: number | null;
 }
 
-/** Denied on old kernels only. */
+/** The numbers of ptrace, which is denied only on kernels for which `canTracersEvade` is true. */
 const ptraceNumbers = { x64: 101, arm64: 117 } as const;
 
 /**

@@ -22,7 +22,10 @@ export interface SystemView {
   readonly directories: readonly string[];
   /** The symbolic links of a merged /usr, such as `/bin` → `usr/bin`. */
   readonly links: readonly { readonly path: string; readonly target: string }[];
-  /** A generated directory that is mounted as /etc, with mount points for the paths below. */
+  /**
+   * A generated directory that is mounted as /etc. It has mount points for `etc` and
+   * `etcForNetwork`.
+   */
   readonly etcDirectory: string;
   /** Files and directories in /etc that are mounted from the host. */
   readonly etc: readonly string[];
@@ -30,13 +33,15 @@ export interface SystemView {
    * Like `etc`, but only for attempts with network access: resolver configuration and certificates.
    */
   readonly etcForNetwork: readonly string[];
-  /** Mounted, if they exist, for attempts that are assigned devices. */
+  /**
+   * Directories in /sys that are mounted, if they exist, for attempts that are assigned devices.
+   */
   readonly forDevices: readonly string[];
 }
 
 /**
- * Programs, libraries, interpreters, and CPU and memory topology. Never /home, /root, /var, /srv or
- * /mnt.
+ * The host directories that a sandbox sees: programs, libraries, interpreters, and CPU and memory
+ * topology. Never add /home, /root, /var, /srv or /mnt.
  */
 const systemDirectories = [
   '/usr',
@@ -76,8 +81,8 @@ const deviceDirectories = [
 const copiedEtc =
   /^(ld\.so\.cache|localtime|timezone|os-release|mime\.types|protocols|services|fonts|magic|locale\.alias|python[\d.]*|java[\w.-]*|perl|R|julia|static)$/;
 /**
- * Entries that are mounted instead, because a copy would go stale. Each mount costs 40 µs per
- * attempt.
+ * Entries of /etc that are mounted instead of copied, because a copy would go stale. Each mount
+ * costs 40 µs per attempt.
  */
 const livePaths = ['/etc/alternatives'];
 /** Network configuration, which changes at run time and is therefore always mounted. */
@@ -102,7 +107,8 @@ const generatedFiles = () => ({
   passwd: `root:x:0:0:root:/:/usr/sbin/nologin\n${sandboxUser}:x:${sandboxUid}:${sandboxUid}:muster:/work:/bin/sh\nnobody:x:65534:65534:nobody:/:/usr/sbin/nologin\n`,
   group: `root:x:0:\n${sandboxUser}:x:${sandboxUid}:\nnogroup:x:65534:\n`,
   hosts: `127.0.0.1 localhost ${hostname()}\n::1 localhost ${hostname()}\n`,
-  // With network access the host's `hosts` file is mounted, which may not list the host name.
+  // `myhostname` is needed with network access, where the host's own `hosts` file is mounted and
+  // may not list the host name.
   'nsswitch.conf': 'passwd: files\ngroup: files\nhosts: files myhostname dns\n',
 });
 

@@ -73,8 +73,8 @@ export interface Removal {
 }
 
 /**
- * Returns the removal step for the node's unit, if any. Rejects with CONFLICT if the unit is
- * another's.
+ * Returns the removal step for the node's unit, if any. Rejects with CONFLICT if the unit was not
+ * written by Muster or uses another MUSTER_HOME.
  */
 export async function serviceRemovals(cli: Cli): Promise<readonly Removal[]> {
   const scope = scopeOf({});
@@ -142,8 +142,8 @@ function unitLocation(cli: Cli, scope: ServiceScope): UnitLocation {
 }
 
 /**
- * Runs the daemon directly, not the launcher: a service must not install anything or print a
- * sign-in link.
+ * The unit's command line. It runs the daemon directly instead of the `muster` launcher, because a
+ * service must not install anything or print a sign-in link.
  */
 const daemonCommand = (): readonly [string, ...string[]] => [
   process.execPath,

@@ -39,7 +39,7 @@ export async function uninstall(
   const hasData = await succeeds(stat(cli.home));
   const program = await inspectInstallation();
   const removals = [
-    // Stop the node first, because this step can fail.
+    // Stop the node first, so that nothing has been removed yet if stopping fails.
     ...nodeRemovals(cli, node, { data, force }),
     ...(membership === null ? [] : await caTrustRemovals(cli, membership.ca_pem)),
     ...(await serviceRemovals(cli)),
@@ -138,7 +138,8 @@ function nodeRemovals(
 ): readonly Removal[] {
   if (!isUp) return [];
   const withTasks = tasks.length === 0 ? '' : `, with tasks: ${abbreviate(tasks.map(taskLabel))}`;
-  // Without its keys the node could never reconnect, so it leaves the cluster.
+  // With --data, a worker leaves the cluster first, because it could never reconnect once its keys
+  // are deleted.
   return data && !isController
     ? [
         {
@@ -184,8 +185,8 @@ interface Installation {
 }
 
 /**
- * Only a single-file executable is deleted: npm tracks its own files, and a checkout may contain
- * work.
+ * Determines how Muster is installed and what to remove. Only a single-file executable is deleted,
+ * because npm tracks its own files, and a git checkout may contain the user's changes.
  */
 async function inspectInstallation(): Promise<Installation> {
   if (isSingleExecutable(import.meta.url)) {

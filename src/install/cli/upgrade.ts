@@ -135,7 +135,7 @@ function isRunning(pid: number): boolean {
 }
 
 async function candidateFromCluster(cli: Cli): Promise<Candidate> {
-  // Only the local node authenticates the controller by its key.
+  // Download only through the local node, which authenticates the controller by its key.
   if (!(await cli.isLocal())) throw remoteSourceError();
   const client = await cli.client();
   const platform = await localPlatform();
