@@ -25,7 +25,10 @@ export class ExecutableOperations {
   }
 
   readonly endpoints: Operations<typeof endpoints, unknown> = {
-    /** The hash is null while the build is in progress; the client should poll again. */
+    /**
+     * Describes a platform's executable. While it is being built, the hash is null and the client
+     * polls again.
+     */
     show: async ({ platform }) => {
       const file = await this.waitForFile(platform);
       return {

@@ -1,7 +1,7 @@
 /**
- * Provides the signed executables that a controller serves, and caches them on its disk. The controller
- * builds them and signs them with its local build key, unless it runs a release that another key signed.
- * It then mirrors that release.
+ * Provides the signed executables that a controller serves, and caches them on its disk. Normally
+ * the controller builds them and signs them with its local build key. If it runs a release that
+ * another key signed, it serves copies of that release instead.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -26,7 +26,10 @@ import {
   readSigningKey,
 } from './signing-keys.ts';
 
-/** The path from which the daemon was started may hold a newer version by now. */
+/**
+ * The running executable. The path from which the daemon was started is not used, because an
+ * upgrade may have replaced that file.
+ */
 const runningExecutable = '/proc/self/exe';
 
 /**
@@ -52,7 +55,10 @@ export async function runningSigner(): Promise<string | null> {
 }
 
 interface CacheOptions {
-  /** The data directory. This object has exclusive use of `programs` in it, and `stop` deletes that. */
+  /**
+   * The data directory. The cache has exclusive use of its `programs` subdirectory, which `stop`
+   * deletes.
+   */
   readonly home: string;
   readonly clock: Clock;
   /** Environment whose proxy variables are passed to the build process. */
@@ -113,7 +119,8 @@ export class ExecutableBuildCache implements ExecutableFiles {
    */
   async start(): Promise<void> {
     await rm(this.#directory, { recursive: true, force: true });
-    // The controller must start on a full disk. The first build tries again and reports the error.
+    // Ignore a failure, because the controller must start even on a full disk. The first build
+    // tries again and reports the error.
     if (this.#signer === null) await ensureLocalBuildKey(this.#home).catch(() => {});
   }
 

@@ -24,7 +24,8 @@ export async function readPinnedKey(executable: string): Promise<PinnedKey | nul
     const key = await signerOf(executable);
     return key === null ? null : { key, source: executable };
   }
-  // In a sticky directory, other users can create this file although they cannot replace the executable.
+  // Check the file's owner. In a sticky directory, other users can create this file although they
+  // cannot replace the executable.
   const owners = [0, (await stat(executable)).uid];
   if (!found.isFile() || !owners.includes(found.uid) || (found.mode & writableByOthers) !== 0) {
     throw untrustedPinError(
@@ -40,7 +41,7 @@ export async function readPinnedKey(executable: string): Promise<PinnedKey | nul
 /** Pins a key atomically. Rejects with INVALID_ARGUMENT or PERMISSION_DENIED. */
 export async function pinKey(executable: string, key: string): Promise<void> {
   if (!isPublicKey(key)) {
-    // Do not repeat the argument, which could be a private key.
+    // Do not include the argument in the error, because it could be a private key.
     throw new MusterError('INVALID_ARGUMENT', 'the argument is not a public signing key', {
       details: 'expected “ed25519:” followed by 43 characters',
       suggestion:

@@ -11,7 +11,10 @@ export type Environment = Readonly<Record<string, string | undefined>>;
 
 interface RuntimePackage {
   readonly name: keyof typeof manifest.optionalDependencies;
-  /** Copied from package-lock.json, which the npm package does not include. A test compares them. */
+  /**
+   * The package's hash, copied from package-lock.json because Muster's npm package does not include
+   * that file. A test checks that the two match.
+   */
   readonly integrity: string;
 }
 

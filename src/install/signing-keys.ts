@@ -12,10 +12,10 @@ import { MusterError, succeeds } from '../lib/errors.ts';
 import { writePrivateFile } from '../lib/system/private-files.ts';
 import { publicKeyPrefix } from './model/signature.ts';
 
-/** An Ed25519 key in PEM format has 119 bytes. */
+/** Size limit for reading a key file. An Ed25519 key in PEM format has 119 bytes. */
 const keyFileBytesMax = 4096;
 
-/** Backups include the `secrets` directory. */
+/** Returns the path of the local build key. It is in `secrets`, so that backups include it. */
 export function localBuildKeyPath(home: string): string {
   return join(home, 'secrets', 'build-key.pem');
 }
@@ -27,7 +27,8 @@ export function publicKeyOf(privateKey: KeyObject): string {
 /** Reads an unencrypted Ed25519 key in PEM format. Rejects with INVALID_CONFIG. */
 export async function readSigningKey(path: string): Promise<KeyObject> {
   try {
-    // Root also reads the daemon's key, which a compromised daemon could replace with a FIFO or a device.
+    // Open without blocking and check the file type. Root also reads the daemon's key, which a
+    // compromised daemon could have replaced with a FIFO or a device.
     await using file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
     if (!(await file.stat()).isFile()) throw new Error('not a regular file');
     const { buffer, bytesRead } = await file.read(Buffer.alloc(keyFileBytesMax));

@@ -1,7 +1,8 @@
 /**
  * Lets `muster backup` write to any directory that root can write to, although the daemon cannot.
  *
- * Root trusts a backup when it restores it, so the owner's settings in it never come from the daemon.
+ * Root trusts a backup when it restores one. The machine owner's settings in the backup are
+ * therefore taken from root's own files, never from the daemon.
  */
 import { randomUUID } from 'node:crypto';
 import { mkdir, readdir, rename, rm } from 'node:fs/promises';
@@ -37,7 +38,8 @@ export async function backUpAsRoot(
     const created = await create(join(home, staged));
     await rm(partial, { recursive: true, force: true });
     await mkdir(dirname(partial), { recursive: true });
-    // Fail if it exists: under a shared parent, another user could create it first and read the keys.
+    // This fails if the directory exists. Under a shared parent, another user could have created it
+    // in order to read the keys.
     await mkdir(partial, { mode: 0o700 });
     using source = data.openDirectory(staged);
     using target = Directory.open(partial);

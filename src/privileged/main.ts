@@ -47,7 +47,8 @@ export async function runPrivileged([daemonPid, ...flags]: readonly string[]): P
   let session: Session | undefined;
   const stopping = new AbortController();
   const server = createServer((socket) => {
-    // Two drivers must never manage the same attempts. The daemon retries.
+    // Accept only one daemon at a time, because two drivers must never manage the same attempts. A
+    // rejected daemon retries.
     if (session !== undefined || stopping.signal.aborted) return void socket.destroy();
     session = startSession(socket, { ...settings, servers });
     void session.ended.then(() => {
@@ -65,7 +66,8 @@ export async function runPrivileged([daemonPid, ...flags]: readonly string[]): P
   await run.chmod(basename(path), 0o660);
 
   const sockets = serveNetworkSockets(home, new AttemptNetworks(home));
-  // After a crash, a gateway without a daemon needs time to connect again.
+  // If this process was restarted after a crash and no daemon is running, give a running gateway
+  // time to reconnect before exiting.
   const graceEndMs = isDaemonAlive() ? 0 : clock.now() + reconnectMs;
   const isNeeded = () => isDaemonAlive() || sockets.clientCount > 0 || clock.now() < graceEndMs;
   logUncaughtErrors({ error: (message, fields) => session?.log.error(message, fields) });

@@ -1,12 +1,18 @@
 /** Locations of the privileged process's files in the data directory. */
 import { join } from 'node:path';
 
-/** Only root can create entries here, so no other user can replace a socket. */
+/**
+ * The directory for root's sockets and records. Only root can create entries there, so no other
+ * user can replace a socket.
+ */
 export function runDirectory(home: string): string {
   return join(home, 'run');
 }
 
-/** The socket for the daemon. Its name is no longer than `muster.sock`, whose length is validated. */
+/**
+ * The socket to which the daemon connects. The path is no longer than that of `muster.sock`, which
+ * has been checked against the length limit for Unix socket paths.
+ */
 export function privilegedSocketPath(home: string): string {
   return join(runDirectory(home), 'daemon');
 }

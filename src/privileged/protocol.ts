@@ -110,7 +110,10 @@ export interface NodeFacts {
   readonly taskPath: string;
 }
 
-/** Each group corresponds to one interface, whose documentation applies. */
+/**
+ * The operations of the privileged process. Each group mirrors the interface that is named above
+ * it; see that interface for documentation.
+ */
 export const privilegedOperations = {
   'node.describe': operation(Nothing).returns<NodeFacts>(),
   'node.readSecretSetting': operation(

@@ -14,7 +14,8 @@ export async function openServers({
   config,
   clock,
 }: Omit<WorkloadSettings, 'log'>): Promise<UnprivilegedServers> {
-  // The default for GPUs is only an estimate, but GPU memory is not charged to the server's cgroup.
+  // For GPUs, this default is only an estimate. That is acceptable, because GPU memory is not
+  // charged to the server's cgroup.
   const lentBytes = (key: 'memory.lend' | 'memory.lend_gpu') => {
     const { text } = config[key];
     return text === null ? Math.floor(usableMemoryBytes() * defaultLentFraction) : parseSize(text);

@@ -181,7 +181,8 @@ async function candidateFromFile(cli: Cli, path: string): Promise<Candidate> {
 /** Checks that a verified executable starts on this machine, which may lack a library, for example. */
 async function assertRuns(path: string): Promise<void> {
   try {
-    // For another architecture, execFile throws synchronously instead of rejecting.
+    // Keep this call inside `try`. For an executable of another architecture, execFile throws
+    // synchronously.
     const options = { timeout: versionMsMax, killSignal: 'SIGKILL' } as const;
     await promisify(execFile)(path, ['--version'], options);
   } catch (error) {

@@ -60,7 +60,7 @@ export function isPublicKey(text: string): boolean {
   return new RegExp(`^${keyPattern}$`).test(text);
 }
 
-/** What a machine requires of an executable. */
+/** The signer and platform that an executable must have before this machine accepts it. */
 export interface ExpectedSignature {
   readonly key: string;
   readonly platform: Platform;

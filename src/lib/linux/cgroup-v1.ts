@@ -70,7 +70,7 @@ export class CgroupsV1 implements Cgroups {
       // accounting.
       const swap = 'memory.memsw.limit_in_bytes';
       const swapLimit = readControl(directories.get('memory') ?? '', swap);
-      // The memory limit can never exceed the swap limit, so raise that first.
+      // The kernel rejects a memory limit above the memory+swap limit, so raise the latter first.
       if (Number(swapLimit) < limits.memoryBytes) set('memory', swap, limits.memoryBytes);
       set('memory', 'memory.limit_in_bytes', limits.memoryBytes);
       if (swapLimit !== undefined) set('memory', swap, limits.memoryBytes);
@@ -210,8 +210,8 @@ export async function findCgroupsV1(
 }
 
 /**
- * Prefers the daemon's own group, so that its limits also apply to attempts. Falls back to the
- * root.
+ * Returns a writable directory in a controller's hierarchy. Prefers the daemon's own group, so that
+ * its limits also apply to attempts, and falls back to the hierarchy's root.
  */
 async function writableDirectory(
   mounts: string,

@@ -3,12 +3,12 @@
  * can influence.
  *
  * Every path is resolved beneath the directory, and no symbolic link is followed in any component,
- * even while another process replaces entries. An operation first opens the entry's parent, and then
- * acts on a single name in it. To open or chmod an entry, it holds the entry with O_PATH and checks
- * its type first, so a FIFO or a device is never opened by accident.
+ * even while another process replaces entries. An operation first opens the entry's parent, and
+ * then acts on a single name in it. To open or chmod an entry, it first opens the entry with O_PATH
+ * and checks its type, so a FIFO or a device is never opened by accident.
  *
- * A hard link is an ordinary file here. If a task can create the entry, check its owner or link count.
- * This module needs /proc, so it does not work inside a confined process.
+ * Hard links are not detected. If a task can create the entry, the caller must check its owner or
+ * link count. This module needs /proc, so it does not work inside a confined process.
  */
 import { spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
@@ -60,7 +60,7 @@ export class Directory implements Disposable {
     this.#resolve = resolve;
   }
 
-  /** @param path Must be trusted, because symbolic links in it are followed. */
+  /** Opens a directory. `path` must be trusted, because symbolic links in it are followed. */
   static open(path: string, resolve: Resolver = resolveBeneath): Directory {
     return new Directory(fs.openSync(path, pathOnly | O_DIRECTORY), resolve);
   }
@@ -111,7 +111,7 @@ export class Directory implements Disposable {
     return unlessFailed(() => {
       const [name, ...rest] = namesOf(path);
       if (name === undefined) return fs.fstatSync(this.fd);
-      // The common case needs no further descriptor.
+      // A path with a single name, which is the common case, needs no descriptor for its parent.
       using entry = rest.length === 0 ? undefined : this.#entry(path);
       return fs.lstatSync(entry?.path ?? entryPath(this.fd, name), { throwIfNoEntry: false });
     });
@@ -123,7 +123,10 @@ export class Directory implements Disposable {
     return await promises.readdir(entryPath(directory.fd, '.'));
   }
 
-  /** The exact names in a directory. It blocks, so check the directory's size first. */
+  /**
+   * Lists the names in a directory as raw bytes. The call is synchronous, so check the directory's
+   * size first.
+   */
   listBytes(path: RelativePath = ''): Buffer[] {
     using directory = this.openDirectory(path);
     return fs.readdirSync(entryPath(directory.fd, '.'), 'buffer');
@@ -178,7 +181,8 @@ export class Directory implements Disposable {
   async createFile(path: RelativePath, mode: number): Promise<promises.FileHandle> {
     using entry = this.#entry(path);
     const file = await promises.open(entry.path, O_WRONLY | O_CREAT | O_EXCL, mode);
-    // Override the umask. Some file systems have no modes.
+    // Set the mode again to override the umask. Ignore a failure, because some file systems have no
+    // modes.
     unlessFailed(() => fs.fchmodSync(file.fd, mode));
     return file;
   }
@@ -209,7 +213,7 @@ export class Directory implements Disposable {
     await child.makeDirectory(joinNames(rest), mode);
   }
 
-  /** @param toDirectory The directory to which `to` is relative. */
+  /** Renames an entry. `to` is relative to `toDirectory`, which defaults to this directory. */
   async rename(from: RelativePath, to: RelativePath, toDirectory: Directory = this): Promise<void> {
     using source = this.#entry(from);
     using target = toDirectory.#entry(to);
@@ -306,7 +310,7 @@ export class Directory implements Disposable {
         using child = holdIfPresent(entryPath(held.fd, name));
         if (child) await change(child, depth + 1);
       }
-      // The path leads to the held inode itself, even if that is a symbolic link.
+      // `held.path` refers to the open inode itself, so this call does not follow a symbolic link.
       fs.chownSync(held.path, uid, uid);
     };
     using root = this.#hold(path);
@@ -322,7 +326,10 @@ export class Directory implements Disposable {
     return new Directory(this.#resolve(this.fd, names), this.#resolve);
   }
 
-  /** Opens an entry's parent. Use `path` only with calls that do not follow a final symbolic link. */
+  /**
+   * Opens an entry's parent, and returns a /proc path to the entry. Use that path only with calls
+   * that do not follow a final symbolic link.
+   */
   #entry(path: RelativePath): Disposable & { readonly path: Buffer } {
     const names = namesOf(path);
     const parent = this.#descend(names.slice(0, -1));
@@ -363,13 +370,16 @@ async function changeHeldTree(
   root: HeldEntry,
   changeOf: (stats: fs.Stats) => EntryChange,
 ): Promise<boolean> {
-  /** The number of links found so far, for each inode that has more. */
+  /**
+   * For each inode with hard links that the walk has not all reached yet, the number found so far.
+   */
   const linksFound = new Map<string, number>();
   let skippedDirectories = 0;
   let entries = 0;
   const hasFoundAllLinks = ({ fd, stats }: HeldEntry) => {
     if (stats.isDirectory() || stats.nlink <= 1) return true;
-    // Renaming a link updates ctime, so a link that moves during the walk is not counted twice.
+    // The key includes ctime, which a rename updates, so that a link that is moved during the walk
+    // is not counted twice.
     const { dev, ino, ctimeNs } = fs.fstatSync(fd, { bigint: true });
     const inode = `${dev}:${ino}:${ctimeNs}`;
     const found = (linksFound.get(inode) ?? 0) + 1;
@@ -393,11 +403,14 @@ async function changeHeldTree(
   return skippedDirectories === 0 && linksFound.size === 0;
 }
 
-/** @param path An entry of an open directory. */
+/** Deletes a tree without following links. `path` is a /proc path from `entryPath`. */
 async function removeHeldTree(path: Buffer): Promise<void> {
   using top = holdIfPresent(path);
   if (!top?.stats.isDirectory()) return await promises.unlink(path).catch(ignore('ENOENT'));
-  /** Deep directories move to the top, which bounds the number of open descriptors. */
+  /**
+   * Directories below `removalDepthMax`, which are moved to the top of the tree and deleted later.
+   * This bounds the number of open descriptors.
+   */
   const moved: Buffer[] = [];
   const removeContent = async (held: HeldEntry, depth: number) => {
     for (const name of await promises.readdir(held.path, 'buffer'))
@@ -421,7 +434,10 @@ async function removeHeldTree(path: Buffer): Promise<void> {
   await promises.rmdir(path).catch(ignore('ENOENT'));
 }
 
-/** Some programs make their directories read-only (Go's module cache). */
+/**
+ * Gives the owner full access to a directory, because some programs make theirs read-only (Go's
+ * module cache).
+ */
 function makeRemovable({ path, stats }: HeldEntry): void {
   if ((stats.mode & 0o700) !== 0o700) unlessFailed(() => fs.chmodSync(path, 0o700));
 }

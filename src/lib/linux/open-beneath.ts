@@ -53,7 +53,9 @@ const openHow = BigUint64Array.from([directoryFlags | closeOnExec, 0, resolveFla
 
 type Openat2 = (fd: number, path: Buffer) => number;
 
-/** Null if the system call cannot be used. */
+/**
+ * The openat2 binding. Undefined until it is loaded, and null if the system call cannot be used.
+ */
 let openat2: Openat2 | null | undefined;
 
 function loadOpenat2(): Openat2 | null {

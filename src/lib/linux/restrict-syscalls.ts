@@ -20,14 +20,15 @@ const architectures = {
     clone: 220,
     socket: 198,
     ioctl: 29,
-    // The same order. This architecture has no fork and no vfork.
+    // The same calls as for x64, except fork and vfork, which this architecture lacks.
     denied: [221, 281, 129, 117, 270, 271, 51, 41, 40, 97, 268],
   },
 } as const;
 
 /**
- * The same on all architectures: pidfd_send_signal, io_uring, the new mount API, pidfd_open and clone3.
- * A filter cannot read the flags of clone3, and ENOSYS makes the C library use clone instead.
+ * System calls that the filter fails with ENOSYS: pidfd_send_signal, io_uring, the new mount API,
+ * pidfd_open and clone3. Their numbers are the same on all architectures. A filter cannot read the
+ * flags of clone3, and ENOSYS makes the C library use clone instead.
  */
 const unimplemented = [424, 425, 426, 427, 428, 429, 430, 431, 432, 433, 434, 435];
 
@@ -50,9 +51,10 @@ const allThreads = 1;
 type Instruction = readonly [code: number, ifTrue: number, ifFalse: number, operand: number];
 
 /**
- * Returns a function that installs the filter, and that still works after chroot(2). No thread of this
- * process can then start a program or a process, trace another process or leave the root directory, so
- * killing the process ends everything that it did. It has no effect on a kernel without seccomp.
+ * Returns a function that installs the seccomp filter, and that can still be called after
+ * chroot(2). With the filter, no thread of this process can start a program or a process, trace
+ * another process or leave the root directory, so killing the process ends all its activity. The
+ * function has no effect on a kernel without seccomp.
  */
 export function prepareSyscallFilter({
   allowsSockets,
@@ -93,7 +95,11 @@ function refuse(values: readonly number[], result: number): readonly Instruction
   ]);
 }
 
-/** @param rules Start with the system call number loaded. A call that passes them is allowed. */
+/**
+ * Builds a filter, and returns a function that installs it.
+ * @param rules BPF instructions that start with the system call number loaded. A call that they do
+ *   not reject is allowed.
+ */
 function prepareFilter(
   architecture: keyof typeof architectures,
   rules: readonly Instruction[],

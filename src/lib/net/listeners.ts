@@ -27,7 +27,10 @@ const ciphers = [
   'ECDHE-RSA-CHACHA20-POLY1305',
 ].join(':');
 
-/** The number of addresses whose failed handshakes are counted. The least recent one is evicted. */
+/**
+ * Maximum number of addresses whose failed handshakes are tracked. At the limit, the least recent
+ * is evicted.
+ */
 const addressesMax = 10_000;
 
 /** Options for accepted TCP sockets. Keep-alive probes detect clients that have disappeared. */
@@ -85,7 +88,8 @@ export function createTlsServer(options: TlsServerOptions): Server {
     handshakeTimeout: options.handshakeMs ?? limits.handshakeMsMax,
   });
   const handshakes = new Handshakes<Socket>(clock, (socket) => socket.destroy());
-  // The two events can have different objects for one connection, so match them by their endpoints.
+  // The `connection` and `secureConnection` events can pass different socket objects for one
+  // connection, so match the sockets by their addresses and ports.
   const pending = new Map<string, Socket>();
   server.on('connection', (socket: Socket) => {
     const endpoints = endpointsOf(socket);
@@ -150,7 +154,10 @@ export class Handshakes<Connection> {
   readonly #inProgress = new FairShare<Connection>(limits.handshakesMax);
   /** The address group of each handshake that has neither succeeded nor been counted as failed. */
   readonly #sources = new Map<Connection, string>();
-  /** The remaining failures of each address group, ordered by its last failure. */
+  /**
+   * How many more handshakes each address group may fail. The group with the oldest last failure is
+   * first.
+   */
   readonly #budgets = new Map<string, TokenBucket>();
 
   constructor(clock: Pick<Clock, 'now'>, close: (connection: Connection) => void) {
@@ -199,15 +206,16 @@ export class Handshakes<Connection> {
 type CredentialCheck = (finish: (isRejected: boolean) => void) => void;
 
 /**
- * Throttles failed authentication on protocols that cannot respond with HTTP 429. Each check occupies a
- * slot, and a rejected credential keeps its slot for `limits.authFailureDelayMs`. Further checks wait, so
- * a valid credential is at worst delayed. Waiting addresses take turns.
+ * Throttles failed authentication on protocols that cannot respond with HTTP 429. Each credential
+ * check occupies one of a limited number of slots, and a rejected credential keeps its slot for
+ * `limits.authFailureDelayMs`. Further checks wait for a slot, so a valid credential is at worst
+ * delayed. Waiting addresses are served round-robin.
  */
 export class AuthThrottle {
   readonly #clock: Clock;
   /** Occupied slots by address group. */
   readonly #occupied = new Map<string, number>();
-  /** Waiting checks by address group, in the order of their turns. No set is empty. */
+  /** Waiting checks by address group, in round-robin order. No set is empty. */
   readonly #waiting = new Map<string, Set<CredentialCheck>>();
   #total = 0;
   #isStarting = false;
@@ -228,7 +236,8 @@ export class AuthThrottle {
   }
 
   #startWaiting(): void {
-    // A check that finishes synchronously must not recurse. The loop visits the entries that it adds.
+    // A check that finishes synchronously calls this method again. Return instead of recursing,
+    // because the running loop also visits entries that are added meanwhile.
     if (this.#isStarting) return;
     this.#isStarting = true;
     try {

@@ -1,4 +1,4 @@
-/** Hands listening ports over to a successor with SO_REUSEPORT, without dropping connections. */
+/** Hands listening ports over to a new process with SO_REUSEPORT, without dropping connections. */
 import { ptr } from 'bun:ffi';
 import { readdirSync } from 'node:fs';
 import { type AddressInfo, BlockList, type Server } from 'node:net';
@@ -43,7 +43,8 @@ export async function handOverPorts(clock: Clock, servers: readonly Server[]): P
   const listening = descriptors.filter((fd) => isListening(libc, fd));
   const problems: string[] = [];
   for (const address of distinctAddresses(servers)) {
-    // Listeners in different network namespaces can have the same address.
+    // Several sockets may match, because listeners in different network namespaces can have the
+    // same address.
     const sockets = listening.filter((fd) => isBoundTo(libc, fd, address));
     const failed = sockets.filter((fd) => !routeToSuccessor(libc, fd));
     if (sockets.length === 0) problems.push(`port ${address.port}: no listening socket was found`);
@@ -88,7 +89,7 @@ function isBoundTo(libc: Libc, fd: number, { address, family, port }: AddressInf
     type === 'ipv6'
       ? name.toString('hex', 8, 24).replaceAll(/.{4}(?!$)/g, '$&:')
       : name.subarray(4, 8).join('.');
-  // An IPv6 address has several spellings, which BlockList treats as equal.
+  // Compare with BlockList instead of as strings, because an IPv6 address has several spellings.
   const expected = new BlockList();
   expected.addAddress(address, type);
   return expected.check(bound, type);

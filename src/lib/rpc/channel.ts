@@ -116,7 +116,8 @@ export class RpcChannel<Remote extends Operations> {
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    // First, so that the owner can replace the channel before a rejected caller retries.
+    // Resolve `closed` before rejecting the calls, so that the channel's owner can replace it
+    // before a rejected caller retries.
     this.#closed.resolve();
     for (const { reject } of this.#pending.values()) reject(this.#closedError());
     for (const running of this.#incoming.values()) running.abort();

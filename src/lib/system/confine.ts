@@ -8,7 +8,10 @@ import { openCLibrary } from './libc.ts';
 const directoryFd = 3;
 const uidArgument = process.argv.at(-1) ?? '';
 
-/** The parent's `Confinement`. `uid` is undefined if the node was not started as root. */
+/**
+ * The directory descriptor and uid that the parent passed. `uid` is undefined if the node was not
+ * started as root.
+ */
 export const confinement = {
   directoryFd,
   uid: uidArgument === '' ? undefined : Number(uidArgument),

@@ -27,7 +27,7 @@ export interface HelperSettings {
 export interface Confinement extends HelperSettings {
   /** Becomes the root directory of the subprocess. */
   readonly directory: Directory;
-  /** The subprocess holds one of these while it runs. */
+  /** Limits the number of concurrent subprocesses. Each one holds a slot while it runs. */
   readonly slots: Slots;
   /** The subprocess is killed after this time, or when the signal aborts. */
   readonly timeoutMs: number;
@@ -44,8 +44,9 @@ const errorLengthMax = 1000;
 let namespaceCommand: Promise<readonly string[]> | undefined;
 
 /**
- * Returns a command prefix that removes network access, or nothing if the machine forbids that.
- * Without root, the user namespace also grants the right to call chroot(2).
+ * Returns a command prefix that removes network access, or an empty list if the machine forbids
+ * creating the namespaces. Without root, the prefix's user namespace also grants the right to call
+ * chroot(2).
  */
 async function findNamespaceCommand(): Promise<readonly string[]> {
   const flags = process.getuid?.() === 0 ? ['--net'] : ['--user', '--map-root-user', '--net'];
@@ -194,7 +195,7 @@ export class HelperProcess<Remote extends Operations> implements AsyncDisposable
     }
   }
 
-  /** @param reason The error of the pending calls. */
+  /** Kills the subprocess. Pending calls reject with `reason`, if it is given. */
   kill(reason?: MusterError): void {
     this.#killReason ??= reason;
     this.#channel.close();
@@ -205,7 +206,10 @@ export class HelperProcess<Remote extends Operations> implements AsyncDisposable
     await this.exited;
   }
 
-  /** Polls, because the runtime reserves too much address space for an rlimit to be useful. */
+  /**
+   * Kills the subprocess if its resident memory exceeds the limit. This method polls, because the
+   * runtime reserves too much address space for an rlimit to be useful.
+   */
   #checkMemory(pid: number | undefined): void {
     const { clock, name, memoryBytesMax } = this.#settings;
     const check = async () => {
@@ -224,7 +228,10 @@ export class HelperProcess<Remote extends Operations> implements AsyncDisposable
   }
 }
 
-/** A compromised subprocess can put any JSON value in the fields of an error. */
+/**
+ * Keeps only the string fields of a subprocess's error and truncates them, because a compromised
+ * subprocess can put any JSON value there.
+ */
 function boundedError(error: unknown): MusterError {
   const { code, message, details, suggestion } = toMusterError(error);
   const bounded = (text: unknown) =>

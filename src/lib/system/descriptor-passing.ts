@@ -63,7 +63,10 @@ function resetMessage(hasControl: boolean): void {
   message.writeUInt32LE(controlBytes, 40); // msg_controllen
 }
 
-/** Returns false if the peer is gone or the socket's buffer is full. The caller still owns `fd`. */
+/**
+ * Sends a message. Returns false if the peer is gone or the socket's buffer is full. The caller
+ * still owns `fd`.
+ */
 export function sendMessage(socket: number, { byte, fd }: DescriptorMessage): boolean {
   libc ??= openLibc();
   resetMessage(fd !== undefined);
@@ -102,7 +105,7 @@ export function connectUnixSocket(path: string): number | undefined {
 export function listenUnixSocket(path: string, uid: number): number | undefined {
   const { bind, listen } = (libc ??= openLibc());
   return openUnixSocket(path, (fd, address) => {
-    // On Linux, the file gets the socket's mode.
+    // Set the mode before `bind`. On Linux, the socket file that `bind` creates gets this mode.
     fchmodSync(fd, 0o600);
     if (bind(fd, address, address.length) !== 0) return false;
     chownSync(path, uid, uid);

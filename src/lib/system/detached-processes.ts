@@ -27,7 +27,8 @@ import { serviceUids } from './service-users.ts';
  */
 const socketCheckMs = 30_000;
 /**
- * How often the daemon resumes a suspended process, which would leave its connections hanging.
+ * How often the daemon checks whether a detached process has been suspended, and resumes it. A
+ * suspended process would leave its connections hanging.
  */
 const wakeMs = 2000;
 /** Limit on daemon connections. There is normally one, or two while a daemon is being replaced. */
@@ -75,14 +76,15 @@ export async function serveDaemonConnections(
   });
   server.maxConnections = daemonsMax;
   const isInherited = [serviceUids.gateway, serviceUids.memory].includes(process.getuid?.() ?? -1);
-  // Also stops other users from connecting before the socket's mode is set.
+  // This umask also stops other users from connecting to the socket before its mode is set.
   process.umask(0o177);
   if (!isInherited) {
     await rm(path, { force: true });
     await once(server.listen(path), 'listening');
     await chmod(path, 0o600);
   } else await once(server.listen({ fd: controlSocketFd }), 'listening');
-  // Not earlier: a process that fails to start must exit, because the daemon waits for that.
+  // Catch uncaught errors only from here on. A process that fails during startup must exit, because
+  // the daemon waits for either `ready` or its exit.
   logUncaughtErrors({
     error(_message, fields) {
       const report: UncaughtErrorReport = {
@@ -120,7 +122,8 @@ async function attach<To, From>(
     // listens on it.
     socket.once('close', () => void tryConnect(path).then((other) => other?.destroy()));
     const wakeIfStopped = () => {
-      // With the `hidepid` mount option, the state is unknown.
+      // Also wake the process if its state is unknown, as it is with the `hidepid` mount option of
+      // /proc.
       if (readProcessStat(pid)?.isStopped !== false) launcher.wake(pid);
     };
     const waking = setInterval(wakeIfStopped, wakeMs).unref();

@@ -24,7 +24,8 @@ export async function lockDataDirectory(home: string): Promise<() => Promise<voi
   const bootId = await readBootId();
   const startTicks = readProcessStat(process.pid)?.startTicks ?? 0;
   const identity: ProcessIdentity = { pid: process.pid, startTicks, bootId };
-  // Root also takes this lock, and must not write through a link that the daemon has left here.
+  // Remove the file and create it exclusively. Root also takes this lock, and must not write
+  // through a link that the daemon has left here.
   await rm(temporary, { force: true });
   await writeFile(temporary, JSON.stringify(identity), { mode: 0o600, flag: 'wx' });
   try {

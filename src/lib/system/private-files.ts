@@ -42,7 +42,10 @@ export async function readPrivateFile(path: string): Promise<string | undefined>
   }
 }
 
-/** Follows no symbolic link, because commands that run as root also read the daemon's files. */
+/**
+ * Makes a file private again if other users can access it. Follows no symbolic link, because
+ * commands that run as root also read the daemon's files.
+ */
 async function resetMode(path: string): Promise<void> {
   const flags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
   // The caller's own read reports any error.

@@ -7,10 +7,11 @@ import { longRunningEnvironment, subprocessArguments } from '../subprocess.ts';
 import { sendSignal } from './process-table.ts';
 
 /**
- * Keyed by socket name prefix. Prefixes are short so that the names are no longer than `muster.sock`.
+ * The kinds of server, keyed by the prefix of their socket names. Prefixes are short so that the
+ * names are no longer than `muster.sock`.
  *
- * `oomScore` is the `oom_score_adj`. The OOM killer prefers attempts (500) over the servers, and the
- * servers over the daemon that restarts them. Lent memory goes before the gateway.
+ * `oomScore` is the `oom_score_adj`. The OOM killer chooses attempts (500) first, then the memory
+ * servers, then the gateway, and last the daemon, which restarts the servers.
  */
 export const serverKinds = {
   gw: { subprocess: '__gateway', name: 'gateway', oomScore: 100 },
@@ -63,7 +64,10 @@ export function serverMemoryBytesMax(lentBytes: number): number {
   return 2 ** 30 + 2 * lentBytes;
 }
 
-/** @param libraries Extra library directories for the GPU memory server, in LD_LIBRARY_PATH format. */
+/**
+ * Returns a launcher that starts the servers as the current user.
+ * @param libraries Extra library directories for the GPU memory server, in LD_LIBRARY_PATH format.
+ */
 export function sameUserLauncher(home: string, libraries?: string): ServerLauncher {
   return {
     socketUid: process.getuid?.(),

@@ -17,8 +17,9 @@ export interface Unprivileged {
 }
 
 /**
- * In a new mount namespace, covers the private directory ($1) with an empty file system that contains only
- * the data directory ($2). No permissions change on the host.
+ * A script that makes the data directory ($2) reachable below a private directory ($1). In a new
+ * mount namespace, it covers $1 with an empty file system that contains only $2. No permissions
+ * change on the host.
  */
 const exposeScript = [
   'cd "$2"',
@@ -30,7 +31,10 @@ const exposeScript = [
   'exec "$@"',
 ].join(' && ');
 
-/** Every program in the chain replaces itself, so the pid stays the same. Throws UNAVAILABLE. */
+/**
+ * Returns a command line that runs `command` as the given user. Every wrapper in it calls exec, so
+ * the pid stays the same. Throws UNAVAILABLE.
+ */
 export function unprivilegedCommand(
   { uid, groups = [], bindsLowPorts = false, home }: Unprivileged,
   command: readonly string[],

@@ -33,14 +33,20 @@ import { gpuGroups, unprivilegedCommand } from './unprivileged-command.ts';
 const uids = { gw: serviceUids.gateway, mem: serviceUids.memory, gpu: serviceUids.memory } as const;
 const kinds = ['gw', 'mem', 'gpu'] as const;
 
-/** Time for a root memory server of an earlier version to exit after the daemon has ended it. */
+/**
+ * Earlier versions of Muster ran the memory server as root. This is how long to wait for such a
+ * server to exit after the daemon has requested that.
+ */
 const exitMsMax = 5000;
 const exitPollMs = 50;
 
 export interface UnprivilegedServersDeps {
   readonly home: string;
   readonly clock: Clock;
-  /** Must not be shared with attempts. Without cgroups, only the servers' own checks limit their memory. */
+  /**
+   * The cgroups for the servers, separate from those of attempts. Without cgroups, only the
+   * servers' own checks limit their memory.
+   */
   readonly cgroups: Cgroups | undefined;
   /** The most that each memory server may lend. */
   readonly lentBytes: Readonly<Record<'mem' | 'gpu', number>>;
@@ -85,7 +91,7 @@ export class UnprivilegedServers implements ServerLauncher {
       bindsLowPorts: kind === 'gw' || (kind === 'mem' && isMemoryPortLow),
       home,
     };
-    // The final name contains the pid, which is not known yet.
+    // Create the socket under a temporary name, because its final name contains the server's pid.
     const temporary = join(home, 'run', `s${randomInt(1_000_000)}`);
     const controlSocket = listenUnixSocket(temporary, serviceUids.daemon);
     if (controlSocket === undefined) throw notStartedError(kind);
@@ -108,7 +114,7 @@ export class UnprivilegedServers implements ServerLauncher {
   /** Deletes the files of all persistent regions. */
   async removeRegions(): Promise<void> {
     const directory = join(this.#deps.home, 'memory');
-    // The memory user controls the entries, so they are not traversed.
+    // Unlink the entries without descending into them, because the `memory` user controls them.
     for (const name of await readdir(directory))
       await unlink(join(directory, name)).catch(() => {});
   }
@@ -128,7 +134,7 @@ export class UnprivilegedServers implements ServerLauncher {
     try {
       renameSync(socket, path);
     } catch {
-      // A server that the daemon cannot reach would never be stopped.
+      // Kill the server. Without its socket, the daemon could never reach it or stop it.
       child.kill('SIGKILL');
       return;
     }
@@ -149,7 +155,10 @@ export class UnprivilegedServers implements ServerLauncher {
     }
   }
 
-  /** Follows an increase of the lent memory. Lowering the limit could kill a server with its regions. */
+  /**
+   * Raises a running server's memory limit if the owner now lends more memory. The limit is never
+   * lowered, because that could kill the server and lose its regions.
+   */
   #raiseLimit(kind: ServerKind, pid: number): void {
     const read = (path: string) =>
       readControl('/', path.replace('proc/self/cgroup', `proc/${pid}/cgroup`));
@@ -172,8 +181,9 @@ export class UnprivilegedServers implements ServerLauncher {
   }
 
   /**
-   * Gives the directory of persistent regions to the memory user. Returns false while a root memory server
-   * is running, because root must not write to a directory that another user controls.
+   * Gives the directory of persistent regions to the `memory` user. Does nothing and returns false
+   * while a memory server of an earlier version is running as root, because root must not write to
+   * a directory that another user controls.
    */
   async #migrateRegions(): Promise<boolean> {
     const { memory } = serviceUids;
@@ -200,12 +210,12 @@ export class UnprivilegedServers implements ServerLauncher {
 }
 
 /**
- * Lets the daemon connect to a root server of an earlier version. The socket keeps group 0, by which the
- * daemon recognises such a server.
+ * Lets the daemon connect to a server that an earlier version of Muster started as root. The socket
+ * keeps group 0, by which the daemon recognises such a server.
  */
 async function shareRootSocket(path: string): Promise<void> {
   const found = await lstat(path).catch(() => undefined);
-  // A hard link could be a second name for any of root's sockets.
+  // Require a single link, because a hard link could be a second name for any of root's sockets.
   if (found?.isSocket() && found.uid === 0 && found.nlink === 1)
     await lchown(path, serviceUids.daemon, 0);
 }

@@ -24,7 +24,10 @@ type Name = keyof PrivilegedOperations;
 type Input<Which extends Name> = InputOf<PrivilegedOperations[Which]>;
 type Output<Which extends Name> = OutputOf<PrivilegedOperations[Which]>;
 
-/** The supervisor restarts the process within about a second, unless the machine is overloaded. */
+/**
+ * How long to keep trying to connect. The supervisor normally restarts the privileged process
+ * within about a second, but takes longer on an overloaded machine.
+ */
 const connectMsMax = 60_000;
 const retryMs = 100;
 
@@ -49,7 +52,10 @@ export class PrivilegedConnection {
     return this.#lost.promise;
   }
 
-  /** Rejects with UNAVAILABLE. */
+  /**
+   * Returns the node's facts, which the privileged process sends on connection. Rejects with
+   * UNAVAILABLE.
+   */
   async facts(): Promise<NodeFacts> {
     return (await this.#current).facts;
   }
@@ -102,7 +108,8 @@ export class PrivilegedConnection {
         input: socket,
         output: socket,
         peer: 'the privileged process',
-        // A call without a handler fails, like any other call that the daemon rejects.
+        // The cast is safe because a call without a handler only fails, like any other rejected
+        // call.
         dispatch: dispatchTo(daemonOperations, this.#handlers as Handlers<DaemonOperations>),
       });
       try {

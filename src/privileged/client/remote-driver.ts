@@ -31,7 +31,10 @@ interface Pull {
   readonly onProgress: (progress: string) => void;
 }
 
-/** Callers pass whole assignments as keys. The protocol accepts only these two fields. */
+/**
+ * Strips all other fields from a key. Callers pass whole assignments as keys, but the protocol
+ * accepts only these two fields.
+ */
 export function keyOf({ taskId, attempt }: AttemptKey): AttemptKey {
   return { taskId, attempt };
 }
@@ -51,7 +54,8 @@ export class RemoteDriver implements WorkerDriver {
     this.#connection = connection;
     this.#clock = clock;
     connection.onReconnect((channel) => this.#restore(channel));
-    // An event can arrive in the same chunk as the result of `adopt`, but must be delivered after it.
+    // Defer events with `setImmediate`. An event can arrive in the same chunk as the result of
+    // `adopt`, but must be delivered after that result.
     connection.handle({
       'driver.started': ({ key, startedAt, ageMs }) =>
         void setImmediate(() => this.#started(key, startedAt, ageMs)),
@@ -92,7 +96,11 @@ export class RemoteDriver implements WorkerDriver {
     return state ?? 'running';
   }
 
-  /** Resolves with undefined if the channel closes first. `#restore` then finds out what happened. */
+  /**
+   * Records the attempt as active and waits for its launch or adoption. Resolves with undefined if
+   * the channel closes first. After reconnecting, `#restore` determines whether the attempt
+   * started.
+   */
   async #track<Result>(
     channel: PrivilegedChannel,
     { key, directory }: Omit<ActiveAttempt, 'hasStarted'>,

@@ -11,7 +11,8 @@ import { RemoteDriver } from './remote-driver.ts';
 export function remoteWorkloads(connection: PrivilegedConnection, clock: Clock): Workloads {
   const terminals = new RemoteTerminals(connection);
   return {
-    // The order matters: after a restart, the directories are restored before the driver.
+    // Create `directories` before `driver`. After the privileged process restarts, they restore
+    // their state in this order.
     directories: remoteDirectories(connection),
     driver: new RemoteDriver(connection, clock),
     terminals,
@@ -40,7 +41,8 @@ class RemoteTerminals implements Terminals {
   }
 
   async open(request: TerminalRequest, size: TerminalSize): Promise<Pty> {
-    // A terminal ends with the privileged process, so its calls are never sent to a successor.
+    // Keep using this one channel. A terminal ends with the privileged process, so its calls must
+    // not be sent to a restarted one.
     const channel = await this.#connection.channel();
     const input = new PassThrough();
     const { id, name, body } = await channel.call('terminal.open', {

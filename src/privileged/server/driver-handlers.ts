@@ -10,7 +10,10 @@ import { readApprovedShares } from '../approved-shares.ts';
 import { assertLaunchAllowed, assertOwnDirectory } from './owner-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
 
-/** The digest becomes a file name, so the daemon's response must be validated. */
+/**
+ * Validates the daemon's description of an image from another node, because the digest becomes a
+ * file name.
+ */
 const SentImageFields = Type.Object({
   digest: Digest,
   node: Type.String({ maxLength: 256 }),
@@ -57,7 +60,8 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
     },
     async 'driver.stdin'({ key, body }) {
       const stdin = await driver.stdin(key);
-      // If the daemon dies, stdin must not end: the process would take its input to be complete.
+      // If the daemon dies, leave stdin open. On EOF, the process would treat its partial input as
+      // complete.
       body.on('error', () => {}).pipe(stdin);
       stdin.on('error', () => {}).once('close', () => body.destroy());
     },

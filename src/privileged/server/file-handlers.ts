@@ -9,7 +9,10 @@ export function fileHandlers(context: SessionContext): HandlerGroup<'files'> {
     assertAttemptDirectory(context.attemptsDirectory, directory);
     return directory;
   };
-  /** Ends a followed log, by the number that the daemon chose for it. */
+  /**
+   * The functions that end the logs being followed, keyed by the `follow` number that the daemon
+   * chose.
+   */
   const followedLogs = new Map<number, () => void>();
   return {
     'files.start': () => directories.start(),
@@ -17,7 +20,7 @@ export function fileHandlers(context: SessionContext): HandlerGroup<'files'> {
       const hasRoom = await directories.reclaimSpace();
       return { hasRoom, isWritable: directories.isWritable };
     },
-    // JSON turns Infinity into null.
+    // A result of Infinity reaches the daemon as null, because it is sent as JSON.
     'files.headroomBytes': () => directories.headroomBytes(),
     // The protocol's type is a deeply read-only copy of `Assignment`.
     'files.create': ({ assignment }) => directories.create(assignment as Assignment),

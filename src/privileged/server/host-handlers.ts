@@ -14,7 +14,10 @@ export function hostHandlers(
   configFile: ConfigSources['file'],
 ): HandlerGroup<'node' | 'shares' | 'accounts'> {
   const pam = new PamAccounts({ service: textOf(config, 'pam.service') }, clock, log);
-  /** Without this check, a compromised daemon could guess the passwords of any machine. */
+  /**
+   * Returns the PAM adapter only if `pam.enabled` is on. Otherwise a compromised daemon could guess
+   * host passwords even on a machine that does not use host accounts.
+   */
   const accounts = () => {
     if (textOf(config, 'pam.enabled') === 'on') return pam;
     throw new MusterError('PERMISSION_DENIED', 'host accounts are disabled by pam.enabled');

@@ -41,7 +41,8 @@ export function assertLaunchAllowed(
   if (allowedLevels(capabilities, config['worker.isolation_min'].text).length === 0)
     throw denied('worker.isolation_min forbids this isolation level', String(isolationLevel));
   if (network === 'host' || isolationLevel < isolationLevels.sandbox) {
-    // Only the daemon knows the roles of users, and it could claim any role.
+    // Assume the operator role. Only the daemon knows users' roles, and a compromised one could
+    // claim any role, so only the `forbid` rule can be enforced here.
     const refusal = hostNetworkRefusal(
       hostNetworkRuleOf(textOf(config, 'worker.host_network')),
       true,

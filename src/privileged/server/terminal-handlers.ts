@@ -21,7 +21,8 @@ export function terminalHandlers({ workloads, daemon }: SessionContext): Handler
       open.set(id, pty);
       if (daemon.isClosed) await close(id);
       keyboard.on('error', () => {}).pipe(pty.input, { end: false });
-      // The channel destroys an abandoned body, but `close` must still be able to drain the output.
+      // Send the output through a separate stream. The RPC channel destroys a body that the daemon
+      // abandons, but `close` must still be able to drain the terminal's output.
       const screen = pty.output.pipe(new PassThrough());
       screen.once('close', () => pty.output.resume());
       return { id, name: pty.name, body: screen };

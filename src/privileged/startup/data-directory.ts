@@ -1,12 +1,14 @@
 /**
- * Divides the data directory between root and the service users.
+ * Divides the ownership of the data directory between root and the service users.
  *
- * The directory belongs to root, and the daemon's group can write to it. The sticky bit keeps the daemon
- * from renaming or deleting root's entries, so the privileged process can rely on their paths. This also
- * migrates a directory that was written entirely by root: by an earlier version, or by `muster restore`.
+ * The directory belongs to root, and the daemon's group can write to it. The sticky bit keeps the
+ * daemon from renaming or deleting root's entries, so the privileged process can rely on their
+ * paths. This module also migrates a directory that was written entirely by root: by an earlier
+ * version, or by `muster restore`.
  *
- * The content of the directory is trusted only before it is divided. Afterwards, root's ownership of a new
- * entry proves nothing, because the daemon can obtain such files from a container.
+ * The content of the directory is trusted only before it is first divided. Afterwards, even a new
+ * entry that root owns may come from the daemon, which can create root-owned files by running a
+ * container.
  */
 import {
   chmod,
@@ -37,7 +39,10 @@ const { daemon } = serviceUids;
 const daemonEntries =
   /^(identity(\.(old|new)-.*)?|ca|secrets|blobs|stdin|cache|programs|services|start-reserve|lending\.json|agent-rpc\.key|members\.snapshot|muster\.sock)$/;
 
-/** Root's directories: name, group and mode. They exist before the daemon could create them. */
+/**
+ * Root's directories: name, group and mode. They are created before the daemon starts, so that it
+ * cannot create them itself.
+ */
 const rootDirectories = [
   ['attempts', 0, 0o711],
   ['containers', 0, 0o700],
@@ -68,12 +73,16 @@ export async function divideDataDirectory(home: string, store: string): Promise<
     ...(await storeEntries(home, store)),
   ];
   for (const path of entries) await giveToDaemon(path, isTrusted);
-  // These come last, so that an interrupted migration is resumed at the next start.
+  // Change the data directory itself last. That marks it as divided, so an interrupted migration is
+  // resumed at the next start.
   await chown(home, 0, daemon);
   await chmod(home, 0o1771);
 }
 
-/** Rejects if a service user owns the path, which a compromised process could have created. */
+/**
+ * Rejects if a service user owns the path, because a compromised process could then have created
+ * it.
+ */
 export async function assertNotPlanted(path: string): Promise<void> {
   const found = await lstat(path).catch(() => undefined);
   if (found === undefined || !Object.values<number>(serviceUids).includes(found.uid)) return;
@@ -119,7 +128,7 @@ async function giveToDaemon(path: string, isTrusted: boolean): Promise<void> {
   const name = basename(path);
   if ((parent.stat(name)?.uid ?? daemon) === daemon) return;
   if (isTrusted) await parent.chownTree(name, daemon);
-  // This skips a hard link to a file outside the tree.
+  // Unlike `chownTree`, `changeTree` skips files that have a hard link outside the tree.
   else await parent.changeTree(name, () => ({ uid: daemon }));
 }
 
@@ -137,7 +146,7 @@ async function adoptShares(home: string): Promise<void> {
   const file = await lstat(join(home, 'lending.json')).catch(() => undefined);
   if (!file?.isFile() || file.uid !== 0) return;
   const { JsonLendingFile } = await import('../../cluster/lending/rules-file.ts');
-  // The daemon reports a file that is not valid.
+  // Ignore an invalid file here. The daemon reports it.
   const rules = await new JsonLendingFile(home).read().catch(() => undefined);
   await writeApprovedShares(home, rules?.directories ?? []);
 }

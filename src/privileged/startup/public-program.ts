@@ -28,7 +28,10 @@ import { findPrivateDirectory } from '../../lib/system/unprivileged-command.ts';
 
 const copiesDirectory = '/var/lib/muster-executables';
 
-/** A generous limit on the time between selecting a copy and running it. */
+/**
+ * Copies that were selected within this time are not deleted, because a node may be about to run
+ * them.
+ */
 const startingMsMax = 10 * 60_000;
 
 type SourceFile = readonly [path: string, stats: Stats];
@@ -124,7 +127,8 @@ export async function removeUnusedCopies(unusedMsMin = 0): Promise<void> {
     const found = await stat(join(copiesDirectory, name)).catch(() => undefined);
     if (found === undefined || createSystemClock().wallNow() - found.mtimeMs < unusedMsMin)
       continue;
-    // Opening fails with ETXTBSY while the file runs, and with ENOENT while it is being built.
+    // Delete a copy only if it can be opened for writing. That fails with ETXTBSY while the copy
+    // runs, and with ENOENT while it is being built.
     const file = await open(join(copiesDirectory, name, 'muster'), 'r+').catch(() => undefined);
     await file?.close();
     if (file) await rm(join(copiesDirectory, name), { recursive: true, force: true });

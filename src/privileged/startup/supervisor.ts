@@ -16,7 +16,11 @@ import {
 } from '../../lib/system/process-table.ts';
 import { runDirectory } from '../paths.ts';
 
-/** Only the first run gets the pipe to the starter. A failure of that run is reported, not retried. */
+/**
+ * The supervisor script, which restarts the privileged process until it exits with status 0. Only
+ * the first run writes to the pipe that `replacePrivilegedProcess` reads. If that run fails to
+ * start, the function reports the error and kills the supervisor.
+ */
 const script = `
 exec 3>&1 >/dev/null 2>&1
 "$@" >&3 2>&3 3>&- &

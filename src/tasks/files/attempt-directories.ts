@@ -72,7 +72,10 @@ export class FileAttemptDirectories implements AttemptDirectories {
   readonly #clock: Clock;
   readonly #ended: RetainedLogs;
   readonly #retainedWork: RetainedWork;
-  /** Each phase has its own limit, so that stalled transfers in one cannot block the others. */
+  /**
+   * One pool of confined processes per phase, so that stalled transfers in one phase cannot block
+   * the others.
+   */
   readonly #processes: Readonly<Record<'inputs' | 'outputs' | 'retained', WorkProcesses>>;
   #isWritable = true;
   #moveCount = 0;
@@ -111,7 +114,8 @@ export class FileAttemptDirectories implements AttemptDirectories {
     // Mode 0711 lets an attempt's uid reach its own directory without listing the others.
     using root = await Directory.create(this.#root, 0o711);
     for (const place of ['active', 'ended', 'trash']) await root.makeDirectory(place, 0o711);
-    // A discarded working directory is still owned by its uid, which a later attempt may reuse.
+    // Make the trash private. A discarded working directory is still owned by its uid, which a
+    // later attempt may reuse.
     await root.chmod('trash', 0o700);
     await this.#ended.start();
     await this.#retainedWork.start();
@@ -201,8 +205,8 @@ export class FileAttemptDirectories implements AttemptDirectories {
     using attempt = this.#find(directory);
     const end = await attempt?.read(`work/${progressFile}`, taskLimits.progressBytesMax, 'end');
     if (!end) return null;
-    // Reject a hard link to another user's file. Only a container, in which any user may write but no
-    // host file can be linked, has a working directory that belongs to root.
+    // Reject a hard link to another user's file. Skip the check if root owns `work`, which happens
+    // only for containers: any user may write there, and no host file can be linked.
     const owner = attempt?.stat('work')?.uid;
     if (owner !== 0 && end.stats.uid !== owner) return null;
     const lines = end.bytes.toString().split(/[\r\n]+/);
@@ -239,8 +243,8 @@ export class FileAttemptDirectories implements AttemptDirectories {
     // Most attempts leave stdout or stderr empty.
     const end =
       size === 0 ? undefined : await attempt?.read(stream, taskLimits.outputTailBytesMax, 'end');
-    // The controller stores only the tail, so the rest must survive a power cut on this node. A failure to
-    // flush it does not fail the attempt.
+    // Flush a log that is longer than its tail. The controller stores only the tail, so the rest
+    // must survive a power cut on this node. A failed flush does not fail the attempt.
     if (size > taskLimits.outputTailBytesMax) await attempt?.sync(stream).catch(() => {});
     return {
       size_bytes: end?.stats.size ?? size,
@@ -413,7 +417,10 @@ export class FileAttemptDirectories implements AttemptDirectories {
     return [join(this.#root, work), join(root.realPath(), work), '/work'];
   }
 
-  /** The pool that reads an attempt's files. Reading means that the input phase is over. */
+  /**
+   * Returns the pool of confined processes that read this attempt's files. Also ends the process
+   * that placed its inputs, which is no longer needed.
+   */
   #readersOf(directory: string): WorkProcesses {
     const { inputs, outputs, retained } = this.#processes;
     inputs.end(directory);
@@ -450,8 +457,8 @@ export class FileAttemptDirectories implements AttemptDirectories {
   }
 
   /**
-   * One subprocess deletes all directories, which is faster than per-file calls and off the event
-   * loop. Never rejects.
+   * Empties the trash with one subprocess, which is faster than per-file calls and does not block
+   * the event loop. Never rejects.
    */
   async #emptyTrash(): Promise<void> {
     this.#cancelEmptying?.();

@@ -220,7 +220,7 @@ async function drain(content: Readable, bytesMax: number): Promise<void> {
   }
 }
 
-/** A rename is durable only after its directory is synced. */
+/** Flushes a directory to disk, which makes a rename in it durable. */
 async function syncDirectory(directory: string): Promise<void> {
   await using handle = await open(directory, 'r');
   await handle.sync();

@@ -14,8 +14,8 @@ const settleMs = 20;
 
 /**
  * Matches the possibly incomplete error that a shell or sandbox prints when it cannot start a
- * command. It is withheld, because `settleAttempt` removes it when the attempt ends. Similar output
- * from the command itself is only delayed.
+ * command. Such text is not streamed while the attempt runs, because `settleAttempt` removes it
+ * from the log afterwards. Similar output from the command itself is only delayed.
  */
 const startErrorPattern = /^(bwrap|\S*runner\.sh|\S*\/start): [^\n]*\n?$/;
 

@@ -86,8 +86,8 @@ export class RetainedLogs {
   }
 
   /**
-   * The same task's oldest attempt. Evicting it first stops a crash loop from displacing other
-   * tasks.
+   * Returns the oldest other attempt of the same task as `newest`. Evicting that one first stops a
+   * crash loop from displacing the logs of other tasks.
    */
   #earlierThan(newest: string): string | undefined {
     // Fast path: most attempts are a task's first, and would otherwise scan every entry.
@@ -115,7 +115,10 @@ export class RetainedLogs {
     return thresholdBytes - freeBytes;
   }
 
-  /** A synchronous call is cheap here, because the kernel responds without disk I/O. */
+  /**
+   * Returns the disk's size and free space. The synchronous call is cheap, because it needs no disk
+   * I/O.
+   */
   #disk(): { readonly sizeBytes: number; readonly freeBytes: number } {
     using directory = Directory.open(this.#deps.directory);
     const { blocks, bavail, frsize } = directory.statfs();
@@ -170,8 +173,8 @@ export class RetainedWork {
   }
 
   /**
-   * The clock may be wrong just after boot, so a directory that appears expired is checked again
-   * later.
+   * Schedules the deletion of a directory that has been retained since `sinceMs`. One that already
+   * appears expired is checked again later, because the clock may be wrong just after boot.
    */
   #keepSince(directory: string, sinceMs: number): void {
     const { clock } = this.#deps;

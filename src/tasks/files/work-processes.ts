@@ -14,11 +14,17 @@ import { startConfined } from '../../lib/system/confined-process.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
 import type { WorkProtocol } from './work-protocol.ts';
 
-/** Each process uses about 20 MB. */
+/** Maximum number of processes in a pool. Each one uses about 20 MB. */
 export const workProcessesMax = 8;
-/** Long enough to span the controller's response between two files. */
+/**
+ * How long an idle process is kept. This covers the wait for the controller between two file
+ * transfers.
+ */
 const idleMs = 5000;
-/** Time for one search or one chunk. It includes changing the owner of a very large tree. */
+/**
+ * Timeout for one search or one chunk. It is long because it includes changing the owner of a very
+ * large tree.
+ */
 export const workStepTimeoutMs = 5 * 60_000;
 
 type Channel = RpcChannel<WorkProtocol>;
@@ -29,7 +35,10 @@ interface WorkProcess {
   cancelIdle: () => void;
 }
 
-/** The processes for one phase of attempts. Methods take the path of the attempt's directory. */
+/**
+ * A pool of confined processes for one phase: placing inputs, reading outputs or reading retained
+ * files. Methods take the path of the attempt's directory.
+ */
 export class WorkProcesses {
   readonly #clock: Clock;
   readonly #processes = new Map<string, WorkProcess>();
@@ -52,7 +61,8 @@ export class WorkProcesses {
   }
 
   async place(directory: string, input: InputOf<WorkProtocol['place']>): Promise<void> {
-    // The content may fail while this call waits for a slot. Reading it then reports the error.
+    // Ignore an `error` event while this call waits for a slot. Reading the body later reports the
+    // error.
     input.body.on('error', () => {});
     using lease = await this.#acquire(directory);
     // The sender may be slow, so the timeout runs only while the process has a chunk to write.
@@ -69,7 +79,10 @@ export class WorkProcesses {
     await lease.waitFor(lease.channel.call('place', { ...input, body }));
   }
 
-  /** Starts the process only when the first chunk is requested. */
+  /**
+   * Streams files from the working directory. The process starts only when the first chunk is
+   * requested.
+   */
   async *read(directory: string, input: InputOf<WorkProtocol['read']>): AsyncGenerator<Uint8Array> {
     using lease = await this.#acquire(directory);
     const { body } = await lease.waitFor(lease.channel.call('read', input));

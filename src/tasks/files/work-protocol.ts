@@ -23,7 +23,10 @@ export const workOutputs = {
   texts: Texts,
 };
 
-/** The absolute paths under which the task saw the directory. Its symbolic links may use them. */
+/**
+ * The absolute paths at which the task saw its working directory. The task's symbolic links may use
+ * them.
+ */
 const aliases = Texts;
 
 export const workProtocol = {

@@ -22,14 +22,17 @@ import { taskLimits } from '../../limits.ts';
 import { FileRef } from '../../model/spec.ts';
 import type { ProducedFile } from '../../ports/attempt-directories.ts';
 
-/** The cost of visiting a directory entry, in character comparisons. */
+/**
+ * The cost of visiting a directory entry, counted against the search's work limit. One step is one
+ * character comparison.
+ */
 const stepsPerEntry = 100;
 
 /** A task's working directory. */
 export interface WorkTree {
   /** Its path in this process. */
   readonly root: string;
-  /** The absolute paths under which the task saw it. */
+  /** The absolute paths at which the task saw the directory. Its symlinks may use them. */
   readonly aliases: readonly string[];
 }
 
@@ -140,7 +143,7 @@ async function followLink(
   for (let seen = 0; remaining.length > 0; seen++) {
     const name = remaining.pop() ?? '';
     if (seen > linkNamesMax) return undefined;
-    // The only way back from the parent directory is `../work`.
+    // This `..` leaves the working directory. Only `../work` leads back into it.
     if (name === '..' && real.length === 0 && remaining.pop() !== 'work') return undefined;
     if (name === '..') {
       real.pop();
@@ -293,8 +296,8 @@ async function namesIn(directory: string): Promise<readonly string[]> {
 }
 
 /**
- * A message suffix that explains a missing match. Undefined for an empty directory, which is no
- * error.
+ * Returns a message suffix that explains why a glob has no match. Undefined if the glob names an
+ * empty directory, which is not an error.
  */
 async function describeMismatch(tree: WorkTree, glob: string): Promise<string | undefined> {
   let directory = '';

@@ -8,10 +8,15 @@ import { paddedBytes, tarEnd, tarHeader } from '../../../lib/tar.ts';
 import type { ProducedFile } from '../../ports/attempt-directories.ts';
 import { writeWithHoles } from '../sparse-files.ts';
 
-/** Bun's HTTP client sends larger chunks one at a time, which is five times slower. */
+/**
+ * The read size. Bun's HTTP client sends larger chunks one at a time, which is five times slower.
+ */
 const chunkBytes = 64 << 10;
 
-/** Whether an escaped path has no way out of its directory, apart from symbolic links. */
+/**
+ * Whether a path, after decoding its `\xNN` escapes, is relative and has no `..` or NUL. Links are
+ * not checked.
+ */
 function isInside(path: string): boolean {
   return !/^\/|(^|\/)\.\.(\/|$)|\0/.test(Buffer.from(bytesOfPath(path)).toString('latin1'));
 }

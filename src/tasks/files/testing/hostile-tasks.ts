@@ -113,7 +113,8 @@ async function hostileSources(scene: Scene): Promise<void> {
     'work/link',
     'work/fifo',
   );
-  // Without root, the caller runs in the same process and has no fewer privileges.
+  // Test a symlinked directory only as root. Otherwise the daemon is the same process and has the
+  // same privileges, so it would gain nothing.
   if (isRoot) sources.push('work/directory/secret');
   for (const source of sources) {
     await assert.rejects(readSource(scene, source), Error, source);
@@ -126,7 +127,10 @@ async function hostileSources(scene: Scene): Promise<void> {
   });
 }
 
-/** A kernel without `fs.protected_hardlinks` lets a task link any file of the same file system. */
+/**
+ * Attacks with hard links to another user's file, which a kernel without `fs.protected_hardlinks`
+ * allows.
+ */
 async function foreignFiles(scene: Scene): Promise<void> {
   const { directories, directory, work, outside } = scene;
   runTask(scene, 'printf 1 >setuid');
@@ -146,7 +150,8 @@ async function foreignFiles(scene: Scene): Promise<void> {
 async function symlinkRace(scene: Scene): Promise<void> {
   const { directories, directory, work } = scene;
   runTask(scene, 'mkdir d; printf 1 | tee f >d/secret; ln -s "$0" dl; ln -s "$0/secret" fl');
-  // Only a chroot is safe against a replaced directory. A task with the node's own uid needs no race.
+  // Swap directories only as root, because only chroot protects against that. Without root, a task
+  // has the node's uid and can read the files anyway.
   const names = JSON.stringify(isRoot ? ['f', 'fl', 'd', 'dl'] : ['f', 'fl']);
   const swap = `const { renameSync: move } = require('node:fs'); console.log();
     for (;;) for (const name of ${names}) try { move(name, 'x'); move('x', name); } catch {}`;
