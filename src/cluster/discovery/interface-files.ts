@@ -20,8 +20,8 @@ export const virtualInterfaceNames =
  * Returns the reason why an interface is not connected to a LAN, or null if it is. A bridge
  * qualifies if it has a physical NIC as a port, as on hypervisors. The bridges of container engines
  * have none.
- * @param mac The interface's MAC address, used to detect that sysfs shows another network
- *   namespace.
+ * @param mac The interface's MAC address. If sysfs shows a different address, it describes another
+ *   network namespace, and the interface is judged by its name instead.
  */
 export async function whyNotLanInterface(
   name: string,

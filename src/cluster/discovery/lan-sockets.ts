@@ -169,8 +169,9 @@ export class LanSockets implements Lan {
   }
 
   /**
-   * Opens the unicast socket. Falls back to an ephemeral port if another local node holds the usual
-   * one, which works because peers respond to the source port.
+   * Opens the unicast socket. If another node on this machine already uses the usual port, an
+   * ephemeral port is used instead. Peers can still respond, because they reply to a datagram's
+   * source port.
    */
   async #openUnicast({ family, host }: LanAddress): Promise<Socket> {
     const onDatagram = (from: Endpoint, bytes: Uint8Array): void =>

@@ -39,7 +39,10 @@ export function gossipModule(
     notifyNodes: broadcastClusterInfo,
   });
 
-  /** Passes the member list to the scheduler, and prunes nodes that were removed or renamed. */
+  /**
+   * Passes the gossip member list to the scheduler. Also deletes the gossip entries that removed or
+   * renamed nodes have left behind.
+   */
   function onGossipMembers(members: readonly Member[]): void {
     queue.onGossipMembers(members, context.node().name);
     for (const { name, tags, status } of members) {

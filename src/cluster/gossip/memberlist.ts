@@ -48,7 +48,8 @@ export interface NodeEvents {
   /** The keyring changed. Persist `node.keys()` in your secret store. */
   keys(): void;
   /**
-   * Another node has the same name and won the conflict, so this node has stopped participating.
+   * Another node uses the same name, and the members voted for that node. This node has stopped
+   * gossiping.
    */
   nameLost(): void;
   /** An agent RPC client made this node leave, and the node has stopped. */
@@ -119,7 +120,10 @@ export interface ClusterNode {
     request: Omit<QueryRequest, 'payload'> & { readonly payload?: Uint8Array | string },
     callbacks?: { acked?(from: string): void; responded?(from: string, payload: Uint8Array): void },
   ): Promise<QueryResult>;
-  /** Force-leaves a failed member. With `prune`, also removes it from the member list. */
+  /**
+   * Marks a failed member as having left, so that nodes stop trying to reconnect to it (`serf
+   * force-leave`). With `prune`, also removes it from the member list.
+   */
   removeMember(name: string, options?: { readonly prune?: boolean }): Promise<void>;
   /** This node's secret keys in base64, primary key first. */
   keys(): readonly string[];
@@ -128,7 +132,10 @@ export interface ClusterNode {
   useKey(key: string): Promise<KeyResult>;
   removeKey(key: string): Promise<KeyResult>;
   listKeys(): Promise<KeyResult>;
-  /** Leaves gracefully: broadcasts the intent, waits for it to propagate, and stops. */
+  /**
+   * Announces that this node is leaving, waits for the announcement to reach the other members, and
+   * stops.
+   */
   leave(): Promise<void>;
   /** Stops immediately. Other nodes detect this as a failure. */
   stop(): Promise<void>;

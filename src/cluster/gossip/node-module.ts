@@ -66,7 +66,10 @@ export function gossipModule(
 
   let leaving: Promise<void> | undefined;
 
-  /** Starts the slow leave broadcast in the background, once `after` resolves. `stop` waits for it. */
+  /**
+   * Starts leaving the gossip pool in the background once `after` resolves. Announcing the leave is
+   * slow, so this lets it overlap with the rest of the shutdown. `stop` waits for it to finish.
+   */
   function beginLeave(after?: Promise<void>): void {
     leaving ??= Promise.resolve(after).then(() => gossip.stop());
     leaving.catch(() => {});

@@ -24,7 +24,10 @@ export interface BeaconSelf {
   cluster(): string;
   signer(): BeaconSigner;
   facts(): Omit<BeaconFacts, 'card'>;
-  /** The node descriptor (slowly changing details of this node), or null if there is none. */
+  /**
+   * This node's hardware profile, which peers fetch separately from heartbeats. Null if there is
+   * none.
+   */
   descriptor(): JsonObject | null;
 }
 
@@ -53,8 +56,8 @@ export class Announcer {
     this.#self = self;
     this.#boot = boot;
     this.#intervalMs = timing.heartbeatMs;
-    // Start at the boot time in seconds, so that `seq` keeps increasing across restarts. Receivers
-    // that ignore the boot id depend on that.
+    // Some receivers detect old messages by `seq` alone and ignore the boot id. Start `seq` at the
+    // daemon's start time in seconds, so that it keeps increasing across restarts.
     this.#seq = Math.floor(bootTimeMs(boot) / 1000);
   }
 
@@ -76,8 +79,8 @@ export class Announcer {
   }
 
   /**
-   * Responds to a digest request with this node's record. Also sends the node descriptor if `card`,
-   * the digest that the peer requested, matches the current descriptor.
+   * Responds to a peer's unicast request with this node's current state (its record). If `card` is
+   * the hash of this node's current hardware profile (descriptor), the profile is sent too.
    */
   sendDigestResponse(
     to: Address,
@@ -116,8 +119,9 @@ export class Announcer {
   }
 
   /**
-   * Queues a message. If it does not fit in a datagram, drops entries from its GPU list (the
-   * descriptor still lists every GPU), and then from its address list.
+   * Queues a message. If it does not fit in a datagram, entries are dropped from its GPU list and
+   * then from its address list. Peers can still get the full GPU list from this node's hardware
+   * profile.
    */
   #enqueue(to: Address | null, message: BeaconMessage): void {
     const seal = this.#self.signer();
@@ -145,7 +149,10 @@ function truncate(message: BeaconMessage): BeaconMessage | undefined {
 
 const months = ['JAN', 'FEB', 'MAR', 'APR', 'MAY', 'JUN', 'JUL', 'AUG', 'SEP', 'OCT', 'NOV', 'DEC'];
 
-/** Formats a time as CoreLink does: `20FEB26 01:02:03utc`. Muster's value is always in UTC. */
+/**
+ * Formats a time in UTC as `20FEB26 01:02:03utc`. This is the format of CoreLink, the project whose
+ * heartbeat messages beacons extend.
+ */
 export function beaconTimestamp(wallMs: number): string {
   const date = new Date(wallMs);
   const two = (value: number): string => String(value).padStart(2, '0');

@@ -34,9 +34,15 @@ import {
 import { type BeaconTiming, heartbeatFloorMs, jittered } from './timing.ts';
 import { type UnknownPeer, type UnknownPeerKind, UnknownPeers } from './unknown-peers.ts';
 
-/** Maximum number of peers that are probed by unicast in each digest round. */
+/**
+ * Peers from which no multicast arrives are contacted by unicast. This many are contacted in each
+ * periodic round.
+ */
 const silentPeersPerRound = 16;
-/** A controller sends a heartbeat within this time of seeing a node that has no cluster. */
+/**
+ * When a controller sees a machine that has no cluster, it sends a heartbeat within this time, so
+ * that the machine discovers the cluster quickly.
+ */
 const newcomerMs = 500;
 
 export interface BeaconOptions {
@@ -58,7 +64,7 @@ const zeroCounters = {
   malformed: 0,
   forged: 0,
   unchecked: 0,
-  strangers: 0, // legacy name: the API returns this key
+  strangers: 0, // non-members; the API exposes this name
   crowded: 0,
   unanswered: 0,
   first: 0,
@@ -116,8 +122,8 @@ export class Beacon {
   }
 
   /**
-   * Schedules the next heartbeat and digest round early. Call it when the network or this node's
-   * record has changed.
+   * Sends the next heartbeat and the next unicast requests to peers early. Call it when the network
+   * or this node's announced state has changed.
    */
   announceSoon(now: number): void {
     if (this.#options.isSilent) return;
@@ -267,7 +273,7 @@ export class Beacon {
   }
 
   #countUnknownPeer(isRecorded: boolean): void {
-    this.counters[isRecorded ? 'strangers' : 'crowded'] += 1; // legacy name: returned by the API
+    this.counters[isRecorded ? 'strangers' : 'crowded'] += 1; // the API exposes these names
   }
 
   #handleOwnBeacon({ now, wallNow }: ClockReading, beacon: BeaconMessage, source: Address): void {
@@ -275,13 +281,14 @@ export class Beacon {
     const { from } = beacon;
     const { host } = source;
     if (from.boot === this.#options.boot) return;
-    // The beacon has this node's key but another boot id. An earlier boot id may be a replay from a
-    // previous run. A later one proves that another machine uses the key.
+    // The beacon has this node's key but comes from a different daemon run. If that run started
+    // before this one, the beacon may be a replay from before a restart. If it started later,
+    // another machine must be using the key.
     if (from.boot > this.#options.boot) this.#duplicate = { host, atMs: now };
     if (beacon.type === 'digest_req' || beacon.record === null) return;
     this.#duplicateServer = { host, port: beacon.record.ports.https, atMs: now };
-    // Respond immediately, so that a newly started clone of this machine detects this node before
-    // the clone does any work.
+    // The sender may be a clone of this machine that has just started. Respond immediately, so that
+    // the clone detects this node before it does any work.
     if (beacon.type === 'heartbeat' && !this.#options.isSilent) {
       const nonce = toHex(this.#options.random.bytes(nonceBytes));
       this.#announcer.sendDigestResponse(source, wallNow, { nonce, card: '' });
@@ -295,7 +302,8 @@ export class Beacon {
   ): void {
     const { self, isSilent, timing } = this.#options;
     if (isSilent || (target !== '' && target !== self.nodeId)) return;
-    // If the requester's multicast does not arrive here, request its record by unicast too.
+    // If this node has not heard from the requester recently, the requester's multicast probably
+    // does not arrive here. Request its state by unicast in return.
     const requester = this.#neighbours.get(from.node_id, at.now);
     if (requester === undefined || at.now - requester.lastSeenMs > timing.heartbeatMs) {
       this.#sendRequest(at.now, from.node_id, to, '');
@@ -304,8 +312,8 @@ export class Beacon {
   }
 
   /**
-   * Sends digest requests to one random neighbour and to known peers whose multicast does not
-   * arrive.
+   * Requests the current state of some peers by unicast: one random member, and the known peers
+   * from which no multicast arrives.
    */
   #runDigestRound(now: number): void {
     if (this.#options.self.cluster() === '') return;
@@ -333,7 +341,7 @@ export class Beacon {
   }
 }
 
-/** Burst allowance, in seconds at the permitted rate. */
+/** The rate limits allow bursts of this many seconds' worth of datagrams. */
 const sourceBurstS = 3;
 const unknownPeerBurstS = 2;
 
@@ -362,12 +370,18 @@ class IngressLimiter {
     return this.#sources.take(now, host) && this.#unknownPeers.take(now);
   }
 
-  /** Rate-limits signature verification for non-members. Returns false if the limit is reached. */
+  /**
+   * Whether the signature of a beacon from a non-member may be verified now. Verification is
+   * expensive, so it is rate limited.
+   */
   takeVerificationToken(now: number): boolean {
     return this.#checks.take(now);
   }
 
-  /** Detects duplicates. A beacon arrives once on each network that two machines share. */
+  /**
+   * Whether a beacon with this hash was seen recently. Duplicates are normal, because a beacon
+   * arrives once on each network that two machines share.
+   */
   isRepeated(digest: string): boolean {
     return this.#recent.has(digest);
   }
@@ -392,7 +406,10 @@ interface PendingRequest {
   readonly sentAtMs: number;
 }
 
-/** Pending unicast requests by nonce. Only a node that has seen a request can respond to it. */
+/**
+ * The unicast requests that await a response, by their random nonce. A response must echo the
+ * nonce, so an old response cannot be replayed.
+ */
 class PendingRequests {
   readonly #pending = new Map<string, PendingRequest>();
   readonly #randomBytes: (count: number) => Uint8Array;
@@ -440,12 +457,14 @@ class PendingRequests {
 }
 
 /**
- * The first digest round runs after this fraction of the interval, to find unicast-only peers
- * quickly.
+ * After startup, the first unicast requests to peers are sent after this fraction of the usual
+ * interval. Peers that multicast does not reach are then found quickly.
  */
 const firstDigestShare = 0.1;
 
-/** Schedules heartbeats and digest rounds. */
+/**
+ * Schedules the multicast heartbeats and the periodic unicast requests to peers (digest rounds).
+ */
 class Schedule {
   readonly #timing: BeaconTiming;
   readonly #uint32: () => number;
@@ -474,7 +493,7 @@ class Schedule {
     return true;
   }
 
-  /** Returns true if a digest round is due, and schedules the next one. */
+  /** Returns true if a round of unicast requests to peers is due, and schedules the next one. */
   takeDigest(now: number): boolean {
     if (now < this.#digestAtMs) return false;
     this.#digestAtMs = now + this.#digestInterval();
@@ -488,7 +507,7 @@ class Schedule {
     this.#heartbeatAtMs = Math.min(this.#heartbeatAtMs, earliest);
   }
 
-  /** Makes a digest round due immediately. */
+  /** Makes the next round of unicast requests to peers due immediately. */
   expediteDigest(now: number): void {
     this.#digestAtMs = Math.min(this.#digestAtMs, now);
   }

@@ -48,8 +48,8 @@ export interface BeaconSigner {
   /** Signs with the node's Ed25519 identity key. */
   readonly sign: (data: Uint8Array) => Uint8Array;
   /**
-   * HMAC keys for membership proofs (see `proofKey`). The first is used for sending, and all are
-   * accepted on receipt. Empty if the node is not in a cluster.
+   * Keys for the HMAC with which a beacon proves cluster membership (see `proofKey`). The first is
+   * used for sending, and all are accepted on receipt. Empty if the node is not in a cluster.
    */
   readonly proofKeys: readonly Uint8Array[];
 }
@@ -58,12 +58,18 @@ const encoder = new TextEncoder();
 const signatureDomain = encoder.encode('muster beacon 2\0');
 const proofDomain = encoder.encode('muster beacon proof 2');
 
-/** Derives the HMAC key for membership proofs. Any holder of the gossip key counts as a member. */
+/**
+ * Derives the key for the HMAC with which a beacon proves cluster membership. It is derived from
+ * the gossip encryption key, so anyone who has that key counts as a member.
+ */
 export function proofKey({ hmacSha256 }: BeaconCrypto, gossipKey: Uint8Array): Uint8Array {
   return hmacSha256(gossipKey, proofDomain);
 }
 
-/** The bytes that the proof and signature cover: the canonical message without those two fields. */
+/**
+ * Returns the bytes that the membership HMAC (`proof`) and the signature (`sig`) cover: the message
+ * as canonical JSON, without those two fields.
+ */
 function signedBytes(message: JsonObject): Uint8Array {
   const { proof: _proof, sig: _sig, ...body } = message;
   return encoder.encode(canonicalJson(body));
@@ -77,7 +83,10 @@ function signatureInput(body: Uint8Array): Uint8Array {
   return concatBytes(signatureDomain, body);
 }
 
-/** Encodes a message as a datagram with a membership proof and a signature. */
+/**
+ * Encodes a message as a datagram. It includes the node's signature, and an HMAC that proves
+ * cluster membership.
+ */
 export function encodeBeacon(
   beacon: BeaconMessage,
   { crypto, sign, proofKeys }: BeaconSigner,
@@ -123,7 +132,10 @@ const roleLengthMax = 32;
 const versionLengthMax = 64;
 const modelLengthMax = 128;
 const pcieLengthMax = 32;
-/** Characters per descriptor part. A part fits in a beacon even if every character is escaped. */
+/**
+ * A node's hardware profile is sent in parts of at most this many characters. A part then fits in
+ * one datagram even if JSON escapes every character.
+ */
 export const descriptorPartLengthMax = 384;
 const descriptorPartsMax = Math.ceil(
   clusterLimits.beaconDescriptorBytesMax / descriptorPartLengthMax,
@@ -273,7 +285,10 @@ export type BeaconDropReason =
 
 type OpenedBeacon =
   | { readonly kind: 'signed'; readonly senderStatus: SenderStatus; readonly beacon: BeaconMessage }
-  /** A heartbeat in CoreLink's format. It is unauthenticated, so anyone can send one. */
+  /**
+   * A heartbeat in the format of the CoreLink project. It is unauthenticated, so anyone can send
+   * one.
+   */
   | { readonly kind: 'unsigned'; readonly name: string; readonly gpus: number }
   | { readonly kind: 'dropped'; readonly problem: BeaconDropReason };
 

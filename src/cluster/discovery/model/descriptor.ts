@@ -26,7 +26,8 @@ const encoder = new TextEncoder();
 type Sha256 = (data: Uint8Array) => Uint8Array;
 
 /**
- * A descriptor split for sending. The digest is empty if there is no descriptor or it is too large.
+ * A node's hardware profile, split into parts for sending. `digest` is its hash, or empty if there
+ * is no profile or it is too large.
  */
 export interface PackedDescriptor {
   readonly digest: string;
@@ -86,7 +87,7 @@ function digestOf(sha256: Sha256, text: string): string {
   return toHex(sha256(encoder.encode(text)).subarray(0, descriptorDigestBytes));
 }
 
-/** The descriptor fields that node listings show. */
+/** The fields of a node's hardware profile that node listings show. */
 export interface DescriptorInfo {
   readonly machine: {
     readonly cpu: Pick<MachineProfile['cpu'], 'threads'>;
@@ -185,7 +186,10 @@ export function machineFacts(measured: MeasuredMachine | null): MachineFacts {
   };
 }
 
-/** Builds the descriptor from the machine's slowly changing properties. */
+/**
+ * Builds the hardware profile (descriptor) that peers can request, from the machine's slowly
+ * changing properties.
+ */
 export function machineDescriptor({ machine, gpus }: MeasuredMachine): JsonObject | null {
   const staticGpus = gpus.map(
     ({ id, model, uuid, vendor, bus, driver, memory_total_bytes, pcie }) => ({

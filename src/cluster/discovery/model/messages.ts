@@ -12,7 +12,10 @@ export const beaconVersion = 2;
 export const proofBytes = 16;
 export const signatureBytes = 64;
 export const nonceBytes = 8;
-/** Length of a descriptor digest, which is a truncated SHA-256. */
+/**
+ * Length of the hash that identifies a node's hardware profile (descriptor). It is a truncated
+ * SHA-256.
+ */
 export const descriptorDigestBytes = 8;
 export const clusterIdBytes = 16;
 
@@ -41,7 +44,8 @@ export interface BeaconPorts {
 }
 
 /**
- * A node's current self-reported state. The fields up to `ntp_drift` are from CoreLink's format.
+ * A node's current self-reported state. The fields up to `ntp_drift` come from the heartbeat format
+ * of the CoreLink project, which beacons extend.
  */
 export interface BeaconFacts {
   readonly gpus: readonly BeaconGpu[];
@@ -59,7 +63,10 @@ export interface BeaconFacts {
   /** IP addresses at which the node is reachable. */
   readonly addr: readonly string[];
   readonly ports: BeaconPorts;
-  /** Digest of the node descriptor, or empty if there is none. */
+  /**
+   * Hash of the node's hardware profile (descriptor), or empty if there is none. A peer fetches the
+   * profile when this hash changes.
+   */
   readonly card: string;
 }
 
@@ -69,7 +76,7 @@ export interface BeaconRecord extends BeaconFacts {
    * that it also increases across restarts for receivers that ignore `boot`.
    */
   readonly seq: number;
-  /** Send time in CoreLink's format. */
+  /** Send time as text, such as `20FEB26 01:02:03utc`. */
   readonly timestamp: string;
   /** Send time in Unix seconds, with millisecond precision. */
   readonly epoch: number;
@@ -77,7 +84,10 @@ export interface BeaconRecord extends BeaconFacts {
   readonly every_ms: number;
 }
 
-/** One chunk of a descriptor's canonical JSON. */
+/**
+ * One part of the JSON of a node's hardware profile (descriptor), which can be too large for one
+ * datagram.
+ */
 export interface DescriptorPart {
   readonly digest: string;
   /** Index of this part, starting at 0. */
@@ -97,14 +107,20 @@ export type BeaconMessage =
       readonly seq: number;
       /** A random value that the response must echo. */
       readonly nonce: string;
-      /** Digest of the requested descriptor, or empty to request none. */
+      /**
+       * Hash of the hardware profile (descriptor) that the target should also send, or empty for
+       * none.
+       */
       readonly card: string;
     }
   | {
       readonly type: 'digest_resp';
       readonly from: BeaconSender;
       readonly nonce: string;
-      /** Always the sender's own record. Records are never relayed. */
+      /**
+       * The responder's own state, or null in a message that carries `part`. Nodes never forward
+       * the state of others.
+       */
       readonly record: BeaconRecord | null;
       readonly part: DescriptorPart | null;
     };

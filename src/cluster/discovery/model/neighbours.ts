@@ -30,16 +30,17 @@ export interface Neighbour {
    * rounding.
    */
   readonly clockAheadMs: number;
-  /** Monotonic ms of the last accepted record. */
+  /** When the last valid beacon from the node arrived, in monotonic ms. */
   readonly lastSeenMs: number;
   readonly descriptor: JsonObject | null;
 }
 
 /**
- * The outcome of receiving a record. These outcomes reject it:
+ * The result of processing the state (record) that a member sent in a beacon. These results reject
+ * it:
  * - `repeated`: a duplicate, for example from a second network.
  * - `stale`: older than the known record, and therefore a replay.
- * - `unconfirmed`: possibly a replay, so the sender must first respond to a request.
+ * - `unconfirmed`: its timestamp suggests a replay, so the sender must first respond to a request.
  * - `full`: the table has no space for another node.
  */
 export type Acceptance =
@@ -58,13 +59,15 @@ export interface ReceivedRecord {
   readonly source: Address;
   readonly channel: Channel;
   /**
-   * True for a response to a pending request, which cannot be a replay regardless of its timestamp.
+   * True if the record arrived in response to a request from this node. The response echoes the
+   * request's random nonce, so it cannot be a replay, whatever its timestamp.
    */
   readonly isResponse: boolean;
 }
 
 /**
- * Replay window: the maximum deviation of a heartbeat's timestamp from the sender's expected clock.
+ * A heartbeat is treated as a possible replay if its timestamp differs by more than this from the
+ * time that the sender's clock is expected to show.
  */
 export const replayWindowMs = 60_000;
 
@@ -76,7 +79,8 @@ export class Neighbours {
   /** Id of the node last seen at each host. */
   readonly #ids = new Map<string, string>();
   /**
-   * The newest boot id and `seq` of each node, including removed nodes. Older records are rejected.
+   * The newest boot id and sequence number seen from each node. An older beacon is a replay and is
+   * rejected. Entries are kept even after a node is removed from the table.
    */
   readonly #watermarks = new Map<string, Watermark>();
   readonly #assemblies = new Map<string, DescriptorAssembly>();
@@ -97,7 +101,10 @@ export class Neighbours {
     return known.boot === from.boot ? 'newer' : 'restarted';
   }
 
-  /** Adds a descriptor part, and stores the node's descriptor once it is complete. */
+  /**
+   * Adds one received part of a node's hardware profile (descriptor). Stores the profile once all
+   * parts have arrived.
+   */
   addDescriptorPart(
     sha256: (data: Uint8Array) => Uint8Array,
     nodeId: string,
@@ -215,8 +222,8 @@ function addressOf({ record, source }: ReceivedRecord): Address {
 }
 
 /**
- * Whether a record's timestamp is within the replay window. The check allows for the sender's known
- * clock offset, so a constant clock skew is tolerated.
+ * Whether a beacon's timestamp is within `replayWindowMs` of the current time. The check allows for
+ * the sender's known clock offset, so a constant clock skew is tolerated.
  */
 function isFresh(
   { wallNow }: ClockReading,

@@ -6,7 +6,10 @@ export interface BeaconTiming {
   readonly heartbeatMs: number;
   /** Maximum deviation from the average interval. Jitter keeps the nodes from synchronising. */
   readonly heartbeatJitterMs: number;
-  /** Average interval between digest rounds, in which a node requests peers' records by unicast. */
+  /**
+   * Average interval between digest rounds. In a digest round, a node requests the current state of
+   * some peers by unicast, which also finds peers that multicast does not reach.
+   */
   readonly digestMs: number;
   readonly digestJitterMs: number;
 }
@@ -14,7 +17,8 @@ export interface BeaconTiming {
 export type BeaconProfile = 'lan' | 'metered';
 
 /**
- * `lan` uses CoreLink's intervals. `metered` is slower, for metered connections and battery power.
+ * The intervals of each profile. `lan` uses those of CoreLink, the project whose heartbeat messages
+ * beacons extend. `metered` is slower, for metered connections and battery power.
  */
 export const beaconTimings: Readonly<Record<BeaconProfile, BeaconTiming>> = {
   lan: { heartbeatMs: 5000, heartbeatJitterMs: 1500, digestMs: 10_000, digestJitterMs: 2000 },
@@ -26,9 +30,11 @@ export const beaconTimings: Readonly<Record<BeaconProfile, BeaconTiming>> = {
   },
 };
 
-/** Minimum interval, regardless of jitter. */
+/** Minimum interval between two heartbeats, even after jitter is applied. */
 export const heartbeatFloorMs = 1000;
-/** Valid range for an announced heartbeat interval. */
+/**
+ * Each node announces its heartbeat interval. A beacon with a value outside this range is rejected.
+ */
 export const announcedMsMin = 1000;
 export const announcedMsMax = 120_000;
 

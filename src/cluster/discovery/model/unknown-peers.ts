@@ -9,15 +9,16 @@ import type { BeaconPorts, BeaconRecord, BeaconSender } from './messages.ts';
 import { presenceAfter } from './timing.ts';
 
 /**
- * The heartbeat interval assumed for unsigned (CoreLink format) peers, whose messages do not state
- * one.
+ * The heartbeat interval assumed for peers that send unsigned heartbeats in the format of the
+ * CoreLink project. That format has no field for the interval.
  */
 const unsignedEveryMs = 5000;
 
 /**
  * Why a peer is not a verified member. In addition to the values of `SenderStatus`:
- * - `unconfirmed`: a member with a skewed clock that has not responded to a request.
- * - `unsigned`: a sender that uses CoreLink's unauthenticated format.
+ * - `unconfirmed`: a member whose timestamps are so far off that its beacons could be replays, and
+ *   that has not yet responded to a direct request.
+ * - `unsigned`: a sender that uses the unauthenticated format of the CoreLink project.
  */
 export type UnknownPeerKind = Exclude<SenderStatus, 'member'> | 'unconfirmed' | 'unsigned';
 
@@ -45,7 +46,7 @@ export class UnknownPeers {
   readonly #peers = new Map<string, UnknownPeer>();
   readonly #slots = new FairShare<string>(clusterLimits.beaconUnknownPeersMax);
 
-  /** Records a signed peer. Returns false if a limit is reached. */
+  /** Records a peer that sent a signed beacon. Returns false if a limit is reached. */
   note(now: number, kind: UnknownPeerKind, from: BeaconSender, record: BeaconRecord, host: string) {
     return this.#store(now, {
       kind,
@@ -62,7 +63,7 @@ export class UnknownPeers {
     });
   }
 
-  /** Records an unsigned peer. Returns false if a limit is reached. */
+  /** Records a peer that sent an unsigned heartbeat. Returns false if a limit is reached. */
   recordUnsigned(now: number, name: string, gpus: number, host: string): boolean {
     return this.#store(now, {
       kind: 'unsigned',
@@ -84,7 +85,7 @@ export class UnknownPeers {
     return [...this.#peers.values()].filter((peer) => !isExpired(peer, now));
   }
 
-  /** Removes a peer that has become a member or has been confirmed. */
+  /** Removes a peer from this table once it has been verified as a member. */
   forget(id: string): void {
     for (const [key, peer] of this.#peers) {
       if (peer.id === id && peer.kind !== 'unsigned') this.#delete(key);
@@ -139,8 +140,8 @@ function isLinkLocal(address: string): boolean {
 }
 
 /**
- * A cluster discovered before joining. The data is unauthenticated; the cluster is verified only
- * when the six verification digits are compared during the join.
+ * A cluster that a machine has discovered before joining it. The data is unauthenticated. The
+ * cluster's identity is verified only during the join, when the user compares a six-digit code.
  */
 export interface DiscoveredClusterView {
   readonly id: string;

@@ -1,4 +1,7 @@
-/** Connects a `Beacon` to the LAN sockets and the clock, and builds its API view. */
+/**
+ * Runs LAN discovery: connects the `Beacon` state machine to the sockets and the clock, and reports
+ * what it has found to the API.
+ */
 
 import { type Address, addressText } from '../../../lib/ip-address.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -29,7 +32,10 @@ interface BeaconServiceOptions {
    * clone. Receives the HTTPS address in that beacon.
    */
   onOwnIdentitySeen?(server: Address): void;
-  /** Addresses of possible members, probed by unicast if their multicast does not arrive. */
+  /**
+   * Addresses of possible members. Those from which no multicast beacons arrive are contacted by
+   * unicast.
+   */
   peers(): readonly Address[];
 }
 
@@ -75,7 +81,10 @@ export class BeaconService {
     await this.#options.lan.stop();
   }
 
-  /** Brings the next announcement forward because the node's record has changed. */
+  /**
+   * Sends the next announcement early. Call it when the announced data, such as the addresses, has
+   * changed.
+   */
   announceSoon(): void {
     this.beacon.announceSoon(this.#options.clock.now());
     this.#tick();
@@ -114,8 +123,9 @@ export class BeaconService {
   }
 
   /**
-   * Reports changes to the set of online members. Runs on every tick, which is at least once per
-   * heartbeat of this node.
+   * Calls `onNeighboursChanged` if the set of online members has changed. A member that goes silent
+   * triggers no event, so this runs on every tick, which is at least as often as this node sends
+   * heartbeats.
    */
   #reportOnline(): void {
     const now = this.#options.clock.now();
@@ -176,7 +186,9 @@ export function advertisedAddresses(interfaces: readonly LanInterface[]): readon
     .slice(0, clusterLimits.beaconAddressesMax);
 }
 
-/** A duplicate identity is no longer reported after this long without a beacon from it. */
+/**
+ * Another machine that uses this node's key is reported until it has sent no beacon for this long.
+ */
 const duplicateTtlMs = 60_000;
 
 /** Builds the API view of the interfaces, members and unknown peers that a beacon knows. */

@@ -1,4 +1,7 @@
-/** Short-lived beacon sessions that find clusters and members without a running daemon. */
+/**
+ * Finds clusters and members on the LAN without a running daemon, by briefly listening for their
+ * announcements (beacons).
+ */
 import { generateKeyPairSync, sign } from 'node:crypto';
 import { version } from '../../../lib/version.ts';
 import { beaconsAreOn, gossipKeys } from '../../../platform/config/model/config.ts';
@@ -30,7 +33,7 @@ const furtherClustersMs = 1500;
 /** Duration of a listen-only scan. It exceeds the maximum interval between two heartbeats. */
 const passiveScanMs = 7000;
 
-/** Placeholder record for a machine that is not yet a node. */
+/** The data that a machine announces before it has joined a cluster. Most fields are empty. */
 const emptyInfo = {
   gpus: [],
   net_kbps: 0,
@@ -127,7 +130,9 @@ export async function listenPassively(
         facts: () => emptyInfo,
         descriptor: () => null,
       },
-      // The lowest possible boot id, so that any beacon with this identity counts as a duplicate.
+      // A beacon with this node's key and a later boot id is reported as a duplicate of this node.
+      // This listener sends nothing itself, so use the lowest possible boot id to report every such
+      // beacon.
       boot: makeBoot(0, new Uint8Array(0)),
       isSilent: true,
     },

@@ -1,4 +1,7 @@
-/** The daemon's beacon, built from the node's identity, membership and configuration. */
+/**
+ * Sets up the daemon's LAN discovery announcements (beacons) from the node's identity, membership
+ * and configuration.
+ */
 
 import { type Address, addressText, splitHostPort } from '../../../lib/ip-address.ts';
 import { version } from '../../../lib/version.ts';
@@ -122,7 +125,10 @@ export class LocalBeacon {
       }));
   }
 
-  /** The channel by which a member's beacons arrive, or undefined if the beacon is not running. */
+  /**
+   * How a member's beacons reach this node: by multicast, by unicast or not at all. Undefined if
+   * LAN discovery is not running.
+   */
   beaconChannelOf(nodeId: string): BeaconReception | undefined {
     if (this.#service === null) return undefined;
     const node = this.view().nodes.find(({ id }) => id === nodeId);
@@ -146,8 +152,9 @@ export class LocalBeacon {
   }
 
   /**
-   * Returns the signer for beacons. Its membership proof keys are derived from the gossip keys, so
-   * anyone can forge a proof if gossip is unencrypted.
+   * Returns the signer for beacons. A beacon proves cluster membership with an HMAC whose key is
+   * derived from the gossip encryption key. If gossip is not encrypted, anyone can therefore forge
+   * that proof.
    */
   #currentSigner(): BeaconSigner {
     const { config, identity, membership, beaconCrypto } = this.#context;
@@ -160,8 +167,9 @@ export class LocalBeacon {
   }
 
   /**
-   * Returns the node descriptor. The object stays the same while the content is unchanged, so that
-   * the announcer does not split and hash it again.
+   * Returns this node's hardware profile (descriptor), which peers can request. The same object is
+   * returned while the content is unchanged, because `Announcer` hashes and splits every new
+   * object.
    */
   #currentDescriptor(): JsonObject | null {
     const measured = this.#deps.measured();
@@ -190,8 +198,9 @@ export class LocalBeacon {
   }
 
   /**
-   * Returns the peers to probe by unicast. They come from the settings, the membership file and
-   * gossip, whose member list survives restarts.
+   * Returns the addresses to contact by unicast in case multicast does not reach them. They come
+   * from the `beacon.peers` setting, the known controllers and the gossip member list, which
+   * survives restarts.
    */
   #peers(): readonly Address[] {
     const { identity, membership } = this.#context;
@@ -222,8 +231,8 @@ export class LocalBeacon {
 }
 
 /**
- * Builds a signer.
- * @param keys The gossip keys. If there are none, proofs use an empty key and authenticate nothing.
+ * Builds the signer that signs beacons and adds an HMAC to prove cluster membership.
+ * @param keys The gossip keys. If there are none, the HMAC uses an empty key and proves nothing.
  */
 export function createBeaconSigner(
   crypto: BeaconCrypto,

@@ -40,7 +40,10 @@ export async function openAgentServer(
 export class AgentRpcServer {
   readonly #options: AgentServerOptions;
   readonly #sockets = new Set<Socket>();
-  /** Separate limits, so that a flood of new connections cannot evict an authenticated client. */
+  /**
+   * Unauthenticated and authenticated connections have separate limits, so that a flood of new
+   * connections cannot evict an authenticated client.
+   */
   readonly #unauthenticated = new ConnectionLimit(rpcLimits.connectionsMax);
   readonly #authenticated = new ConnectionLimit(rpcLimits.connectionsMax);
   readonly #authThrottle: AuthThrottle;

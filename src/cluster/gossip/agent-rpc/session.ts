@@ -1,5 +1,6 @@
 /**
- * The server side of one agent RPC connection.
+ * The server side of one connection of Serf's agent RPC, the protocol with which the `serf` CLI
+ * controls a node.
  *
  * States: awaiting `handshake`, awaiting `auth`, authenticated. Other commands run only in the last
  * state. Before authentication, any failed command except `handshake` closes the connection.
@@ -41,7 +42,10 @@ import type { AgentEvent, AgentOperations } from '../node/agent.ts';
 const nanosecondsPerMs = 1e6;
 const emptyBody = new Uint8Array(0);
 
-/** Zero-value response bodies for the commands that have one. */
+/**
+ * Empty response bodies, by command. Clients expect a body for these commands even in an error
+ * response.
+ */
 const emptyResponses: Readonly<Partial<Record<RpcCommand, Uint8Array>>> = {
   join: encode(rpcJoinResponse, rpcJoinResponse.empty()),
   members: encode(membersResponse, membersResponse.empty()),
@@ -78,7 +82,10 @@ export class Session {
   readonly #deps: SessionDeps;
   #hasHandshake = false;
   #isAuthenticated = false;
-  /** Unsubscribe functions of streams and monitors, by the sequence number of their request. */
+  /**
+   * Functions that end the client's event and log subscriptions, by the sequence number of their
+   * request.
+   */
   readonly #subscriptions = new Map<number, () => void>();
   /** Queries that were streamed to the client and that it may respond to. */
   readonly #pendingQueries = new Map<number, IncomingQuery>();
@@ -254,8 +261,8 @@ export class Session {
         responded: (from, responsePayload) => emit('response', from, responsePayload),
       },
     );
-    // Wait one tick before confirming, so that an invalid query, which rejects immediately, gets an
-    // error response instead.
+    // An invalid query rejects immediately. Wait one turn of the event loop before confirming that
+    // the query has started, so that such a query gets an error response instead.
     await Promise.race([ended, nextTick()]);
     this.#send(seq, '', emptyBody);
     isConfirmed = true;

@@ -18,8 +18,8 @@ const collection = 'settings';
 const id = 'gossip_key_change';
 
 /**
- * The marker that a rotation is due. Commit it with the node's removal, so that it survives a
- * crash.
+ * A store write which records that the key must be rotated. Commit it together with a node's
+ * removal, so that the rotation still happens if the controller crashes.
  */
 export const keyRotationDue: Write = {
   kind: 'document.put',
@@ -32,7 +32,10 @@ export interface GossipKeyRotationDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly log: Log;
-  /** The current keys, or null if they come from a setting or gossip is unencrypted. */
+  /**
+   * The current keys. Null if they cannot be rotated, because the configuration sets the key or
+   * gossip is not encrypted.
+   */
   keys(): readonly string[] | null;
   newKey(): string;
   /** Persists the keys and applies them on this node. The first is the primary key. */

@@ -1,4 +1,7 @@
-/** The operations behind Serf's agent RPC commands. */
+/**
+ * Implements the commands of Serf's agent RPC, the protocol with which the `serf` CLI controls a
+ * node.
+ */
 import { MusterError } from '../../../lib/errors.ts';
 import type { Address } from '../../../lib/ip-address.ts';
 import type { Log } from '../../../lib/ports/log.ts';
@@ -85,7 +88,9 @@ export class AgentOperations {
       );
   }
 
-  /** Resolves with the number of nodes that responded. */
+  /**
+   * Joins a cluster through the given addresses. Resolves with the number of nodes that responded.
+   */
   async join(addresses: readonly string[], { replay }: { readonly replay: boolean }) {
     const { serf, resolve, log } = this.#deps;
     log.info('agent RPC: joining nodes', { addresses });
@@ -107,7 +112,7 @@ export class AgentOperations {
     await serf().setTags(new Map([...retained, ...set]));
   }
 
-  /** Throws PAYLOAD_TOO_LARGE. */
+  /** Broadcasts a user event to all nodes. Throws PAYLOAD_TOO_LARGE. */
   sendEvent(name: string, payload: Uint8Array, canCoalesce: boolean): void {
     this.#deps.serf().sendEvent(name, payload, canCoalesce);
   }
@@ -130,7 +135,9 @@ export class AgentOperations {
     await this.#deps.serf().query(request, callbacks);
   }
 
-  /** Throws PAYLOAD_TOO_LARGE, TIMEOUT. */
+  /**
+   * Responds to a query. Throws PAYLOAD_TOO_LARGE, or TIMEOUT if the query's deadline has passed.
+   */
   respond(query: IncomingQuery, payload: Uint8Array): void {
     this.#deps.serf().respond(query, payload);
   }

@@ -22,13 +22,22 @@ import { makePacket, openPacket } from '../model/wire/packet.ts';
 import type { WireSettings } from '../model/wire/settings.ts';
 import { decode, encodeMessage } from '../model/wire/struct.ts';
 
-/** Send times from the start of a probe. Unanswered checks are resent to tolerate packet loss. */
+/**
+ * When to send the checks, in ms from the start of the probe. Checks without a response are sent
+ * again at each of these times, to tolerate packet loss.
+ */
 const sendDelaysMs = [0, 400, 1000];
 const timeoutMsDefault = 2500;
 const nanosecondsPerMs = 1e6;
-/** Size of the large test datagram, which is the most that memberlist sends. */
+/**
+ * Size of the large test datagram. It equals the largest packet that the gossip protocol normally
+ * sends.
+ */
 const largeBytes = 1400;
-/** Approximate overhead of encryption and the query fields around the padding. */
+/**
+ * Approximate bytes that encryption and the query's fields add. The rest of the large datagram is
+ * padding.
+ */
 const overheadBytes = 300;
 /**
  * Number of other members that also relay each response, so that it can arrive even if the direct
@@ -39,7 +48,10 @@ const relays = 2;
 export interface ProbeTarget {
   readonly name: string;
   readonly address: Address;
-  /** True if the target is the local node, for which the reverse reachability check is skipped. */
+  /**
+   * True if the target is the local node. The check that the target can reach the local node is
+   * then skipped.
+   */
   readonly isOwn?: boolean;
 }
 
@@ -63,8 +75,8 @@ export interface GossipProbeDeps {
     readonly gossipPort: number | null;
   };
   /**
-   * Lamport time for the queries. It must be close to the cluster's, or they are dropped as too
-   * old.
+   * The logical timestamp (Lamport time) to put in the queries. Members drop a query whose
+   * timestamp is far behind their own clock, so this must be close to the cluster's current value.
    */
   readonly queryTime: number;
   /** How long to wait for responses. */

@@ -1,8 +1,10 @@
 /**
- * Runs the daemon's Serf node and restarts it when necessary.
+ * Runs the daemon's gossip node, which implements HashiCorp's Serf protocol, and restarts it when
+ * necessary.
  *
- * `GossipSupervisor` is stopped, running, or waiting to reopen after a restart or a lost name conflict.
- * It has at most one Serf node at a time, and runs its background tasks sequentially.
+ * `GossipSupervisor` is stopped, running, or waiting to start Serf again. It waits after a restart,
+ * or after the cluster has decided that another machine owns this node's name. It has at most one
+ * Serf node at a time, and runs its background tasks sequentially.
  */
 
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
@@ -25,7 +27,10 @@ import type { IncomingQuery, Member, MemberChange } from '../model/serf/serf-typ
 import { type KeyRing, keyTexts, replaceKeys } from '../model/wire/key-ring.ts';
 import { type SerfHandlers, SerfNode } from './serf-node.ts';
 
-/** Shorter leave timeouts than Serf's defaults, because stopping the daemon waits for the leave. */
+/**
+ * Timeouts for announcing that this node is leaving. They are shorter than Serf's defaults, because
+ * the daemon cannot stop until the announcement is complete.
+ */
 const leaveTiming = { broadcastTimeoutMs: 2000, leavePropagateMs: 200 };
 export const defaultGossipPort = 7946;
 
@@ -34,11 +39,17 @@ interface GossipDeps {
   changed(change: MemberChange, member: Member): void;
   /** Handlers for user events and queries. */
   readonly handlers: Required<Pick<SerfHandlers, 'userEvent' | 'query'>>;
-  /** The channel by which a member's beacons arrive, or undefined if the beacon is not running. */
+  /**
+   * How a member's LAN discovery announcements (beacons) reach this node: by multicast, by unicast
+   * or not at all. Undefined if LAN discovery is not running.
+   */
   beaconChannelOf(nodeId: string): BeaconReception | undefined;
-  /** Additional seed addresses, learned from beacons. */
+  /** Additional addresses through which to join the cluster, found by LAN discovery. */
   extraSeeds(): readonly Address[];
-  /** Called when a key query changed the keyring. Keys are in base64, primary key first. */
+  /**
+   * Called when a request from a gossip member has changed the encryption keys. The keys are in
+   * base64, primary key first.
+   */
   keysChanged(keys: readonly string[]): void;
 }
 
@@ -141,13 +152,17 @@ export class Gossip {
 
   /** Removes a failed or left member from the member lists of all nodes. */
   prune(name: string): void {
-    // Defer to avoid re-entering Serf, because this is called from member event handlers.
+    // This method is called from Serf's member event handlers, while Serf is still processing the
+    // event. Defer the removal until Serf has finished.
     setImmediate(() => {
       void this.serf?.removeMember(name, { prune: true }).catch(() => {});
     });
   }
 
-  /** Tries to join immediately if this node is alone. Called when a control link opens. */
+  /**
+   * Tries to join the gossip pool immediately if this node knows no other live member. Called when
+   * the node connects to the controller, because the network then evidently works.
+   */
   joinIfAloneNow(): void {
     this.#supervisor.checkNow();
   }
@@ -162,8 +177,9 @@ export class Gossip {
     if (this.#keyRing === null || keys.length === 0) return;
     const [previous = ''] = keyTexts(this.#keyRing);
     replaceKeys(this.#keyRing, keys);
-    // If the new keyring lacks the previous primary key, this node missed a key rotation. Restart,
-    // because its member list may still contain removed nodes.
+    // If the new keys do not include the previous primary key, this node missed a key rotation.
+    // Keys are rotated when a node is removed, so the member list may still contain removed nodes.
+    // Restart gossip to discard that list.
     if (!keys.includes(previous)) this.#supervisor.restart();
   }
 
@@ -235,7 +251,10 @@ export class Gossip {
 
 /** Interval for checking whether the local address has changed and whether the node is alone. */
 const watchMs = 5000;
-/** Delay before rejoining after a lost name conflict. It exceeds the failure detection time. */
+/**
+ * How long to wait before rejoining after the cluster has decided that another address owns this
+ * node's name. The delay is long enough for the members to detect that the other address is dead.
+ */
 const nameLostMs = 15_000;
 
 interface GossipKeeperDeps {
@@ -252,8 +271,9 @@ interface GossipKeeperDeps {
 }
 
 /**
- * Keeps this node in the gossip pool. Retries joining while the node is alone, and restarts Serf
- * when the machine's address changes or the node loses a name conflict.
+ * Keeps this node in the gossip pool. Retries joining while the node knows no other live member.
+ * Restarts Serf when the machine's address changes, or when the cluster decides that another
+ * address owns this node's name.
  */
 export class GossipSupervisor {
   readonly #deps: GossipKeeperDeps;
@@ -262,9 +282,12 @@ export class GossipSupervisor {
   #cancelTimer: () => void = () => {};
   #isStopped = true;
   #taskCount = 0;
-  /** Delay before the next check, counted from when all tasks have finished. */
+  /**
+   * Delay before the next periodic check (`#watch`), counted from when all background tasks have
+   * finished.
+   */
   #nextWatchMs = watchMs;
-  /** The tail of the task queue, which `stop` awaits. */
+  /** Resolves when all queued background tasks have finished. `stop` awaits it. */
   #tasks: Promise<void> = Promise.resolve();
 
   constructor(deps: GossipKeeperDeps) {
@@ -288,8 +311,8 @@ export class GossipSupervisor {
     if (this.#isStopped) return;
     this.#isStopped = true;
     this.#cancelTimer();
-    // The first close aborts a pending join. The second closes any Serf node that a queued task
-    // opened in the meantime.
+    // Close twice. The first call aborts a join that is in progress, so that the background tasks
+    // can finish. One of those tasks may start a new Serf node, which the second call closes.
     await this.#close(true);
     await this.#tasks;
     await this.#close(true);
@@ -331,7 +354,8 @@ export class GossipSupervisor {
     const serf = this.#serf;
     this.#serf = null;
     if (serf === null) return;
-    // If the leave fails, peers detect the node as failed instead.
+    // Ignore a failure to announce the leave. The other members then mark this node as failed
+    // instead.
     if (shouldLeave) await serf.leave().catch(() => {});
     await serf.stop();
   }
@@ -382,8 +406,9 @@ export class GossipSupervisor {
   }
 
   /**
-   * Rejoins after a delay when this node has lost a name conflict. If this machine changed address,
-   * the conflict is with its own old entry, which the other members must first declare dead.
+   * Called when the cluster has decided that another address owns this node's name. If this machine
+   * has changed its address, that other address is its own old entry. Rejoin after a delay, so that
+   * the other members have time to declare the old entry dead.
    */
   #nameLost(serf: SerfNode): void {
     if (this.#serf !== serf || this.#isStopped) return;

@@ -35,7 +35,10 @@ export interface SerfHandlers {
   query?(query: IncomingQuery): void;
   /** The keyring changed and should be persisted. */
   keysChanged?(): void;
-  /** This node lost a name conflict and has stopped participating. */
+  /**
+   * Another node uses the same name, and the members voted for that node. This node has stopped
+   * gossiping.
+   */
   nameLost?(): void;
 }
 
@@ -47,7 +50,10 @@ export interface SerfNodeDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly handlers: SerfHandlers;
-  /** Null disables the snapshot. */
+  /**
+   * The file in which known members are saved, so that the node can rejoin after a restart. Null
+   * disables it.
+   */
   readonly snapshotFile: SnapshotFile | null;
   /** Rejoin the nodes in the snapshot even after a graceful leave. */
   readonly rejoinAfterLeave?: boolean;
@@ -66,7 +72,10 @@ export class SerfNode {
   #cancelTimer: () => void = () => {};
   #timerAt = Infinity;
   #lastRequest = 0;
-  /** Incoming streams that await a response, by exchange id. */
+  /**
+   * Incoming TCP connections that await a response, by the id under which the state machine knows
+   * the request.
+   */
   readonly #requests = new Map<number, ByteStream>();
   #isRunning = false;
   #left: (() => void) | undefined;
@@ -113,7 +122,10 @@ export class SerfNode {
     await this.#snapshotWritten;
   }
 
-  /** Leaves gracefully, and resolves when the leave has propagated. Call `stop` afterwards. */
+  /**
+   * Announces that this node is leaving, and resolves when the announcement has had time to reach
+   * the other members. Call `stop` afterwards.
+   */
   async leave(): Promise<void> {
     const serf = this.#running();
     if (serf.state !== 'alive') return;
@@ -143,7 +155,10 @@ export class SerfNode {
     return this.#serf?.roundTripMs(a, b);
   }
 
-  /** A node's network coordinate, or undefined if it is unknown. */
+  /**
+   * A node's network coordinate, from which round-trip times are estimated. Undefined if it is
+   * unknown.
+   */
   coordinateOf(name: string): Coordinate | undefined {
     return this.#serf?.coordinateOf(name);
   }
@@ -179,7 +194,7 @@ export class SerfNode {
     await this.#await<void>((done) => serf.setTags(tags, done));
   }
 
-  /** Throws PAYLOAD_TOO_LARGE. */
+  /** Broadcasts a user event to all nodes. Throws PAYLOAD_TOO_LARGE. */
   sendEvent(name: string, payload: Uint8Array, canCoalesce = true): void {
     const serf = this.#running();
     this.#command(() => serf.sendEvent(name, payload, canCoalesce));
@@ -215,19 +230,24 @@ export class SerfNode {
     return { acks, responses };
   }
 
-  /** Throws PAYLOAD_TOO_LARGE, TIMEOUT. */
+  /**
+   * Responds to a query. Throws PAYLOAD_TOO_LARGE, or TIMEOUT if the query's deadline has passed.
+   */
   respond(query: IncomingQuery, payload: Uint8Array): void {
     const serf = this.#running();
     this.#command(() => serf.respond(query, payload));
   }
 
-  /** Force-leaves a failed member. With `prune`, also removes it from the member list. */
+  /**
+   * Marks a failed member as having left, so that nodes stop trying to reconnect to it (`serf
+   * force-leave`). With `prune`, also removes it from the member list.
+   */
   async removeMember(name: string, { prune = false } = {}): Promise<void> {
     const serf = this.#running();
     await this.#await<void>((done) => serf.removeMember(name, prune, done));
   }
 
-  /** Changes or lists the keys of all nodes. */
+  /** Changes or lists the gossip encryption keys on all nodes. */
   async changeKeys(
     operation: KeyOperation,
     key: Uint8Array = new Uint8Array(0),
@@ -243,8 +263,8 @@ export class SerfNode {
   }
 
   /**
-   * Runs a command and waits for its callback. Rejects if the node first stops or loses a name
-   * conflict.
+   * Runs a command and waits for its callback. Rejects if, before the callback runs, this node
+   * stops or has to give up its name to another node.
    */
   #await<Result>(command: (done: (result: Result) => void) => void): Promise<Result> {
     return new Promise<Result>((resolve, reject) => {
@@ -365,8 +385,8 @@ export class SerfNode {
   }
 
   /**
-   * Writes to the snapshot file, one write at a time. A failure is only logged, because the
-   * snapshot is an optimisation.
+   * Writes to the snapshot file, one write at a time. A failure is only logged, because the file
+   * merely helps the node to rejoin after a restart.
    */
   #writeSnapshot({ text, replaces }: { text: string; replaces: boolean }): void {
     const { snapshotFile, log } = this.#deps;

@@ -1,4 +1,7 @@
-/** Message types, limits, request decoding and event filters for Serf's agent RPC. */
+/**
+ * Message types, limits, request decoding and event filters for Serf's agent RPC, the protocol with
+ * which the `serf` CLI controls a node.
+ */
 import { concatBytes } from '../../../../lib/bytes.ts';
 import { coordinateRecord } from '../serf/messages.ts';
 import { MsgpackReader } from '../wire/msgpack.ts';
@@ -122,7 +125,10 @@ export const queryRecord = struct(
   { id: 'ID' },
 );
 export const logRecord = struct({ log: text });
-/** A record of a running query. `type` is `ack`, `response` or, finally, `done`. */
+/**
+ * A message that reports the progress of a query to the client. `type` is `ack` or `response` for
+ * each node's reply, and `done` when the query has ended.
+ */
 export const queryResponseRecord = struct({ type: text, from: text, payload: bytes });
 
 /** Limits of the agent RPC, and what happens when each is reached. */
@@ -134,7 +140,10 @@ export const rpcLimits = {
    * connection.
    */
   unauthenticatedRequestBytesMax: 1 << 10,
-  /** Authenticated connections, and separately unauthenticated ones. At the limit, the oldest is closed. */
+  /**
+   * Maximum number of connections. Authenticated and unauthenticated connections are counted
+   * separately. At the limit, the oldest is closed.
+   */
   connectionsMax: 64,
   /** Requests before the client has authenticated. A further request closes the connection. */
   unauthenticatedRequestsMax: 8,
@@ -142,22 +151,30 @@ export const rpcLimits = {
   authenticateMs: 5000,
   /** Time for a rejected client to close the connection before the node closes it. */
   goodbyeMs: 1000,
-  /** Streams and monitors per connection. Further ones are rejected. */
+  /**
+   * Event subscriptions (`stream`) and log subscriptions (`monitor`) per connection. Further ones
+   * are rejected.
+   */
   subscriptionsMax: 16,
-  /** Queries per connection that await a response. At the limit, the oldest is evicted. */
+  /**
+   * Queries that were forwarded to one client and that it has not responded to yet. At the limit,
+   * the oldest is dropped.
+   */
   answerableQueriesMax: 256,
   /**
    * Bytes buffered for a slow client. At the limit, the connection is closed instead of dropping
    * records.
    */
   backlogBytesMax: 1 << 20,
-  /** Recent log lines replayed to a new monitor. Older lines are discarded. */
+  /**
+   * Number of recent log lines that a client receives when it subscribes to the log (`monitor`).
+   */
   logLinesMax: 256,
 } as const;
 
 /**
- * The next decoded item. Decoding cannot resume after an error, because bodies have no length
- * prefix.
+ * A decoded request, or an error. Messages have no length prefix, so after an error the start of
+ * the next request cannot be found and decoding stops.
  */
 export type NextRequest =
   | { readonly type: 'request'; readonly request: RpcRequest }

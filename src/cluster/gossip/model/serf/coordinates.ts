@@ -1,5 +1,6 @@
 /**
- * Serf's network coordinates (Vivaldi), which estimate the round-trip time between any two nodes.
+ * Serf's network coordinates, based on the Vivaldi algorithm. Each node has a position in a virtual
+ * space, and the distance between two positions estimates the round-trip time between those nodes.
  */
 import { concatBytes } from '../../../../lib/bytes.ts';
 import { randomFraction, type SwimRandom } from '../swim/random.ts';
@@ -141,7 +142,10 @@ export class Coordinates {
   }
 }
 
-/** Version byte at the start of a ping ack's payload. */
+/**
+ * Nodes send their coordinate in the ack to a ping. This is the version byte at the start of that
+ * payload.
+ */
 const pingVersion = 1;
 
 /** Caches the coordinates received in ping acks, to estimate round-trip times between nodes. */

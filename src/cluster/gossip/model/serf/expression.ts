@@ -9,9 +9,9 @@ import { serfLimits } from '../wire/limits.ts';
 /** RE2 rejects repetition counts above this value, including the product of nested counts. */
 const repeatMax = 1000;
 /**
- * Expressions that expand to more than this length are rejected without compiling them.
- * `expressionSizeMax` can be checked only after compilation, so this limit bounds the cost of
- * compiling.
+ * Limit on the length of an expression with its repetitions, such as `a{100}`, written out. The
+ * real size limit (`expressionSizeMax`) can be checked only after compiling, which can be
+ * expensive. This limit rejects very large expressions before that.
  */
 const expandedLengthMax = 50 * serfLimits.expressionSizeMax;
 

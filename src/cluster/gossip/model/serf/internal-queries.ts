@@ -84,7 +84,7 @@ export interface KeyResult {
   readonly messages: ReadonlyMap<string, string>;
   /** For `list-keys`: the number of nodes on which each base64 key is installed. */
   readonly keys: ReadonlyMap<string, number>;
-  /** The number of nodes on which each key is primary. Old agents do not report this. */
+  /** The number of nodes on which each key is primary. Old versions of Serf do not report this. */
   readonly primaryKeys: ReadonlyMap<string, number>;
 }
 
@@ -138,7 +138,10 @@ function toBase64(bytes: Uint8Array): string {
   return btoa(String.fromCharCode(...bytes));
 }
 
-/** Encodes this node's record of the member whose name is in conflict, or nil if there is none. */
+/**
+ * Builds the response to a query that asks which address owns a disputed node name. It contains
+ * this node's record of the member with that name, or nil if there is none.
+ */
 export function encodeConflictResponse(entry: MemberEntry | undefined): Uint8Array {
   if (entry === undefined) return Uint8Array.of(serfTypes.conflictResponse, 0xc0);
   const { name, address, tags, status, versions } = entry.member;
@@ -153,8 +156,8 @@ export function encodeConflictResponse(entry: MemberEntry | undefined): Uint8Arr
 }
 
 /**
- * Tallies the vote on a name conflict. A response counts for this node if it maps the disputed name
- * to this node's address.
+ * When two nodes use the same name, each asks the members which address owns it. This class counts
+ * the responses. A response is a vote for this node if it contains this node's address.
  */
 export class ConflictVotes {
   readonly #localAddress: Address;
@@ -175,8 +178,8 @@ export class ConflictVotes {
   }
 
   /**
-   * Whether this node must give up its name: responses arrived, but no majority of them supports
-   * it.
+   * Whether this node must give up its name. That is the case if at least one member responded and
+   * this node did not get a majority of the votes.
    */
   get isLost(): boolean {
     return this.#votes > 0 && this.#matching < Math.floor(this.#votes / 2) + 1;

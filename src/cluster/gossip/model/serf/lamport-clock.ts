@@ -9,7 +9,8 @@ export class LamportClock {
   readonly #jumpBudget = new TokenBucket(serfLimits.clockLeapPerSecond, serfLimits.clockLeapMax, 0);
 
   /**
-   * @param now Returns the current time in ms (`Timers.now`), which is used to rate-limit jumps.
+   * @param now Returns the current time in ms (`Timers.now`). It is used to limit how fast
+   *   timestamps from other nodes can advance this clock.
    */
   constructor(now: () => number) {
     this.#now = now;

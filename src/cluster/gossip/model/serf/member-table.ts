@@ -98,7 +98,10 @@ export class MemberTable {
     this.#deps.changed(hasLeft ? 'leave' : 'failed', entry);
   }
 
-  /** Applies a join intent. Returns true if it is new and should be rebroadcast. */
+  /**
+   * Applies a node's announcement that it is joining. Returns true if it is new and should be
+   * rebroadcast.
+   */
   joinIntent({ lTime, node }: JoinIntent): boolean {
     const { clock, timers } = this.#deps;
     if (!clock.witness(lTime)) return false;
@@ -112,7 +115,10 @@ export class MemberTable {
     return true;
   }
 
-  /** Applies a leave intent. Returns true if it is new and should be rebroadcast. */
+  /**
+   * Applies an announcement that a node is leaving. Returns true if it is new and should be
+   * rebroadcast.
+   */
   leaveIntent({ lTime, node, prune }: LeaveIntent): boolean {
     const { clock, timers, name, isLeaving, refuteLeave, changed } = this.#deps;
     if (!clock.witness(lTime)) return false;
@@ -135,7 +141,10 @@ export class MemberTable {
     return true;
   }
 
-  /** Removes a member. If it is still leaving, waits for the leave to propagate first. */
+  /**
+   * Removes a member from the list. If the member is still leaving, first waits until its
+   * announcement has had time to reach all nodes.
+   */
   #prune(entry: MemberEntry): void {
     const { timers, timing } = this.#deps;
     const isLeaving = entry.member.status === 'leaving';
@@ -155,7 +164,10 @@ export class MemberTable {
     entry.member = { ...entry.member, status };
   }
 
-  /** Removes failed and left members, and buffered intents, whose timeout has expired. */
+  /**
+   * Removes members that failed or left long enough ago, and old announcements about nodes that
+   * never appeared.
+   */
   reap(): void {
     const { timers, timing } = this.#deps;
     for (const entry of this.all()) {
@@ -169,8 +181,9 @@ export class MemberTable {
   }
 
   /**
-   * Picks a failed member to reconnect to, or none. The choice is random, so that the cluster as a
-   * whole tries each failed member about once per reconnect interval.
+   * Picks a failed member to reconnect to, or none. Every node calls this once per reconnect
+   * interval. Each picks a member only with a certain probability, so that the cluster as a whole
+   * tries each failed member about once per interval.
    */
   pickForReconnect(): MemberEntry | undefined {
     const { random } = this.#deps;
@@ -188,12 +201,16 @@ interface Intent {
 }
 
 /**
- * Buffers intents for unknown nodes, because an intent can arrive before the node's alive message.
+ * Stores join and leave announcements (intents) about nodes that are not in the member list yet.
+ * Gossip is unordered, so such an announcement can arrive before the message that adds the node.
  */
 class Intents {
   readonly #byNode = new Map<string, Intent>();
 
-  /** Stores an intent. Returns true if it is newer than the buffered one. */
+  /**
+   * Stores an announcement, unless one that is at least as new is stored for the node. Returns true
+   * if it was stored.
+   */
   note(node: string, intent: Intent): boolean {
     const known = this.#byNode.get(node);
     if (known !== undefined && intent.lTime <= known.lTime) return false;

@@ -34,13 +34,16 @@ export const serfTypes = {
 /** Flags of queries and responses. */
 export const queryFlags = { ack: 1, noBroadcast: 2 } as const;
 
-/** Announces that `node` intends to be a member as of `lTime`. */
+/**
+ * Announces that `node` is deliberately joining the cluster. `lTime` is a logical timestamp
+ * (Lamport time).
+ */
 export const joinIntent = struct({ lTime: uint53, node: text });
 export type JoinIntent = Infer<typeof joinIntent>;
 
 /**
- * Announces that `node` is leaving or was force-left. With `prune`, it is also removed from the
- * list.
+ * Announces that `node` is leaving, or that an operator has marked it as having left. With `prune`,
+ * the node is also removed from the member list.
  */
 export const leaveIntent = struct({ lTime: uint53, node: text, prune: boolean });
 export type LeaveIntent = Infer<typeof leaveIntent>;
@@ -99,7 +102,10 @@ export const relayHeader = struct({
 /** A query filter: the tag's value must match the regular expression. */
 export const tagFilter = struct({ tag: text, expr: text });
 
-/** A member record, sent in response to a name conflict query. */
+/**
+ * A member record. A node sends it in response to a query that asks which address owns a disputed
+ * name.
+ */
 export const memberRecord = struct({
   name: text,
   addr: bytes,
@@ -137,7 +143,10 @@ export const keyResponse = struct({
   primaryKey: text,
 });
 
-/** A Vivaldi network coordinate, in seconds. */
+/**
+ * A node's position in the virtual space that estimates round-trip times (see coordinates.ts), in
+ * seconds.
+ */
 export const coordinateRecord = struct({
   vec: list(float),
   error: float,

@@ -193,7 +193,10 @@ export class Queries {
     this.#relay(incoming, message);
   }
 
-  /** Relays copies of a response through other members, if there are enough of them. */
+  /**
+   * Also sends a response through `relayFactor` other members, in case the direct packet is lost.
+   * Does nothing if the cluster has too few members.
+   */
   #relay({ relayFactor, address, from }: IncomingQuery, message: Uint8Array): void {
     const { name, members, random, swim } = this.#deps;
     if (relayFactor === 0 || members.size < relayFactor + 1) return;
@@ -266,7 +269,10 @@ interface OpenQuery {
   readonly responses: Set<string>;
 }
 
-/** This node's queries that still accept responses, by Lamport time. */
+/**
+ * The queries that this node has sent and that still accept responses, by logical timestamp
+ * (Lamport time).
+ */
 class OpenQueries {
   readonly #timers: Timers;
   readonly #open = new Map<number, OpenQuery>();
@@ -291,7 +297,10 @@ class OpenQueries {
     query?.handlers.ended?.();
   }
 
-  /** Delivers at most one ack and one response per node, since relaying creates duplicates. */
+  /**
+   * Delivers a node's ack or response to the query's handlers. Copies can also arrive through other
+   * members, so only the first ack and the first response of each node are delivered.
+   */
   handle({ lTime, id, flags, from, payload }: QueryResponseMessage): void {
     const query = this.#open.get(lTime);
     if (query === undefined || query.id !== id) return;

@@ -39,30 +39,38 @@ export type SerfOutput =
       readonly canCoalesce: boolean;
     }
   | { readonly type: 'query'; readonly query: IncomingQuery }
-  /** The keyring changed and should be persisted. */
+  /** The encryption keys changed and should be persisted. */
   | { readonly type: 'keys' }
   | { readonly type: 'snapshot'; readonly text: string; readonly replaces: boolean }
-  /** The graceful leave has propagated. */
+  /** This node's announcement that it is leaving has had time to reach the other members. */
   | { readonly type: 'left' }
-  /** This node lost a name conflict vote. The state machine has stopped. */
+  /**
+   * Another node uses the same name, and the members voted for that node. The state machine has
+   * stopped.
+   */
   | { readonly type: 'nameLost' };
 
 /** Serf's defaults, in ms. */
 export const serfTiming = {
   /** Maximum time to wait for a leave, force-leave or tag update to be broadcast. */
   broadcastTimeoutMs: 5000,
-  /** How long a leaving node keeps responding while its leave propagates. */
+  /** How long a leaving node keeps responding, so that its announcement can reach all members. */
   leavePropagateMs: 1000,
   reapIntervalMs: 15_000,
   reconnectIntervalMs: 30_000,
-  /** How long reconnection to a failed node is attempted before the node is reaped. */
+  /**
+   * How long nodes try to reconnect to a failed member before they remove it from the member list.
+   */
   reconnectTimeoutMs: 24 * 3_600_000,
   /** How long a node that left stays in the member list. */
   tombstoneTimeoutMs: 24 * 3_600_000,
   recentIntentTimeoutMs: 5 * 60_000,
   /** Changes within this window are written to the snapshot in one batch. */
   snapshotDelayMs: 500,
-  /** The default query timeout is this × the gossip interval × ⌈log10(nodes + 1)⌉. */
+  /**
+   * The default query timeout is `queryTimeoutMultiplier` × the gossip interval × ⌈log10(nodes +
+   * 1)⌉.
+   */
   queryTimeoutMultiplier: 16,
 } as const;
 export type SerfTiming = { readonly [K in keyof typeof serfTiming]: number };
@@ -77,7 +85,9 @@ export interface SerfOptions {
   readonly random: SwimRandom;
   /** The memberlist and Serf protocol versions to use, each from 2 to 5. */
   readonly versions?: Partial<Versions>;
-  /** Null disables the snapshot. */
+  /**
+   * The saved list of known members, which lets the node rejoin after a restart. Null disables it.
+   */
   readonly snapshot: Snapshot | null;
   /** Maximum encoded size of a user event, up to `serfLimits.userEventBytesMax`. */
   readonly userEventBytesMax?: number;
@@ -127,7 +137,10 @@ export interface MemberEntry {
   member: Member;
   /** The IP address bytes as received. */
   ip: Uint8Array;
-  /** Lamport time of the member's last join or leave announcement (intent). */
+  /**
+   * The logical timestamp (Lamport time) of the member's last announcement that it is joining or
+   * leaving.
+   */
   statusLTime: number;
   /** The `Timers.now` time at which the member failed or left. */
   departedAtMs: number;

@@ -1,11 +1,14 @@
 /**
- * The Serf state machine, which adds tags, user events, queries and intents to SWIM.
+ * The Serf state machine, which adds tags, user events, queries and intents to the SWIM membership
+ * protocol. An intent is a broadcast which announces that a node is deliberately joining or
+ * leaving.
  *
  * States:
  * - `alive`: the initial state, in which the node participates fully.
- * - `leaving`: `leave` was called, and the leave is propagating.
- * - `left`: the leave has propagated.
- * - `nameLost`: the node lost a name conflict vote and ignores all input.
+ * - `leaving`: `leave` was called, and the announcement is spreading.
+ * - `left`: the announcement has had time to reach all members.
+ * - `nameLost`: the members voted that another node owns this node's name. The node ignores all
+ *   input.
  *
  * Invariants: the node never returns to `alive`, and only an `alive` node broadcasts join intents
  * or reconnects to failed members.
@@ -83,7 +86,10 @@ export class Serf {
   #state: SerfState = 'alive';
   #isSnapshotDue = false;
   #isResolvingConflict = false;
-  /** Number of joins in progress that ignore earlier user events. */
+  /**
+   * Number of joins in progress that were started with `ignoreOld`. While it is above 0, user
+   * events from before the join are not delivered.
+   */
   #joinsIgnoringOld = 0;
   #malformed = 0;
   #outbox: SerfOutput[] = [];
@@ -166,7 +172,10 @@ export class Serf {
     this.#queries.ignoreBefore(this.#queries.clock.time);
   }
 
-  /** Starts SWIM and the periodic reap and reconnect tasks. */
+  /**
+   * Starts SWIM and two periodic tasks: removing members that are long gone, and reconnecting to
+   * failed ones.
+   */
   start(now: number): void {
     this.#swim.start(now, encodeTags(this.#tags));
     this.#every(this.#timing.reapIntervalMs, () => this.#members.reap());
@@ -237,13 +246,16 @@ export class Serf {
     return this.#coordinates.roundTripMs(a === localName ? null : a, b === localName ? null : b);
   }
 
-  /** A node's network coordinate, or undefined if it is unknown. */
+  /**
+   * A node's network coordinate, from which round-trip times are estimated. Undefined if it is
+   * unknown.
+   */
   coordinateOf(name: string): Coordinate | undefined {
     return this.#coordinates.coordinateOf(name === this.#options.name ? null : name);
   }
 
   /**
-   * Joins a cluster by a push/pull exchange with each address.
+   * Joins a cluster by exchanging the full state with each address.
    * @param ignoreOld If true, user events from before the join are not delivered.
    */
   join(
@@ -254,7 +266,8 @@ export class Serf {
     if (ignoreOld) this.#joinsIgnoringOld += 1;
     this.#swim.join(addresses, (result) => {
       if (ignoreOld) this.#joinsIgnoringOld -= 1;
-      // Announce the join only while `alive`: it would cancel a leave that started in the meantime.
+      // This node may have started to leave while the join was in progress. Announcing the join
+      // would then cancel the leave, so announce it only in the `alive` state.
       if (result.contacted > 0 && this.#state === 'alive') this.#broadcastJoin();
       done(result);
     });
@@ -269,8 +282,8 @@ export class Serf {
   }
 
   /**
-   * Leaves gracefully: broadcasts a leave intent, leaves SWIM, waits for propagation, then emits
-   * `left`.
+   * Leaves the cluster gracefully. Announces the leave in Serf and then in SWIM, waits for the
+   * announcements to spread, and emits `left`.
    */
   leave(): void {
     if (this.#state !== 'alive') return;
@@ -294,8 +307,8 @@ export class Serf {
   }
 
   /**
-   * Force-leaves a failed member, so that nodes stop reconnecting to it. Calls `done` after the
-   * broadcast.
+   * Marks a failed member as having left, so that nodes stop trying to reconnect to it (`serf
+   * force-leave`). Calls `done` after the broadcast.
    * @param prune Also removes it from the member list.
    */
   removeMember(name: string, prune: boolean, done: () => void): void {
@@ -377,8 +390,8 @@ export class Serf {
       {
         responded: (from, payload) => {
           responses.add(from, payload);
-          // Close on the next timer run, because a response may arrive before `query` has returned,
-          // when `close` is not yet defined.
+          // Defer the call to `close`. This node's own response can arrive before `this.query` has
+          // returned, and `close` is not defined until then.
           if (responses.isComplete) this.#swim.timers.after(0, () => close());
         },
         ended: () => done(responses.result()),
@@ -448,8 +461,8 @@ export class Serf {
   }
 
   /**
-   * Records the Lamport clocks in the snapshot, and schedules a write if anything changed. An idle
-   * node therefore needs no timer.
+   * Copies the logical (Lamport) clocks into the snapshot, and schedules a write if the snapshot
+   * has changed. Writing on change instead of periodically means that an idle node needs no timer.
    */
   #scheduleSnapshot(): void {
     const { snapshot } = this.#options;
@@ -534,7 +547,7 @@ interface Deps {
   readonly queues: GossipQueues;
 }
 
-/** Encodes this node's Serf state for a push/pull exchange. */
+/** Encodes this node's Serf state for a full state sync with a peer (push/pull). */
 function encodeState({ clock, members, events, queries }: Deps): Uint8Array {
   return encodeMessage(serfTypes.pushPull, serfState, {
     lTime: clock.time,
@@ -547,25 +560,28 @@ function encodeState({ clock, members, events, queries }: Deps): Uint8Array {
 }
 
 /**
- * Merges a remote node's push/pull state. Returns false if it is malformed.
+ * Merges the Serf state that a peer sent in a full state sync. Returns false if it is malformed.
  * @param ignoreOldEvents If true, earlier user events are not delivered.
  */
 function mergeState(deps: Deps, state: Uint8Array, ignoreOldEvents: boolean): boolean {
   const decoded = decode(serfState, state, 1);
   if (state[0] !== serfTypes.pushPull || decoded.problem !== undefined) return false;
   const { lTime, eventLTime, queryLTime, statusLTimes, leftMembers, events } = decoded.value;
-  // Subtract one, because no message has been sent with the remote clocks' current values yet.
+  // Each of the peer's clocks holds the timestamp for its next message. The last timestamp that was
+  // actually used is one less.
   deps.clock.witness(lTime - 1);
   deps.events.clock.witness(eventLTime - 1);
   deps.queries.clock.witness(queryLTime - 1);
   const left = new Set(leftMembers);
-  // Treat each left member as a leave intent one tick after its last known intent, so that the
-  // leave counts as newer.
+  // The peer lists the members that have left, but not when they left. Apply a leave announcement
+  // (intent) for each, with a timestamp just after the member's last known announcement, so that
+  // the leave counts as newer.
   for (const node of left) {
     const intent = { lTime: (statusLTimes.get(node) ?? 0) + 1, node, prune: false };
     const isNew = deps.members.leaveIntent(intent);
-    // The member may have rejoined since it left. Rebroadcast the leave intent, so that the member
-    // receives it and can refute it.
+    // The peer reports that the member left, but this node still sees it running, so it may have
+    // rejoined. Rebroadcast the leave announcement, so that the member receives it and can correct
+    // it.
     if (isNew && deps.members.get(node)?.member.status === 'leaving') {
       deps.queues.intents.add(encodeMessage(serfTypes.leave, leaveIntent, intent));
     }
@@ -584,7 +600,10 @@ function mergeState(deps: Deps, state: Uint8Array, ignoreOldEvents: boolean): bo
   return true;
 }
 
-/** Serf's broadcast queues, in priority order: intents, queries, events. */
+/**
+ * Serf's broadcast queues, in priority order: join and leave announcements (intents), queries, user
+ * events.
+ */
 class GossipQueues {
   readonly intents: BroadcastQueue;
   readonly queries: BroadcastQueue;

@@ -1,8 +1,14 @@
-/** Reads and writes Serf's snapshot format. */
+/**
+ * Reads and writes Serf's snapshot file, which saves the known members so that a node can rejoin
+ * after a restart.
+ */
 import type { Address } from '../../../../lib/ip-address.ts';
 import { addressText } from '../../../../lib/ip-address.ts';
 
-/** The last Lamport time seen on each clock. */
+/**
+ * The last values of Serf's three logical (Lamport) clocks: for membership changes, user events and
+ * queries.
+ */
 export interface SnapshotClocks {
   readonly clock: number;
   readonly eventClock: number;
@@ -11,7 +17,8 @@ export interface SnapshotClocks {
 
 const noClocks: SnapshotClocks = { clock: 0, eventClock: 0, queryClock: 0 };
 /**
- * The file is compacted when it exceeds both this size and twice the estimated size of its nodes.
+ * The snapshot is an append-only log. It is rewritten with only the current state when it exceeds
+ * both this size and twice the estimated size of that state.
  */
 const compactBytesMin = 128 * 1024;
 const bytesPerNode = 128;

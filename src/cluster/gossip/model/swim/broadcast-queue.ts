@@ -5,7 +5,8 @@ interface Broadcast {
   readonly message: Uint8Array;
   readonly lengthBytes: number;
   /**
-   * A later message with the same key invalidates this one. Undefined if it is never invalidated.
+   * Queuing a later message with the same key removes this one. Undefined if no message can replace
+   * it.
    */
   readonly key: string | undefined;
   /** Insertion sequence number. */
@@ -25,7 +26,7 @@ const noop = (): void => {};
  */
 export class BroadcastQueue {
   readonly #transmitLimit: () => number;
-  /** Sorted by rank. */
+  /** The queued messages, in the order in which they will be sent (see `isBefore`). */
   readonly #pending: Broadcast[] = [];
   readonly #byKey = new Map<string, Broadcast>();
   #order = 0;
@@ -48,8 +49,8 @@ export class BroadcastQueue {
   }
 
   /**
-   * @param finished Called when the message reaches the transmit limit, is invalidated or is
-   *   dropped.
+   * Queues a message. A queued message with the same `key` is replaced.
+   * @param finished Called when the message has been sent often enough, is replaced or is dropped.
    */
   add(message: Uint8Array, key?: string, finished: () => void = noop): void {
     const replaced = key === undefined ? undefined : this.#byKey.get(key);
@@ -110,7 +111,9 @@ export class BroadcastQueue {
       for (const { lengthBytes } of run) freeBytes -= overheadBytes + lengthBytes;
       const tooLong = this.#pending[at];
       if (tooLong === undefined) break;
-      // Skip to the next message with the same transmit count that fits, or to the next count.
+      // This message does not fit in the packet. The queue is sorted by times sent and then by
+      // descending size, so search for the next message that is small enough or has been sent more
+      // often.
       const lengthBytes = freeBytes - overheadBytes;
       at = this.#indexOf({ transmits: tooLong.transmits, lengthBytes, order: Infinity });
     }

@@ -44,14 +44,17 @@ export function versionBytes({ pMin, pMax, pCur, dMin, dMax, dCur }: Versions): 
 export interface SwimMember {
   readonly name: string;
   address: Address;
-  /** The IP address bytes as received. Go nodes compare them, so they must not be normalised. */
+  /**
+   * The IP address bytes as received. Nodes that run HashiCorp's Go implementation compare
+   * addresses byte by byte, so the bytes must be forwarded unchanged.
+   */
   ip: Uint8Array;
   meta: Uint8Array;
   versions: Versions;
   incarnation: number;
   /**
-   * Limits how fast incoming messages may raise this member's incarnation (its state version
-   * number).
+   * Limits how fast incoming messages may raise `incarnation`, which is the version number of this
+   * member's state. A very large increase suggests a forged message.
    */
   readonly incarnationLimiter: TokenBucket;
   state: MemberState;
@@ -64,7 +67,9 @@ export function isDeadOrLeft({ state }: SwimMember): boolean {
   return state === 'dead' || state === 'left';
 }
 
-/** Converts a member to its push/pull representation. */
+/**
+ * Converts a member to the format in which two nodes exchange their full member lists (push/pull).
+ */
 export function toNodeState(member: SwimMember): NodeState {
   return {
     name: member.name,
@@ -81,7 +86,10 @@ export function toNodeState(member: SwimMember): NodeState {
 export class MemberList {
   readonly #byName = new Map<string, SwimMember>();
   readonly #random: SwimRandom;
-  /** Probe order, shuffled after each round. */
+  /**
+   * The order in which members are probed. It is shuffled each time that all members have been
+   * probed.
+   */
   #order: SwimMember[] = [];
   #next = 0;
 
@@ -118,7 +126,8 @@ export class MemberList {
   }
 
   /**
-   * Returns the next member to probe. After each round, reaps dead and left members and reshuffles.
+   * Returns the next member to probe. After the last member, it removes the dead and departed
+   * members that `shouldReap` selects, shuffles the order and starts again.
    */
   nextToProbe(
     shouldProbe: (member: SwimMember) => boolean,

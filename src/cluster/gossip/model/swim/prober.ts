@@ -1,9 +1,9 @@
 /**
- * SWIM's failure detector.
+ * The failure detector of the SWIM gossip protocol.
  *
- * A probe starts with a direct UDP ping. If that times out, indirect pings and a TCP fallback ping
- * are sent in parallel. If no ack arrives by the end of the probe interval, the member is
- * suspected. At most one probe runs at a time.
+ * A probe starts with a direct UDP ping. If that times out, this node asks other members to ping
+ * the target (indirect pings), and at the same time pings it over TCP. If no ack arrives by the end
+ * of the probe interval, the member is marked as suspect. At most one probe runs at a time.
  */
 
 import { type Address, ipToText } from '../../../../lib/ip-address.ts';
@@ -24,7 +24,10 @@ import { isDeadOrLeft, type SwimMember } from './member.ts';
 import type { SwimContext } from './swim-types.ts';
 import type { Timer } from './timers.ts';
 
-/** Minimum protocol versions for TCP fallback pings and for nacks. */
+/**
+ * The protocol versions that a peer needs to support pings over TCP, and to report a failed
+ * indirect ping (a nack).
+ */
 const streamPingVersionMin = 3;
 const nackVersionMin = 4;
 
@@ -105,8 +108,8 @@ export class Prober {
   }
 
   /**
-   * Pings a member. If the member is suspected, the packet includes the suspect message, so that
-   * the member can refute it immediately.
+   * Pings a member. If this node suspects that the member has failed, the packet also contains the
+   * suspect message. A member that is alive can then immediately announce that it is.
    */
   #sendPing(member: SwimMember, seqNo: number): void {
     const { name, send, sendTo } = this.#context;
@@ -149,8 +152,9 @@ export class Prober {
   }
 
   /**
-   * Ends a probe that got no UDP ack. If the nodes asked to ping indirectly sent no nacks either,
-   * the problem is probably local, so this node's health score worsens (see `Awareness`).
+   * Ends a probe that got no UDP ack. The members that were asked to ping the target should each
+   * have reported their failure with a nack. If those are missing too, this node's own network is
+   * probably at fault, so its health score worsens (see `Awareness`).
    */
   #handleProbeTimeout(member: SwimMember, failure: FailedPing | undefined): void {
     const { awareness, counters } = this.#context;
@@ -175,7 +179,10 @@ export class Prober {
     send(replyAddress(message, from), encodeMessage(messageTypes.ack, ack, response));
   }
 
-  /** Pings a target on behalf of another node, and returns an ack or a nack. */
+  /**
+   * Pings a target on behalf of another node. Sends that node an ack if the target responds, and
+   * otherwise a nack (negative acknowledgement) if it requested one.
+   */
   handleIndirectPing(from: Address, request: IndirectPing): void {
     const { timers, profile, counters, send } = this.#context;
     const host = ipToText(request.target);

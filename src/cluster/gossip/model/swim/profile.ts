@@ -7,26 +7,36 @@
 export interface Profile {
   /** Timeout of one TCP exchange. */
   readonly streamTimeoutMs: number;
-  /** Number of nodes that probe indirectly after a direct ping times out. */
+  /**
+   * Number of other members that are asked to ping a target after a direct ping to it has timed
+   * out.
+   */
   readonly indirectChecks: number;
-  /** A message is transmitted this × ⌈log10(nodes + 1)⌉ times. */
+  /** Each node sends a broadcast `retransmitMultiplier` × ⌈log10(nodes + 1)⌉ times. */
   readonly retransmitMultiplier: number;
-  /** The minimum suspicion timeout is this × max(1, log10(nodes)) probe intervals. */
+  /**
+   * A member that fails a probe is suspect for a while before it is declared dead. The minimum for
+   * that time is `suspicionMultiplier` × max(1, log10(nodes)) probe intervals.
+   */
   readonly suspicionMultiplier: number;
   /**
-   * The suspicion timeout starts at this multiple of the minimum, and shrinks each time another
-   * node confirms the suspicion.
+   * The time until a suspect member is declared dead starts at this multiple of the minimum. It
+   * shrinks each time another node also reports the member as suspect.
    */
   readonly suspicionMaxMultiplier: number;
   readonly pushPullIntervalMs: number;
   readonly probeTimeoutMs: number;
   readonly probeIntervalMs: number;
-  /** Maximum factor by which an unhealthy node lengthens its probe interval. */
+  /**
+   * A node that seems to have network or CPU problems of its own probes less often. This is the
+   * maximum factor by which it lengthens its probe interval.
+   */
   readonly awarenessMax: number;
   readonly gossipNodes: number;
   readonly gossipIntervalMs: number;
   /**
-   * How long nodes that were declared dead still receive gossip, so that they can refute the claim.
+   * How long a node that was declared dead still receives gossip. If it is in fact alive, it learns
+   * of the declaration and can correct it.
    */
   readonly gossipToTheDeadMs: number;
   /**
@@ -53,8 +63,8 @@ const lan: Profile = {
 };
 
 /**
- * The timing profiles. `lan`, `wan` and `local` come from Serf. `calm` comes from the Hypercore
- * cluster manager, and suits metered networks.
+ * The timing profiles. `lan`, `wan` and `local` come from Serf. `calm` sends less traffic, which
+ * suits metered networks. It comes from Hypercore, another cluster manager.
  */
 export const profiles = {
   lan,
@@ -91,10 +101,15 @@ export const profiles = {
 
 export type ProfileName = keyof typeof profiles;
 
-/** The push/pull interval is not scaled for clusters up to this size. */
+/**
+ * In clusters up to this size, the interval between full state syncs (push/pull) is not lengthened.
+ */
 const pushPullScaleNodes = 32;
 
-/** The minimum suspicion timeout in a cluster of `nodes` members. */
+/**
+ * The minimum time for which a member is suspect before it is declared dead, in a cluster of
+ * `nodes` members.
+ */
 export function suspicionMinMs(profile: Profile, nodes: number): number {
   const scale = Math.max(1, Math.log10(Math.max(1, nodes)));
   return profile.suspicionMultiplier * scale * profile.probeIntervalMs;
@@ -105,7 +120,10 @@ export function retransmitLimit(profile: Profile, nodes: number): number {
   return profile.retransmitMultiplier * Math.ceil(Math.log10(nodes + 1));
 }
 
-/** The push/pull interval. It grows with the cluster, because the state to transfer grows too. */
+/**
+ * The interval between full state syncs with a peer (push/pull). It grows with the cluster, because
+ * the state to transfer grows too.
+ */
 export function pushPullIntervalMs(profile: Profile, nodes: number): number {
   if (nodes <= pushPullScaleNodes) return profile.pushPullIntervalMs;
   const multiplier = Math.ceil(Math.log2(nodes) - Math.log2(pushPullScaleNodes)) + 1;

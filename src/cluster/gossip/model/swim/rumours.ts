@@ -159,7 +159,8 @@ export class Rumours {
   }
 
   /**
-   * A name can be reclaimed immediately if its node left, or after `deadNodeReclaimMs` if it died.
+   * Whether a node at a different address may take over this member's name. That is allowed
+   * immediately if the member has left, and after `deadNodeReclaimMs` if it died.
    */
   #canReclaim({ state, changedAt }: SwimMember): boolean {
     const { timers, profile } = this.#context;
@@ -169,8 +170,9 @@ export class Rumours {
   }
 
   /**
-   * Refutes an alive message about this node if it differs from the node's real state. Such a
-   * message may date from before a restart.
+   * Handles an alive message about this node that came from another node. The message may date from
+   * before a restart. If it differs from this node's real state, this node broadcasts the correct
+   * state.
    */
   #refuteAlive(self: SwimMember, claim: Alive): void {
     const isSame =
@@ -180,7 +182,10 @@ export class Rumours {
     if (!isSame) this.#refute(self, claim.incarnation);
   }
 
-  /** Refutes a claim about this node by broadcasting an alive message with a higher incarnation. */
+  /**
+   * Corrects a false message about this node, such as one that declares it dead. It broadcasts an
+   * alive message with a higher version number (incarnation), which overrides the false one.
+   */
   #refute(self: SwimMember, accusedIncarnation: number): void {
     const { awareness, counters } = this.#context;
     this.#incarnation = Math.max(this.#incarnation, accusedIncarnation) + 1;
@@ -203,11 +208,12 @@ export class Rumours {
   }
 
   /**
-   * Whether a suspect or dead message is outdated, because the member has already refuted it.
+   * Whether a suspect or dead message is outdated, because the member has since announced that it
+   * is alive.
    *
-   * If an outdated message is about this node, its sender missed the refutation and would declare
-   * this node dead. This method then resends the refutation directly to the sender. Gossip would
-   * not deliver it, because the other nodes have seen it and do not rebroadcast it.
+   * If an outdated message is about this node, its sender missed that announcement and would
+   * declare this node dead. This method then sends the alive message directly to the sender. Gossip
+   * would not deliver it, because the other nodes have already seen it and do not rebroadcast it.
    */
   #isRefuted(member: SwimMember, { incarnation, from }: Accusation): boolean {
     if (incarnation >= member.incarnation) return false;
@@ -243,8 +249,9 @@ export class Rumours {
     const { members, profile, timers, name } = this.#context;
     const expected = profile.suspicionMultiplier - 2;
     const minMs = suspicionMinMs(profile, members.size);
-    // Require no confirmations if too few members, besides this node and the suspect, could send
-    // one.
+    // A suspect is normally declared dead sooner when other members confirm the suspicion. If the
+    // cluster has too few other members for that, expect no confirmations and use the minimum
+    // timeout.
     const confirmationsWanted = members.size - 2 < expected ? 0 : expected;
     const maxMs = profile.suspicionMaxMultiplier * minMs;
     const times = { confirmationsWanted, minMs, maxMs };
@@ -261,9 +268,9 @@ export class Rumours {
   /**
    * Sends a suspect message directly to the suspected member, up to `left` times.
    *
-   * A live member normally refutes a suspicion quickly, so if this node still holds one, it has
-   * probably missed the refutation. The message names this node as the accuser, instead of the
-   * original accuser, so that the member resends its refutation here.
+   * A suspected member that is alive normally announces that quickly. If this node still suspects
+   * it, this node has probably missed the announcement. The message names this node as its sender,
+   * so that the member repeats the announcement directly to this node.
    */
   #notifySuspect(member: SwimMember, suspicion: Suspicion, intervalMs: number, left: number): void {
     if (this.#suspicions.get(member.name) !== suspicion) return;
@@ -299,8 +306,9 @@ export class Rumours {
   }
 
   /**
-   * Rate-limits incarnation jumps. Incarnations normally grow by one, so a large jump suggests
-   * forgery.
+   * Whether a message's incarnation (the version number of the member's state) is believable.
+   * Incarnations normally grow by one, so a large jump suggests a forged message. The rate of
+   * growth is therefore limited.
    */
   #isPlausible(
     { incarnationLimiter, incarnation: known }: SwimMember,
@@ -310,8 +318,9 @@ export class Rumours {
   }
 
   /**
-   * Merges a peer's member list from a push/pull. Nodes that the peer considers dead are only
-   * marked suspect, which gives them a chance to refute.
+   * Merges the member list that a peer sent in a full state sync (push/pull). A node that the peer
+   * considers dead is only marked as suspect here, which gives it time to announce that it is
+   * alive.
    */
   merge(nodes: readonly NodeState[]): void {
     const { name } = this.#context;
@@ -382,7 +391,8 @@ export class Suspicion {
   }
 
   /**
-   * Records a confirmation. Returns false if the accuser is already counted or no more are needed.
+   * Records that another node (`accuser`) also suspects the member, and shortens the timer. Returns
+   * false if that node was already counted or no more confirmations are needed.
    */
   confirm(accuser: string): boolean {
     if (this.#confirmations >= this.#confirmationsExpected || this.#confirmers.has(accuser)) {

@@ -9,8 +9,8 @@ import type { Timers } from './timers.ts';
 
 /**
  * An input to the state machine. An exchange is one TCP stream with one message in each direction.
- * An outgoing exchange starts with a `sendStreamRequest` output and ends with an `answered` or
- * `failed` input. An incoming exchange starts with a `request` input and has a negative id.
+ * An outgoing exchange starts with an `ask` output and ends with an `answered` or `failed` input.
+ * An incoming exchange starts with a `request` input and has a negative id.
  */
 export type SwimInput =
   | { readonly type: 'wake' }
@@ -33,7 +33,8 @@ export type SwimOutput =
   | { readonly type: 'answer'; readonly exchange: number; readonly bytes: Uint8Array | undefined };
 
 /**
- * Hooks for the layer above, like memberlist's delegates. All run synchronously inside `handle`.
+ * Callbacks through which Serf, the protocol layer on top of SWIM, sends and receives its data.
+ * memberlist calls this a delegate. All callbacks run synchronously inside `handle`.
  */
 export interface SwimDelegate {
   /**
@@ -42,7 +43,10 @@ export interface SwimDelegate {
   broadcasts(overheadBytes: number, bytesMax: number): readonly Uint8Array[];
   /** Whether the delegate has queued broadcasts. */
   hasBroadcasts(): boolean;
-  /** Handles a user message. It is a view into the packet, so copy anything that is retained. */
+  /**
+   * Handles an incoming message for the upper layer. The message shares memory with the packet, so
+   * copy any part that is kept.
+   */
   message(message: Uint8Array): void;
   localState(join: boolean): Uint8Array;
   mergeState(state: Uint8Array, join: boolean): void;
@@ -96,7 +100,7 @@ export interface SwimContext {
   send(to: Address, message: Uint8Array): void;
   /** Sends only these messages in one packet, with a checksum if the member supports it. */
   sendTo(member: SwimMember, messages: readonly Uint8Array[]): void;
-  /** Queues a broadcast. A later one with the same key invalidates it. */
+  /** Queues a broadcast. It replaces any queued broadcast with the same key. */
   broadcast(key: string, message: Uint8Array, finished?: () => void): void;
   /**
    * Sends a request over TCP and calls `onResponse` once. Returns false if too many streams are
@@ -115,8 +119,9 @@ export type StreamResponseHandler = (answer: StreamMessage | string) => void;
 
 /**
  * This node's estimate of its own health, from the Lifeguard extensions to SWIM. 0 is healthy. The
- * score rises when a probe fails without the expected nacks, and when this node has to refute a
- * claim about itself. Successful probes lower it.
+ * score rises when there are signs that this node itself is slow or cut off: a probe fails and the
+ * members that were asked to help do not respond either, or other nodes wrongly suspect this one.
+ * Successful probes lower the score.
  */
 export class Awareness {
   readonly #max: number;

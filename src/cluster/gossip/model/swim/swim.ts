@@ -65,7 +65,8 @@ const checksumVersionMin = 5;
 /** After an idle period, a new broadcast is gossiped after a random delay of up to this long. */
 const firstGossipMsMax = 20;
 /**
- * Delay between a join and the extra push/pull that follows it, in gossip intervals (±50% jitter).
+ * Shortly after joining, a node syncs its full state with a peer once more (see
+ * `#scheduleCatchUp`). This is the delay, in gossip intervals. It varies randomly by ±50%.
  */
 const catchUpRounds = 5;
 
@@ -156,7 +157,8 @@ export class Swim {
     this.#rumours.announce(meta, this.#options.versions);
     const { profile, random } = this.#options;
     this.timers.after(randomFraction(random) * profile.probeIntervalMs, () => this.#probeTick());
-    // As in memberlist, wait at least a full interval, because joining already does a push/pull.
+    // Joining a cluster already syncs the full state with a peer. As in memberlist, the first
+    // periodic sync (push/pull) therefore waits for at least a full interval.
     this.timers.after(randomFraction(random) * profile.pushPullIntervalMs, () =>
       this.#schedulePushPull(),
     );
@@ -199,12 +201,18 @@ export class Swim {
     return this.#members.all().some((member) => member.name !== name && !isDeadOrLeft(member));
   }
 
-  /** The local health score, from 0 (healthy) to `awarenessMax` - 1. */
+  /**
+   * This node's estimate of its own health, from 0 (healthy) to `awarenessMax` - 1. See
+   * `Awareness`.
+   */
   get healthScore(): number {
     return this.#awareness.score;
   }
 
-  /** Runs a push/pull with each address, and calls `done` when all have succeeded or failed. */
+  /**
+   * Joins a cluster by exchanging member lists with each address (push/pull). Calls `done` when all
+   * exchanges have succeeded or failed.
+   */
   join(addresses: readonly Address[], done: (result: JoinResult) => void): void {
     let contacted = 0;
     let waiting = addresses.length;
@@ -226,9 +234,9 @@ export class Swim {
   }
 
   /**
-   * Schedules an extra push/pull shortly after a join. When many nodes join at once, a late node
-   * can miss the alive messages of earlier ones. Without this step it would learn about them only
-   * at the next regular push/pull, up to a minute later, as in memberlist.
+   * Schedules an extra full state sync (push/pull) shortly after a join. When many nodes join at
+   * once, a node can miss the announcements of the others. Without this sync, it would learn about
+   * them only at the next regular one, up to a minute later, as happens in memberlist.
    */
   #scheduleCatchUp(): void {
     const { profile, random } = this.#options;
@@ -241,12 +249,15 @@ export class Swim {
     this.#rumours.announce(meta, this.#options.versions, finished);
   }
 
-  /** Broadcasts a graceful leave. Calls `finished` when the message reaches its transmit limit. */
+  /**
+   * Broadcasts that this node is leaving. Calls `finished` when the message has been sent often
+   * enough.
+   */
   leave(finished: () => void): void {
     this.#rumours.leave(finished);
   }
 
-  /** Sends a delegate message directly to an address by UDP. */
+  /** Sends a message from the layer above (Serf) directly to an address by UDP. */
   sendUser(to: Address, message: Uint8Array): void {
     this.#sendRaw(to, concatBytes(Uint8Array.of(messageTypes.user), message), false);
   }
@@ -276,8 +287,8 @@ export class Swim {
   }
 
   /**
-   * Schedules a gossip round: almost immediately if idle, otherwise one interval after the last
-   * round.
+   * Schedules the next sending of queued broadcasts. It happens one gossip interval after the
+   * previous one, or almost immediately if that much time has already passed.
    */
   scheduleGossip(): void {
     if (this.#isGossipDue || !this.#isStarted) return;

@@ -36,7 +36,7 @@ export class Timers {
   );
   readonly #stalled: (stallMs: number) => void;
   #now = 0;
-  /** The caller's clock minus `now`. */
+  /** How far the caller's clock is ahead of `now`. The difference grows with each stall. */
   #offsetMs: number | undefined;
 
   /** @param stalled Called with the duration of each detected stall. */
@@ -65,7 +65,8 @@ export class Timers {
       this.#stalled(lateMs);
     }
     this.#now = Math.max(this.#now, time - this.#offsetMs);
-    // Compare with `wakeAt` itself, so that rounding never skips a timer when `time` equals it.
+    // Compare `time` with the result of `wakeAt()`, which the caller used to schedule this call. A
+    // comparison on the internal clock could skip a due timer because of floating-point rounding.
     while (this.wakeAt() <= time) this.#heap.pop()?.callback();
   }
 

@@ -33,7 +33,7 @@ const widthMin = 9;
 const widthMax = 12;
 const codeMax = (1 << widthMax) - 1;
 
-/** The compressor's hash table has four slots per code, which keeps probe sequences short. */
+/** The compressor's hash table has four slots for each LZW code, so that collisions are rare. */
 const slotsMask = (4 << widthMax) - 1;
 const slots = new Uint32Array(slotsMask + 1);
 
@@ -137,7 +137,9 @@ export function decompressLzw(input: Uint8Array, bytesMax: number): Uint8Array |
       continue;
     }
     if (code > highest || (previous === -1 && code >= clearCode)) return undefined;
-    // Expand the code backwards. The newest code (the KwKwK case) ends with its own first byte.
+    // Each table entry is an earlier code plus one byte, so following the entries yields the bytes
+    // in reverse order. The input may also use the code that is only now being defined. That code
+    // stands for the previous code's bytes followed by the first of those bytes.
     let start = scratch.length;
     const isNewest = code === highest && previous !== -1 && code >= firstFreeCode;
     let walk = isNewest ? previous : code;

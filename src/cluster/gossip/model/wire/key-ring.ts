@@ -11,9 +11,9 @@ interface RingKey {
 }
 
 /**
- * The primary key encrypts, and any key may decrypt. Operations return undefined on success or an
- * error message on failure. The messages follow memberlist's wording, because they are sent in key
- * query responses.
+ * The set of gossip encryption keys. The primary key encrypts, and any key may decrypt. Operations
+ * return undefined on success or an error message on failure. The messages use memberlist's
+ * wording, because they are sent to other nodes, which may be Serf agents.
  */
 export class KeyRing {
   #keys: readonly RingKey[] = [];

@@ -22,11 +22,14 @@ const source = {
   sourceNode: optional(text),
 };
 
-/** A direct probe of `node`. */
+/** A ping that checks whether `node` is alive. */
 export const ping = struct({ seqNo: uint32, node: text, ...source });
 export type Ping = Infer<typeof ping>;
 
-/** A request to probe `node` on the sender's behalf (SWIM's ping-req). */
+/**
+ * Asks the recipient to ping `node` on the sender's behalf, after the sender's own ping has timed
+ * out.
+ */
 export const indirectPing = struct({
   seqNo: uint32,
   target: bytes,
@@ -37,7 +40,10 @@ export const indirectPing = struct({
 });
 export type IndirectPing = Infer<typeof indirectPing>;
 
-/** The response to a ping. Serf sends its network coordinate as the payload. */
+/**
+ * The response to a ping. As the payload, Serf sends the data from which round-trip times are
+ * estimated (its network coordinate).
+ */
 export const ack = struct({ seqNo: uint32, payload: bytes });
 export type Ack = Infer<typeof ack>;
 
@@ -48,15 +54,16 @@ export type Ack = Infer<typeof ack>;
 export const nack = struct({ seqNo: uint32 });
 
 /**
- * The body of suspect and dead messages, in which `from` accuses `node`. A dead message with `from`
- * equal to `node` is a graceful leave.
+ * The body of suspect and dead messages, in which the node `from` reports that `node` may have
+ * failed or is dead. A dead message with `from` equal to `node` means that the node is leaving
+ * gracefully.
  */
 export const accusation = struct({ incarnation: uint32, node: text, from: text });
 export type Accusation = Infer<typeof accusation>;
 
 /**
  * Announces that `node` is alive at an address. `vsn` holds the minimum, maximum and current
- * versions of the memberlist protocol, followed by those of the delegate protocol.
+ * versions of the memberlist protocol, followed by those of the Serf protocol.
  */
 export const alive = struct({
   incarnation: uint32,
@@ -68,11 +75,11 @@ export const alive = struct({
 });
 export type Alive = Infer<typeof alive>;
 
-/** The header of a push/pull message. */
+/** The header of the message in which a node sends its full state to a peer (push/pull). */
 export const pushPullHeader = struct({ nodes: uint53, userStateLen: uint53, join: boolean });
 export type PushPullHeader = Infer<typeof pushPullHeader>;
 
-/** One node in a push/pull message. */
+/** One member's state in a full state sync (push/pull). */
 export const nodeState = struct({
   name: text,
   addr: bytes,
@@ -84,7 +91,7 @@ export const nodeState = struct({
 });
 export type NodeState = Infer<typeof nodeState>;
 
-/** The header of a user message on a stream. */
+/** The header of a message from the layer above (Serf) that is sent over TCP. */
 export const userMessageHeader = struct({ userMsgLen: uint53 });
 
 /** The reason for rejecting a stream. */

@@ -289,8 +289,8 @@ export class MsgpackWriter {
     else this.#writeNegative(value);
   }
 
-  // Call `#tagged` in its own statement before using `#view`, because `#tagged` may replace
-  // `#view`.
+  // `#tagged` may grow the buffer, which replaces `#view`. Always call it in a separate statement
+  // before using `#view`, or the value could be written to the old buffer.
   #writeNegative(value: number): void {
     if (value >= -0x80) {
       const at = this.#tagged(0xd0, 1);
@@ -321,7 +321,10 @@ export class MsgpackWriter {
     }
   }
 
-  /** Reserves space for a tag and its body, writes the tag, and returns the body's offset. */
+  /**
+   * Reserves space for a MessagePack type byte (`tag`) and `count` further bytes, and writes the
+   * type byte. Returns the offset of the further bytes.
+   */
   #tagged(tag: number, count: number): number {
     const at = this.#reserve(1 + count);
     this.#bytes[at] = tag;

@@ -1,6 +1,6 @@
 /**
- * Framing of memberlist's UDP packets: label, encryption, checksum, compression and compound
- * messages.
+ * Framing of memberlist's UDP packets: the cluster label, encryption, checksum, compression and
+ * compound messages (several messages in one packet).
  */
 
 import { crc32 } from 'node:zlib';

@@ -3,7 +3,10 @@ import type { EncryptionVersion, KeyRing } from './key-ring.ts';
 
 /** Framing settings. The label and keys must match across the cluster. */
 export interface WireSettings {
-  /** Separates clusters on one network. Empty means no label. */
+  /**
+   * A name that is sent with every message, so that clusters on one network ignore each other.
+   * Empty means none.
+   */
   readonly label: Uint8Array;
   /** Null disables encryption. */
   readonly keyRing: KeyRing | null;

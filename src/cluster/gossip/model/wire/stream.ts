@@ -39,15 +39,17 @@ export function makeStreamBytes(message: Uint8Array, settings: WireSettings): Ui
   return concatBytes(labelHeader(label), body);
 }
 
-/** One side's full state in a push/pull exchange. */
+/**
+ * The full state that each of two nodes sends to the other in a periodic sync over TCP (push/pull).
+ */
 export interface PushPull {
   readonly join: boolean;
   readonly nodes: readonly NodeState[];
-  /** The delegate's state, or empty if it has none. */
+  /** The state of the layer above (Serf), or empty if it has none. */
   readonly userState: Uint8Array;
 }
 
-/** Encodes a push/pull message. */
+/** Encodes the message for a full state sync (push/pull). */
 export function encodePushPull({ join, nodes, userState }: PushPull): Uint8Array {
   const writer = new MsgpackWriter();
   writer.writeByte(messageTypes.pushPull);
@@ -57,7 +59,10 @@ export function encodePushPull({ join, nodes, userState }: PushPull): Uint8Array
   return writer.finish();
 }
 
-/** The label header of a packet or stream. Empty if the label is empty. */
+/**
+ * Encodes the cluster label, which starts every packet and stream and keeps clusters on one network
+ * apart. Returns no bytes if the label is empty.
+ */
 export function labelHeader(label: Uint8Array): Uint8Array {
   if (label.length === 0) return label;
   return concatBytes(Uint8Array.of(messageTypes.labelled, label.length), label);
@@ -99,13 +104,19 @@ export class StreamDecoder {
   /** The received bytes, with spare capacity so that appending is cheap. */
   #buffer = new Uint8Array(4096);
   #length = 0;
-  /** Chunks that wait until `#neededBytes` is reached before they are copied into the buffer. */
+  /**
+   * Received chunks that are not in `#buffer` yet. They are copied there once `#neededBytes` have
+   * arrived.
+   */
   #chunks: Uint8Array[] = [];
   #chunksLength = 0;
   /** Decoding is not retried until this many bytes have arrived. */
   #neededBytes = 1;
   #isLabelRead = false;
-  /** The header of the push/pull message whose nodes are being decoded. */
+  /**
+   * The header of a state sync (push/pull) message, kept while its list of nodes is still being
+   * decoded.
+   */
   #header: PushPullHeader | undefined;
   #nodes: NodeState[] = [];
   /** Offset of the next struct in the plaintext. */
@@ -116,7 +127,10 @@ export class StreamDecoder {
     this.#settings = settings;
   }
 
-  /** Returns the message or an error exactly once. Returns undefined before and after that. */
+  /**
+   * Adds received bytes. Returns the message once it is complete, or an error if it is invalid. All
+   * earlier and later calls return undefined.
+   */
   push(chunk: Uint8Array): StreamMessage | undefined {
     if (this.#isDone) return undefined;
     this.#chunks.push(chunk);

@@ -157,7 +157,7 @@ export function struct<F extends Fields>(
   known.sort((a, b) => (a.wireName < b.wireName ? -1 : 1));
   const mayOmit = known.some(({ type }) => type.isOmitted !== undefined);
   return {
-    // `complete` sets every field of F using that field's codec.
+    // The cast is safe, because `complete` sets every field of F using that field's codec.
     empty: () => complete({}, known) as StructOf<F>,
     read(reader) {
       const result: Record<string, unknown> = {};
@@ -170,7 +170,7 @@ export function struct<F extends Fields>(
         if (field !== known[i]) isComplete = false;
       }
       reader.leave();
-      // Every field of F was set using that field's codec.
+      // The cast is safe, because every field of F was set using that field's codec.
       return (isComplete ? result : complete(result, known)) as StructOf<F>;
     },
     write(writer, value) {
