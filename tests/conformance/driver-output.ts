@@ -3,12 +3,14 @@
  * it.
  */
 import assert from 'node:assert/strict';
-import { readdir, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test from 'node:test';
+import { readProcessStat } from '../../src/lib/system/process-table.ts';
 import { until } from '../support/until.ts';
 import {
   type DriverSubject,
+  DriverWorld,
   launchAt,
   makeWorld,
   needsLevel,
@@ -78,6 +80,48 @@ for fd in 1, 2:
     const stdout = await attempt.stdout();
     const stderr = await attempt.stderr();
     assert.deepEqual([stdout.length, stderr], [3893 + 588_895, 'end\n']);
+  });
+
+  for (const when of ['before', 'after']) {
+    test(title(`output capture continues if the copier is killed ${when} adoption`), async (t) => {
+      const world = await makeWorld(t, subject);
+      if (!needsLevel(t, world, level)) return;
+      // Like a server, the command survives failed writes.
+      const script = "trap '' PIPE; until [ -e go ]; do echo on; sleep 0.05; done; echo end";
+      const { key, directory, stdout } = await world.launch(['sh', '-c', script], atLevel);
+      await until('the command prints', async () => (await stdout()) !== '');
+      const copiers = await copiersOf(world.root);
+      const killCopiers = async () => {
+        for (const pid of copiers) process.kill(pid, 'SIGKILL');
+        await until('the copier has exited', () =>
+          copiers.every((pid) => readProcessStat(pid)?.isZombie ?? true),
+        );
+      };
+      await world.driver.stop();
+      if (when === 'before') await killCopiers();
+      const next = new DriverWorld(world.root, subject.create(world.root));
+      t.after(() => next.end());
+      await next.start();
+      await next.driver.adopt(key, directory);
+      if (when === 'after') await killCopiers();
+      const { length } = await stdout();
+      await until('output resumes', async () => (await stdout()).length > length);
+      await writeFile(join(directory, 'work', 'go'), '');
+      assert.equal((await next.attempt(key, directory).exited).exitCode, 0);
+      assert.match(await stdout(), /end\n$/);
+    });
+  }
+
+  test(title('an attempt is interrupted if no copier can take over its output'), async (t) => {
+    const world = await makeWorld(t, subject);
+    if (!needsLevel(t, world, level)) return;
+    const attempt = await world.launch(['sh', '-c', 'echo begun; sleep 600'], atLevel);
+    await until('the command has started', async () => (await attempt.stdout()) === 'begun\n');
+    await rm(join(attempt.directory, 'stderr'));
+    await mkdir(join(attempt.directory, 'stderr'));
+    for (const pid of await copiersOf(world.root)) process.kill(pid, 'SIGKILL');
+    const { interrupted, reason } = await attempt.exited;
+    assert.deepEqual([interrupted, reason], [true, 'its output could no longer be captured']);
   });
 
   test(title('the supervisor and the output copier resume after SIGSTOP'), async (t) => {

@@ -214,7 +214,9 @@ export class ExecDriver implements Driver {
         !mayHaveLeft(slot) || (await removeLeftovers(host, (host.uidBase ?? 0) + slot)),
     });
     const { mkfifo, du } = host.programs;
-    const outputs = mkfifo === undefined ? undefined : new OutputPipes(host, mkfifo, clock, log);
+    const onLost = (directory: string) => this.#interruptForLostOutput(directory);
+    const outputs =
+      mkfifo === undefined ? undefined : new OutputPipes(host, mkfifo, clock, log, onLost);
     const watch = new AttemptWatch({
       clock,
       bootId: host.bootId,
@@ -538,11 +540,22 @@ export class ExecDriver implements Driver {
   async #pollAdopted(attempt: Attempt): Promise<void> {
     // Check whether the runner is alive before reading its report. In the other order, a runner
     // that reports and exits between the two checks would appear to have died without a report.
-    const isAlive = supervisorPid(attempt, this.#runtime.host.bootId) !== undefined;
+    const runnerPid = supervisorPid(attempt, this.#runtime.host.bootId);
+    const { directory, uid, record } = attempt.facts;
     // Treat an unreadable report as missing, which leaves the exit status unknown.
-    const reported = await findReport(attempt.facts.directory).catch(() => undefined);
+    const reported = await findReport(directory).catch(() => undefined);
     if (reported) return this.#end(attempt, reported);
-    if (!isAlive) this.#endOfSupervisor(attempt);
+    if (runnerPid === undefined) return this.#endOfSupervisor(attempt);
+    if (record.pipes !== undefined && !attempt.hasEnded && !this.#isStopped)
+      this.#runtime.outputs?.reattach(record.pipes, { directory, uid, runnerPid });
+  }
+
+  /** Ends an attempt whose every write to stdout or stderr would fail, so that it is restarted. */
+  #interruptForLostOutput(directory: string): void {
+    const attempt = this.#attempts.values().find(({ facts }) => facts.directory === directory);
+    if (!attempt || attempt.hasEnded) return;
+    attempt.interruptReason ??= 'its output could no longer be captured';
+    this.#killForLimit(attempt, attempt.interruptReason);
   }
 
   /**

@@ -3,7 +3,7 @@
  */
 
 import { type ChildProcess, spawn } from 'node:child_process';
-import { closeSync, constants } from 'node:fs';
+import { closeSync, constants, readSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
@@ -30,6 +30,10 @@ const flushTimeoutMs = 5000;
 const pollMs = 10;
 /** How long to wait for an idle copier to exit. */
 const closeMsMax = 1000;
+const copierKilled = 'the output copier was killed';
+
+/** The attempt that writes to a pair of pipes. */
+type PipeWriter = Pick<OutputRequest, 'directory' | 'uid' | 'runnerPid'>;
 
 interface PipePair {
   readonly request: OutputRequest;
@@ -60,23 +64,35 @@ export class OutputPipes {
   readonly #mkfifo: string;
   readonly #clock: Clock;
   readonly #log: Log;
+  readonly #onLost: (directory: string) => void;
   /** Keyed by `OutputRequest.pipes`. */
   readonly #pairs = new Map<string, PipePair>();
   #copier: Copier | undefined;
 
-  constructor(host: ExecHost, mkfifo: string, clock: Clock, log: Log) {
+  /** @param onLost Called with the directory of an attempt whose pipes will never be read again. */
+  constructor(
+    host: ExecHost,
+    mkfifo: string,
+    clock: Clock,
+    log: Log,
+    onLost: (directory: string) => void,
+  ) {
+    this.#onLost = onLost;
     this.#host = host;
     this.#mkfifo = mkfifo;
     this.#clock = clock;
     this.#log = log;
   }
 
-  /** Removes the pipes of copiers that were killed. */
+  /** Removes the pipes of copiers that were killed, unless an attempt still uses one of them. */
   async clean(): Promise<void> {
     using driverDirectory = Directory.open(join(this.#host.attemptsDirectory, driverDirectoryName));
     for (const name of await driverDirectory.list()) {
-      if (directoryPattern.test(name) && !isCopierAlive(name))
-        await driverDirectory.removeTree(name);
+      if (!directoryPattern.test(name) || isCopierAlive(name)) continue;
+      const path = this.#pathOf(join(driverDirectoryName, name));
+      using directory = Directory.find(path);
+      const pipes = (await directory?.list()) ?? [];
+      if (!pipes.some((pipe) => isInUse(join(path, pipe)))) await driverDirectory.removeTree(name);
     }
   }
 
@@ -93,26 +109,37 @@ export class OutputPipes {
     let number = 0;
     while (this.#pairs.has(this.#pathOf(join(pipesDirectory, String(number))))) number += 1;
     const name = join(pipesDirectory, String(number));
+    const pair = this.#addPair(name, { directory, uid, runnerPid: runner.pid }, 'requested');
+    this.#send(pair.request);
+    return { name, ready: pair.ready.promise };
+  }
+
+  /**
+   * Takes over the pipes of an adopted attempt if their copier has died. Call this periodically: that
+   * copier is not a child of this process, so its exit raises no event.
+   */
+  reattach(name: string, writer: PipeWriter): void {
+    const pipes = this.#pathOf(name);
+    if (this.#pairs.has(pipes) || isCopierAlive(dirname(pipes))) return;
+    // An earlier daemon may already have replaced the copier that created the pipes.
+    if (!pipePathsOf(pipes).every((pipe) => readerOf(pipe) === 'none')) return;
+    this.#log.error('attempt output may be incomplete', { problem: copierKilled });
+    this.#handOver(this.#addPair(name, writer, 'ready'));
+  }
+
+  #addPair(name: string, writer: PipeWriter, state: PipePair['state']): PipePair {
+    const pipes = this.#pathOf(name);
     const pair: PipePair = {
-      request: {
-        kind: 'serve',
-        pipes: this.#pathOf(name),
-        directory,
-        uid,
-        runnerPid: runner.pid,
-        mkfifo: this.#mkfifo,
-        isUnderWay: false,
-      },
+      request: { kind: 'serve', pipes, ...writer, mkfifo: this.#mkfifo, isUnderWay: false },
       ready: Promise.withResolvers(),
       finished: Promise.withResolvers(),
-      state: 'requested',
+      state,
       readers: [],
     };
     // Avoid an unhandled rejection, because the caller may fail before it awaits this promise.
     pair.ready.promise.catch(() => undefined);
-    this.#pairs.set(pair.request.pipes, pair);
-    this.#send(pair.request);
-    return { name, ready: pair.ready.promise };
+    this.#pairs.set(pipes, pair);
+    return pair;
   }
 
   /**
@@ -214,6 +241,8 @@ export class OutputPipes {
   }
 
   #fail(pair: PipePair, problem: string): void {
+    for (const reader of pair.readers.splice(0)) closeSync(reader);
+    if (pair.state === 'ready') this.#onLost(pair.request.directory);
     this.#log.error('attempt output may be incomplete', {
       directory: pair.request.directory,
       problem,
@@ -241,19 +270,21 @@ export class OutputPipes {
     this.#copier = undefined;
     const unfinished = [...this.#pairs.values()].filter(({ state }) => state !== 'finished');
     if (unfinished.length === 0) return;
-    const problem = 'the output copier was killed';
     // Do not restart a copier that died before serving any request, because it would die again.
-    if (!hasServed) return unfinished.forEach((pair) => this.#fail(pair, problem));
-    this.#log.error('attempt output may be incomplete', { problem });
-    this.#copier = this.#start();
-    for (const { request, state, readers } of unfinished) {
-      const isUnderWay = state !== 'requested';
-      // Hold the pipes open until the new copier takes over. Without a reader, SIGPIPE would kill
-      // the writers.
-      if (isUnderWay) readers.push(...pipePathsOf(request.pipes).flatMap(openReader));
-      this.#send({ ...request, isUnderWay });
-      if (state === 'finishing') this.#send({ kind: 'finish', pipes: request.pipes });
-    }
+    if (!hasServed) return unfinished.forEach((pair) => this.#fail(pair, copierKilled));
+    this.#log.error('attempt output may be incomplete', { problem: copierKilled });
+    for (const pair of unfinished) this.#handOver(pair);
+  }
+
+  /** Passes the pipes of a dead copier to the current one. */
+  #handOver({ request, state, readers }: PipePair): void {
+    const isUnderWay = state !== 'requested';
+    // Hold the pipes open until the new copier takes over. Without a reader, SIGPIPE would kill
+    // the writers.
+    if (isUnderWay) readers.push(...pipePathsOf(request.pipes).flatMap(openReader));
+    this.#copier ??= this.#start();
+    this.#send({ ...request, isUnderWay });
+    if (state === 'finishing') this.#send({ kind: 'finish', pipes: request.pipes });
   }
 
   #pathOf(name: string): string {
@@ -268,6 +299,35 @@ function openReader(pipe: string): number[] {
     // The pipe cannot be opened, so its writers may get SIGPIPE.
     return [];
   }
+}
+
+/** Whether a process has the pipe open for reading. `unknown` if it is missing or inaccessible. */
+function readerOf(pipe: string): 'some' | 'none' | 'unknown' {
+  try {
+    closeSync(openPipe(pipe, constants.O_WRONLY));
+    return 'some';
+  } catch (error) {
+    return errorCode(error) === 'ENXIO' ? 'none' : 'unknown';
+  }
+}
+
+/** Whether a process has the pipe open. If its copier is dead, this can discard one byte. */
+function isInUse(pipe: string): boolean {
+  if (readerOf(pipe) === 'some') return true;
+  const [reader] = openReader(pipe);
+  if (reader === undefined) return false;
+  try {
+    return readSync(reader, Buffer.alloc(1)) > 0;
+  } catch (error) {
+    // Reading an empty pipe fails only while it has a writer.
+    return errorCode(error) === 'EAGAIN';
+  } finally {
+    closeSync(reader);
+  }
+}
+
+function errorCode(error: unknown): unknown {
+  return error instanceof Error && 'code' in error ? error.code : undefined;
 }
 
 /**
