@@ -241,7 +241,8 @@ test('clients reject the certificate of an untrusted node, and it cannot forward
   for (const { text } of [withKey, signIn])
     assert.match(text, /untrusted and cannot forward credentials/);
   assert.equal((await local.call('GET', '/api/v1/nodes')).status, 403);
-  assert.equal(await borrowed.request('auth_request', { key: admin }), 'PERMISSION_DENIED');
+  for (const probe of [{ key: admin }, { key: admin, name: 'x' }])
+    assert.equal(await borrowed.request('auth_request', probe), 'PERMISSION_DENIED');
 });
 
 test('an untrusted node holds only regions that opt in, and no replicas', async () => {

@@ -84,7 +84,7 @@ export class Memory {
   ): LinkResponse<'auth_request'> {
     const { identities, members } = this.#deps;
     // An untrusted node admits clients only by ticket, and must not be able to test API keys.
-    if (this.#deps.record(at)?.isUntrusted && name === undefined)
+    if (this.#deps.record(at)?.isUntrusted && (key ?? nodeId) !== undefined)
       throw requiresTrust('auth_request');
     const primary = name?.startsWith(replicaPrefix) ? name.slice(replicaPrefix.length) : '';
     const source = this.#deps.record(primary);
