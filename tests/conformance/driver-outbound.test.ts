@@ -1,6 +1,7 @@
 /** Tests that a sandbox with outbound access cannot reach the host's private sockets. */
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
+import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { accessSync, constants } from 'node:fs';
 import { readFile, writeFile } from 'node:fs/promises';
@@ -80,6 +81,28 @@ test(
     assert.match(onHost.stdout, /^loopback\n.*abstract\nlan\n$/s);
   },
 );
+
+test("datagrams that are forced onto the outbound interface do not reach the host's loopback", async (t) => {
+  const world = await sharedWorld(t, execDriver);
+  if (!needsOutbound(t, world)) return;
+  const server = createSocket('udp4').bind(0, '127.0.0.1');
+  t.after(() => server.close());
+  await once(server, 'listening');
+  const { port } = server.address();
+  const first = once(server, 'message');
+  const script = `
+from socket import *
+import struct, time
+target = ('127.0.0.1', ${port})
+bound = socket(AF_INET, SOCK_DGRAM); bound.bind(('10.0.2.100', 0))
+IP_PKTINFO = 8; info = struct.pack('i8x', if_nametoindex('tap0'))
+for _ in range(5):
+  bound.sendmsg([b'task'], [(IPPROTO_IP, IP_PKTINFO, info)], 0, target); time.sleep(0.05)`;
+  const { exit, stderr } = await world.run(['python3', '-c', script], outbound);
+  assert.equal(exit.exitCode, 0, stderr);
+  server.send('host', port, '127.0.0.1');
+  assert.equal(String((await first)[0]), 'host');
+});
 
 test(
   'a command that enters the sandbox gets the same network, and no privileges',

@@ -147,7 +147,7 @@ export async function openExitPipe({ programs, attemptsDirectory }: ExecHost): P
 /**
  * Gives a network namespace outbound access. slirp4netns makes the connections from user space on
  * the host, so no routes, addresses or firewall rules are needed, and inbound connections are
- * impossible. It rejects connections to the host's loopback addresses.
+ * impossible. The host's loopback addresses are unreachable.
  *
  * @param pid A process in the network namespace and in the user namespace that owns it.
  * @param uid The attempt's own uid, if it has one. It becomes the real uid of slirp4netns, which is
@@ -160,8 +160,9 @@ export async function openEgress(
   uid: number | undefined,
   { reader }: ExitPipe,
 ): Promise<void> {
-  const { slirp4netns } = programs;
+  const { slirp4netns, nsenter, ip } = programs;
   if (!slirp4netns) throw noEgress('slirp4netns is not installed');
+  if (!nsenter || !ip) throw noEgress('nsenter or ip (iproute2) is not installed');
   const options = ['--configure', '--mtu=65520', '--disable-host-loopback'];
   const isolation = ['--enable-sandbox', '--enable-seccomp'];
   const command = [slirp4netns, ...options, ...isolation, '--ready-fd=3', '--exit-fd=4'];
@@ -179,6 +180,21 @@ export async function openEgress(
   );
   child.stdio[3]?.once('data', () => resolve());
   await promise;
+  await keepLoopbackLocal(nsenter, ip, pid);
+}
+
+/**
+ * Keeps packets for 127.0.0.0/8 inside the namespace. A socket that selects tap0, for example with
+ * SO_BINDTODEVICE or IP_PKTINFO, ignores the routes of lo. slirp4netns would deliver its packets to
+ * the host's loopback, because `--disable-host-loopback` covers only the gateway address.
+ */
+async function keepLoopbackLocal(nsenter: string, ip: string, pid: number): Promise<void> {
+  const owner = process.getuid?.() === 0 ? [] : ['--preserve-credentials', '--user'];
+  const route = ['route', 'add', 'local', '127.0.0.0/8', 'dev', 'tap0', 'metric', '1'];
+  const command = [`--target=${pid}`, '--net', ...owner, '--', ip, ...route];
+  await promisify(execFile)(nsenter, command, { env: {} }).catch((error: unknown) => {
+    throw noEgress(String(error));
+  });
 }
 
 /**

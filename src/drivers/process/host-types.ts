@@ -68,6 +68,7 @@ export const programNames = [
   'du',
   'taskset',
   'slirp4netns',
+  'ip',
 ] as const;
 
 /** Paths of the programs that the driver uses. Undefined for those that are not installed. */

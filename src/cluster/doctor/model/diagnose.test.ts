@@ -27,7 +27,7 @@ const healthyFacts: Facts = {
     home: '/var/lib/muster',
     homeProblem: null,
     diskFreeBytes: 2 ** 40,
-    programs: { bwrap: true, slirp4netns: true },
+    programs: { bwrap: true, slirp4netns: true, ip: true },
     canOpenTun: true,
     engine: 'docker',
     engineProblem: null,
@@ -146,6 +146,7 @@ test('reports what is missing for tasks to get their own network', () => {
     /with ports use the host network, because Muster does not run as root/,
   );
   assert.match(text({ programs: { bwrap: true } }), /"warning".*dnf install slirp4netns/);
+  assert.match(text({ programs: { bwrap: true, slirp4netns: true } }), /"warning".*iproute2/);
   assert.match(text({ canOpenTun: false }), /"warning".*chmod 666 \/dev\/net\/tun/);
 });
 

@@ -212,6 +212,7 @@ function taskNetworkFindings(machine: MachineFacts): readonly Finding[] {
   ];
   if (programs.slirp4netns !== true)
     return warn('slirp4netns is missing', `install it: ${installCommand} slirp4netns`);
+  if (programs.ip !== true) return warn('ip is missing', 'install the iproute2 package');
   if (!canOpenTun) {
     const sudo = isRoot ? '' : 'sudo ';
     return warn(

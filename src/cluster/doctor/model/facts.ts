@@ -14,6 +14,7 @@ export const programNames = [
   'bwrap',
   'setpriv',
   'slirp4netns',
+  'ip',
   'python3',
   'qemu-system-x86_64',
   'nvidia-ctk',
