@@ -210,6 +210,18 @@ describe('the serf CLI against the daemon', () => {
     rmSync(home, { recursive: true, force: true });
   });
 
+  it('gossip queries can neither list nor change the keys that the controller manages', async () => {
+    for (const operation of [['-list'], ['-install', firstKey]]) {
+      await assert.rejects(
+        serf('keys', ...operation),
+        ({ stdout, stderr }: { stdout: string; stderr: string }) => {
+          assert.match(`${stdout}${stderr}`, /the controller manages the gossip keys/);
+          return true;
+        },
+      );
+    }
+  });
+
   it('the key file is private, reserved tags cannot be set, and leave stops the daemon', async () => {
     assert.equal(statSync(join(home, 'agent-rpc.key')).mode & 0o777, 0o600);
     assert.match(await serf('members'), /^nas +127\.0\.3\.4:\d+ +alive .*roles=controller/);

@@ -12,7 +12,12 @@ import { type Address, addressText, splitHostPort } from '../../../lib/ip-addres
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import { version } from '../../../lib/version.ts';
-import { gossipKeys, textOf, timingOf } from '../../../platform/config/model/config.ts';
+import {
+  gossipKeys,
+  isKeyPinned,
+  textOf,
+  timingOf,
+} from '../../../platform/config/model/config.ts';
 import type { NodeContext } from '../../../platform/node/context.ts';
 import {
   type BeaconReception,
@@ -218,6 +223,8 @@ export class Gossip {
         }),
         profile,
         timing: leaveTiming,
+        // During a rotation, the removed node could otherwise list the new key by using the old one.
+        rejectsKeyQueries: !isKeyPinned(config),
         random,
         wire: {
           label: new Uint8Array(0),

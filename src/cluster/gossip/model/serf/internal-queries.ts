@@ -25,6 +25,12 @@ export function encodeKeyRequest(key: Uint8Array): Uint8Array {
   return encodeMessage(serfTypes.keyRequest, keyRequest, { key });
 }
 
+/** Encodes the response of a node that does not accept key queries. */
+export function encodeKeyRejection(): Uint8Array {
+  const message = 'the controller manages the gossip keys; to manage them yourself, set gossip.key';
+  return encodeMessage(serfTypes.keyResponse, keyResponse, { ...emptyResponse, message });
+}
+
 /** Applies a key query to the keyring, and returns the response payload. */
 export function handleKeyQuery(
   operation: KeyOperation,

@@ -82,6 +82,8 @@ export interface SerfOptions {
   readonly profile: Profile;
   readonly timing?: Partial<SerfTiming>;
   readonly wire: WireSettings;
+  /** Rejects the keyring queries, with which any member could read or replace this node's keys. */
+  readonly rejectsKeyQueries?: boolean;
   readonly random: SwimRandom;
   /** The memberlist and Serf protocol versions to use, each from 2 to 5. */
   readonly versions?: Partial<Versions>;

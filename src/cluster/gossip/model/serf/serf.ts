@@ -26,6 +26,7 @@ import { type Coordinate, CoordinateCache } from './coordinates.ts';
 import {
   ConflictVotes,
   encodeConflictResponse,
+  encodeKeyRejection,
   encodeKeyRequest,
   handleKeyQuery,
   internalPrefix,
@@ -489,7 +490,9 @@ export class Serf {
       return;
     }
     const operation = query.name.slice(internalPrefix.length);
-    if (isKeyOperation(operation)) {
+    if (isKeyOperation(operation) && this.#options.rejectsKeyQueries) {
+      this.#queries.respond(query, encodeKeyRejection());
+    } else if (isKeyOperation(operation)) {
       const { keyRing } = this.#options.wire;
       const { answer, hasChanged } = handleKeyQuery(operation, query.payload, keyRing);
       if (hasChanged) this.#outbox.push({ type: 'keys' });
