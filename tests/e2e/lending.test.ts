@@ -55,8 +55,9 @@ describe('lending', () => {
     await until('the task is reported as paused', async () =>
       (await reasonOf(id)).startsWith('paused: lending is turned off'),
     );
-    const pausedS = secondsSinceBoot();
+    // The report can precede the pause itself, but a stopping daemon completes it.
     await laptop.stop();
+    const pausedS = secondsSinceBoot();
     await laptop.up();
     assert.equal(await isLent(laptop), false);
     await untilOnline(controller, 2);

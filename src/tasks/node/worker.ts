@@ -115,6 +115,8 @@ export class Worker {
       health?.stop();
       progress?.stop();
     }
+    // Otherwise, an attempt that should be paused would run until the next daemon starts.
+    await Promise.all([...this.#activeAttempts.values()].map(({ pausing }) => pausing));
     await this.#deps.driver.stop();
     this.#deps.directories.stop();
   }
