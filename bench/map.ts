@@ -4,6 +4,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { subprocessArguments } from '../src/lib/subprocess.ts';
+import { installPackages, missingPackages } from '../tests/setup/system-packages.js';
 import { median, spread } from './support/median.ts';
 import { startNode } from './support/node.ts';
 import { record } from './support/results.ts';
@@ -16,6 +17,9 @@ const rounds = 5;
  * `muster map` over 1,000 × `true`, compared with GNU parallel. Runs two at a time, unsandboxed.
  */
 export async function run(): Promise<void> {
+  const missing = missingPackages(['parallel']);
+  const installError = missing.length > 0 ? await installPackages(missing) : undefined;
+  if (installError !== undefined) throw new Error(installError);
   const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
   const muster = join(directory, 'muster');
   const entry = import.meta.resolve('../src/main.ts');

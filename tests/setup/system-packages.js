@@ -27,6 +27,7 @@ export const systemPackages = /** @type {const} */ ({
   nftables: 'nft',
   nginx: 'nginx',
   openssl: 'openssl',
+  parallel: 'parallel',
   podman: 'podman',
   python3: 'python3',
   'python3-distributed': 'dask-scheduler',
