@@ -8,7 +8,10 @@ import { UnprivilegedServers } from '../lib/system/unprivileged-servers.ts';
 import { defaultLentFraction } from '../memory/ports.ts';
 import type { WorkloadSettings } from './workloads.ts';
 
-/** Also prepares the data directory for the servers. Rejects with INVALID_CONFIG. */
+/**
+ * Creates the launcher for the gateway and the memory servers, and prepares the data directory for them.
+ * Rejects with INVALID_CONFIG.
+ */
 export async function openServers({
   home,
   config,

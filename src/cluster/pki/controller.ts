@@ -60,7 +60,7 @@ export interface ClusterCaDeps {
   /** The CA whose fingerprint is in `cluster`. */
   readonly signing: SigningAuthority;
   readonly keys: AuthorityKeys;
-  /** See `Enrolment.replaceAuthority`. */
+  /** Rotates the CA while joins and renewals are blocked. See `Enrolment.replaceAuthority`. */
   replaceAuthority(replace: (alongside: readonly Write[]) => Promise<void>): Promise<void>;
   /** Whether any connected or reconnecting node still uses a certificate from a previous CA. */
   hasUnmigratedNodes(): boolean;

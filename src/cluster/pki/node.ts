@@ -219,7 +219,8 @@ export class NodeCertificate {
       return await this.#certifyAtServer(request);
     }
     const link = this.#callbacks.link();
-    if (!link) throw new MusterError('UNAVAILABLE', 'the control link is not open yet');
+    if (!link)
+      throw new MusterError('UNAVAILABLE', 'this node is not connected to a controller yet');
     return await link.renew({ ...request, addresses: [...addresses], https_port: ports.https });
   }
 

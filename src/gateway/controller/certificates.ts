@@ -104,8 +104,8 @@ export class Certificates {
 }
 
 /**
- * Returns the name under which a certificate's private key is encrypted. The prefix ensures that an
- * encrypted secret cannot be decrypted as a certificate key, or vice versa.
+ * Returns the label that is bound to the ciphertext of a certificate's private key. Decryption requires
+ * the same label, so the prefix keeps a secret from being decrypted as a certificate key, or vice versa.
  */
 function sealName(name: string): string {
   return `certificate/${name}`;

@@ -54,8 +54,8 @@ export type ReplicaClaim =
   | { readonly kind: 'freed'; readonly epoch: number };
 
 /**
- * Returns the record after a claim. It is the same object if the claim is rejected or was already
- * applied.
+ * Applies a node's request to change the record (a claim), and returns the new record. The result is
+ * `record` itself if the claim is rejected or was already applied.
  * @param record Null if the region has no record.
  */
 export function afterClaim(

@@ -391,7 +391,7 @@ export function requireForwarderToken({ socket, headers }: IncomingMessage): voi
   socket.destroy();
   throw new MusterError(
     'UNAUTHENTICATED',
-    'request smuggling detected: the forwarder token does not match',
+    'request smuggling detected: this request was not sent by the node that forwards on this connection',
   );
 }
 

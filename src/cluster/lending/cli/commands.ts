@@ -123,7 +123,7 @@ function defineRules(lend: MusterCommand, run: Run): void {
     })
     .choice(
       '--when-closed <policy>',
-      'let running tasks finish, or return them to the queue',
+      'what running tasks do when lending stops: finish, pause, or return to the queue',
       closeActions,
     )
     .choice('--admins <on|off>', 'allow cluster admins to change these rules', onOff)

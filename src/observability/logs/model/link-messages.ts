@@ -1,4 +1,4 @@
-/** Control link messages for daemon logs. */
+/** The messages with which the controller requests a node's daemon log. */
 
 import { logLevels } from '../../../lib/log-line.ts';
 import { Type } from '../../../lib/schema.ts';
