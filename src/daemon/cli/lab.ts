@@ -213,7 +213,7 @@ async function untilOnline(client: MusterClient, count: number): Promise<readonl
 /** Stops a node and its tasks. Sends SIGKILL if the node does not exit in time. */
 async function stop({ home, child }: LabNode): Promise<void> {
   if (hasEnded({ home, child })) return;
-  // `allSettled` keeps this promise from rejecting if the child emits an error.
+  // With `allSettled`, this promise never rejects, even if the child emits an error.
   const ended = Promise.allSettled([once(child, 'exit')]);
   const client = await connect({ socketPath: join(home, 'muster.sock') });
   const shutdown = client

@@ -64,7 +64,7 @@ const zeroCounters = {
   malformed: 0,
   forged: 0,
   unchecked: 0,
-  strangers: 0, // non-members; the API exposes this name
+  strangers: 0, // non-members; a legacy name in the API
   crowded: 0,
   unanswered: 0,
   first: 0,
@@ -273,7 +273,7 @@ export class Beacon {
   }
 
   #countUnknownPeer(isRecorded: boolean): void {
-    this.counters[isRecorded ? 'strangers' : 'crowded'] += 1; // the API exposes these names
+    this.counters[isRecorded ? 'strangers' : 'crowded'] += 1; // legacy name: in the API
   }
 
   #handleOwnBeacon({ now, wallNow }: ClockReading, beacon: BeaconMessage, source: Address): void {
