@@ -151,3 +151,41 @@ export interface Store {
   /** Writes a consistent online backup. The target file must not exist. */
   backup(path: string): Promise<void>;
 }
+
+/** The current holder of the leader lease. */
+export interface LeaseHolder {
+  readonly nodeId: string;
+  /** The fencing token. It is higher for each new acquisition of the lease. */
+  readonly epoch: number;
+}
+
+/**
+ * The lease that makes one controller the leader. The storage engine expires it by its own clock.
+ * Each method has a deadline, and rejects with UNAVAILABLE if the engine does not respond in time.
+ */
+export interface LeaderLease {
+  /**
+   * Acquires the lease for `durationMs` if it is free or expired. Resolves with the new epoch, or
+   * with null if the lease is held. Once this has resolved with an epoch, reads from the store
+   * include every commit of earlier leaders.
+   */
+  acquire(nodeId: string, durationMs: number): Promise<number | null>;
+  /** Extends the lease by its duration. Resolves with false if the lease has been lost. */
+  renew(): Promise<boolean>;
+  /** Frees the lease at once. Does nothing if this instance does not hold it. */
+  release(): Promise<void>;
+  /** Returns null if the lease is free or expired. */
+  holder(): Promise<LeaseHolder | null>;
+}
+
+/**
+ * A store that several controllers share. Reads work on every controller. `commit` and `prune` work
+ * only on the instance that holds the lease, and otherwise reject with UNAVAILABLE.
+ *
+ * A rejected commit is not stored, with one exception. If the outcome of a commit cannot be
+ * determined, the instance gives up the lease: that commit and all later ones reject with
+ * UNAVAILABLE, and `renew` resolves with false. The next leader then loads whatever was stored.
+ */
+export interface SharedStore extends Store {
+  readonly lease: LeaderLease;
+}
