@@ -7,7 +7,8 @@ import { closeSync, openSync, rmSync, statfsSync, statSync, writeSync } from 'no
 import { dirname } from 'node:path';
 import { MusterError } from '../../../lib/errors.ts';
 import { platformLimits } from '../../limits.ts';
-import type { Call, Committer } from './commit.ts';
+import type { Call } from '../group-commit.ts';
+import type { Committer } from './commit.ts';
 import { fromSqliteError } from './database.ts';
 
 /** The ballast takes at most this fraction of the disk. */

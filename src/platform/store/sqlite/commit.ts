@@ -2,6 +2,7 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { MusterError } from '../../../lib/errors.ts';
 import { platformLimits } from '../../limits.ts';
+import type { Call, FailedCall } from '../group-commit.ts';
 import {
   attemptColumns,
   auditColumns,
@@ -10,15 +11,6 @@ import {
   taskColumns,
 } from '../rows.ts';
 import { transact } from './database.ts';
-
-/** The writes of one `Store.commit` call. */
-export type Call = readonly EncodedWrite[];
-
-/** A call that failed while the rest of its group was applied. */
-export interface FailedCall {
-  readonly index: number;
-  readonly error: unknown;
-}
 
 /**
  * Applies the calls in order, in one transaction with one fsync. A failed call is rolled back and

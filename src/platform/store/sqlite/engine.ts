@@ -4,11 +4,12 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { type ErrorData, toErrorData } from '../../../lib/errors.ts';
+import type { Call } from '../group-commit.ts';
 import type { Retention } from '../ports.ts';
 import { evictableRows, takeEvictable } from '../rows.ts';
 import { backupDatabase } from './backup.ts';
 import { Ballast, diskFullAwareCommitter, retryOnDiskFull } from './ballast.ts';
-import { type Call, createCommitter } from './commit.ts';
+import { createCommitter } from './commit.ts';
 import { fromSqliteError, openDatabase, transact } from './database.ts';
 import { migrate } from './migrate.ts';
 import { createQueries, type Queries } from './queries.ts';

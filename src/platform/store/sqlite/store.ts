@@ -2,7 +2,7 @@
 import { fromErrorData, MusterError } from '../../../lib/errors.ts';
 import type { AttemptRecord, AuditRecord, TaskRecord } from '../../../tasks/model/records.ts';
 import type { TaskState } from '../../../tasks/model/states.ts';
-import { platformLimits } from '../../limits.ts';
+import { type CommitGroup, GroupCommit } from '../group-commit.ts';
 import type { ElementsQuery, Page, Paged, Retention, Store, TaskFilter, Write } from '../ports.ts';
 import {
   decodeAttempt,
@@ -12,7 +12,6 @@ import {
   encodeWrite,
   type StoredDocument,
 } from '../rows.ts';
-import type { Call } from './commit.ts';
 import { checkpointPages, type Engine } from './engine.ts';
 import { bundledMigrations } from './migrate.ts';
 import type { RowBatch } from './queries.ts';
@@ -154,7 +153,7 @@ class SqliteStore implements Store {
       await thread.end();
       throw error;
     }
-    this.#running = { thread, commits: new GroupCommit(thread) };
+    this.#running = { thread, commits: groupCommitIn(thread) };
   }
 
   /** Rejects new calls immediately, waits for earlier ones, then closes. */
@@ -173,122 +172,22 @@ class SqliteStore implements Store {
   }
 }
 
-/** Maximum writes per transaction. More would add little throughput and much latency. */
-const groupWritesMax = 512;
-interface WaitingCall {
-  readonly call: Call;
-  resolve(): void;
-  reject(error: unknown): void;
-}
-
-/**
- * Batches the calls that arrive while the thread is busy into one transaction with one fsync. Calls
- * keep their order and are never split.
- */
-class GroupCommit {
-  readonly #thread: ThreadClient<Engine>;
-  readonly #waiting: WaitingCall[] = [];
-  #waitingWrites = 0;
-  #groupsInFlight = 0;
-  #pumpIsDue = false;
-  #logPages = 0;
-
-  constructor(thread: ThreadClient<Engine>) {
-    this.#thread = thread;
-  }
-
-  /** Resolves once the call is on stable storage. */
-  add(call: Call): Promise<void> {
-    if (this.#waitingWrites + call.length > platformLimits.queuedWritesMax) {
-      return Promise.reject(
-        new MusterError('RESOURCE_EXHAUSTED', 'too many writes are waiting for the disk', {
-          details: `${this.#waitingWrites} writes are queued; the limit is ${platformLimits.queuedWritesMax}`,
-          suggestion: 'try again shortly, and check whether the disk of the controller is too slow',
-        }),
-      );
-    }
-    const { promise, resolve, reject } = Promise.withResolvers<void>();
-    this.#waiting.push({ call, resolve, reject });
-    this.#waitingWrites += call.length;
-    // Start immediately. Deferring would leave the thread idle for the rest of this event loop
-    // iteration.
-    if (this.#groupsInFlight === 0) this.#pump();
-    else this.#schedule();
-    return promise;
-  }
-
-  /** Resolves once all previously added calls have settled. */
-  async drained(): Promise<void> {
-    // Calls keep their order, so an empty call settles after all earlier ones.
-    await this.add([]).catch(() => {});
-  }
-
-  /**
-   * Schedules `#pump` for the end of this event loop iteration, so that all calls added in the
-   * iteration share one transaction.
-   */
-  #schedule(): void {
-    if (this.#pumpIsDue) return;
-    this.#pumpIsDue = true;
-    setImmediate(() => {
-      this.#pumpIsDue = false;
-      this.#pump();
-    });
-  }
-
-  #pump(): void {
-    const isIdle = this.#waiting.length === 0 && this.#groupsInFlight === 0;
-    if (this.#logPages >= (isIdle ? checkpointPages.idle : checkpointPages.busy)) {
-      this.#checkpoint();
-    }
-    while (this.#mayCommit()) void this.#commit(this.#takeGroup());
-  }
-
-  /**
-   * Whether another group of calls may be sent to the thread. While one is in flight, a second is
-   * sent only if it is full. That keeps the thread busy under load, while on a slow disk all
-   * waiting calls still share one fsync.
-   */
-  #mayCommit(): boolean {
-    if (this.#groupsInFlight === 0) return this.#waiting.length > 0;
-    return this.#groupsInFlight === 1 && this.#waitingWrites >= groupWritesMax;
-  }
-
-  #takeGroup(): readonly WaitingCall[] {
-    let writes = 0;
-    let size = 0;
-    for (const { call } of this.#waiting) {
-      if (size > 0 && writes + call.length > groupWritesMax) break;
-      writes += call.length;
-      size++;
-    }
-    this.#waitingWrites -= writes;
-    return this.#waiting.splice(0, size);
-  }
-
-  /** Never rejects. Errors go to the promises of the individual calls. */
-  async #commit(group: readonly WaitingCall[]): Promise<void> {
-    this.#groupsInFlight++;
-    try {
-      const result = await this.#thread.call(
-        'commit',
-        group.map(({ call }) => call),
-      );
-      this.#logPages = result.logPages;
-      for (const { index, error } of result.failed) group[index]?.reject(fromErrorData(error));
-      // Resolving has no effect on the calls that were just rejected.
-      for (const { resolve } of group) resolve();
-    } catch (error) {
-      for (const { reject } of group) reject(error);
-    }
-    this.#groupsInFlight--;
-    this.#schedule();
-  }
-
-  #checkpoint(): void {
-    this.#logPages = 0;
-    // A failed checkpoint loses nothing: the log remains, and the next commit triggers another
-    // attempt.
-    this.#thread.call('checkpoint').catch(() => {});
-  }
+/** Commits groups in the thread, and checkpoints the write-ahead log between them. */
+function groupCommitIn(thread: ThreadClient<Engine>): GroupCommit {
+  let logPages = 0;
+  const commitGroup: CommitGroup = async (calls) => {
+    const result = await thread.call('commit', calls);
+    logPages = result.logPages;
+    return result.failed.map(({ index, error }) => ({ index, error: fromErrorData(error) }));
+  };
+  return new GroupCommit(commitGroup, {
+    isPipelined: true,
+    betweenGroups: (isIdle) => {
+      if (logPages < (isIdle ? checkpointPages.idle : checkpointPages.busy)) return;
+      logPages = 0;
+      // A failed checkpoint loses nothing: the log remains, and the next commit triggers another
+      // attempt.
+      thread.call('checkpoint').catch(() => {});
+    },
+  });
 }
