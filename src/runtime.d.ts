@@ -5,6 +5,35 @@
 declare namespace Bun {
   /** Returns the width in terminal columns. */
   function stringWidth(text: string): number;
+  interface SqlQuery {
+    /** Returns each row as an array of its columns. */
+    values(): PromiseLike<readonly (readonly unknown[])[]>;
+    /** Uses the simple query protocol, which allows several statements but no parameters. */
+    simple(): PromiseLike<unknown>;
+  }
+  interface Queries {
+    unsafe(sql: string, values?: readonly (string | null)[]): SqlQuery;
+  }
+  /** A pool of PostgreSQL connections. */
+  class SQL implements Queries {
+    constructor(options: {
+      readonly url: string;
+      readonly database?: string;
+      readonly username?: string;
+      readonly password?: () => string;
+      readonly tls?: { readonly rejectUnauthorized: boolean; readonly ca?: string };
+      readonly max: number;
+      /** False selects unnamed prepared statements. */
+      readonly prepare?: boolean;
+      /** Run-time parameters to send at startup. */
+      readonly connection?: Readonly<Record<string, string>>;
+    });
+    unsafe(sql: string, values?: readonly (string | null)[]): SqlQuery;
+    /** Takes one connection out of the pool. */
+    reserve(): Promise<Queries>;
+    /** @param options.timeout Seconds to wait for statements in progress. */
+    close(options: { readonly timeout: number }): Promise<void>;
+  }
   interface FileSink {
     /** Returns a promise under backpressure. */
     write(data: string | Uint8Array): number | Promise<number>;

@@ -11,6 +11,9 @@ import { createSystemRandom } from '../../src/lib/system/random.ts';
 import { LinkServer } from '../../src/platform/link/controller/server.ts';
 import { LinkEnvelope } from '../../src/platform/link/model/line-codec.ts';
 import { TlsListener } from '../../src/platform/link/tls/listener.ts';
+import { parsePostgresUrl } from '../../src/platform/store/model/postgres-url.ts';
+import type { Store } from '../../src/platform/store/ports.ts';
+import { createPostgresStore } from '../../src/platform/store/postgres/store.ts';
 import { createSqliteStore } from '../../src/platform/store/sqlite/store.ts';
 import { Queue } from '../../src/tasks/controller/queue.ts';
 import type { TaskSpec } from '../../src/tasks/model/spec.ts';
@@ -28,11 +31,16 @@ export interface NoopFigures {
 }
 
 /**
- * Runs no-op tasks through a new controller (queue, threaded SQLite store, link server) and a
+ * Runs no-op tasks through a new controller (queue, store, link server) and a
  * worker. Each runs in a separate process with the same JavaScriptCore settings as a daemon.
+ * @param setting `sqlite`, or the URL of an empty PostgreSQL database.
  */
-export async function measureNoop(warmUpCount: number, count: number): Promise<NoopFigures> {
-  const env = { ...longRunningEnvironment, ...process.env };
+export async function measureNoop(
+  warmUpCount: number,
+  count: number,
+  setting = 'sqlite',
+): Promise<NoopFigures> {
+  const env = { ...longRunningEnvironment, ...process.env, MUSTER_STORE: setting };
   const child = fork(import.meta.filename, [String(warmUpCount), String(count)], { env });
   let figures: NoopFigures | undefined;
   child.on('message', (result: NoopFigures) => {
@@ -49,8 +57,7 @@ async function measure(warmUpCount: number, count: number): Promise<NoopFigures>
   const controller = await authority.certify('controller');
   const node = await authority.certify('worker');
   const clock = createSystemClock();
-  const store = createSqliteStore({ path: join(directory, 'store.sqlite') });
-  await store.open();
+  const store = await openWritable(process.env['MUSTER_STORE'] ?? 'sqlite', directory);
   await store.commit([
     {
       kind: 'document.put',
@@ -91,6 +98,21 @@ async function measure(warmUpCount: number, count: number): Promise<NoopFigures>
   await store.close();
   rmSync(directory, { recursive: true });
   return figures;
+}
+
+async function openWritable(setting: string, directory: string): Promise<Store> {
+  if (setting === 'sqlite') {
+    const store = createSqliteStore({ path: join(directory, 'store.sqlite') });
+    await store.open();
+    return store;
+  }
+  const store = createPostgresStore({
+    clock: createSystemClock(),
+    address: parsePostgresUrl(setting),
+  });
+  await store.open();
+  await store.lease.acquire('bench', 3_600_000);
+  return store;
 }
 
 /** Submits `count` tasks and returns the seconds until all have completed. */

@@ -13,7 +13,7 @@ import { serviceUids } from '../lib/system/service-users.ts';
 import { attemptsRoot, taskSearchPath } from '../lib/system/task-paths.ts';
 import { readConfigFile } from '../platform/config/config-file.ts';
 import { type Config, loadConfig, textOf } from '../platform/config/model/config.ts';
-import { readSecretSetting } from '../platform/config/secret-file.ts';
+import { readSecretSetting, type SecretFileSetting } from '../platform/config/secret-file.ts';
 import { PrivilegedConnection } from '../privileged/client/connection.ts';
 import type { NodeFacts } from '../privileged/protocol.ts';
 import type { Workloads } from '../privileged/workloads.ts';
@@ -28,10 +28,7 @@ export interface Host {
   readonly lost: Promise<void>;
   /** Kills attempts that listen on these ports of the node, and returns their names. */
   reclaimPorts(ports: readonly number[]): Promise<readonly string[]>;
-  readSecretSetting(
-    this: void,
-    name: 'alerts.webhook_secret_file' | 'alerts.smtp_password_file',
-  ): Promise<string | null>;
+  readSecretSetting(this: void, name: SecretFileSetting): Promise<string | null>;
   readonly servers: ServerLauncher;
   /** Deletes the files of all persistent remote memory regions. */
   removeRegions(this: void): Promise<void>;

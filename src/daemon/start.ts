@@ -73,7 +73,16 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
       : await readStored();
     const isController = stored?.node.roles.includes('controller') ?? join === null;
     if (stored && isController) await assertNoRunningClone(stored);
-    const store = isController ? await openStore({ path, acceptsLoss: options.acceptsLoss }) : null;
+    const store = isController
+      ? await openStore({
+          path,
+          setting: textOf(config, 'store'),
+          readPassword: () => host.readSecretSetting('store_password_file'),
+          clock: machine.clock,
+          clusterId: stored?.cluster.id,
+          acceptsLoss: options.acceptsLoss,
+        })
+      : null;
     const membership = stored ?? (await becomeMember(options, machine, identity, store));
     const context = contextOf(options, machine, identity, membership);
     const { https, gossip, link } = context.ports;

@@ -4,6 +4,7 @@
  * The privileged process assumes that the daemon is compromised. These schemas are the first check of a
  * request, and server/owner-rules.ts is the second.
  */
+
 import type { HostAuthResult } from '../accounts/ports.ts';
 import type { MachineIds } from '../cluster/identity/model/machine-ids.ts';
 import { networkModes } from '../drivers/network/model/network-mode.ts';
@@ -21,6 +22,7 @@ import type { LogFields, LogLevel } from '../lib/ports/log.ts';
 import { operation, operationWithBody, type WithBody } from '../lib/rpc/operations.ts';
 import { Count, nullable, optional, type TSchema, Type } from '../lib/schema.ts';
 import type { ConfigSources } from '../platform/config/model/config.ts';
+import { secretFileSettings } from '../platform/config/secret-file.ts';
 import type { Assignment } from '../tasks/model/assignment.ts';
 import type { OutputTail, Usage } from '../tasks/model/outcome.ts';
 import type { ProducedFile, UnfinishedAttempt } from '../tasks/ports/attempt-directories.ts';
@@ -116,9 +118,9 @@ export interface NodeFacts {
  */
 export const privilegedOperations = {
   'node.describe': operation(Nothing).returns<NodeFacts>(),
-  'node.readSecretSetting': operation(
-    fields({ name: Type.Enum(['alerts.webhook_secret_file', 'alerts.smtp_password_file']) }),
-  ).returns<string | null>(),
+  'node.readSecretSetting': operation(fields({ name: Type.Enum(secretFileSettings) })).returns<
+    string | null
+  >(),
   'node.nameByDigest': operation(fields({ name: Text })).returns<string | null>(),
   /** Kills attempts that hold ports of the node, and returns their names. */
   'node.reclaimPorts': operation(fields({ ports: Type.Array(Port) })).returns<readonly string[]>(),

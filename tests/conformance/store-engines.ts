@@ -3,9 +3,10 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import type { Store } from '../../src/platform/store/ports.ts';
+import type { SharedStore, Store } from '../../src/platform/store/ports.ts';
 import { createSqliteStore } from '../../src/platform/store/sqlite/store.ts';
 import { createMemoryStore } from '../../src/platform/store/testing/memory-store.ts';
+import { type SharedEngine, sharedEngines } from './shared-store-engines.ts';
 
 /** A store implementation under test. */
 export interface StoreEngine {
@@ -40,7 +41,29 @@ const sqlite: StoreEngine = {
   },
 };
 
-export const engines: readonly StoreEngine[] = [memory, sqlite];
+/** Runs a shared store as the only controller, which holds the lease while the store is open. */
+function asLeader(engine: SharedEngine): StoreEngine {
+  return {
+    name: engine.name,
+    hasBackup: true,
+    create: async () => {
+      const backend = await engine.create();
+      return { store: acquiringOnOpen(backend.connect()), remove: () => backend.remove() };
+    },
+  };
+}
+
+function acquiringOnOpen(store: SharedStore): Store {
+  const open = store.open.bind(store);
+  return Object.assign(store, {
+    async open() {
+      await open();
+      await store.lease.acquire('leader', 3_600_000);
+    },
+  });
+}
+
+export const engines: readonly StoreEngine[] = [memory, sqlite, ...sharedEngines.map(asLeader)];
 
 /** Registers one test per engine. Each gets an open, empty store that is removed afterwards. */
 export function storeTest(

@@ -21,6 +21,7 @@ const kinds: Readonly<Record<Extract<SettingKind, string>, string>> = {
   accounts: 'list of names and `@groups`; comma-separated in the environment variable',
   'secret-url': 'URL; secret',
   'mail-server': 'URL without a password',
+  store: 'text; only the environment variable may contain a password',
   emails: 'list of email addresses; comma-separated in the environment variable',
   command: 'list of program and arguments; JSON in the environment variable',
 };

@@ -4,6 +4,14 @@ import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Config } from './model/config.ts';
 import type { SettingKey } from './model/settings.ts';
 
+/** The settings that name a secret file. */
+export const secretFileSettings = [
+  'alerts.webhook_secret_file',
+  'alerts.smtp_password_file',
+  'store_password_file',
+] as const;
+export type SecretFileSetting = (typeof secretFileSettings)[number];
+
 /** Returns the first line of the file that the setting names, or null if the setting is unset. */
 export async function readSecretSetting(config: Config, key: SettingKey): Promise<string | null> {
   const { text: path, origin } = config[key];

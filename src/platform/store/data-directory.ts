@@ -1,35 +1,64 @@
 /** The data directory (MUSTER_HOME): the location of the store, and disk cleanup. */
 import { readdir, rmdir, statfs } from 'node:fs/promises';
 import { basename, dirname, isAbsolute, join } from 'node:path';
-import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
 import { removeTree } from '../../lib/system/remove-tree.ts';
 import { externalAttemptsDirectory } from '../../lib/system/task-paths.ts';
-import type { Store } from './ports.ts';
+import { isPostgresUrl, parsePostgresUrl } from './model/postgres-url.ts';
+import type { SharedStore, Store } from './ports.ts';
 import { Ballast, ballastPath } from './sqlite/ballast.ts';
 import type { SqliteStoreOptions } from './sqlite/store.ts';
 
 /** The store's file name, in the data directory and in a backup. */
 export const storeFileName = 'store.sqlite';
 
-/** Resolves the `store` setting to a file path. Throws INVALID_CONFIG. */
+/**
+ * Resolves the `store` setting to the path of the SQLite file. With PostgreSQL there is no such file, and
+ * the result is the default path, which a restore or a migration would use.
+ */
 export function storePath(setting: string, home: string): string {
-  if (setting === 'sqlite') return join(home, storeFileName);
-  const path = /^sqlite:(?:\/\/)?(.+)$/.exec(setting)?.[1];
-  if (path !== undefined) return isAbsolute(path) ? path : join(home, path);
-  throw new MusterError('INVALID_CONFIG', 'unsupported store type', {
-    // Show only the scheme, because a URL may contain a password.
-    details: `the setting store begins with ${JSON.stringify(setting.split(':')[0])}`,
-    suggestion: 'use `sqlite`, or `sqlite:PATH`',
-  });
+  const path = /^sqlite:(?:\/\/)?(.+)$/.exec(setting)?.[1] ?? storeFileName;
+  return isAbsolute(path) ? path : join(home, path);
+}
+
+export interface OpenStoreOptions extends SqliteStoreOptions {
+  /** The `store` setting. `path` applies unless the setting is a PostgreSQL URL. */
+  readonly setting: string;
+  readonly clock: Clock;
+  /** Reads `store_password_file`. It is called only for a PostgreSQL URL without a password. */
+  readonly readPassword: () => Promise<string | null>;
+  /** The cluster of this node. Undefined if the node is not yet a member. */
+  readonly clusterId: string | undefined;
 }
 
 /**
- * Opens the store. The SQLite code is loaded lazily, to save memory on nodes that have no store.
+ * Opens the store. A PostgreSQL store is a `SharedStore`, which accepts commits only once its lease has
+ * been acquired. The engines are loaded lazily, to save memory on nodes that have no store. Rejects with
+ * INVALID_CONFIG if the database belongs to another cluster.
  */
-export async function openStore(options: SqliteStoreOptions): Promise<Store> {
-  const { createSqliteStore } = await import('./sqlite/store.ts');
-  const store = createSqliteStore(options);
+export async function openStore({
+  setting,
+  clock,
+  readPassword,
+  clusterId,
+  ...options
+}: OpenStoreOptions): Promise<Store | SharedStore> {
+  if (!isPostgresUrl(setting)) {
+    const { createSqliteStore } = await import('./sqlite/store.ts');
+    const store = createSqliteStore(options);
+    await store.open();
+    return store;
+  }
+  const { createPostgresStore } = await import('./postgres/store.ts');
+  const parsed = parsePostgresUrl(setting);
+  const address = { ...parsed, password: parsed.password ?? (await readPassword()) };
+  const store = createPostgresStore({
+    address,
+    clock,
+    clusterId,
+    acceptsLoss: options.acceptsLoss ?? false,
+  });
   await store.open();
   return store;
 }

@@ -284,7 +284,7 @@ export function decodeDocument([id, body]: Row): StoredDocument {
 }
 
 /** Whether the text has no NUL or lone surrogate, which not every database can store. */
-function isStorable(value: string): boolean {
+export function isStorable(value: string): boolean {
   return value.isWellFormed() && !value.includes('\0');
 }
 
@@ -364,4 +364,14 @@ export function takeEvictable(evictable: Map<string, number>, owner: string): bo
   if (left > 1) evictable.set(owner, left - 1);
   else evictable.delete(owner);
   return left > 0;
+}
+
+export function taskExists(id: Cell): MusterError {
+  return new MusterError('CONFLICT', `task ${id} already exists`);
+}
+
+export function taskMissing(id: Cell): MusterError {
+  return new MusterError('NOT_FOUND', `there is no task ${id}`, {
+    suggestion: 'the task may have been pruned from the history: see muster tasks list',
+  });
 }

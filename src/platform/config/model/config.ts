@@ -12,6 +12,7 @@ import { ipToBytes } from '../../../lib/ip-address.ts';
 import { formatSize, parseSize } from '../../../lib/size.ts';
 import { suggestionFor } from '../../../lib/suggestions.ts';
 import { defaultTiming } from '../../../tasks/model/timing.ts';
+import { isPostgresUrl, parsePostgresUrl } from '../../store/model/postgres-url.ts';
 import { type Setting, type SettingKey, settings } from './settings.ts';
 
 /** A setting's value and its origin: `--bind`, `MUSTER_BIND`, `muster.toml line 3` or `default`. */
@@ -40,9 +41,9 @@ export function loadConfig({ flags, env, file }: ConfigSources): Config {
   const fromFile = file ? readFile(file.path, file.text) : new Map<string, ConfigValue>();
   const entries = settings.map((setting): [SettingKey, ConfigValue] => {
     const value = firstOf(setting, flags, env, fromFile);
-    const problem = value.text === null ? null : problemOf(setting, value.text);
+    const problem = value.text === null ? null : problemOf(setting, value.text, value.origin);
     if (problem !== null) throw invalid(setting, value, problem);
-    return [setting.key, isSecret(setting) ? { ...value, isSecret: true } : value];
+    return [setting.key, isSecret(setting, value) ? { ...value, isSecret: true } : value];
   });
   // `entries` has one entry for every setting key.
   return Object.fromEntries(entries) as Config;
@@ -67,16 +68,18 @@ export function commandOf(config: Config, key: SettingKey): readonly string[] {
   return (text !== null && parseCommand(text)) || [];
 }
 
-function isSecret({ kind }: Setting): boolean {
+function isSecret({ kind }: Setting, { text }: ConfigValue): boolean {
+  if (kind === 'store')
+    return text !== null && isPostgresUrl(text) && parsePostgresUrl(text).password !== null;
   return kind === 'gossip-key' || kind === 'secret-url';
 }
 
 /**
- * Whether errors must omit the value. An SMTP URL counts, because it may contain a password by
- * mistake.
+ * Whether errors must omit the value. SMTP and database URLs count, because they may contain a
+ * password by mistake.
  */
-function mayHoldSecret(setting: Setting): boolean {
-  return isSecret(setting) || setting.kind === 'mail-server';
+function mayHoldSecret(setting: Setting, value: ConfigValue): boolean {
+  return setting.kind === 'mail-server' || setting.kind === 'store' || isSecret(setting, value);
 }
 
 function firstOf(
@@ -160,7 +163,7 @@ function lineOf(text: string, key: string): number {
 }
 
 /** Returns a validation error for the value, or null if it is valid. */
-function problemOf({ kind }: Setting, text: string): string | null {
+function problemOf({ kind, variable }: Setting, text: string, origin: string): string | null {
   if (typeof kind === 'object') {
     return kind.oneOf.includes(text) ? null : `it must be one of ${kind.oneOf.join(', ')}`;
   }
@@ -203,6 +206,8 @@ function problemOf({ kind }: Setting, text: string): string | null {
       return isUrl(text, ['http:', 'https:']) ? null : 'it must be an http:// or https:// URL';
     case 'mail-server':
       return mailServerProblem(text);
+    case 'store':
+      return storeProblem(text, origin === variable);
     case 'emails':
       return text === '' || text.split(',').every((address) => emailPattern.test(address))
         ? null
@@ -231,6 +236,22 @@ function mailServerProblem(text: string): string | null {
   return new URL(text).password === ''
     ? null
     : 'it must not contain a password; use alerts.smtp_password_file instead';
+}
+
+/** @param mayHavePassword True for the environment, which other users cannot read. */
+function storeProblem(text: string, mayHavePassword: boolean): string | null {
+  if (!isPostgresUrl(text)) {
+    return /^sqlite(:[^\0]{1,1024})?$/.test(text)
+      ? null
+      : 'it must be sqlite, sqlite:PATH or a postgres:// URL';
+  }
+  try {
+    return parsePostgresUrl(text).password === null || mayHavePassword
+      ? null
+      : 'it must not contain a password; use store_password_file instead';
+  } catch (error) {
+    return error instanceof Error ? error.message : String(error);
+  }
 }
 
 function isUrl(text: string, protocols: readonly string[]): boolean {
@@ -277,7 +298,7 @@ function durationProblem(text: string): string | null {
 function invalid(setting: Setting, value: ConfigValue, problem: string): MusterError {
   const code = value.origin === setting.flag ? 'INVALID_ARGUMENT' : 'INVALID_CONFIG';
   return new MusterError(code, `${setting.key} is not valid: ${problem}`, {
-    details: mayHoldSecret(setting)
+    details: mayHoldSecret(setting, value)
       ? value.origin
       : `${value.origin}: ${JSON.stringify(value.text).slice(0, 120)}`,
     suggestion: setting.description,

@@ -32,6 +32,8 @@ export type SettingKind =
   | 'secret-url'
   /** An `smtp:` or `smtps:` URL without a password. */
   | 'mail-server'
+  /** `sqlite`, `sqlite:PATH` or a `postgres:` URL. Never displayed if it contains a password. */
+  | 'store'
   /** E-mail addresses; comma-separated in an environment variable. */
   | 'emails'
   /** A program and its arguments: an array in the file, or JSON in an environment variable. */
@@ -196,10 +198,16 @@ const table = [
   },
   {
     key: 'store',
-    kind: 'text',
+    kind: 'store',
     default: 'sqlite',
     description:
-      'where a controller stores its state: `sqlite` (in the data directory, MUSTER_HOME) or `sqlite:PATH`',
+      'where a controller stores its state: `sqlite` (in the data directory, MUSTER_HOME), `sqlite:PATH` or `postgres://USER@HOST/DATABASE`',
+  },
+  {
+    key: 'store_password_file',
+    kind: 'text',
+    description:
+      'file (mode 0600) whose first line is the password of the PostgreSQL user in `store`',
   },
   {
     key: 'files.keep_max',

@@ -1,14 +1,14 @@
 /** Applies groups of commits to the SQLite database. */
 import type { DatabaseSync } from 'node:sqlite';
-import { MusterError } from '../../../lib/errors.ts';
 import { platformLimits } from '../../limits.ts';
 import type { Call, FailedCall } from '../group-commit.ts';
 import {
   attemptColumns,
   auditColumns,
-  type Cell,
   type EncodedWrite,
   taskColumns,
+  taskExists,
+  taskMissing,
 } from '../rows.ts';
 import { transact } from './database.ts';
 
@@ -130,14 +130,4 @@ const endedTask = 'id = ? and finished_at is not null';
 
 function placeholders(columns: readonly string[]): string {
   return columns.map(() => '?').join(', ');
-}
-
-function taskExists(id: Cell): MusterError {
-  return new MusterError('CONFLICT', `task ${id} already exists`);
-}
-
-function taskMissing(id: Cell): MusterError {
-  return new MusterError('NOT_FOUND', `there is no task ${id}`, {
-    suggestion: 'the task may have been pruned from the history: see muster tasks list',
-  });
 }
