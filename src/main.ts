@@ -21,6 +21,7 @@ const subprocesses: Readonly<Record<Subprocess, () => Promise<unknown>>> = {
     // oxlint-disable-next-line eslint/no-restricted-properties -- the entry point of the build process
     await buildAsProcess(process.argv.slice(3), process.env);
   },
+  __store: async () => (await import('./cluster/store-migration/main.ts')).runStoreCopy(),
   __gateway: async () => (await import('./gateway/main.ts')).runGateway(process.argv[3] ?? ''),
   __memory: async () => {
     const { runMemory } = await import('./memory/main.ts');

@@ -29,7 +29,7 @@ export const files: readonly (readonly [
   ['Workloads:', 'attach shell', () => import('../tasks/terminals/cli/commands.ts')],
   [
     'Cluster:',
-    'status network members events logs doctor backup restore config',
+    'status network members events logs doctor backup restore store config',
     () => import('../cluster/cli/commands.ts'),
   ],
   ['Cluster:', 'nodes', () => import('../cluster/nodes/cli/commands.ts')],

@@ -21,7 +21,11 @@ import { type Static, Type } from '../lib/schema.ts';
 import { lockDataDirectory, lockFileName } from '../lib/system/directory-lock.ts';
 import { syncPath } from '../lib/system/private-files.ts';
 import { matches } from '../lib/validate.ts';
-import { storeFileName } from '../platform/store/data-directory.ts';
+import { readConfigFile, replaceConfigFile } from '../platform/config/config-file.ts';
+import { loadConfig, textOf } from '../platform/config/model/config.ts';
+import { withSetting } from '../platform/config/model/edit.ts';
+import { storeFileName, storePath } from '../platform/store/data-directory.ts';
+import { isPostgresUrl } from '../platform/store/model/postgres-url.ts';
 import type { Store } from '../platform/store/ports.ts';
 import { verifyBackup } from '../platform/store/sqlite/backup.ts';
 import { readAuthorityFiles } from './identity/authority-files.ts';
@@ -145,6 +149,8 @@ export interface RestoredBackup {
   readonly createdAt: string;
   /** True if the backup was taken on a different machine. */
   readonly isMoved: boolean;
+  /** True if the `store` setting named PostgreSQL. The restored store is SQLite nevertheless. */
+  readonly wasPostgres: boolean;
 }
 
 /**
@@ -152,14 +158,15 @@ export interface RestoredBackup {
  * or not at all. Rejects with CONFLICT if the directory is not empty, INVALID_ARGUMENT if the
  * backup is corrupt, or STORAGE_FULL.
  * @param machineIds Identifiers of this machine.
- * @param findStore Returns the store path according to the configuration in the backup.
+ * @param readStoreSetting Returns the `store` setting according to the configuration in the backup.
  */
 export async function restoreBackup(
   { directory, home, machineIds }: { directory: string; home: string; machineIds: MachineIds },
-  findStore: () => Promise<string>,
+  readStoreSetting: () => Promise<string>,
 ): Promise<RestoredBackup> {
   const manifest = await checkedManifest(directory);
-  const store = await findStore();
+  const setting = await readStoreSetting();
+  const store = storePath(setting, home);
   const files = manifest.files.map(({ path }) => path);
   await mkdir(home, { recursive: true, mode: 0o700 });
   const unlock = await lockDataDirectory(home);
@@ -170,7 +177,12 @@ export async function restoreBackup(
     await chmod(home, 0o700);
     await restoreFiles({ directory, files, home, store });
     const { kind } = await openIdentity(home, machineIds);
-    return { files, createdAt: manifest.created_at, isMoved: kind === 'moved' };
+    return {
+      files,
+      createdAt: manifest.created_at,
+      isMoved: kind === 'moved',
+      wasPostgres: isPostgresUrl(setting),
+    };
   } catch (error) {
     throw toMusterError(error);
   } finally {
@@ -207,6 +219,7 @@ async function restoreFiles({ directory, files, home, store }: Restore): Promise
         path === storeFileName ? newStore : join(partial, path),
       );
     }
+    await switchToSqlite(partial);
     await syncAll(partial);
     for (const name of await readdir(partial)) await rename(join(partial, name), join(home, name));
     if (!isInHome) {
@@ -224,6 +237,14 @@ async function restoreFiles({ directory, files, home, store }: Restore): Promise
     if (!isInHome) await rm(newStore, { force: true }).catch(() => {});
     throw error;
   }
+}
+
+/** A restore never writes to PostgreSQL, where other controllers may still be using the database. */
+async function switchToSqlite(directory: string): Promise<void> {
+  const file = await readConfigFile(directory, null);
+  if (file === null || !isPostgresUrl(textOf(loadConfig({ flags: {}, env: {}, file }), 'store')))
+    return;
+  await replaceConfigFile(file.path, withSetting(file.text, 'store', 'sqlite'));
 }
 
 /**
@@ -282,11 +303,12 @@ function corruptBackupError(path: string, what: string): MusterError {
 /**
  * Checks whether a stopped node could start from its data directory, and returns the error or null.
  * Changes nothing, but blocks the event loop while it reads a controller's entire store.
+ * @param findStore Returns the path of the SQLite store, or null if the store is on a server.
  * @param roles The node's roles; null if it is not in a cluster or its membership is unreadable.
  */
 export async function stateProblem(
   home: string,
-  findStore: () => string,
+  findStore: () => string | null,
   roles: readonly string[] | null = null,
 ): Promise<MusterError | null> {
   try {
@@ -303,6 +325,7 @@ export async function stateProblem(
     if (!roles.includes('controller')) return null;
     if (!hasAuthority) return lostStateError('its CA key', `${home}/ca is incomplete`);
     const store = findStore();
+    if (store === null) return null;
     const { hasCluster } = verifyBackup(store);
     return hasCluster ? null : lostStateError('its cluster record', `${store} contains no cluster`);
   } catch (error) {

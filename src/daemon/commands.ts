@@ -1,6 +1,6 @@
 /**
- * Operations that CLI commands run in their own process, without a daemon: restore, discovery and
- * doctor.
+ * Operations that CLI commands run in their own process, without a daemon: restore, store migration,
+ * discovery and doctor.
  */
 import { existsSync } from 'node:fs';
 import { hostSigninFacts } from '../accounts/pam/pam-accounts.ts';
@@ -20,8 +20,10 @@ import { membershipPath, rootHome } from '../lib/data-directory.ts';
 import { KernelFiles } from '../lib/linux/kernel-files.ts';
 import { textOf } from '../platform/config/model/config.ts';
 import { removeState as removeData, storePath } from '../platform/store/data-directory.ts';
+import { isPostgresUrl } from '../platform/store/model/postgres-url.ts';
 import { removeUnusedCopies } from '../privileged/startup/public-program.ts';
 import { ownHome, readArguments, readConfig } from './config.ts';
+import type { MigratedStore, StoreMigration } from './model/store-migration.ts';
 import { createNodeDeps } from './node-deps.ts';
 
 export { pinKey, readPinnedKey } from '../install/pinned-key.ts';
@@ -42,8 +44,16 @@ export async function removeState(home: string): Promise<void> {
 /** Restores a backup into an empty data directory. See `restoreBackup` in cluster/backup.ts. */
 export async function restoreBackup(directory: string, home: string): Promise<RestoredBackup> {
   const machineIds = await readMachineIds(process.env);
-  const findStore = async () => storePath(textOf(await readConfig(directory), 'store'), home);
-  return await restore({ directory, home, machineIds }, findStore);
+  const readStoreSetting = async () => textOf(await readConfig(directory), 'store');
+  return await restore({ directory, home, machineIds }, readStoreSetting);
+}
+
+/** Loads the storage engines only for this command. */
+export async function migrateStore(
+  home: string,
+  migration: StoreMigration,
+): Promise<MigratedStore> {
+  return await (await import('./migrate-store.ts')).migrateStore(home, migration);
 }
 
 /**
@@ -73,7 +83,8 @@ export async function runDiagnostics(running: RunningNodeView | null): Promise<D
   const home = hasUserNode || !existsSync(rootHome) ? userHome : rootHome;
   const machine = createNodeDeps(home, await readConfig(home));
   const { config, clock, random } = machine;
-  const findStore = () => storePath(textOf(config, 'store'), home);
+  const store = textOf(config, 'store');
+  const findStore = () => (isPostgresUrl(store) ? null : storePath(store, home));
   const tools: DoctorTools = {
     readLocalMember: async () => readMembershipStatus(home, await readMachineIds(process.env)),
     stateProblem: (localMember) =>

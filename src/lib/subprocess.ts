@@ -15,6 +15,7 @@ export type Subprocess =
   | '__image'
   | '__registry'
   | '__program'
+  | '__store'
   | '__gateway'
   | '__memory';
 

@@ -9,6 +9,7 @@ const machineCommands = [
   'join',
   'leave',
   'restore',
+  'store',
   'doctor',
   'config',
   'mem',

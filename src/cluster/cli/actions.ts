@@ -1,9 +1,10 @@
-/** Handlers for `status`, `network`, `backup`, `restore` and `config`. */
+/** Handlers for `status`, `network`, `backup`, `restore`, `store` and `config`. */
 import { resolve } from 'node:path';
 import { type Cli, commandName, listing, showing } from '../../cli/cli.ts';
 import type { Tone } from '../../cli/output.ts';
 import { columnsOf, type View, viewOf } from '../../cli/render/column.ts';
 import type { BackupView } from '../../daemon/api.ts';
+import type { MigratedStore } from '../../daemon/model/store-migration.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { StatusView } from '../api.ts';
@@ -30,17 +31,57 @@ export async function backup(cli: Cli, [directory = '']: Arguments): Promise<voi
 export async function restore(cli: Cli, [directory = '']: Arguments): Promise<void> {
   const from = resolve(directory);
   const { restoreBackup } = await cli.daemonCode.commands();
-  const { files, createdAt, isMoved } = await restoreBackup(from, cli.home);
+  const { files, createdAt, isMoved, wasPostgres } = await restoreBackup(from, cli.home);
   await cli.showOne(backupView, { directory: from, files });
   await cli.note(
     `restored the backup taken at ${createdAt} into ${cli.home}; ` +
       'any nodes, users and keys removed since then have been restored too',
   );
+  if (wasPostgres) {
+    await cli.note(
+      'the restored store is SQLite, and the PostgreSQL database was not changed; stop any controller ' +
+        `that still uses it; to return to PostgreSQL, run: ${commandName()} store migrate URL`,
+    );
+    await noteStoreVariable(cli);
+  }
   await cli.note(
     isMoved
       ? `the backup is from another machine; shut that one down permanently, then run: ${commandName()} up --moved`
       : `start the node with: ${commandName()} up`,
   );
+}
+
+const migratedView = viewOf<MigratedStore>('store', {
+  store: {},
+  old_store: { title: 'old store' },
+  config_file: { title: 'configuration file' },
+  documents: {},
+  tasks: {},
+  attempts: {},
+  audit_entries: { title: 'audit entries' },
+});
+
+export async function migrateStore(
+  cli: Cli,
+  [target = '']: Arguments,
+  options: { config?: string; passwordFile?: string },
+): Promise<void> {
+  const commands = await cli.daemonCode.commands();
+  const migrated = await commands.migrateStore(cli.home, {
+    target,
+    configPath: options.config === undefined ? null : resolve(options.config),
+    passwordFile: options.passwordFile === undefined ? null : resolve(options.passwordFile),
+  });
+  await cli.showOne(migratedView, migrated);
+  await noteStoreVariable(cli);
+  await cli.note(
+    `the copy was verified, and the old store was kept; start the node with: ${commandName()} up`,
+  );
+}
+
+async function noteStoreVariable(cli: Cli): Promise<void> {
+  if (cli.env['MUSTER_STORE'] === undefined) return;
+  await cli.note('MUSTER_STORE overrides the new setting; unset it before you start the node');
 }
 
 interface SettingView {

@@ -3,7 +3,7 @@ import { group, type LeafOptions, leaf, type MusterCommand, type Run } from '../
 import { logLevels } from '../../lib/log-line.ts';
 import { linesOption, tailOption } from '../../tasks/cli/commands.ts';
 
-/** Defines `status`, `network`, `events`, `logs`, `doctor`, `backup`, `restore` and `config`. */
+/** Defines `status`, `network`, `events`, `logs`, `doctor`, `backup`, `restore`, `store` and `config`. */
 export function define(program: MusterCommand, run: Run): void {
   const actions = () => import('./actions.ts');
 
@@ -57,6 +57,8 @@ export function define(program: MusterCommand, run: Run): void {
     ],
   ]).action(run(async () => (await actions()).restore));
 
+  defineStore(program, run);
+
   const config = group(program, 'config', 'inspect the local node’s configuration');
   leaf(config, 'show', 'show every setting with its value and origin', [
     ['muster config show', 'origins: environment, muster.toml or default'],
@@ -64,6 +66,20 @@ export function define(program: MusterCommand, run: Run): void {
   ])
     .option('--config <file>', 'configuration file (default: MUSTER_HOME/muster.toml)')
     .action(run(async () => (await actions()).showConfig));
+}
+
+function defineStore(program: MusterCommand, run: Run): void {
+  const store = group(program, 'store', 'manage the controller’s database');
+  leaf(store, 'migrate <target>', 'move a stopped controller’s state to PostgreSQL or to SQLite', [
+    [
+      'muster store migrate postgres://muster@db/muster --password-file pw',
+      'the database must be empty',
+    ],
+    ['muster store migrate sqlite', 'back to a file in the data directory'],
+  ])
+    .option('--password-file <file>', 'file (mode 0600) with the PostgreSQL password')
+    .option('--config <file>', 'configuration file to update (default: MUSTER_HOME/muster.toml)')
+    .action(run(async () => (await import('./actions.ts')).migrateStore));
 }
 
 function defineMembers(parent: MusterCommand, run: Run, options?: LeafOptions): void {

@@ -6,6 +6,7 @@ import type { ExpectedSignature, PinnedKey, SignedFields } from '../../install/m
 import type { Config } from '../../platform/config/model/config.ts';
 import type { BackupView } from '../api.ts';
 import type { DaemonReport } from '../model/start-report.ts';
+import type { MigratedStore, StoreMigration } from '../model/store-migration.ts';
 
 interface DaemonModule {
   /** Runs the node until it is stopped; resolves with the exit code. */
@@ -25,7 +26,9 @@ interface CommandsModule {
     readonly files: readonly string[];
     readonly createdAt: string;
     readonly isMoved: boolean;
+    readonly wasPostgres: boolean;
   }>;
+  migrateStore(home: string, migration: StoreMigration): Promise<MigratedStore>;
   backUpAsRoot(
     home: string,
     directory: string,

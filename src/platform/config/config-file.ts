@@ -1,7 +1,9 @@
-/** Reads muster.toml. */
-import { lstat, readFile } from 'node:fs/promises';
+/** Reads and replaces muster.toml. */
+import { randomUUID } from 'node:crypto';
+import { lstat, open, readFile, realpath, rename, rm, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { syncPath } from '../../lib/system/private-files.ts';
 import { isDivided } from '../../lib/system/service-users.ts';
 import type { ConfigSources } from './model/config.ts';
 
@@ -25,6 +27,26 @@ export async function readConfigFile(
       suggestion: 'check the path and its permissions',
       cause: error,
     });
+  }
+}
+
+/** Replaces the file atomically and durably. It keeps its owner and mode, and a link to it stays valid. */
+export async function replaceConfigFile(named: string, text: string): Promise<void> {
+  const old = await stat(named).catch(() => undefined);
+  const path = old === undefined ? named : await realpath(named);
+  const temporary = `${path}.${randomUUID()}.new`;
+  try {
+    await using file = await open(temporary, 'wx', 0o600);
+    await file.writeFile(text);
+    if (old !== undefined) {
+      await file.chown(old.uid, old.gid);
+      await file.chmod(old.mode & 0o777);
+    }
+    await file.sync();
+    await rename(temporary, path);
+    await syncPath(dirname(path));
+  } finally {
+    await rm(temporary, { force: true });
   }
 }
 

@@ -99,6 +99,7 @@ test('commands and options that use the host, its files or a keyboard are unavai
     ['daemon', 'install'],
     ['backup', '/tmp/x'],
     ['restore', '/tmp/x'],
+    ['store', 'migrate', 'sqlite'],
     ['config', 'show'],
     ['doctor'],
     ['completion', 'bash'],
