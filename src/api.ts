@@ -23,6 +23,7 @@ import { services } from './services/api.ts';
 import { secrets } from './services/secrets/api.ts';
 import { volumes } from './services/volumes/api.ts';
 import { files } from './tasks/api/files.ts';
+import { localReplicas } from './tasks/api/local-replicas.ts';
 import { tasks } from './tasks/api/tasks.ts';
 import { groups } from './tasks/arrays/api.ts';
 import { schedules } from './tasks/schedules/api.ts';
@@ -40,6 +41,7 @@ export const apiResources = {
   host,
   joining,
   keys,
+  localReplicas,
   members,
   memory,
   network,

@@ -23,8 +23,8 @@ import { type Config, textOf } from '../platform/config/model/config.ts';
 import type { NodeContext, NodeDeps } from '../platform/node/context.ts';
 import {
   freeSpaceForStartup,
+  keepStartupBallast,
   openStore,
-  startupBallast,
   storePath,
 } from '../platform/store/data-directory.ts';
 import type { Store } from '../platform/store/ports.ts';
@@ -93,11 +93,7 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
     }
     const node = new RunningNode({ home, context, host, store, report, unlock });
     await node.start();
-    if (!store) {
-      const reserve = startupBallast(home);
-      reserve.ensure();
-      void node.stopped.then(() => reserve.reclaim());
-    }
+    void node.stopped.then(keepStartupBallast(home, machine.clock));
     report({
       ready: true,
       created: !stored && join === null,

@@ -7,6 +7,7 @@ import { JsonLendingFile } from '../cluster/lending/rules-file.ts';
 import { InputPresence } from '../cluster/lending/user-activity.ts';
 import { LoopbackPorts } from '../drivers/network/loopback-ports.ts';
 import { openNetworkAccess } from '../drivers/network/socket-client.ts';
+import { gatewayFilesIn } from '../gateway/gateway-files.ts';
 import { serviceKeysIn } from '../gateway/service-keys.ts';
 import { KernelFiles } from '../lib/linux/kernel-files.ts';
 import { usableCpus, usableMemoryBytes } from '../lib/linux/process-limits.ts';
@@ -14,6 +15,7 @@ import { detachedProcesses } from '../lib/system/detached-processes.ts';
 import { HttpsControllerFiles } from '../platform/link/controller-client.ts';
 import { createTlsDialer } from '../platform/link/tls/connection.ts';
 import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
+import { replicaFilesIn } from '../services/replica-files.ts';
 import { FileBlobs } from '../tasks/files/blob-store.ts';
 import { defaultTiming } from '../tasks/model/timing.ts';
 import type { Host } from './host.ts';
@@ -23,7 +25,7 @@ export async function createWorkerDeps(
   context: NodeContext,
   host: Host,
 ): Promise<NodeWorkerDeps> {
-  const { clock, random, log, credentials } = context;
+  const { clock, random, log, credentials, identity } = context;
   const { env } = process;
   const { attemptsDirectory, taskPath } = host.facts;
   const files = new KernelFiles();
@@ -42,6 +44,8 @@ export async function createWorkerDeps(
     gpuMemories: detachedProcesses(home, 'gpu', host.servers),
     regionFiles: async () => (await import('../client/region-files.ts')).regionFiles,
     serviceKeys: serviceKeysIn(join(home, 'services')),
+    gatewayStore: gatewayFilesIn(join(home, 'services'), identity.nodeId),
+    replicaStore: replicaFilesIn(join(home, 'replicas'), identity.nodeId),
     dial: createTlsDialer(credentials),
     controllerServer: (target) => new HttpsControllerFiles({ clock, credentials, target, cache }),
     async queryTimeServer(server, signal) {

@@ -2,6 +2,8 @@
 
 /** Each entry's doc comment becomes its description in docs/reference/limits.md. */
 export const driverLimits = {
+  /** Disk space reserved for each of an attempt's stdout and stderr when it starts. */
+  logReserveBytes: 4 << 10,
   /**
    * Default limit on an attempt's processes and threads. Applies in a sandbox and on nodes that run
    * as root.

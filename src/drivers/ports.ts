@@ -100,6 +100,8 @@ export interface Launch {
   readonly secrets?: Readonly<Record<string, string>>;
   /** Persistent volumes, as mount path → volume name. Requires a sandbox. */
   readonly volumes?: Readonly<Record<string, string>>;
+  /** The names in `volumes` that must already exist. See `VolumeDirectories.assertExist`. */
+  readonly existingVolumes?: readonly string[];
   /** Read-only host directories, as mount path → host path. Requires a sandbox. */
   readonly mounts?: Readonly<Record<string, string>>;
   /**
@@ -201,7 +203,7 @@ export interface DriverEvents {
    * The whole process tree has exited and the output files are complete. Called once per attempt.
    */
   exited(key: AttemptKey, exit: DriverExit): void;
-  /** A container engine became available or unavailable after `start`. */
+  /** An isolation level became available or unavailable after `start`. */
   changed?(capabilities: DriverCapabilities): void;
 }
 

@@ -7,16 +7,30 @@ import { type Config, textOf } from '../platform/config/model/config.ts';
 import type { LinkClient } from '../platform/link/node.ts';
 import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
+import type { Worker } from '../tasks/node/worker.ts';
+import { CertificatePrefetch } from './node/certificate-prefetch.ts';
 import { NodeGateway, serviceCertificate } from './node.ts';
 
 export function gatewayModule(
   context: NodeContext,
-  { gateways, serviceKeys }: NodeWorkerDeps,
-  { link }: { readonly link: LinkClient },
+  { gateways, serviceKeys, gatewayStore }: NodeWorkerDeps,
+  { link, worker }: { readonly link: LinkClient; readonly worker: Worker },
 ) {
   const { config, clock, log, credentials, identity } = context;
   const { text: port } = config['ports.gateway'];
-  const gateway = new NodeGateway({
+  const prefetch = new CertificatePrefetch({
+    clock,
+    log,
+    services: () => gateway.publicServices,
+    isConnected: () => link.isConnected,
+    obtain: (service) =>
+      serviceCertificate(context, serviceKeys, service, async (request) => {
+        return (await link.request('certify_service', request)).certificate_pem;
+      }),
+  });
+  const gateway: NodeGateway = new NodeGateway({
+    store: gatewayStore,
+    servingPort: (key, routedPort) => worker.servingPort(key, routedPort),
     clock,
     log,
     version,
@@ -28,10 +42,7 @@ export function gatewayModule(
       ownPorts: reservedPorts(config),
       port: port === null ? null : Number(port),
     },
-    certify: (service) =>
-      serviceCertificate(context, serviceKeys, service, async (request) => {
-        return (await link.request('certify_service', request)).certificate_pem;
-      }),
+    certify: (service) => prefetch.get(service),
     authFailed: authFailureReporter(context, 'tunnel', () => link),
     portChanged: () => link.renew(),
   });
@@ -39,7 +50,10 @@ export function gatewayModule(
     start: () => gateway.start(),
     stop: () => gateway.stop(),
     linkHandlers: {
-      service_routes: (routes) => gateway.setRoutes(routes),
+      service_routes(routes) {
+        gateway.setRoutes(routes);
+        void prefetch.run();
+      },
       custom_certificates: (certificates) => gateway.setCustomCertificates(certificates),
       async access_log_request({ lines: count, service }) {
         const report = await gateway.report();
@@ -48,7 +62,12 @@ export function gatewayModule(
         return { ...report, lines: lines.slice(Math.max(0, lines.length - count)) };
       },
     },
-    onCredentialsChanged: () => gateway.credentialsChanged(),
+    onConnected: () => prefetch.invalidate(),
+    onHeartbeat: () => void prefetch.run(),
+    onCredentialsChanged() {
+      gateway.credentialsChanged();
+      prefetch.invalidate();
+    },
     endWorkloads: () => gateway.end(),
   };
   return { ...module, gateway };

@@ -21,6 +21,7 @@ import { sameUserLauncher } from '../lib/system/server-process.ts';
 import { serviceUids } from '../lib/system/service-users.ts';
 import { testServers } from '../lib/system/testing/servers.ts';
 import { version as ownVersion } from '../lib/version.ts';
+import { gatewayFilesIn } from './gateway-files.ts';
 import { NodeGateway } from './node.ts';
 import { serviceKeysIn } from './service-keys.ts';
 import { replica, testCertificates, testServer } from './testing/gateways.ts';
@@ -52,6 +53,8 @@ async function testHome(context: TestContext) {
       last?.stop();
       const gateway = new NodeGateway({
         processes: detachedProcesses(home, 'gw', launcher),
+        store: gatewayFilesIn(join(home, 'services'), nodeId),
+        servingPort: (_key, routedPort) => routedPort,
         clock: createSystemClock(),
         log,
         nodeId,

@@ -3,21 +3,29 @@
  * obtains certificates for services.
  */
 import { generateKeyPairSync, X509Certificate } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
 import { credentialsOf, validityOf } from '../cluster/identity/node/membership.ts';
 import type { TlsCredentials } from '../cluster/identity/ports.ts';
-import { renewalDue } from '../cluster/pki/model/certificates.ts';
+import { isValidAt, renewalDue } from '../cluster/pki/model/certificates.ts';
 import { toMusterError } from '../lib/errors.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import type { Log } from '../lib/ports/log.ts';
 import type { NodeContext } from '../platform/node/context.ts';
 import type { GatewayReport } from './model/access-log.ts';
 import type { CustomCertificates } from './model/custom-certificates.ts';
-import { mergeRoutes, type ServiceRoutes } from './model/routes.ts';
+import {
+  mergeRoutes,
+  type ServiceRoutes,
+  type ServingPort,
+  withLocalReplicas,
+} from './model/routes.ts';
 import type {
   FromGateway,
+  GatewayConfig,
   GatewayListenAddress,
   GatewayProcess,
   GatewayProcesses,
+  GatewayStore,
   ServiceCertificate,
   ServiceKeys,
 } from './ports.ts';
@@ -31,6 +39,8 @@ const responseTimeoutMs = 10_000;
 
 export interface NodeGatewayDeps {
   readonly processes: GatewayProcesses;
+  readonly store: GatewayStore;
+  readonly servingPort: ServingPort;
   readonly clock: Clock;
   readonly log: Log;
   readonly nodeId: string;
@@ -53,6 +63,7 @@ type Hello = Extract<FromGateway, { kind: 'here' }>;
  */
 export class NodeGateway {
   readonly #deps: NodeGatewayDeps;
+  /** The table as the controller sent it. See `#currentRoutes`. */
   #routes: ServiceRoutes | null = null;
   #customCertificates: CustomCertificates | null = null;
   #current: GatewayProcess | null = null;
@@ -64,6 +75,13 @@ export class NodeGateway {
   #reports: ((report: GatewayReport) => void)[] = [];
   /** Serialises operations on the gateway process. */
   #work: Promise<void> = Promise.resolve();
+  /** The configuration on disk. */
+  readonly #saved: Record<keyof GatewayConfig, unknown> = {
+    routes: { services: [] },
+    certificates: { certificates: [] },
+  };
+  /** Serialises writes to the store. They are separate from `#work`, so that a slow disk delays no route. */
+  #saving: Promise<void> = Promise.resolve();
 
   constructor(deps: NodeGatewayDeps) {
     this.#deps = deps;
@@ -75,10 +93,15 @@ export class NodeGateway {
   }
 
   /**
-   * Adopts the gateway processes of a previous daemon and replaces an outdated one. Never rejects.
+   * Adopts the gateway processes of a previous daemon and replaces an outdated one. If there is none,
+   * starts one with the saved configuration. Never rejects.
    */
-  start(): Promise<void> {
-    return this.#enqueue(async () => {
+  async start(): Promise<void> {
+    await this.#enqueue(async () => {
+      this.#routes = await this.#deps.store.read('routes');
+      this.#customCertificates = await this.#deps.store.read('certificates');
+      this.#saved.routes = this.#routes ?? this.#saved.routes;
+      this.#saved.certificates = this.#customCertificates ?? this.#saved.certificates;
       for (const gateway of await this.#deps.processes.find()) {
         const hello = await this.#attach(gateway);
         // Retire an unresponsive gateway, so that it releases the port if it recovers.
@@ -94,11 +117,19 @@ export class NodeGateway {
           await this.#replace(gateway, hello);
       }
     });
+    this.#applyRoutes();
+  }
+
+  /** The names of the services for which the gateway terminates TLS. */
+  get publicServices(): readonly string[] {
+    return (
+      this.#routes?.services.flatMap(({ name, port }) => (port === undefined ? [name] : [])) ?? []
+    );
   }
 
   /** Resolves when all queued operations have finished. */
-  idle(): Promise<void> {
-    return this.#work;
+  async idle(): Promise<void> {
+    await Promise.all([this.#work, this.#saving]);
   }
 
   /** Disconnects from the gateway, which keeps serving with its last configuration. */
@@ -122,16 +153,55 @@ export class NodeGateway {
     const routes = mergeRoutes(this.#routes, received);
     this.#routes = routes;
     if (routes.is_tunnel_only) this.setCustomCertificates({ certificates: [] });
+    this.#save('routes', () => this.#routes);
+    this.#applyRoutes();
+  }
+
+  /** Updates the routes after a local replica has become ready or unready. */
+  servingChanged(): void {
+    if (this.#routes === null) return;
+    void this.#enqueue(async () =>
+      this.#current?.send({ kind: 'routes', routes: this.#currentRoutes() }),
+    );
+  }
+
+  #applyRoutes(): void {
+    if (this.#routes === null) return;
     void this.#enqueue(async () => {
+      const routes = this.#currentRoutes();
       if (this.#current !== null) this.#current.send({ kind: 'routes', routes });
       if (routes.services.length === 0 && !routes.links?.length) this.#retire();
       else if (this.#current === null) await this.#launch(null);
     });
   }
 
+  /** The controller's table, corrected for the current state of the local replicas. */
+  #currentRoutes(): ServiceRoutes {
+    const { nodeId, servingPort } = this.#deps;
+    return withLocalReplicas(this.#routes ?? { services: [] }, nodeId, servingPort);
+  }
+
+  /** Writes the latest value of a part of the configuration, unless it is already on disk. */
+  #save<Part extends keyof GatewayConfig>(
+    part: Part,
+    latest: () => GatewayConfig[Part] | null,
+  ): void {
+    const write = async () => {
+      const value = latest();
+      if (value === null || isDeepStrictEqual(value, this.#saved[part])) return;
+      await this.#deps.store.write(part, value);
+      this.#saved[part] = value;
+    };
+    this.#saving = this.#saving.then(write).catch((error: unknown) => {
+      const { message: problem, details } = toMusterError(error);
+      this.#deps.log.warn('failed to save the gateway configuration', { part, problem, details });
+    });
+  }
+
   /** Sets the certificates that users uploaded for their own domains. */
   setCustomCertificates(own: CustomCertificates): void {
     this.#customCertificates = own;
+    this.#save('certificates', () => this.#customCertificates);
     void this.#enqueue(async () => this.#current?.send({ kind: 'own_certificates', own }));
   }
 
@@ -205,7 +275,7 @@ export class NodeGateway {
         if (message.kind === 'failed') reject(new Error(`${message.problem} ${message.details}`));
       });
       if (this.#current?.isLegacyRoot) await this.#releasePorts();
-      const routes = this.#routes ?? { services: [] };
+      const routes = this.#currentRoutes();
       gateway.send({
         kind: 'listen',
         nodeId,
@@ -246,7 +316,7 @@ export class NodeGateway {
   #retryLater(): void {
     this.#cancelRetry();
     this.#cancelRetry = this.#deps.clock.after(retryMs, () => {
-      if (this.#routes !== null && !this.#isStopped) this.setRoutes(this.#routes);
+      if (!this.#isStopped) this.#applyRoutes();
     });
   }
 
@@ -291,7 +361,7 @@ export class NodeGateway {
         if (this.#current !== gateway || this.#isStopped) return;
         this.#deps.log.warn('gateway process exited; restarting it');
         this.#current = null;
-        if (this.#routes !== null) this.setRoutes(this.#routes);
+        this.#applyRoutes();
       },
     );
     const cancel = this.#deps.clock.after(responseTimeoutMs, () => resolve(null));
@@ -322,7 +392,7 @@ export class NodeGateway {
 
 /**
  * Returns the stored certificate of a service if it is still usable. Otherwise generates a new key
- * and requests a certificate for it.
+ * and requests a certificate for it. If that fails, the stored one is used until it expires.
  * @param certify Sends a signing request to the controller and resolves with the certificate as
  *   PEM.
  */
@@ -334,19 +404,25 @@ export async function serviceCertificate(
 ): Promise<ServiceCertificate> {
   const text = await keyStore.read(service);
   const [keyPem = '', pem = ''] = text?.split(/(?<=-----END PRIVATE KEY-----\n)/) ?? [];
-  if (isUsable(context, pem)) return withChain(context, keyPem, pem);
+  const nowMs = context.clock.wallNow();
+  const validity = isOfCurrentCa(context, pem) ? validityOf(pem) : null;
+  if (validity && !renewalDue(validity, nowMs)) return withChain(context, keyPem, pem);
   const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   const newKeyPem = privateKey.export({ type: 'pkcs8', format: 'pem' }).toString();
-  const request = await context.makeRequest(newKeyPem);
-  const newPem = await certify({ name: service, csr_pem: request.pem });
-  await keyStore.write(service, newKeyPem + newPem);
-  return withChain(context, newKeyPem, newPem);
+  try {
+    const request = await context.makeRequest(newKeyPem);
+    const newPem = await certify({ name: service, csr_pem: request.pem });
+    await keyStore.write(service, newKeyPem + newPem);
+    return withChain(context, newKeyPem, newPem);
+  } catch (error) {
+    if (validity && isValidAt(validity, nowMs)) return withChain(context, keyPem, pem);
+    throw error;
+  }
 }
 
-/** Returns whether the certificate was issued by the current CA and is not yet due for renewal. */
-function isUsable({ membership, clock }: NodeContext, pem: string): boolean {
+function isOfCurrentCa({ membership }: NodeContext, pem: string): boolean {
   const { ca_pem: caPem } = membership();
-  if (pem === '' || renewalDue(validityOf(pem), clock.wallNow())) return false;
+  if (pem === '') return false;
   return new X509Certificate(pem).verify(new X509Certificate(caPem).publicKey);
 }
 

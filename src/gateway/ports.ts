@@ -99,6 +99,19 @@ export type FromGateway =
 export type GatewayProcess = DetachedProcess<ToGateway, FromGateway>;
 export type GatewayProcesses = DetachedProcesses<ToGateway, FromGateway>;
 
+/** The configuration that a gateway received from the controller, by the name under which it is stored. */
+export interface GatewayConfig {
+  readonly routes: ServiceRoutes;
+  readonly certificates: CustomCertificates;
+}
+
+/** Stores the gateway's configuration durably, so that it can start without a controller. */
+export interface GatewayStore {
+  /** Resolves with null if the part is missing, damaged or from an earlier identity of the node. */
+  read<Part extends keyof GatewayConfig>(part: Part): Promise<GatewayConfig[Part] | null>;
+  write<Part extends keyof GatewayConfig>(part: Part, value: GatewayConfig[Part]): Promise<void>;
+}
+
 /**
  * Stores the keys and certificates of services as PEM files that only the daemon's user can read.
  */

@@ -74,6 +74,7 @@ const launch = fields({
       Type.String(),
     ),
     volumes: Type.Record(AbsolutePath, Name),
+    existingVolumes: Type.Array(Name),
     mounts: Type.Record(AbsolutePath, AbsolutePath),
     caches: Type.Record(AbsolutePath, Name),
     workdir: AbsolutePath,

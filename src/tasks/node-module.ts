@@ -29,12 +29,14 @@ interface TasksDeps {
   readonly client: ControllerClient;
   readonly lending: Lending;
   readonly metricsSampler: MetricsSampler;
+  /** Called when a result of `Worker.servingPort` may have changed. */
+  onServingChanged(): void;
 }
 
 export function tasksModule(
   { config, clock, log, membership }: NodeContext,
   adapters: NodeWorkerDeps,
-  { link, client, lending, metricsSampler }: TasksDeps,
+  { link, client, lending, metricsSampler, onServingChanged }: TasksDeps,
 ) {
   const { driver, gpus, directories, cache } = adapters;
   const retained = new RetainedFileSender({ directories, files: client, log });
@@ -42,6 +44,8 @@ export function tasksModule(
     driver,
     gpus,
     directories,
+    replicaStore: adapters.replicaStore,
+    onServingChanged,
     files: client,
     ports: adapters.ownPorts,
     clock,
@@ -66,11 +70,12 @@ export function tasksModule(
     send: (message) => link.send(message),
   });
   const applyLending = () => worker.updateLending(lentNow(lending.state));
+  const isNeeded = (sha256: string) => worker.needsInput(sha256);
   let cancelSweep: (() => void) | undefined;
 
   function scheduleSweep(): void {
     cancelSweep = clock.after(cacheSweepMs, () => {
-      void cache.sweep(clock.wallNow() - cacheMs, () => false).catch(() => {});
+      void cache.sweep(clock.wallNow() - cacheMs, isNeeded).catch(() => {});
       scheduleSweep();
     });
   }
@@ -82,7 +87,7 @@ export function tasksModule(
   async function freeDiskSpace(): Promise<void> {
     try {
       if (await directories.reclaimSpace()) return;
-      await cache.sweep(clock.wallNow() - lowDiskCacheMs, () => false);
+      await cache.sweep(clock.wallNow() - lowDiskCacheMs, isNeeded);
     } catch (error) {
       log.debug('disk cleanup failed', { problem: toMusterError(error).message });
     }
@@ -110,6 +115,7 @@ export function tasksModule(
       },
     },
     onConnected: () => worker.connected(),
+    onDisconnected: () => worker.disconnected(),
     // Measure in the background and report the values with the next heartbeat, because a heartbeat
     // must never wait for the disk.
     onHeartbeat: () => void freeDiskSpace().then(() => metricsSampler.measure()),

@@ -18,6 +18,7 @@ import type { DriverCapabilities, Launch } from '../../src/drivers/ports.ts';
 import { VolumeDirectories } from '../../src/drivers/process/volumes.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSystemRandom } from '../../src/lib/system/random.ts';
+import { FileAttemptDirectories } from '../../src/tasks/files/attempt-directories.ts';
 import { collectFiles } from '../../src/tasks/files/confined/collect-files.ts';
 import { makeImage, needsBusybox, type TestImage } from '../support/images.ts';
 import { engineSkipReason, startEngine, type TestEngine } from '../support/test-engine.ts';
@@ -105,6 +106,36 @@ describe('a container image', { skip: missing ?? false }, () => {
   after(async () => {
     await endSharedWorlds();
     await engine.stop();
+  });
+
+  test('runs again in the same directory with its log and volume, unless the volume is missing', async (t) => {
+    const { world, at: base } = (await start(t, defaultImage, makeWorld)) ?? {};
+    if (!world) return;
+    const directories = new FileAttemptDirectories({
+      root: world.root,
+      clock: createSystemClock(),
+    });
+    await directories.start();
+    t.after(() => directories.stop());
+    const key = { taskId: 'replica', attempt: 1 };
+    const command = [
+      'sh',
+      '-c',
+      'ls /work; touch /work/file; printf x >>/data/runs; cat /data/runs; echo',
+    ];
+    const launch = async (existingVolumes: readonly string[]) => {
+      const directory = await directories.create({ ...key, spec: { command }, leaseMs: 1 });
+      return await world.launchIn(key, directory, command, {
+        ...base,
+        volumes: { '/data': 'runs' },
+        existingVolumes,
+      });
+    };
+    await assert.rejects(launch(['runs']), /the volume runs is missing/);
+    await (await launch([])).exited;
+    const { stdout } = await launch(['runs']);
+    await until('the second run has ended', () => world.exitsOf(key) === 2);
+    assert.equal(await stdout(), 'x\nxx\n');
   });
 
   test('can have nested mounts, but not through a symbolic link', async (t) => {

@@ -53,7 +53,7 @@ test('without bubblewrap, the sandbox is unavailable and a note names the packag
   await assert.rejects(world.launch(['true'], { isolationLevel: 2 }), { code: 'UNSATISFIABLE' });
 });
 
-test('a broken sandbox is not advertised, and a note includes its error', async (t) => {
+test('a broken sandbox is not advertised until it works, and a note includes its error', async (t) => {
   const programs = await directoryOf(t, ['sh', 'env', 'mkfifo', 'setsid', 'setpriv', 'unshare']);
   await writeFile(
     join(programs, 'bwrap'),
@@ -63,6 +63,10 @@ test('a broken sandbox is not advertised, and a note includes its error', async 
   const world = await startedWorld(t, await makeDirectory(t), { programDirectories: [programs] });
   assert.deepEqual(world.capabilities?.isolationLevels, [0, 1]);
   assert.match(world.capabilities?.notes.join() ?? '', /does not work here: .*no user namespaces/);
+  await rm(join(programs, 'bwrap'));
+  await symlink(join(await directoryOf(t, ['bwrap']), 'bwrap'), join(programs, 'bwrap'));
+  await until('the self-test passes', () => world.capabilities?.isolationLevels.includes(2));
+  assert.equal((await world.run(['true'], { isolationLevel: 2 })).exit.exitCode, 0);
 });
 
 test('a sandbox that does not isolate is not advertised', async (t) => {

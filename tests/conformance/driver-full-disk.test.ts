@@ -1,5 +1,6 @@
 /** Tests the exec driver on a disk that runs out of space or inodes. */
 import assert from 'node:assert/strict';
+import { readFile } from 'node:fs/promises';
 import { type TestContext, test } from 'node:test';
 import { ExecDriver } from '../../src/drivers/process/exec-driver.ts';
 import { toMusterError } from '../../src/lib/errors.ts';
@@ -45,11 +46,25 @@ test('a nearly full disk never marks a command as failed before it runs', {
   }
   // A command that fills the disk itself counts as failed, not interrupted, so it is not rerun.
   const { key, directory } = await world.makeDirectory();
-  const filler = ['sh', '-c', 'cat /dev/zero >x; echo what nobody will read; exit 1'];
+  const filler = ['sh', '-c', 'cat /dev/zero >x; seq 5000; exit 1'];
   const { exited } = await world.launchIn(key, directory, filler, { isolationLevel });
   const { interrupted, reason = '' } = await exited;
   assert.equal(interrupted, false);
   assert.match(reason, /some output could not be written/);
+});
+
+test('a command with short output succeeds although the disk fills up', {
+  skip: smallDiskSkipReason,
+}, async (t) => {
+  const disk = createSmallDisk(16);
+  const world = worldOn(t, disk);
+  const isolationLevel = (await world.start()).isolationLevels.at(-1) ?? 0;
+  const { key, directory } = await world.makeDirectory();
+  const command = ['sh', '-c', 'cat /dev/zero >x; echo done'];
+  const { exited } = await world.launchIn(key, directory, command, { isolationLevel });
+  const { exitCode, reason } = await exited;
+  assert.deepEqual([exitCode, reason], [0, undefined]);
+  assert.equal(await readFile(`${directory}/stdout`, 'utf8'), 'done\n');
 });
 
 test("an attempt that exhausts the disk's inodes is killed", {

@@ -75,6 +75,9 @@ export class DriverWorld {
         watcher.exits += 1;
         watcher.exited.resolve(exit);
       },
+      changed: (capabilities) => {
+        this.capabilities = capabilities;
+      },
     });
     return this.capabilities;
   }

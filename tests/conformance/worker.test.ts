@@ -12,6 +12,7 @@ import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSystemRandom } from '../../src/lib/system/random.ts';
 import type { RegionFiles } from '../../src/memory/ports.ts';
 import type { DataOf, OutgoingMessage } from '../../src/platform/link/model/messages.ts';
+import { replicaFilesIn } from '../../src/services/replica-files.ts';
 import { FileAttemptDirectories } from '../../src/tasks/files/attempt-directories.ts';
 import { defaultPolicy } from '../../src/tasks/model/placement/node-policy.ts';
 import type { TaskSpec } from '../../src/tasks/model/spec.ts';
@@ -51,6 +52,8 @@ class Rig {
     this.worker = new Worker({
       driver,
       directories: new FileAttemptDirectories({ root, clock }),
+      replicaStore: replicaFilesIn(`${root}/replicas`, 'test'),
+      onServingChanged: () => {},
       gpus: { access: () => ({ devices: [], env: {} }) },
       ports: new LoopbackPorts(createSystemRandom(), new AttemptNetworks(root)),
       // No task in these tests transfers files to or from a controller.

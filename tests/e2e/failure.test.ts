@@ -367,4 +367,17 @@ describe('a controller with a full disk', () => {
     await node.up();
     assert.equal(await node.expect('run', '--', 'echo', 'and later'), 'and later\n');
   });
+
+  test("a killed controller starts after another program has also taken the store's reserve", async () => {
+    const fill = (name: string) =>
+      node.machine.execute('dd', ['if=/dev/zero', `of=${join(node.home, name)}`, 'bs=4k']);
+    await node.machine.expect('test', '-s', join(node.home, 'start-reserve'));
+    // The store deletes its reserve when a commit needs the space.
+    await node.machine.expect('rm', join(node.home, 'store.sqlite-reserve'));
+    await fill('more');
+    await node.kill();
+    await fill('rest');
+    await node.up();
+    assert.equal((await node.nodes()).length, 1);
+  });
 });

@@ -1,6 +1,7 @@
 /** End-to-end tests of volumes and caches. */
 import assert from 'node:assert/strict';
-import { stat } from 'node:fs/promises';
+import { mkdir, rm, stat } from 'node:fs/promises';
+import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import type { ServiceView } from '../../src/services/api.ts';
 import type { VolumeView } from '../../src/services/volumes/api.ts';
@@ -39,6 +40,23 @@ describe('volumes', () => {
     assert.equal((await stat('/etc/hostname')).uid, uid);
     const [data] = await list();
     assert.deepEqual([data?.name, data?.node, data?.used_by], ['data', 'other', []]);
+  });
+
+  test('a task does not start on a volume whose directory is gone, until it is created again', async () => {
+    const command = ['run', '--volume', 'photos:/photos', '--on', 'other', '--', 'true'];
+    await controller.expect(...command);
+    const directory = join(other.home, 'attempts', 'volumes', 'photos');
+    await rm(directory, { recursive: true });
+    const { exitCode, stderr } = await controller.muster(command);
+    assert.notEqual(exitCode, 0);
+    assert.match(
+      stderr,
+      /the volume photos is missing on its node: mount its disk or restore its files/,
+    );
+    assert.ok(stderr.includes(join(directory, 'files')), stderr);
+    await mkdir(join(directory, 'files'), { recursive: true });
+    await controller.expect(...command);
+    await controller.expect('volumes', 'remove', 'photos', '--yes');
   });
 
   test('a cache is listed, reused by later tasks and can be removed', async () => {

@@ -112,6 +112,7 @@ export const backEdges: readonly BackEdge[] = [
       'gateway/ports.ts',
       'memory/ports.ts',
       'tasks/ports/attempt-directories.ts',
+      'tasks/ports/replica-store.ts',
     ],
   },
   {

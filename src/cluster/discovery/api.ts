@@ -93,4 +93,6 @@ export interface RunningNodeView {
    * Why the cluster rejects this node. Null if the node is accepted or the cluster is unreachable.
    */
   readonly refusal: MusterError | null;
+  /** Descriptions of the problem and of the local replicas. Null unless the controller is unreachable. */
+  readonly outage: readonly string[] | null;
 }

@@ -3,8 +3,9 @@ import { setTimeout as after } from 'node:timers/promises';
 import type { Cli } from '../../cli/cli.ts';
 import type { Paint, Tone } from '../../cli/output.ts';
 import { columnsOf, type View } from '../../cli/render/column.ts';
-import { toMusterError } from '../../lib/errors.ts';
+import { type MusterError, toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
+import type { LocalReplicasView } from '../../tasks/api/local-replicas.ts';
 import type { RunningNodeView } from '../discovery/api.ts';
 import type { DoctorReport, Finding, FindingLevel } from './model/diagnose.ts';
 
@@ -40,23 +41,47 @@ async function queryNode(cli: Cli): Promise<RunningNodeView | null> {
   // The local daemon may run as root, and be accessible to this user through its socket's group.
   const client = await ((await cli.isLocal()) ? cli.client() : cli.localClient());
   const timeout = after(responseTimeoutMs, null, { ref: false });
-  // This promise never rejects, so it is safe to leave unawaited.
-  const authError = client.request('GET /status').then(
-    () => null,
-    (error: unknown) => {
-      const refusal = toMusterError(error);
-      return refusal.code === 'UNAUTHENTICATED' ? refusal : null;
-    },
-  );
+  // These promises never reject, so it is safe to leave them unawaited.
+  const statusRequest = client.request('GET /status').then(() => 'ok' as const, toMusterError);
+  // Only the owner of the node may list its replicas.
+  const replicasRequest = client.request('GET /node/replicas').catch(() => null);
   try {
     const requests = Promise.all([client.request('GET /members'), client.request('GET /network')]);
     const responses = await Promise.race([requests, timeout]);
     if (responses === null) return null;
     const [members, network] = responses;
-    return { members, network, refusal: await Promise.race([authError, timeout]) };
+    const status = await Promise.race([statusRequest, timeout]);
+    if (status === 'ok') return { members, network, refusal: null, outage: null };
+    const refusal = status?.code === 'UNAUTHENTICATED' ? status : null;
+    return {
+      members,
+      network,
+      refusal,
+      outage: outageOf(status, await Promise.race([replicasRequest, timeout])),
+    };
   } catch {
     return null;
   }
+}
+
+/**
+ * Describes the outage, or returns null if a controller is reachable.
+ * @param error The error of a request to the controller, or null if there was no response in time.
+ */
+function outageOf(
+  error: MusterError | null,
+  local: LocalReplicasView | null,
+): readonly string[] | null {
+  const isUnreachable =
+    error === null ? local?.is_connected === false : error.code === 'UNAVAILABLE';
+  if (!isUnreachable) return null;
+  const replicas = (local?.replicas ?? []).map(
+    ({ service, task_id: id, state, restarts, reason }) => {
+      const count = restarts > 0 ? ` (restarts: ${restarts})` : '';
+      return `replica ${id} of ${service ?? 'a service'} is ${state}${count}${reason === null ? '' : `: ${reason}`}`;
+    },
+  );
+  return [error?.details ?? 'the controller does not respond', ...replicas];
 }
 
 const marks: Readonly<Record<FindingLevel, readonly [mark: string, tone: Tone]>> = {

@@ -105,7 +105,7 @@ export async function runDoctorChecks(
     gatherClock(machine, tools, localMember),
     gatherNetwork(machine, tools, live, localMember),
   ]);
-  return diagnose({ machine: machineFacts, clock, network });
+  return diagnose({ machine: machineFacts, clock, network, outage: live?.outage ?? null });
 }
 
 function identityProblem(error: unknown): IdentityProblem {

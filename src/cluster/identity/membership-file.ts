@@ -91,7 +91,7 @@ async function exists(path: string): Promise<boolean> {
  * the remote memory regions that it hosts.
  */
 export async function forgetMembership(home: string): Promise<void> {
-  const dataPaths = ['cache', 'memory'].map((name) => join(home, name));
+  const dataPaths = ['cache', 'memory', 'replicas', 'services'].map((name) => join(home, name));
   for (const path of [identityDirectory(home), snapshotPath(home), ...dataPaths]) {
     await rm(path, { recursive: true, force: true });
   }

@@ -9,6 +9,8 @@ import { lendingView } from '../../cluster/nodes/api.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { EndpointHandlers } from '../../platform/http/api/handlers.ts';
+import { localReplicas } from '../../tasks/api/local-replicas.ts';
+import { type LocalWork, localReplicaOperations } from '../../tasks/node/local-replicas.ts';
 import {
   type BackupView,
   host as hostEndpoints,
@@ -25,6 +27,7 @@ export interface Host {
    * Stops the daemon. The promise resolves before the daemon stops, so that a response can be sent.
    */
   shutdown(options: { readonly killTasks: boolean }): Promise<ShutdownView>;
+  localWork(): LocalWork;
   /** Returns the lending state. Throws CONFLICT if the node is not a worker. */
   lending(): LendingState;
   /**
@@ -61,6 +64,10 @@ export function addNodeEndpoints<Call>(
 ): void {
   endpoints
     .add(hostEndpoints, hostOperations(host))
+    .add(
+      localReplicas,
+      localReplicaOperations(() => host.localWork()),
+    )
     .add(state, stateOperations(host))
     .add(members, memberOperations(peers))
     .add(network, networkOperations(peers));

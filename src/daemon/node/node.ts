@@ -4,6 +4,7 @@ import type { NetworkView } from '../../cluster/discovery/api.ts';
 import type { LendingChange, LendingState } from '../../cluster/lending/model/rules.ts';
 import { MusterError, reworded } from '../../lib/errors.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
+import type { LocalWork } from '../../tasks/node/local-replicas.ts';
 import type { BackupView, LeaveView, ShutdownView } from '../api.ts';
 import type { Host } from './host.ts';
 import { createNodeModules, type NodeModules, type NodeModulesDeps } from './modules.ts';
@@ -45,6 +46,12 @@ export class Node implements Host {
 
   backup(directory: string): Promise<BackupView> {
     return this.#deps.backup(directory);
+  }
+
+  localWork(): LocalWork {
+    const { tasks, controlLink } = this.worker ?? {};
+    const isConnected = controlLink?.isConnected() ?? this.#deps.controller() !== null;
+    return { worker: tasks?.worker ?? null, isConnected };
   }
 
   lending(): LendingState {

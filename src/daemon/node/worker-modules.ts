@@ -61,9 +61,10 @@ export function createWorkerModules(
     client,
     metricsSampler: measuring,
     lending: lending.lending,
+    onServingChanged: (): void => gateway.gateway.servingChanged(),
   });
   const { worker } = tasks;
-  const gateway = gatewayModule(context, adapters, { link });
+  const gateway = gatewayModule(context, adapters, { link, worker });
   const status = statusModule(context, adapters, {
     worker,
     measuring,

@@ -13,6 +13,8 @@ import { Forwarder, type ForwardTarget } from '../../platform/http/forwarder.ts'
 import { ApiServer, type ApiServerOptions } from '../../platform/http/server.ts';
 import { serverTiming } from '../../platform/http/server-timing.ts';
 import { FailedSignins } from '../../platform/http/signin-throttle.ts';
+import { localReplicas } from '../../tasks/api/local-replicas.ts';
+import { localReplicaOperations } from '../../tasks/node/local-replicas.ts';
 import { host } from '../api.ts';
 import { type Host, hostOperations, memberOperations, networkOperations } from '../node/host.ts';
 
@@ -54,10 +56,12 @@ export function createForwardingServer(options: ForwardingServerOptions): ApiSer
       bodies,
       forwarder,
       nodeId: options.self().id,
-      localEndpoints: new EndpointHandlers(roleCheckMiddleware).add(
-        host,
-        hostOperations(options.daemon),
-      ),
+      localEndpoints: new EndpointHandlers(roleCheckMiddleware)
+        .add(host, hostOperations(options.daemon))
+        .add(
+          localReplicas,
+          localReplicaOperations(() => options.daemon.localWork()),
+        ),
       localFallback: new EndpointHandlers(roleCheckMiddleware)
         .add(members, memberOperations(options))
         .add(network, networkOperations(options)),

@@ -275,6 +275,7 @@ function hostOf(calls: string[]) {
     rules: unrestrictedLending,
   };
   return {
+    localWork: () => ({ worker: null, isConnected: true }),
     lending: () => lending,
     changeLending: async (change: LendingChange) => {
       calls.push(`lend ${JSON.stringify(change)}`);

@@ -1,9 +1,10 @@
 /** Runs the detached `docker` or `podman` client process that copies a container's output. */
 
 import type { ChildProcess } from 'node:child_process';
-import { closeSync, constants } from 'node:fs';
+import { closeSync } from 'node:fs';
 import { Directory } from '../../lib/linux/directory.ts';
 import { type ProcessIdentity, readProcessStat } from '../../lib/system/process-table.ts';
+import { openLog } from '../process/oldest-output.ts';
 import type { Engine } from './engine.ts';
 
 const statusFile = 'client-status';
@@ -27,13 +28,7 @@ export function startClient(
   hasStdin: boolean,
 ): { readonly identity: ProcessIdentity; readonly stdin: ChildProcess['stdin'] } {
   using attempt = Directory.open(directory);
-  const outputs = ['stdout', 'stderr'].map((stream) =>
-    attempt.openDescriptor(
-      stream,
-      'file',
-      constants.O_CREAT | constants.O_WRONLY | constants.O_APPEND,
-    ),
-  );
+  const outputs = [openLog(attempt, 'stdout'), openLog(attempt, 'stderr')];
   const stdio = [hasStdin ? 'pipe' : 'ignore', ...outputs] as const;
   const { pid = 0, stdin } = engine.detachShell(
     script,

@@ -192,6 +192,7 @@ export class ContainerDriver implements Driver {
       throw new MusterError('INVALID_ARGUMENT', 'a container needs an image');
     }
     checkMountPaths(launch);
+    this.#options.volumes.assertExist(launch.existingVolumes);
     const home = launch.mounts && { HOME: '/work' };
     using attemptDirectory = Directory.open(directory);
     await attemptDirectory.writeFile('environment', environmentFile({ ...home, ...env }), 0o600);

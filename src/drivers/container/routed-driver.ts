@@ -13,24 +13,29 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
   return {
     name: exec.name,
     async start(events: DriverEvents): Promise<DriverCapabilities> {
-      const tested = exec.start(events);
-      const merge = async (containerCapabilities: DriverCapabilities) => {
-        const execCapabilities = await tested;
-        const isolationLevels = [
-          ...execCapabilities.isolationLevels,
-          ...containerCapabilities.isolationLevels,
-        ];
+      /** The latest capabilities of each driver. */
+      const latest = new Map<Driver, DriverCapabilities>();
+      const merged = (): DriverCapabilities | undefined => {
+        const [ofExec, ofContainer] = [latest.get(exec), latest.get(container)];
+        if (!ofExec || !ofContainer) return undefined;
         return {
-          ...execCapabilities,
-          isolationLevels,
-          notes: [...execCapabilities.notes, ...containerCapabilities.notes],
+          ...ofExec,
+          isolationLevels: [...ofExec.isolationLevels, ...ofContainer.isolationLevels],
+          notes: [...ofExec.notes, ...ofContainer.notes],
         };
       };
-      const changed = (containerCapabilities: DriverCapabilities) => {
-        void merge(containerCapabilities).then((all) => events.changed?.(all));
+      const start = async (driver: Driver) => {
+        const changed = (capabilities: DriverCapabilities) => {
+          latest.set(driver, capabilities);
+          const all = merged();
+          if (all) events.changed?.(all);
+        };
+        const first = await driver.start({ ...events, changed });
+        if (!latest.has(driver)) latest.set(driver, first);
+        return first;
       };
-      const [found] = await Promise.all([container.start({ ...events, changed }), tested]);
-      return await merge(found);
+      const [ofExec] = await Promise.all([start(exec), start(container)]);
+      return merged() ?? ofExec;
     },
     stop: async () => void (await Promise.all([exec.stop(), container.stop()])),
     adopt: (key, directory) => (isContainer(directory) ? container : exec).adopt(key, directory),

@@ -290,7 +290,10 @@ export class ImageStore {
       await directory.writeFile('passwd', passwd, 0o600);
       await directory.writeFile(configFile, parts.config, 0o600);
       await directory.chmod('', 0o711);
+      // After a power cut, the image must be either complete or absent.
+      await store.syncFileSystem();
       await store.rename(pending, origin.id);
+      await store.syncEntries();
     } catch (error) {
       await store.removeTreeSafely(pending);
       // A download from another source may have completed in the meantime.

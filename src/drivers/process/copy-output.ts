@@ -12,6 +12,7 @@ import { promisify } from 'node:util';
 import { succeeds } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { openCLibrary } from '../../lib/system/libc.ts';
+import { openLog } from './oldest-output.ts';
 import {
   type FromCopier,
   type OutputRequest,
@@ -38,8 +39,6 @@ const openPipePollsMax = 4;
 const pipeBytesMax = 1 << 20;
 /** Interval between checks that the runners are alive, once the daemon has disconnected. */
 const runnerPollMs = 1000;
-
-const appendFlags = constants.O_CREAT | constants.O_WRONLY | constants.O_APPEND;
 
 interface CopyJob {
   readonly runnerPid: number;
@@ -92,15 +91,16 @@ async function serve(request: OutputRequest): Promise<void> {
     await preparePipes(request);
     const [out = 0, err = 0, stdout = 0, stderr = 0] = openAll([
       ...pipePathsOf(pipes).map((path) => () => openPipe(path, constants.O_RDONLY)),
-      ...['stdout', 'stderr'].map((name) => () => openToAppend(directory, name)),
+      ...(['stdout', 'stderr'] as const).map((name) => () => {
+        using attempt = Directory.open(directory);
+        return openLog(attempt, name);
+      }),
     ]);
     const streams = [startReading(out, stdout), startReading(err, stderr)];
     jobs.set(pipes, { runnerPid, streams, endPollTimer: undefined, isPipeStillOpen: false });
     sendToDaemon({ kind: 'ready', pipes });
     const areComplete = await Promise.all(streams.map(copy));
-    // Record that output was lost. The marker file is empty, so it can be created even on a full
-    // disk.
-    if (areComplete.includes(false)) closeSync(openToAppend(directory, unwrittenFile));
+    if (areComplete.includes(false)) markOutputLost(directory);
     await release(pipes);
     sendToDaemon({ kind: 'finished', pipes });
   } catch (error) {
@@ -132,9 +132,10 @@ async function preparePipes({ pipes, mkfifo, uid, isUnderWay }: OutputRequest): 
     await Promise.all(ends.map((path) => directory.chown(basename(path), uid, uid)));
 }
 
-function openToAppend(directory: string, name: string): number {
+/** Creates the marker file. It is empty, so it can be created even on a full disk. */
+function markOutputLost(directory: string): void {
   using attempt = Directory.open(directory);
-  return attempt.openDescriptor(name, 'file', appendFlags);
+  closeSync(attempt.openDescriptor(unwrittenFile, 'file', constants.O_CREAT | constants.O_WRONLY));
 }
 
 /**

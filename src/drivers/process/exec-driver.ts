@@ -66,6 +66,9 @@ import { VolumeDirectories } from './volumes.ts';
 /** How long an attempt waits for its linked services to become reachable. */
 const linkMsMax = 5000;
 const linkPollMs = 10;
+/** Bounds of the delay before a failed self-test is repeated. It doubles after each failure. */
+const retestMsMin = 2000;
+const retestMsMax = 600_000;
 
 export interface ExecDriverOptions {
   /**
@@ -138,6 +141,7 @@ export class ExecDriver implements Driver {
   #levels: readonly number[] = [];
   /** Undefined if cgroups do not work on this machine. */
   #cgroups: Cgroups | undefined;
+  #cancelRetest: () => void = () => {};
   #isStopped = true;
 
   constructor(options: ExecDriverOptions) {
@@ -148,7 +152,7 @@ export class ExecDriver implements Driver {
   }
 
   async start(events: DriverEvents): Promise<DriverCapabilities> {
-    const { uidBase, programDirectories, clock, hiddenDirectories = [], networks } = this.#options;
+    const { uidBase, programDirectories, clock, hiddenDirectories = [] } = this.#options;
     const attemptsDirectory = resolve(this.#options.attemptsDirectory);
     let host: ExecHost;
     try {
@@ -166,14 +170,32 @@ export class ExecDriver implements Driver {
     this.#cgroups = host.cgroups;
     this.#isStopped = false;
     await this.#recoverHostState();
-    const { hasOutbound, ...tested } = await selfTest(
-      this,
-      host,
-      this.#options.levelMax ?? 2,
-      clock,
-    );
-    if (tested.limits === 'rlimit') this.#cgroups = undefined;
-    this.#levels = tested.isolationLevels;
+    const capabilities = await this.#test(retestMsMin);
+    this.#use(capabilities);
+    return capabilities;
+  }
+
+  #use({ isolationLevels, limits }: DriverCapabilities): void {
+    this.#levels = isolationLevels;
+    // If no command ran, the self-test has not tested cgroups.
+    if (limits === 'rlimit' && isolationLevels.length > 0) this.#cgroups = undefined;
+  }
+
+  /** Repeats a failed self-test, and reports the result if it adds an isolation level. Never rejects. */
+  async #retest(delayMs: number): Promise<void> {
+    const capabilities = await this.#test(Math.min(2 * delayMs, retestMsMax));
+    if (this.#isStopped || capabilities.isolationLevels.length <= this.#levels.length) return;
+    this.#use(capabilities);
+    this.#runtime.events.changed?.(capabilities);
+  }
+
+  /** Runs the self-test. If it fails, it is repeated in the background after `retestMs`. */
+  async #test(retestMs: number): Promise<DriverCapabilities> {
+    const { host } = this.#runtime;
+    const { levelMax = 2, networks, clock } = this.#options;
+    const { hasOutbound, hasFailed, ...tested } = await selfTest(this, host, levelMax, clock);
+    if (hasFailed && !this.#isStopped)
+      this.#cancelRetest = clock.after(retestMs, () => void this.#retest(retestMs));
     const ownUid = host.uidBase !== undefined;
     const hasPorts = networks !== undefined && host.sandbox?.hasEmptyNetworks === true;
     const networkFeatures = [
@@ -285,6 +307,7 @@ export class ExecDriver implements Driver {
   async stop(): Promise<void> {
     if (this.#isStopped) return;
     this.#isStopped = true;
+    this.#cancelRetest();
     this.#runtime.watch.stop();
     const closed = this.#runtime.pool.close();
     for (const attempt of this.#attempts.values()) {
@@ -394,6 +417,7 @@ export class ExecDriver implements Driver {
 
   async #prepare(requested: Launch, runner: Runner, events: DriverEvents): Promise<Attempt> {
     checkMountPaths(requested);
+    this.#volumes.assertExist(requested.existingVolumes);
     const launched = Promise.withResolvers<void>();
     const name = attemptName(requested.key);
     const caches = this.#volumes.claimCaches(requested.caches, name);

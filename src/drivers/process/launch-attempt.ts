@@ -2,6 +2,7 @@
 import { basename, isAbsolute, relative } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import type { AttemptGroup, Cgroups, GroupLimits } from '../../lib/linux/cgroups.ts';
+import { Directory } from '../../lib/linux/directory.ts';
 import { readUptimeMs } from '../../lib/system/clock.ts';
 import { threadsByUid } from '../../lib/system/process-table.ts';
 import { driverLimits } from '../limits.ts';
@@ -11,6 +12,7 @@ import { checkNestedMounts } from './check-mounts.ts';
 import { diskBytesDefault } from './disk-usage.ts';
 import type { ExecHost } from './host-types.ts';
 import type { LaunchRecord, Rlimits } from './launch-script.ts';
+import { logBytes } from './oldest-output.ts';
 import type { OutputPipes } from './output-pipes.ts';
 import { closeDirectory, openDirectory, wrappersOf, writeStartFiles } from './prepare-directory.ts';
 import { prepareImage, volumeDirectoriesOf } from './prepare-image.ts';
@@ -125,12 +127,15 @@ function recordOf(
   const uptimeMs = readUptimeMs();
   const cpuIds = host.cpuPins.take(attemptName(launch.key), launch.cpus);
   const diskBytes = launch.diskBytes ?? diskBytesDefault(launch.directory);
+  using attempt = Directory.open(launch.directory);
+  const stderrOffsetBytes = logBytes(attempt, 'stderr');
   return {
     isolationLevel,
     stdin,
     leased,
     outputBytes,
     ...(launch.losesOldest && { losesOldest: true }),
+    ...(stderrOffsetBytes > 0 && { stderrOffsetBytes }),
     ...(launch.terminal && { terminal: true }),
     ...(diskBytes === undefined ? {} : { diskBytes }),
     ...(memoryBytes === undefined ? {} : { memoryBytes }),

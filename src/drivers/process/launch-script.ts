@@ -208,6 +208,8 @@ export interface LaunchRecord {
   readonly leased: boolean;
   readonly outputBytes: number;
   readonly losesOldest?: boolean;
+  /** The size of stderr at launch, if an earlier run of the attempt has written to it. */
+  readonly stderrOffsetBytes?: number;
   /** Disk usage limit for the attempt directory. Absent: unlimited. */
   readonly diskBytes?: number;
   readonly memoryBytes?: number;

@@ -1,7 +1,11 @@
-/** Limits the disk usage of a running attempt's logs by punching a hole over the oldest lines. */
+/**
+ * Manages the disk space of an attempt's logs: reserves space for their start, and limits their size by
+ * punching a hole over the oldest lines.
+ */
 import { closeSync, constants, readSync } from 'node:fs';
 import { Directory } from '../../lib/linux/directory.ts';
 import { openCLibrary } from '../../lib/system/libc.ts';
+import { driverLimits } from '../limits.ts';
 
 export type OutputStream = 'stdout' | 'stderr';
 
@@ -9,8 +13,41 @@ export type OutputStream = 'stdout' | 'stderr';
 const startOffsetFile = (stream: OutputStream) => `${stream}.begins`;
 /** Maximum distance to search for the end of a line. */
 const lineBytesMax = 64 << 10;
-/** FALLOC_FL_PUNCH_HOLE, FALLOC_FL_KEEP_SIZE. */
-const punchHole = 2 | 1;
+const FALLOC_FL_KEEP_SIZE = 1;
+const FALLOC_FL_PUNCH_HOLE = 2;
+
+const openLibrary = () =>
+  openCLibrary({ fallocate: { args: ['int', 'int', 'u64', 'u64'], returns: 'int' } });
+let library: ReturnType<typeof openLibrary> | undefined;
+
+/** Calls fallocate(2) on the first `bytes` of a file, and returns whether it succeeded. */
+function fallocate(fd: number, mode: number, bytes: number): boolean {
+  try {
+    library ??= openLibrary();
+    return library.fallocate(fd, mode, 0, bytes) === 0;
+  } catch {
+    // The C library cannot be loaded on every system.
+    return false;
+  }
+}
+
+/**
+ * Opens a log for appending. Reserves disk blocks for its start if the file system allows that, so that
+ * short output can still be written after the disk has filled up.
+ */
+export function openLog(attempt: Directory, stream: OutputStream): number {
+  const flags = constants.O_CREAT | constants.O_WRONLY | constants.O_APPEND;
+  const fd = attempt.openDescriptor(stream, 'file', flags);
+  fallocate(fd, FALLOC_FL_KEEP_SIZE, driverLimits.logReserveBytes);
+  return fd;
+}
+
+/** Whether an entry of an attempt directory is a log or describes one. */
+export function isLogFile(name: string): boolean {
+  return (['stdout', 'stderr'] as const).some(
+    (log) => name === log || name === startOffsetFile(log),
+  );
+}
 
 /** The offset of the first retained byte. */
 export function firstRetainedOffset(attempt: Directory, stream: OutputStream): number {
@@ -62,12 +99,9 @@ export async function discardOldestOutput(
       middle,
     );
     const begin = middle + buffer.subarray(0, bytesRead).indexOf(10) + 1;
-    const { fallocate } = openCLibrary({
-      fallocate: { args: ['int', 'int', 'u64', 'u64'], returns: 'int' },
-    });
     // Record the offset first, so that a concurrent reader skips the hole.
     await attempt.replaceFile(startOffsetFile(stream), String(begin), 0o600);
-    if (fallocate(file.fd, punchHole, 0, begin) !== 0) return false;
+    if (!fallocate(file.fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, begin)) return false;
   }
   return true;
 }

@@ -15,7 +15,7 @@ import type { ExecHost } from './host-types.ts';
 
 /**
  * Timeout for one probe. A probe normally takes a few ms, but can take many seconds on a small
- * board just after boot, and a feature that times out stays disabled until the next start.
+ * board just after boot, and a feature that times out stays disabled until the test is repeated.
  */
 const probeMsMax = 60_000;
 /**
@@ -49,6 +49,8 @@ ${listDevices}
 echo "pid $$"`;
 const expectedSandboxOutput = 'NoNewPrivs:1\nSeccomp:2\ndevice lo:\npid 2\n';
 
+const stderrLengthMax = 300;
+
 interface Probe {
   readonly exit: DriverExit;
   readonly stdout: string;
@@ -62,6 +64,8 @@ interface DriverUnderTest extends Pick<Driver, 'signal'> {
 type SelfTestResult = Pick<DriverCapabilities, 'isolationLevels' | 'limits' | 'notes'> & {
   /** Whether a sandbox can have outbound access from its own network namespace. */
   readonly hasOutbound: boolean;
+  /** Whether commands or an installed sandbox failed to run. The cause may be temporary. */
+  readonly hasFailed: boolean;
 };
 
 /** Runs a real command at each isolation level and reports the levels that work. */
@@ -88,7 +92,13 @@ export async function selfTest(
     outbound,
   ]);
   if (plainProblem !== null) {
-    return { isolationLevels: [], limits: 'rlimit', notes: [plainProblem], hasOutbound: false };
+    return {
+      isolationLevels: [],
+      limits: 'rlimit',
+      notes: [plainProblem],
+      hasOutbound: false,
+      hasFailed: true,
+    };
   }
   const hasSandbox = sandboxed !== null && sandboxProblem === null;
   return {
@@ -101,6 +111,7 @@ export async function selfTest(
       ...(hasSandbox && outboundProblem !== null ? [outboundProblem] : []),
     ],
     hasOutbound: hasSandbox && outboundProblem === null,
+    hasFailed: sandboxProblem !== null,
   };
 }
 
@@ -140,7 +151,7 @@ async function testSandbox(run: Run, host: ExecHost): Promise<string | null> {
   if (exit.exitCode === 0 && stdout === expectedSandboxOutput) return null;
   if (exit.exitCode !== 0)
     return `sandbox: bubblewrap does not work here: ${explain(exit, stderr)}`;
-  return `sandbox: isolation check failed: ${JSON.stringify(stdout)}`;
+  return `sandbox: isolation check failed: ${JSON.stringify(stdout + stderr.slice(0, stderrLengthMax))}`;
 }
 
 async function testOutbound(run: Run): Promise<string | null> {
@@ -149,8 +160,13 @@ async function testOutbound(run: Run): Promise<string | null> {
   return `network: sandboxes cannot have their own network with outbound access: ${explain(exit, stderr)}`;
 }
 
+/** Describes a failed probe. stderr is always included, because it has bwrap's own error message. */
 function explain({ exitCode, signal, reason }: DriverExit, stderr: string): string {
-  return reason ?? (stderr.trim().slice(0, 300) || `exit status ${exitCode ?? signal}`);
+  const parts = [
+    reason ?? `exit status ${exitCode ?? signal}`,
+    stderr.trim().slice(0, stderrLengthMax),
+  ];
+  return parts.filter(Boolean).join(': ');
 }
 
 async function runProbe(

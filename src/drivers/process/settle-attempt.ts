@@ -52,7 +52,7 @@ export async function settleAttempt(
   ]);
   // The command never ran, so its stderr should be empty. The error is reported in the reason
   // instead.
-  if (problem !== undefined) await files.truncate('stderr', 0);
+  if (problem !== undefined) await files.truncate('stderr', record.stderrOffsetBytes ?? 0);
   const killReason =
     attempt.killReason ?? (isExceeded ? outputReason(record.outputBytes) : undefined);
   const interruptReason =
@@ -124,7 +124,7 @@ async function startProblem(
   report: RunnerReport,
   isOutputLost: boolean,
 ): Promise<string | undefined> {
-  const errorText = async () => (await readHead(files, 'stderr')).trim();
+  const errorText = async () => (await readHead(files, 'stderr', record.stderrOffsetBytes)).trim();
   if (report.failed) return (await errorText()).replace(scriptPosition, '');
   // bwrap and the other wrappers fail with statuses that the command could also return, so look for
   // other evidence that the command never ran.
@@ -144,9 +144,9 @@ async function startProblem(
   return isWrapperError ? text : undefined;
 }
 
-/** Reads the first bytes of a regular file. Returns '' if there is no such file. */
-async function readHead(files: Directory, path: string): Promise<string> {
-  return String((await files.read(path, errorBytesMax))?.bytes ?? '');
+/** Reads the first bytes after an offset in a regular file. Returns '' if there is no such file. */
+async function readHead(files: Directory, path: string, offsetBytes = 0): Promise<string> {
+  return String((await files.read(path, errorBytesMax, offsetBytes))?.bytes ?? '');
 }
 
 /**

@@ -60,6 +60,23 @@ export class VolumeDirectories {
   }
 
   /**
+   * Throws NOT_FOUND if one of the volumes is missing. A database would initialise an empty directory
+   * and appear healthy, which hides the loss of its data.
+   */
+  assertExist(names: readonly string[] = []): void {
+    for (const name of names) {
+      using volumes = Directory.find(this.#path);
+      if ([filesDirectory, chownTempDirectory].some((files) => volumes?.stat(join(name, files))))
+        continue;
+      const path = this.filesOf(name);
+      // The task's status shows the details but not a suggestion.
+      throw new MusterError('NOT_FOUND', `the volume ${name} is missing on its node`, {
+        details: `mount its disk or restore its files to ${path}; to start with an empty volume, create that directory`,
+      });
+    }
+  }
+
+  /**
    * Creates the volumes if necessary and assigns them to the attempt. Rejects with UNAVAILABLE if
    * another attempt is still using one.
    * @param uid Undefined to leave ownership unchanged: attempts share a uid, or the container
@@ -160,8 +177,13 @@ export class VolumeDirectories {
     await volumes.chmod('', 0o711);
     await volumes.makeDirectory(name, 0o700);
     using volume = volumes.openDirectory(name);
-    if (!volume.stat(filesDirectory) && !volume.stat(chownTempDirectory))
+    if (!volume.stat(filesDirectory) && !volume.stat(chownTempDirectory)) {
       await volume.makeDirectory(filesDirectory, 0o755);
+      // The volume counts as existing once its attempt starts, so it must survive a power cut.
+      using attempts = Directory.open(this.#attemptsDirectory);
+      if (!isCache(name))
+        await Promise.all([volume, volumes, attempts].map((one) => one.syncEntries()));
+    }
     if (uid === undefined) return await volume.chmod('', 0o700);
     const files = volume.stat(filesDirectory);
     if (files?.uid !== uid) {

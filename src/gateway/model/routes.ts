@@ -114,6 +114,43 @@ export function mergeRoutes(previous: ServiceRoutes | null, next: ServiceRoutes)
   };
 }
 
+/** Returns the id of a replica's port in the routing table. */
+export function replicaId(taskId: string, attempt: number, port: number): string {
+  return [taskId, attempt, port].join('/');
+}
+
+/** Returns the current port for a route to a local attempt, or undefined if the attempt is not ready. */
+export type ServingPort = (
+  key: { readonly taskId: string; readonly attempt: number },
+  port: number,
+) => number | undefined;
+
+/**
+ * Corrects the entries of a node's own replicas, which the controller cannot update while it is
+ * unreachable. The ids stay the same, because other gateways use them to open tunnels.
+ */
+export function withLocalReplicas(
+  routes: ServiceRoutes,
+  nodeId: string,
+  servingPort: ServingPort,
+): ServiceRoutes {
+  const correct = <Route extends LinkRoute>(route: Route): Route => ({
+    ...route,
+    replicas: route.replicas.flatMap((replica) => {
+      if (replica.node_id !== nodeId) return [replica];
+      const [taskId = '', attempt] = replica.id.split('/');
+      const port = servingPort({ taskId, attempt: Number(attempt) }, replica.port);
+      return port === undefined ? [] : [{ ...replica, port }];
+    }),
+  });
+  const { services, links } = routes;
+  return {
+    ...routes,
+    services: services.map(correct),
+    ...(links && { links: links.map(correct) }),
+  };
+}
+
 /** A gateway's load-balancing state for one replica. */
 export interface ReplicaLoad {
   /** The number of requests and connections in progress through this gateway. */

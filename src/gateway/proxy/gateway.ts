@@ -201,8 +201,8 @@ export class Gateway {
     for (const name of this.#serviceContexts.keys()) {
       if (!this.replicas.has(name)) this.#serviceContexts.delete(name);
     }
-    // Prefetch certificates so that the first client does not wait. Only do so for services with a
-    // local replica, or every node would request every certificate.
+    // Load certificates so that the first client does not wait. The daemon obtains those of the
+    // services without a local replica gradually.
     for (const name of this.replicas.localServiceNames) void this.#contextFor(name);
   }
 

@@ -155,17 +155,17 @@ export class Directory implements Disposable {
     return fs.openSync(held.path, flags | O_NONBLOCK);
   }
 
-  /** Reads the start or the end of a file. Undefined unless it is a readable regular file. */
+  /** Reads a file from an offset, or reads its end. Undefined unless it is a readable regular file. */
   async read(
     path: RelativePath,
     bytesMax: number,
-    part: 'start' | 'end' = 'start',
+    part: number | 'end' = 0,
   ): Promise<FilePart | undefined> {
     await using file = await this.openFile(path).catch(() => undefined);
     if (file === undefined) return undefined;
     const stats = fs.fstatSync(file.fd);
     const bytes = Buffer.alloc(Math.min(stats.size, bytesMax));
-    const position = part === 'end' ? stats.size - bytes.length : 0;
+    const position = part === 'end' ? stats.size - bytes.length : part;
     const { bytesRead } = await file.read(bytes, 0, bytes.length, position);
     return { bytes: bytes.subarray(0, bytesRead), stats };
   }
@@ -173,8 +173,29 @@ export class Directory implements Disposable {
   /** Flushes a regular file and this directory's entries to disk. */
   async sync(path: RelativePath): Promise<void> {
     await using file = await this.openFile(path);
+    await Promise.all([file.sync(), this.syncEntries()]);
+  }
+
+  /** Flushes this directory's entries to disk. */
+  async syncEntries(): Promise<void> {
     await using directory = await promises.open(`/proc/self/fd/${this.fd}`, O_RDONLY);
-    await Promise.all([file.sync(), directory.sync()]);
+    await directory.sync();
+  }
+
+  /**
+   * Flushes the whole file system to disk, which is faster than flushing each file of a large tree.
+   * Does nothing on a machine without a sync(1) that supports this.
+   */
+  async syncFileSystem(): Promise<void> {
+    await this.#runScript('exec sync -f /proc/self/fd/3/');
+  }
+
+  /** Runs a shell script that gets this directory as descriptor 3. Never rejects. */
+  async #runScript(script: string): Promise<void> {
+    await new Promise((resolve) => {
+      const child = spawn('sh', ['-c', script], { stdio: ['ignore', 'ignore', 'ignore', this.fd] });
+      child.on('error', resolve).on('exit', resolve).unref();
+    }).catch(() => undefined);
   }
 
   /** Creates a file for writing, with exactly this mode. Rejects with EEXIST if the name exists. */
@@ -246,12 +267,7 @@ export class Directory implements Disposable {
     // cache).
     const makeWritable = process.getuid?.() === 0 ? '' : 'chmod -R u+rwX /proc/self/fd/3/; ';
     const script = `${makeWritable}cd -P /proc/self/fd/3 && exec find . -mindepth 1 -delete`;
-    await new Promise((resolve) => {
-      const child = spawn('sh', ['-c', script], {
-        stdio: ['ignore', 'ignore', 'ignore', directory.fd],
-      });
-      child.on('error', resolve).on('exit', resolve).unref();
-    }).catch(() => undefined);
+    await directory.#runScript(script);
   }
 
   async truncate(path: RelativePath, sizeBytes: number): Promise<void> {

@@ -159,6 +159,8 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', '/api/v1/backup', 'local', { directory: '/b' }],
   ['POST', '/api/v1/node/shutdown', 'local', {}],
   ['POST', '/api/v1/node/leave', 'local', {}],
+  ['GET', '/api/v1/node/replicas', 'local'],
+  ['GET', '/api/v1/node/replicas/none/output?stream=stdout', 'local'],
   ['GET', '/api/v1/node/lending', 'local'],
   ['POST', '/api/v1/node/lending', 'local', { is_on: true }],
   ['POST', '/api/v1/nodes/none/lending', 'admin', { is_on: true }],

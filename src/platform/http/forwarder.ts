@@ -343,7 +343,8 @@ function unreachable(failures: readonly Failure[]): MusterError {
   return new MusterError('UNAVAILABLE', 'no controller is reachable', {
     details: reasons.length === 0 ? 'this node knows of no controller' : reasons.join('; '),
     suggestion:
-      certificateHint ?? 'check the network and that a controller is running, then try again',
+      certificateHint ??
+      'check that a controller is running; `muster doctor` checks the network and lists the replicas on this node',
   });
 }
 

@@ -81,6 +81,7 @@ export function linkModule(
       },
       disconnected() {
         connectedTo = null;
+        for (const module of modules()) module.onDisconnected?.();
       },
     },
   });

@@ -16,7 +16,7 @@ import type {
   SnapshotFile,
 } from '../../cluster/inventory/ports.ts';
 import type { Terminals, WorkerDriver } from '../../drivers/ports.ts';
-import type { GatewayProcesses, ServiceKeys } from '../../gateway/ports.ts';
+import type { GatewayProcesses, GatewayStore, ServiceKeys } from '../../gateway/ports.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log, LogTap, NodeLog } from '../../lib/ports/log.ts';
 import type {
@@ -37,6 +37,7 @@ import type {
   ControllerTarget,
   JoinClient,
 } from '../../tasks/ports/controller-client.ts';
+import type { ReplicaStore } from '../../tasks/ports/replica-store.ts';
 import type { Config } from '../config/model/config.ts';
 
 /** The adapters that every member of a cluster needs. */
@@ -85,6 +86,7 @@ export interface NodeWorkerDeps {
   readonly gpus: GpuProbe;
   readonly driver: WorkerDriver;
   readonly directories: AttemptDirectories;
+  readonly replicaStore: ReplicaStore;
   readonly ownPorts: LocalPorts;
   /** Downloaded input files. */
   readonly cache: Blobs;
@@ -94,6 +96,7 @@ export interface NodeWorkerDeps {
   readonly sharedDirectories: SharedDirectories;
   readonly gateways: GatewayProcesses;
   readonly serviceKeys: ServiceKeys;
+  readonly gatewayStore: GatewayStore;
   readonly memories: MemoryProcesses;
   readonly gpuMemories: MemoryProcesses;
   /**

@@ -8,6 +8,8 @@ export interface NodeModule extends Lifecycle {
   readonly linkHandlers?: LinkHandlers<void>;
   /** Called when the controller has accepted the node's registration. */
   onConnected?(): void;
+  /** Called when the control link has closed. */
+  onDisconnected?(): void;
   /** Called before each heartbeat is sent. Must not block. */
   onHeartbeat?(): void;
   /** Called when the node's certificate, its trusted CAs or the list of removed nodes has changed. */

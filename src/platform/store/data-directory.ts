@@ -68,9 +68,29 @@ const startBytesMin = 1 << 20;
 /** The free inodes that a node needs, on file systems with a fixed number of them. */
 const startFilesMin = 100;
 
+/** Interval at which the startup ballast is recreated after a start has used it. */
+const ballastCheckMs = 10_000;
+
 /**
- * Returns the ballast file, which reserves disk space so that a node without a store can start on a
- * full disk. A store has its own ballast file.
+ * Keeps the startup ballast in place while the node runs. Returns the function to call after the node has
+ * stopped.
+ */
+export function keepStartupBallast(home: string, clock: Clock): () => void {
+  const ballast = startupBallast(home);
+  let cancel: (() => void) | undefined;
+  const ensure = () => {
+    if (!ballast.ensure()) cancel = clock.after(ballastCheckMs, ensure);
+  };
+  ensure();
+  return () => {
+    cancel?.();
+    ballast.reclaim();
+  };
+}
+
+/**
+ * Returns the ballast file that reserves disk space for the next start. It is separate from the store's
+ * ballast, which a running controller gives up to store results.
  */
 export function startupBallast(home: string): Ballast {
   return new Ballast(join(home, 'start'), 2 * startBytesMin);

@@ -10,6 +10,8 @@ import type { MusterClient } from '../../client/muster-client.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { platformLimits } from '../../platform/limits.ts';
+import { replicasWithoutController } from '../../tasks/cli/local-logs.ts';
+import { showLocalLogs } from '../../tasks/cli/logs.ts';
 import { prepareSpec } from '../../tasks/cli/prepare-spec.ts';
 import { requireCommand } from '../../tasks/cli/run.ts';
 import { portsOf, type RunOptions } from '../../tasks/cli/spec.ts';
@@ -268,6 +270,8 @@ export async function serviceLogs(
       },
     );
   }
+  const local = await replicasWithoutController(cli, ({ service }) => service === id);
+  if (local.length > 0) return await showLocalLogs(cli, local, { follow });
   const read = async (task: string, label: string) => {
     const out = labelled(cli.out, label);
     const err = labelled(cli.err, label);

@@ -4,11 +4,12 @@
  */
 
 import { isDeepStrictEqual } from 'node:util';
-import type {
-  LinkRoute,
-  ServiceReplica,
-  ServiceRoute,
-  ServiceRoutes,
+import {
+  type LinkRoute,
+  replicaId,
+  type ServiceReplica,
+  type ServiceRoute,
+  type ServiceRoutes,
 } from '../../gateway/model/routes.ts';
 import { toHex } from '../../lib/bytes.ts';
 import { addressText } from '../../lib/ip-address.ts';
@@ -313,8 +314,7 @@ export class Services implements Reconciler {
     const gatewayPort = tasks.node(nodeId)?.registration?.gateway_port;
     const isReached = host !== undefined && gatewayPort !== undefined;
     const gateway = isReached ? { gateway: addressText({ host, port: gatewayPort }) } : {};
-    const replicaId = [id, attempt, port].join('/');
-    return [{ id: replicaId, node_id: nodeId, port, ...gateway }];
+    return [{ id: replicaId(id, attempt, port), node_id: nodeId, port, ...gateway }];
   }
 
   newId(): string {

@@ -9,9 +9,11 @@ import { readPrivateFile, syncPath, writePrivateFile } from '../../lib/system/pr
 const keyBytes = 32;
 const nonceBytes = 12;
 
+export const secretKeyFile = 'key';
+
 /** Loads the key from `directory`, and generates one if none exists. */
 export async function openSecretBox(directory: string): Promise<SecretBox> {
-  const path = join(directory, 'key');
+  const path = join(directory, secretKeyFile);
   let text = await readPrivateFile(path);
   if (text === undefined) {
     text = randomBytes(keyBytes).toString('base64');

@@ -25,6 +25,8 @@ export interface VolumeRecord {
    * service is removed.
    */
   readonly project?: ComposeProject;
+  /** True until an attempt has started with the volume. Until then, its directory may not exist. */
+  readonly isUnused?: boolean;
 }
 
 /** A `--cache` directory, shared by one account's tasks on one node. */
@@ -64,7 +66,10 @@ export class Volumes {
 
   async start(): Promise<void> {
     await Promise.all([this.#volumes.load(this.#store), this.#caches.load(this.#store)]);
-    for (const { name, nodeId } of this.all) this.locations.put(name, nodeId);
+    for (const { name, nodeId, isUnused } of this.all) {
+      this.locations.put(name, nodeId);
+      if (!isUnused) this.locations.markCreated(name);
+    }
   }
 
   get all(): readonly VolumeRecord[] {
@@ -86,7 +91,7 @@ export class Volumes {
    * placement.
    */
   stepsForPlacedTasks(tasks: readonly TaskRecord[]): readonly Step[] {
-    return [...this.#volumesOf(tasks), ...this.#cachesOf(tasks)];
+    return [...this.#volumesOf(tasks), ...this.#firstUsesOf(tasks), ...this.#cachesOf(tasks)];
   }
 
   #cachesOf(tasks: readonly TaskRecord[]): readonly Step[] {
@@ -118,8 +123,23 @@ export class Volumes {
       const fresh = Object.keys(spec.volumes).filter((name) => this.find(name) === undefined);
       const createdAt = this.#clock.wallNow();
       const project = group === null ? undefined : this.#projectOf(group.id);
-      const about = { nodeId, owner, createdAt, ...(project && { project }) };
+      const about = { nodeId, owner, createdAt, isUnused: true, ...(project && { project }) };
       return fresh.map((name) => this.#volumes.put(name, { name, ...about }));
+    });
+  }
+
+  /** Records the volumes with which an attempt has started for the first time. */
+  #firstUsesOf(tasks: readonly TaskRecord[]): readonly Step[] {
+    return tasks.flatMap(({ spec, state, nodeId, outcome }) => {
+      // A short attempt can start and end between two commits. Only a driver reports an isolation level.
+      const hasStarted = state === 'running' || outcome?.isolation_level !== undefined;
+      if (spec.volumes === undefined || !hasStarted) return [];
+      return Object.keys(spec.volumes).flatMap((name) => {
+        const volume = this.find(name);
+        if (!volume?.isUnused || volume.nodeId !== nodeId) return [];
+        this.locations.markCreated(name);
+        return this.#volumes.put(name, { ...volume, isUnused: false });
+      });
     });
   }
 

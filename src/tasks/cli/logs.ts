@@ -21,6 +21,7 @@ import { printable } from '../../lib/printable.ts';
 import type { OutputStreamName } from '../api/logs.ts';
 import { taskLimits } from '../limits.ts';
 import { notStarted } from '../model/states.ts';
+import { copyLocalLog, readLocalChunk, replicasWithoutController } from './local-logs.ts';
 import { disconnectReporter } from './notices.ts';
 
 interface LogOptions {
@@ -56,6 +57,13 @@ export async function showLogs(
   options: LogOptions,
 ): Promise<void> {
   const { follow = false, attempt, lines = options.tail } = options;
+  const local = await replicasWithoutController(
+    cli,
+    (replica) =>
+      (replica.service === id || replica.task_id.startsWith(id)) &&
+      (attempt ?? replica.attempt) === replica.attempt,
+  );
+  if (local.length > 0) return await showLocalLogs(cli, local, options);
   const group = await resolveArrayId(await cli.client(), id);
   if (group !== null) {
     const singleTaskFlags = [lines, attempt, options.stdout, options.stderr];
@@ -76,6 +84,29 @@ export async function showLogs(
     for (const stream of streams) await copy(cli, id, { stream, ...attemptQuery });
   }
   if (attempt === undefined) await explainNoOutput(cli, id);
+}
+
+/** Prints the output of replicas on the local node, without a controller. */
+export async function showLocalLogs(
+  cli: Cli,
+  replicas: readonly { readonly task_id: string }[],
+  options: LogOptions,
+): Promise<void> {
+  const { follow = false, lines = options.tail } = options;
+  const show = async (query: { readonly id: string; readonly stream: OutputStreamName }) => {
+    if (lines === undefined) return await copyLocalLog(cli, query, { follow });
+    const { bytes, end } = await readLocalChunk(cli, {
+      ...query,
+      tailBytes: taskLimits.tailBytesMax,
+    });
+    const offset = end - bytes.length + (startOfLines(bytes, lines) ?? 0);
+    await copyLocalLog(cli, query, { follow, offset });
+  };
+  const queries = replicas.flatMap(({ task_id: id }) =>
+    streamsOf(options).map((stream) => ({ id, stream })),
+  );
+  if (follow) await Promise.all(queries.map(show));
+  else for (const query of queries) await show(query);
 }
 
 /** Explains the empty output of a task whose command could not be started. */

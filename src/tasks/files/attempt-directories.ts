@@ -8,6 +8,7 @@ import { writableCopiesDirectory } from '../../drivers/images/model/image-paths.
 import type { AttemptKey } from '../../drivers/ports.ts';
 import {
   firstRetainedOffset,
+  isLogFile,
   logBytes,
   type OutputStream,
 } from '../../drivers/process/oldest-output.ts';
@@ -174,6 +175,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     try {
       await this.reclaimSpace();
       using root = Directory.open(this.#root);
+      if (root.stat(name)) await this.#reset(directory);
       await root.makeDirectory(`${name}/work`, 0o700);
       await root.writeFile(`${name}/assignment.json`, JSON.stringify(assignment), 0o600);
       return directory;
@@ -181,6 +183,14 @@ export class FileAttemptDirectories implements AttemptDirectories {
       this.#isWritable = false;
       throw notWritable(error);
     }
+  }
+
+  /** Returns the directory of an ended attempt to its state before the launch, apart from the logs. */
+  async #reset(directory: string): Promise<void> {
+    using attempt = this.#open(directory);
+    await attempt.chmod('', 0o700);
+    for (const name of await attempt.list())
+      if (!isLogFile(name)) await this.#discard(join(directory, name));
   }
 
   async unfinished() {

@@ -16,6 +16,8 @@ export interface Assignment {
    * The role of the task's owner, which the node checks against its policy. Absent means submitter.
    */
   readonly role?: ApiRole;
+  /** The volumes that an earlier attempt has used. The launch fails if one of them is missing. */
+  readonly existingVolumes?: readonly string[];
   /** Port numbers by their names in the spec. The node chooses them at start. */
   readonly ports?: Readonly<Record<string, number>>;
 }

@@ -4,7 +4,8 @@
  *
  * Phases: `starting` (inputs are being fetched), `running`, `exited` (the processes are gone and
  * outputs are being stored) and `ended` (the result is resent until acknowledged). Phases only
- * advance, and may be skipped.
+ * advance, and may be skipped. The exception is a replica that ends while the node has no controller:
+ * after a backoff, its result is withdrawn and it starts again under the same attempt number.
  *
  * Invariants: two attempts of one task never run at the same time on this node; an attempt's
  * resources stay reserved until it has ended; an attempt with `on_disconnect: exclusive` is killed
@@ -23,12 +24,20 @@ import {
   minimalResult,
   type ResultStatus,
 } from './attempt-result.ts';
-import type { AttemptOutcome } from './outcome.ts';
+import {
+  blockedRetryMs,
+  canRestartLocally,
+  type LocalReplicaStatus,
+  offlineMsMin,
+} from './local-restart.ts';
+import { type AttemptOutcome, describeExit } from './outcome.ts';
 import { addResources, noResources, subtractResources } from './placement/candidate.ts';
 import { type Demand, demandOf } from './placement/demand.ts';
 import { type GpuReservation, GpuReservations } from './placement/gpu-reservations.ts';
 import { networkRefusal, roleRefusal } from './placement/node-policy.ts';
 import type { Resources } from './placement/resources.ts';
+import { lossCountResetMs } from './scheduler/active-tasks.ts';
+import { serviceBackOffMs } from './scheduler/after-attempt.ts';
 import type { Signal } from './scheduler/outbox.ts';
 import type { TaskSpec } from './spec.ts';
 import { defaultTiming, type Timing } from './timing.ts';
@@ -63,6 +72,15 @@ interface TrackedAttempt {
   isMinimalResult: boolean;
   /** When to send the result again. */
   resendAtMs: number;
+  /** Whether the node restarts the attempt if it ends while there is no controller. */
+  isRestartable: boolean;
+  restarts: number;
+  /** Number of restarts since the last long run. It determines the backoff. */
+  recentRestarts: number;
+  /** When the backoff of an ended attempt is over. */
+  restartAtMs: number;
+  /** Why the last restart that was due could not be admitted, or null. */
+  restartBlocker: string | null;
 }
 
 /**
@@ -96,6 +114,8 @@ export class Executor {
   #reserved: Resources = noResources;
   readonly #gpus = new GpuReservations();
   #leaseUntilMs = Number.NEGATIVE_INFINITY;
+  /** Since when the node has had no controller. Infinity while it has one. */
+  #offlineSinceMs = Number.POSITIVE_INFINITY;
   #commands: ExecutorCommand[] = [];
 
   constructor(lending: Lending, timing: Timing = defaultTiming) {
@@ -109,16 +129,30 @@ export class Executor {
    */
   attempts(): DataOf<'register'>['attempts'] {
     const attempts: DataOf<'register'>['attempts'] = [];
-    for (const { assignment, phase, stale } of this.#tracked.values()) {
+    for (const { assignment, phase, stale, restarts } of this.#tracked.values()) {
       const { taskId, attempt, gpus } = assignment;
       const state = phase === 'exited' ? 'running' : phase;
       const gpuFields = gpus === undefined ? {} : { gpus: [...gpus] };
-      if (!stale) attempts.push({ task_id: taskId, attempt, state, ...gpuFields });
+      if (!stale)
+        attempts.push({
+          task_id: taskId,
+          attempt,
+          state,
+          ...gpuFields,
+          ...(restarts > 0 && { restarts }),
+        });
     }
     for (const { taskId, attempt } of this.#waiting.values()) {
       attempts.push({ task_id: taskId, attempt, state: 'starting' });
     }
     return attempts;
+  }
+
+  /** The state of every replica that the controller has not yet acknowledged as ended. */
+  replicas(): readonly LocalReplicaStatus[] {
+    return [...this.#tracked.values()]
+      .filter(({ assignment }) => assignment.spec.lifetime === 'service')
+      .map(replicaStatus);
   }
 
   /**
@@ -160,7 +194,7 @@ export class Executor {
   handle(nowMs: number, input: ExecutorInput): void {
     switch (input.type) {
       case 'adopted':
-        return this.#adopt(input.assignment);
+        return this.#adopt(input.assignment, input.restarts);
       case 'message':
         return this.#message(nowMs, input.message);
       case 'lease':
@@ -189,8 +223,15 @@ export class Executor {
         // treats any unlisted attempt as ended. Unacknowledged rejections are therefore no longer
         // needed.
         this.#rejected.clear();
+        this.#offlineSinceMs = Number.POSITIVE_INFINITY;
         for (const tracked of this.#tracked.values())
           if (tracked.result) this.#sendResult(nowMs, tracked);
+        return;
+      case 'disconnected':
+        this.#offlineSinceMs = Math.min(this.#offlineSinceMs, nowMs);
+        return;
+      case 'shutdown':
+        for (const tracked of this.#tracked.values()) this.#keepStopped(tracked);
         return;
       case 'lent':
         return this.#onLendingChanged(nowMs, input.lent);
@@ -212,10 +253,16 @@ export class Executor {
   }
 
   #wakeOf(tracked: TrackedAttempt): number {
-    if (tracked.phase === 'ended') return tracked.resendAtMs;
+    if (tracked.phase === 'ended') return Math.min(tracked.resendAtMs, this.#restartMs(tracked));
     if (tracked.phase === 'exited') return tracked.acceptAtMs;
     const leaseEndMs = tracked.ending ? Number.POSITIVE_INFINITY : this.#leaseEndMs(tracked);
     return Math.min(tracked.acceptAtMs, tracked.timeoutAtMs, tracked.killAtMs, leaseEndMs);
+  }
+
+  /** Returns when an ended attempt is restarted, or Infinity if that is left to the controller. */
+  #restartMs({ isRestartable, restartAtMs }: TrackedAttempt): number {
+    if (!isRestartable) return Number.POSITIVE_INFINITY;
+    return Math.max(restartAtMs, this.#offlineSinceMs + offlineMsMin);
   }
 
   /** Returns when the attempt must be killed unless the lease is renewed, or Infinity if never. */
@@ -254,6 +301,7 @@ export class Executor {
       ...(task.gpus === undefined ? {} : { gpus: task.gpus }),
       ...(task.account === undefined ? {} : { account: task.account }),
       ...(task.role === undefined ? {} : { role: task.role }),
+      ...(task.existing_volumes && { existingVolumes: task.existing_volumes }),
     };
     const rejected = this.#rejected.get(assignment.taskId);
     if (rejected?.attempt === assignment.attempt) return this.#sendRejection(rejected);
@@ -270,12 +318,34 @@ export class Executor {
   }
 
   #admit(nowMs: number, assignment: Assignment): void {
-    const { spec, account = '', role = 'submitter' } = assignment;
-    const demand = demandOf(spec, null, { account, role });
+    const demand = demandOfAssignment(assignment);
     const rejectionReason = this.#rejectionReason(nowMs, demand, assignment);
     if (rejectionReason !== null) return this.#reject(assignment, rejectionReason);
     this.#track(assignment, demand).acceptAtMs = nowMs + this.#timing.resendMs * acceptDelayShare;
     this.#commands.push({ type: 'launch', assignment });
+  }
+
+  /** Launches an ended replica again, if the node would also accept it as a new assignment. */
+  #restart(nowMs: number, ended: TrackedAttempt): void {
+    const { assignment } = ended;
+    const demand = demandOfAssignment(assignment);
+    ended.restartBlocker = this.#rejectionReason(nowMs, demand, assignment);
+    if (ended.restartBlocker !== null) {
+      ended.restartAtMs = nowMs + blockedRetryMs;
+      return;
+    }
+    const tracked = this.#track(assignment, demand);
+    tracked.restarts = ended.restarts + 1;
+    tracked.recentRestarts = ended.recentRestarts + 1;
+    this.#commands.push({ type: 'launch', assignment, restarts: tracked.restarts });
+  }
+
+  /** Prevents any further restart of the attempt, also by a later daemon. */
+  #keepStopped(tracked: TrackedAttempt): void {
+    if (!tracked.isRestartable) return;
+    tracked.isRestartable = false;
+    const { taskId, attempt } = tracked.assignment;
+    this.#commands.push({ type: 'keep_stopped', taskId, attempt });
   }
 
   #reject({ taskId, attempt }: Assignment, reason: string): void {
@@ -293,7 +363,7 @@ export class Executor {
    * Adopts an attempt after a daemon restart. If two attempts of one task are found, the older one
    * is discarded: it must have ended, because the newer one starts only after that.
    */
-  #adopt(assignment: Assignment): void {
+  #adopt(assignment: Assignment, restarts: number | undefined): void {
     const other = this.#tracked.get(assignment.taskId);
     if (other && other.assignment.attempt > assignment.attempt) return this.#dispose(assignment);
     if (other) {
@@ -301,7 +371,9 @@ export class Executor {
       this.#gpus.release(assignment.taskId);
       this.#dispose(other.assignment);
     }
-    this.#track(assignment, demandOf(assignment.spec));
+    const tracked = this.#track(assignment, demandOf(assignment.spec));
+    tracked.isRestartable &&= restarts !== undefined;
+    tracked.restarts = restarts ?? 0;
   }
 
   #track(assignment: Assignment, demand: Demand): TrackedAttempt {
@@ -318,6 +390,11 @@ export class Executor {
       result: null,
       isMinimalResult: false,
       resendAtMs: Number.POSITIVE_INFINITY,
+      isRestartable: canRestartLocally(assignment.spec),
+      restarts: 0,
+      recentRestarts: 0,
+      restartAtMs: Number.POSITIVE_INFINITY,
+      restartBlocker: null,
     };
     this.#tracked.set(assignment.taskId, tracked);
     this.#reserved = addResources(this.#reserved, demand.resources);
@@ -448,6 +525,8 @@ export class Executor {
     if (tracked.stale) return this.#retire(nowMs, tracked);
     const { assignment, ending } = tracked;
     tracked.result = attemptResult(assignment, ending, input.outcome, input.interrupted);
+    if (input.outcome.execution_ms >= lossCountResetMs) tracked.recentRestarts = 0;
+    tracked.restartAtMs = nowMs + serviceBackOffMs(tracked.recentRestarts);
     this.#sendResult(nowMs, tracked);
   }
 
@@ -508,6 +587,7 @@ export class Executor {
     const tracked = this.#current({ taskId: data.task_id, attempt: data.attempt });
     if (!tracked) return;
     if (data.stale) return this.#abandon(nowMs, tracked);
+    this.#keepStopped(tracked);
     if (!mayRun(tracked)) return;
     this.#end(nowMs, tracked, 'cancelled', 'cancelled', data.signal);
   }
@@ -515,6 +595,7 @@ export class Executor {
   /** Kills an attempt that the controller has superseded, without reporting a result. */
   #abandon(nowMs: number, tracked: TrackedAttempt): void {
     tracked.stale = true;
+    this.#keepStopped(tracked);
     tracked.acceptAtMs = Number.POSITIVE_INFINITY;
     if (tracked.phase === 'ended') return this.#retire(nowMs, tracked);
     if (mayRun(tracked))
@@ -564,7 +645,8 @@ export class Executor {
     for (const tracked of [...this.#tracked.values()]) {
       if (tracked.phase !== 'ended' && tracked.acceptAtMs <= nowMs) this.#accept(nowMs, tracked);
       if (this.#wakeOf(tracked) > nowMs) continue;
-      if (tracked.phase === 'ended') this.#sendResult(nowMs, tracked);
+      if (this.#restartMs(tracked) <= nowMs) this.#restart(nowMs, tracked);
+      else if (tracked.phase === 'ended') this.#sendResult(nowMs, tracked);
       else if (tracked.killAtMs <= nowMs) this.#end(nowMs, tracked, 'lost', '', 'SIGKILL');
       else if (tracked.timeoutAtMs <= nowMs) {
         const limit = `timed out after ${formatDuration(tracked.assignment.spec.timeout_ms ?? 0)}`;
@@ -583,6 +665,25 @@ export class Executor {
   #send(draft: OutgoingMessage): void {
     this.#commands.push({ type: 'send', draft });
   }
+}
+
+function demandOfAssignment({ spec, account = '', role = 'submitter' }: Assignment): Demand {
+  return demandOf(spec, null, { account, role });
+}
+
+function replicaStatus(tracked: TrackedAttempt): LocalReplicaStatus {
+  const { assignment, restarts, phase, ending, result, isRestartable, restartBlocker } = tracked;
+  if (result === null) {
+    const isUp = ending === null && (phase === 'starting' || phase === 'running');
+    return {
+      assignment,
+      restarts,
+      state: isUp ? phase : 'stopping',
+      reason: ending?.reason ?? null,
+    };
+  }
+  const reason = restartBlocker ?? result.result.reason ?? describeExit(result.result);
+  return { assignment, restarts, state: isRestartable ? 'waiting' : 'stopped', reason };
 }
 
 function gpuReservation({ gpus = [] }: Assignment, demand: Demand): GpuReservation {
@@ -610,7 +711,12 @@ export interface CurrentLending {
 /** Events that the executor handles. Times are monotonic ms. */
 export type ExecutorInput =
   /** An attempt that the previous daemon launched, found after a restart. */
-  | { readonly type: 'adopted'; readonly assignment: Assignment }
+  | {
+      readonly type: 'adopted';
+      readonly assignment: Assignment;
+      /** The restarts so far. Absent if the node has not saved the attempt for a restart. */
+      readonly restarts?: number;
+    }
   | { readonly type: 'message'; readonly message: LinkMessage }
   /** The controller responded to a `register` or heartbeat message that was sent at `sentMs`. */
   | { readonly type: 'lease'; readonly sentMs: number }
@@ -655,12 +761,23 @@ export type ExecutorInput =
       readonly interrupted: boolean;
     }
   | { readonly type: 'connected' }
+  /** The control link has closed, or the daemon has started and has not connected yet. */
+  | { readonly type: 'disconnected' }
+  /** The node is being stopped together with its workloads. */
+  | { readonly type: 'shutdown' }
   | { readonly type: 'lent'; readonly lent: CurrentLending }
   | { readonly type: 'tick' };
 
 /** Commands for the worker. Those for one attempt must be executed in order. */
 export type ExecutorCommand =
-  | { readonly type: 'launch'; readonly assignment: Assignment }
+  | {
+      readonly type: 'launch';
+      readonly assignment: Assignment;
+      /** The number of this restart. Absent for the first launch. */
+      readonly restarts?: number;
+    }
+  /** Delete the saved replica, so that it does not start again after a reboot. */
+  | { readonly type: 'keep_stopped'; readonly taskId: string; readonly attempt: number }
   | {
       readonly type: 'signal';
       readonly taskId: string;

@@ -11,6 +11,7 @@ import {
 } from '../../platform/link/model/define-messages.ts';
 import { taskLimits } from '../limits.ts';
 import { AttemptOutcome, Readiness, RetainedFileList } from './outcome.ts';
+import { VolumeName } from './spec.ts';
 
 /**
  * Selects files in the working directory of a finished attempt. A node retains that directory if
@@ -48,6 +49,8 @@ export const taskMessages = defineMessages({
          * The value is unique even if an account name is reused.
          */
         account: Type.Optional(text(512)),
+        /** The volumes that an earlier attempt has used. The node must not create them again. */
+        existing_volumes: Type.Optional(Type.Array(VolumeName)),
         /** The role of the task's owner. Absent means submitter. */
         role: Type.Optional(Type.Enum([...apiRoles])),
       }),

@@ -11,6 +11,7 @@ import type { ImageSource, Launch } from '../../drivers/ports.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
 import { taskLimits } from '../limits.ts';
 import type { Assignment } from '../model/assignment.ts';
+import type { Fetched } from '../model/local-restart.ts';
 import { inputOfImage, isolationLevels, progressFile } from '../model/spec.ts';
 import { feedStdin } from './feed-stdin.ts';
 import type { WorkerDeps } from './worker-deps.ts';
@@ -20,6 +21,8 @@ export interface Preparation {
   readonly directory: string;
   readonly isolationLevel: number;
   readonly network: NetworkMode;
+  /** The values of an earlier launch, which are not fetched again. */
+  readonly fetched: Fetched;
   /** Aborted when the attempt is stopped before its process has started. */
   readonly abort: AbortSignal;
   /** Aborted when the worker stops. */
@@ -29,9 +32,9 @@ export interface Preparation {
 }
 
 /** Fetches the inputs and starts the process. Rejects if the attempt is aborted or cannot start. */
-export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation): Promise<void> {
-  const { directories, files, driver, log } = deps;
-  const { assignment, directory, abort } = preparation;
+export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation): Promise<Fetched> {
+  const { directories, files, driver } = deps;
+  const { assignment, directory, abort, fetched } = preparation;
   const { inputs = [], image: imageName } = assignment.spec;
   let archive: ImageSource['archive'];
   for (const input of inputs) {
@@ -87,8 +90,8 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
   const image =
     imageName === undefined
       ? undefined
-      : await unlessAborted(abort, driver.pullImage(source, reportProgress));
-  const secrets = await secretsOf(deps, assignment);
+      : (fetched.image ?? (await unlessAborted(abort, driver.pullImage(source, reportProgress))));
+  const secrets = fetched.secrets ?? (await secretsOf(deps, assignment));
   throwIfAborted(abort);
   const mounts = await mountsOf(deps, preparation);
   const launch = {
@@ -101,10 +104,14 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
   // If the attempt was stopped during the launch, signal it again: the first signal may have
   // arrived before the process existed.
   if (abort.aborted) await driver.signal(launch.key, 'SIGTERM');
-  if (assignment.spec.stdin !== 'stream') return;
+  if (assignment.spec.stdin === 'stream') startFeeding(deps, preparation);
+  return { ...(image !== undefined && { image }), ...(secrets && { secrets }) };
+}
+
+function startFeeding(deps: WorkerDeps, { assignment, stopping }: Preparation): void {
   const { taskId, attempt } = assignment;
-  void feedStdin(deps, assignment, preparation.stopping).catch((error: unknown) => {
-    log.debug('standard input ended early', {
+  void feedStdin(deps, assignment, stopping).catch((error: unknown) => {
+    deps.log.debug('standard input ended early', {
       taskId,
       attempt,
       problem: toMusterError(error).message,
@@ -112,10 +119,7 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
   });
 }
 
-/**
- * Returns the secret values, keyed by environment variable or file path. They are fetched just
- * before the launch, so the worker never stores them.
- */
+/** Fetches the secret values, keyed by environment variable or file path. */
 async function secretsOf(
   { secretsOf: fetchSecrets }: WorkerDeps,
   { spec: { secrets }, ...key }: Assignment,
@@ -249,7 +253,7 @@ function launchOf(
 ): Launch {
   const { directory, isolationLevel, network } = preparation;
   const hasOwnNetwork = network !== 'host';
-  const { taskId, attempt, spec, gpus: reserved = [] } = preparation.assignment;
+  const { taskId, attempt, spec, existingVolumes, gpus: reserved = [] } = preparation.assignment;
   const access = gpus.access(reserved, isolationLevel >= isolationLevels.sandbox);
   const isContainer = isolationLevel >= isolationLevels.container;
   const ports = portsOf(preparation.assignment, hasOwnNetwork);
@@ -297,6 +301,7 @@ function launchOf(
     network,
     devices: access.devices,
     ...(spec.volumes && { volumes: volumesByPath(spec.volumes) }),
+    ...(existingVolumes && { existingVolumes }),
     ...(spec.caches && { caches: cachesOf(preparation.assignment) }),
     ...(spec.workdir !== undefined && { workdir: posix.resolve('/work', spec.workdir) }),
     ...(hasOwnNetwork && spec.ports && { ports }),

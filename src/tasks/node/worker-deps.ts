@@ -9,11 +9,13 @@ import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
 import type { Lending } from '../model/executor.ts';
 import type { AttemptDirectories } from '../ports/attempt-directories.ts';
 import type { ControllerFiles } from '../ports/controller-client.ts';
+import type { ReplicaStore } from '../ports/replica-store.ts';
 
 export interface WorkerDeps {
   readonly driver: WorkerDriver;
   readonly gpus: Pick<GpuProbe, 'access'>;
   readonly directories: AttemptDirectories;
+  readonly replicaStore: ReplicaStore;
   readonly ports: LocalPorts;
   readonly files: ControllerFiles;
   readonly clock: Clock;
@@ -40,6 +42,8 @@ export interface WorkerDeps {
   ): Promise<RegionAccess>;
   /** Called when an attempt cannot start because the disk is full or not writable. */
   onDiskUnwritable(): void;
+  /** Called when a result of `Worker.servingPort` may have changed. */
+  onServingChanged(): void;
   /** Registers with the controllers again, to report changed capabilities. */
   register(): void;
   /** Returns false if the control link is down. The executor then resends the message later. */

@@ -13,14 +13,27 @@ import { type ErrorCode, MusterError, toMusterError } from '../../lib/errors.ts'
 import type { DataOf, LinkMessage } from '../../platform/link/model/messages.ts';
 import type { Assignment } from '../model/assignment.ts';
 import { type CurrentLending, Executor, type ExecutorCommand } from '../model/executor.ts';
+import {
+  canRestartLocally,
+  type Fetched,
+  type LocalReplicaStatus,
+  type SavedReplica,
+} from '../model/local-restart.ts';
 import type { AttemptOutcome, Readiness } from '../model/outcome.ts';
 import { noResources } from '../model/placement/candidate.ts';
 import { levelsOf } from '../model/placement/demand.ts';
 import { chooseLevel, chooseNetwork, networkDemandOf } from '../model/placement/node-policy.ts';
-import type { Pauses, UnfinishedAttempt } from '../ports/attempt-directories.ts';
+import { inputOfImage } from '../model/spec.ts';
+import type {
+  LogRange,
+  LogStream,
+  Pauses,
+  UnfinishedAttempt,
+} from '../ports/attempt-directories.ts';
 import { collectOutcome } from './collect-outcome.ts';
 import { HealthWatch, ProgressWatch } from './health-checks.ts';
 import { prepareAttempt } from './prepare-attempt.ts';
+import { SavedReplicas } from './saved-replicas.ts';
 import type { WorkerDeps } from './worker-deps.ts';
 
 /** The I/O state of an attempt, from its assignment until it is retired. */
@@ -29,6 +42,10 @@ interface ActiveAttempt {
   /** The health checker of a running attempt that has ports. */
   health: HealthWatch | null;
   progress: ProgressWatch | null;
+  /** Whether gateways may send requests to the attempt's ports. */
+  isServing: boolean;
+  /** Whether the attempt is saved for a restart once it has been launched. */
+  isRestartable: boolean;
   directory: string | null;
   /** Aborted to cancel the launch before the process has started. */
   readonly abort: AbortController;
@@ -66,6 +83,7 @@ const endAllTimeoutMs = 20_000;
 export class Worker {
   readonly #deps: WorkerDeps;
   readonly #activeAttempts = new Map<string, ActiveAttempt>();
+  readonly #saved: SavedReplicas;
   #executor: Executor | null = null;
   #capabilities: DriverCapabilities | null = null;
   #cancelTimer: () => void = () => {};
@@ -76,6 +94,7 @@ export class Worker {
 
   constructor(deps: WorkerDeps) {
     this.#deps = deps;
+    this.#saved = new SavedReplicas(deps.replicaStore, deps.log);
   }
 
   /** Probes the driver's capabilities and adopts the attempts of a previous daemon. */
@@ -98,9 +117,12 @@ export class Worker {
     for (const note of this.#capabilities.notes)
       log.warn('driver capabilities are limited', { note });
     this.#executor = new Executor(this.#deps.lend(this.#capabilities));
+    await this.#saved.load();
     for (const unfinished of await directories.unfinished()) {
       await this.#logErrors(unfinished.assignment, this.#adopt(unfinished));
     }
+    for (const replica of this.#saved.all) this.#adoptWithoutDirectory(replica);
+    this.disconnected();
   }
 
   /**
@@ -117,6 +139,7 @@ export class Worker {
     }
     // Otherwise, an attempt that should be paused would run until the next daemon starts.
     await Promise.all([...this.#activeAttempts.values()].map(({ pausing }) => pausing));
+    await this.#saved.idle();
     await this.#deps.driver.stop();
     this.#deps.directories.stop();
   }
@@ -130,6 +153,7 @@ export class Worker {
     const { driver, directories, clock } = this.#deps;
     const closedReason = 'the node is being stopped';
     const lent = { capacity: noResources, closedReason, whenClosed: 'return' } as const;
+    this.#handle({ type: 'shutdown' });
     this.#handle({ type: 'lent', lent });
     const timeout = Promise.withResolvers<void>();
     const cancel = clock.after(endAllTimeoutMs, timeout.resolve);
@@ -182,6 +206,34 @@ export class Worker {
       .map(({ assignment: { taskId, attempt } }) => ({ taskId, attempt }));
   }
 
+  /** The state of this node's replicas. */
+  replicas(): readonly LocalReplicaStatus[] {
+    return (this.#executor?.replicas() ?? []).map((status) => {
+      const readiness = this.#find(status.assignment)?.health?.readiness;
+      if (status.state !== 'running' || readiness?.is_ready !== false) return status;
+      return { ...status, state: 'starting', reason: readiness.reason ?? null };
+    });
+  }
+
+  /**
+   * Returns the host port to use for a route that names `port`, or undefined if the attempt is not
+   * ready for requests. The two differ if the port was taken when the node restarted the attempt.
+   */
+  servingPort(key: AttemptKey, port: number): number | undefined {
+    const { assignment: { ports = {} } = {}, isServing = false } = this.#find(key) ?? {};
+    const allocations = [...(this.#saved.find(key)?.earlierPorts ?? []), ports];
+    const [name] = allocations.flatMap(Object.entries).findLast(([, used]) => used === port) ?? [];
+    return isServing && name !== undefined ? ports[name] : undefined;
+  }
+
+  /** Whether the restart of a replica needs this cached input file. */
+  needsInput(sha256: string): boolean {
+    return this.#saved.all.some(({ assignment: { spec } }) => {
+      const archive = spec.image === undefined ? undefined : inputOfImage(spec.image);
+      return spec.inputs?.some((input) => input.sha256 === sha256 && input.path !== archive);
+    });
+  }
+
   /** Connects to a named port of a running attempt. Rejects with NOT_FOUND or UNAVAILABLE. */
   async connect(to: { task_id: string; attempt: number; port: string }): Promise<Duplex> {
     const { assignment, directory = null } =
@@ -197,6 +249,10 @@ export class Worker {
 
   connected(): void {
     this.#handle({ type: 'connected' });
+  }
+
+  disconnected(): void {
+    this.#handle({ type: 'disconnected' });
   }
 
   /** Applies a change in the resources that the owner lends. */
@@ -249,7 +305,12 @@ export class Worker {
         send(command.draft);
         return;
       case 'launch':
-        return void this.#logErrors(command.assignment, this.#launch(command.assignment));
+        return void this.#logErrors(
+          command.assignment,
+          this.#launch(command.assignment, command.restarts),
+        );
+      case 'keep_stopped':
+        return this.#keepStopped(command);
       case 'signal':
         this.#activeAttempts.get(command.taskId)?.abort.abort();
         return void driver.signal(command, command.signal).catch(report);
@@ -276,6 +337,8 @@ export class Worker {
       assignment,
       health: null,
       progress: null,
+      isServing: false,
+      isRestartable: canRestartLocally(assignment.spec),
       directory: null,
       abort: new AbortController(),
       uploadAbort: null,
@@ -290,30 +353,85 @@ export class Worker {
     return activeAttempts;
   }
 
-  async #launch(assigned: Assignment): Promise<void> {
+  async #launch(assigned: Assignment, restarts = 0): Promise<void> {
+    const { taskId, attempt, spec } = assigned;
+    if (restarts > 0)
+      this.#deps.log.info('restarting a replica without the controller', {
+        name: spec.name,
+        taskId,
+        attempt,
+        restarts,
+      });
     this.#lastActivityAt = this.#deps.clock.wallNow();
-    const activeAttempts = this.#track(assigned);
-    let assignment = assigned;
+    const saved = this.#saved.find(assigned);
+    let assignment = saved?.assignment ?? assigned;
+    const { directory = null } = this.#find(assigned) ?? {};
+    const activeAttempts = this.#track(assignment);
+    activeAttempts.directory = directory;
     try {
-      const { isolationLevel, network } = this.#isolationOf(assigned);
-      const hasOwnNetwork = network !== 'host';
-      const ports = hostPortsOf(assigned, hasOwnNetwork);
-      const others = hasOwnNetwork ? this.#portsInUse() : undefined;
-      if (ports) assignment = { ...assigned, ports: await this.#deps.ports.choose(ports, others) };
+      const { isolationLevel, network } = this.#isolationOf(assignment);
+      const fetched = reusableValues(saved, isolationLevel);
+      if (spec.ports)
+        assignment = {
+          ...assignment,
+          ports: await this.#choosePorts(assignment, network !== 'host'),
+        };
       activeAttempts.assignment = assignment;
       activeAttempts.directory = await this.#deps.directories.create(assignment);
-      await prepareAttempt(this.#deps, {
+      const used = await prepareAttempt(this.#deps, {
         assignment,
         directory: activeAttempts.directory,
         isolationLevel,
         network,
+        fetched,
         abort: activeAttempts.abort.signal,
         stopping: this.#stopping.signal,
         leaseLeftMs: () => this.#executor?.leaseLeftMs(this.#deps.clock.now(), assignment) ?? 0,
       });
+      if (!activeAttempts.isRestartable) return;
+      const existingVolumes = Object.keys(spec.volumes ?? {});
+      this.#saved.save({
+        ...used,
+        assignment: { ...assignment, existingVolumes },
+        isolationLevel,
+        restarts,
+      });
     } catch (error) {
       this.#launchFailed(assignment, toMusterError(error));
     }
+  }
+
+  /**
+   * Allocates the host ports. A restarted replica keeps its ports if possible, because the routes of all
+   * gateways name them.
+   */
+  async #choosePorts(
+    { spec: { ports = {} }, ports: previous }: Assignment,
+    hasOwnNetwork: boolean,
+  ) {
+    const allocator = this.#deps.ports;
+    // With its own network namespace, the program keeps its port numbers, so any host port will do.
+    if (hasOwnNetwork) {
+      const anyPorts = Object.fromEntries(Object.keys(ports).map((name) => [name, {}]));
+      return previous ?? (await allocator.choose(anyPorts, this.#portsInUse()));
+    }
+    if (previous === undefined) return await allocator.choose(ports);
+    const same = Object.fromEntries(
+      Object.entries(previous).map(([name, number]) => [name, { number }]),
+    );
+    return await allocator.choose(same).catch(() => allocator.choose(ports));
+  }
+
+  #keepStopped(key: AttemptKey): void {
+    const activeAttempts = this.#find(key);
+    if (activeAttempts) activeAttempts.isRestartable = false;
+    this.#saved.remove(key);
+  }
+
+  #setServing(activeAttempts: ActiveAttempt, isServing: boolean): void {
+    if (activeAttempts.isServing === isServing) return;
+    activeAttempts.isServing = isServing;
+    this.#deps.onServingChanged();
   }
 
   #portsInUse(): ReadonlySet<number> {
@@ -368,10 +486,12 @@ export class Worker {
     });
   }
 
-  #watchHealth({ assignment, directory }: ActiveAttempt): HealthWatch {
+  #watchHealth(activeAttempts: ActiveAttempt): HealthWatch {
+    const { assignment, directory } = activeAttempts;
     const { clock, ports, driver, send } = this.#deps;
     const { taskId, attempt } = assignment;
     const changed = (readiness: Readiness) => {
+      this.#setServing(activeAttempts, readiness.is_ready);
       const data = { task_id: taskId, attempt, readiness };
       send({ message_type: 'task_progress', data });
     };
@@ -402,7 +522,10 @@ export class Worker {
     const activeAttempts = this.#track(assignment);
     activeAttempts.directory = directory;
     activeAttempts.pauses = pauses;
-    this.#handle({ type: 'adopted', assignment });
+    // Keep the routes of an adopted attempt until its first health check.
+    activeAttempts.isServing = true;
+    const saved = this.#saved.find(assignment);
+    this.#handle({ type: 'adopted', assignment, ...(saved && { restarts: saved.restarts }) });
     let reason = 'the daemon stopped before the process was started';
     try {
       if ((await this.#deps.driver.adopt(assignment, directory)) === 'running') return;
@@ -410,8 +533,25 @@ export class Worker {
       reason = `the attempt could not be adopted after a daemon restart: ${toMusterError(error).message}`;
     }
     const { taskId, attempt } = assignment;
+    this.#setServing(activeAttempts, false);
     activeAttempts.ended.resolve();
     this.#handle({ type: 'unprepared', taskId, attempt, reason, lost: true });
+  }
+
+  /** Adopts a saved replica if its attempt directory, which is never synced, was lost in a power cut. */
+  #adoptWithoutDirectory({ assignment, restarts }: SavedReplica): void {
+    const { taskId, attempt } = assignment;
+    if (this.#find(assignment)) return;
+    if (this.#activeAttempts.has(taskId)) return this.#saved.remove(assignment);
+    this.#track(assignment).ended.resolve();
+    this.#handle({ type: 'adopted', assignment, restarts });
+    this.#handle({
+      type: 'unprepared',
+      taskId,
+      attempt,
+      reason: 'the machine was restarted',
+      lost: true,
+    });
   }
 
   async #exited(key: AttemptKey, exit: DriverExit): Promise<void> {
@@ -419,6 +559,7 @@ export class Worker {
     activeAttempts?.health?.stop();
     activeAttempts?.progress?.stop();
     if (!activeAttempts || activeAttempts.directory === null || this.#isStopped) return;
+    this.#setServing(activeAttempts, false);
     this.#handle({ type: 'exited', ...key });
     activeAttempts.uploadAbort = new AbortController();
     const { outcome, isOutputComplete, hasMissingOutputs } = await collectOutcome(
@@ -446,6 +587,7 @@ export class Worker {
   }
 
   async #retire({ taskId, attempt }: AttemptKey): Promise<void> {
+    this.#keepStopped({ taskId, attempt });
     const activeAttempts = this.#find({ taskId, attempt });
     if (!activeAttempts) return;
     this.#activeAttempts.delete(taskId);
@@ -471,19 +613,23 @@ export class Worker {
     });
   }
 
+  /** Reads a part of an attempt's log. The log is empty if the node no longer has it. */
+  async readLog(key: AttemptKey, stream: 'stdout' | 'stderr', range: LogRange): Promise<LogStream> {
+    const { directories } = this.#deps;
+    const directory = this.#find(key)?.directory ?? (await directories.locate(key));
+    if (directory === undefined) return { offsetBytes: range.offsetBytes, body: Readable.from([]) };
+    return await directories.readLog(directory, stream, range);
+  }
+
   /** Handles a `log_request` by streaming the log to the controller. Never rejects. */
   async sendOutput(request: DataOf<'log_request'>): Promise<void> {
-    const { directories, files, log } = this.#deps;
+    const { files, log } = this.#deps;
     const { task_id: taskId, attempt, stream, tail_bytes: tailBytes, follow } = request;
     try {
       const current = this.#find({ taskId, attempt });
-      const directory = current?.directory ?? (await directories.locate({ taskId, attempt }));
       const ended = follow && current ? current.ended.promise : null;
       const range = { offsetBytes: request.offset_bytes, tailBytes, ended };
-      const { offsetBytes, body } =
-        directory === undefined
-          ? { offsetBytes: range.offsetBytes, body: Readable.from([]) }
-          : await directories.readLog(directory, stream, range);
+      const { offsetBytes, body } = await this.readLog({ taskId, attempt }, stream, range);
       await files.sendOutput(request.stream_id, body, offsetBytes).finally(() => body.destroy());
     } catch (error) {
       log.debug('failed to send task output', {
@@ -496,10 +642,15 @@ export class Worker {
 }
 
 /**
- * The host ports to allocate. With its own network namespace, the program keeps its port numbers,
- * so any free host port will do.
+ * Returns the values of a replica's last launch that apply at this isolation level. Throws UNAVAILABLE
+ * if the level is weaker than before, as when the container engine has not started yet after a reboot.
  */
-function hostPortsOf({ spec: { ports } }: Assignment, hasOwnNetwork: boolean) {
-  if (ports === undefined || !hasOwnNetwork) return ports;
-  return Object.fromEntries(Object.keys(ports).map((name) => [name, {}]));
+function reusableValues(saved: SavedReplica | undefined, isolationLevel: number): Fetched {
+  if (saved === undefined) return {};
+  if (isolationLevel === saved.isolationLevel) return saved;
+  // Each driver has its own images, so the image id does not apply at another level.
+  if (isolationLevel > saved.isolationLevel) return saved.secrets ? { secrets: saved.secrets } : {};
+  throw new MusterError('UNAVAILABLE', `isolation level ${saved.isolationLevel} is not available`, {
+    details: 'run muster doctor on the node',
+  });
 }

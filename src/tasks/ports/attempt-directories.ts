@@ -97,7 +97,7 @@ export interface AttemptDirectories {
   headroomBytes(): Promise<number>;
   /**
    * Frees space if needed, then creates the attempt's directory with its assignment and an empty
-   * `work/`.
+   * `work/`. If the attempt has run before, only its logs are kept.
    */
   create(assignment: Assignment): Promise<string>;
   /** Every attempt whose result was not acknowledged, including those of previous daemons. */

@@ -18,14 +18,25 @@ import {
 } from './facts.ts';
 
 /** Evaluates the facts and returns the report. */
-export function diagnose({ machine, clock, network }: Facts): DoctorReport {
+export function diagnose({ machine, clock, network, outage }: Facts): DoctorReport {
   const isOtherUser = machine.identityProblem?.isForbidden === true;
   const findings = [
     ...diagnoseMachine(machine),
     ...diagnoseClock(clock),
     ...diagnoseNetwork(network),
+    ...(outage ? [outageFinding(outage)] : []),
   ].filter(({ check }) => !isOtherUser || !daemonUserChecks.has(check));
   return { healthy: findings.every(({ level }) => level !== 'blocker'), findings };
+}
+
+function outageFinding(details: readonly string[]): Finding {
+  return issue(
+    'blocker',
+    'controller',
+    'no controller is reachable: this node keeps its replicas running, but gets no new work',
+    'start Muster on the controller (muster up), or check the network; if its machine is lost, run muster restore on another one',
+    details,
+  );
 }
 
 /** Checks that always fail when the doctor runs as a different user from the daemon. */

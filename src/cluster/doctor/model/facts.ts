@@ -6,6 +6,8 @@ export interface Facts {
   readonly machine: MachineFacts;
   readonly clock: ClockFacts;
   readonly network: NetworkFacts;
+  /** Details of the outage if the running daemon cannot reach a controller. */
+  readonly outage?: readonly string[] | null;
 }
 
 /** Executables that the drivers use to run tasks. Only `sh` is required. */

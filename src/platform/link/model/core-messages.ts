@@ -59,6 +59,8 @@ export const coreMessages = defineMessages({
           /** `starting` means that the process has not been spawned yet. */
           state: Type.Enum(['starting', 'running', 'ended']),
           readiness: Type.Optional(Readiness),
+          /** How often the node restarted the attempt while it had no controller. Absent means 0. */
+          restarts: Type.Optional(SafeCount),
           /** UUIDs of the GPUs that the attempt holds. */
           gpus: Type.Optional(Type.Array(text(96), { maxItems: platformLimits.devicesPerNodeMax })),
         }),

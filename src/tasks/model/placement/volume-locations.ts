@@ -13,6 +13,7 @@ interface VolumeLocation {
  */
 export class VolumeLocations {
   readonly #locations = new Map<string, VolumeLocation>();
+  readonly #created = new Set<string>();
 
   put(name: string, nodeId: string): void {
     this.#locations.set(name, { nodeId, taskId: null });
@@ -20,6 +21,17 @@ export class VolumeLocations {
 
   delete(name: string): void {
     this.#locations.delete(name);
+    this.#created.delete(name);
+  }
+
+  /** Records that the volume's node has created its directory. */
+  markCreated(name: string): void {
+    this.#created.add(name);
+  }
+
+  /** Returns those of the volumes whose directories have been created. */
+  created(names: readonly string[]): readonly string[] {
+    return names.filter((name) => this.#created.has(name));
   }
 
   /** Returns the first of the volumes that is on a different node. */

@@ -49,6 +49,8 @@ export class ActiveTask implements ReadyTask {
   lastProgressMs = Number.NEGATIVE_INFINITY;
   /** Readiness of the current attempt as reported by its node, or null if none was reported. */
   readiness: Readiness | null = null;
+  /** How often the node restarted the current attempt while it had no controller. */
+  restarts = 0;
   /** Description of how the previous attempt ended, or null if this controller has not seen one. */
   previousAttemptEnd: string | null = null;
   /** Ids of the dependencies that have not ended. Absent if the task has no dependencies. */
@@ -102,6 +104,13 @@ export class ActiveTask implements ReadyTask {
   get isServing(): boolean {
     const { state, spec } = this.record;
     return state === 'running' && (spec.ports === undefined || this.readiness?.is_ready === true);
+  }
+
+  /** The status text of a running attempt that its node has restarted, or null. */
+  get restartNote(): string | null {
+    if (this.restarts === 0) return null;
+    const times = this.restarts === 1 ? 'once' : `${this.restarts} times`;
+    return `restarted ${times} by its node while the controller was unreachable`;
   }
 
   /** Whether a node holds the current attempt. */

@@ -44,7 +44,7 @@ const progressMsMin = 4000;
 /** Maximum number of dependencies that the status text "waiting for …" lists by name. */
 const listedNamesMax = 5;
 /** An attempt that runs for this long resets the count of lost attempts. */
-const lossCountResetMs = 600_000;
+export const lossCountResetMs = 600_000;
 
 /** Maps a task's owner to its account, such as `key:anns-laptop` to `user:ann`. */
 export type AccountOf = (owner: string) => string;
@@ -239,6 +239,7 @@ export class ActiveTasks {
     record.startedAt = null;
     record.outcome = null;
     task.readiness = null;
+    task.restarts = 0;
   }
 
   /**
@@ -264,7 +265,7 @@ export class ActiveTasks {
   /** Records the result of the node's health check. */
   observed(task: ActiveTask, readiness: Readiness): void {
     task.readiness = readiness;
-    const reason = readiness.is_ready ? null : (readiness.reason ?? null);
+    const reason = readiness.is_ready ? task.restartNote : (readiness.reason ?? null);
     if (task.record.state === 'running') this.#setReason(task, reason);
     const { group } = task.record;
     if (group !== null) this.#changedGroups.add(group.id);

@@ -106,7 +106,7 @@ const retryDelayMs = 1000;
  */
 const placementBackoffMs = 1000;
 
-function serviceBackOffMs(timesBefore: number): number {
+export function serviceBackOffMs(timesBefore: number): number {
   return Math.min(retryDelayMs * 2 ** timesBefore, serviceDelayMsMax);
 }
 

@@ -395,9 +395,11 @@ export class Dispatcher {
 
   #assignment(
     { record, account, demand: { role } }: ActiveTask,
-    { gpus, leaseMs }: FleetNode,
+    { gpus, leaseMs, volumes }: FleetNode,
   ): OutgoingMessage {
-    return assignDraft(record, { leaseMs, account, role, gpus: gpus.reservations.of(record.id) });
+    const existingVolumes = volumes.created(Object.keys(record.spec.volumes ?? {}));
+    const reserved = gpus.reservations.of(record.id);
+    return assignDraft(record, { leaseMs, account, role, gpus: reserved, existingVolumes });
   }
 
   #send(node: FleetNode, draft: OutgoingMessage): void {
@@ -469,6 +471,7 @@ export class Dispatcher {
       }
       node.tasks.set(task.id, null);
       node.holdGpus(task.id, task.demand, attempt.gpus ?? []);
+      task.restarts = attempt.restarts ?? 0;
       // The node's report that the attempt started may have been lost when the previous connection
       // closed, so record the start now.
       if (attempt.state === 'running') this.#started(at, task);
@@ -527,8 +530,10 @@ export class Dispatcher {
   #updatePauseReasons(node: FleetNode): void {
     for (const id of node.tasks.keys()) {
       const task = this.#tasks.get(id);
-      if (task?.record.state !== 'running' || task.record.reason === node.pauseReason) continue;
-      task.record.reason = node.pauseReason;
+      if (task?.record.state !== 'running') continue;
+      const reason = node.pauseReason ?? task.restartNote;
+      if (task.record.reason === reason) continue;
+      task.record.reason = reason;
       this.#outbox.changed(task);
     }
   }

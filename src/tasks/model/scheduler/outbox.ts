@@ -130,12 +130,14 @@ export function assignDraft(
     account,
     role = 'submitter',
     gpus = [],
+    existingVolumes = [],
   }: {
     readonly leaseMs: number;
     readonly account: string;
     readonly role?: ApiRole;
     /** UUIDs of the GPUs reserved for the attempt. */
     readonly gpus?: readonly string[];
+    readonly existingVolumes?: readonly string[];
   },
 ): OutgoingMessage {
   // The task is assigned only after its dependencies (`after`) and start time (`start_at`) are
@@ -161,6 +163,7 @@ export function assignDraft(
             : { ...env, MUSTER_GROUP: id ?? '', MUSTER_INDEX: String(index) },
         lease_ms: leaseMs,
         ...(gpus.length === 0 ? {} : { gpus: [...gpus] }),
+        ...(existingVolumes.length === 0 ? {} : { existing_volumes: [...existingVolumes] }),
         account,
         role,
       },
